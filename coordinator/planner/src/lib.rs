@@ -12,6 +12,7 @@
 //! | layer           | responsibility                                                                   |
 //! |-----------------|----------------------------------------------------------------------------------|
 //! | [`predict`]     | runs rounds on predicted facts, which yields the output of `quorate plan`        |
+//! | [`unattended`]  | chooses the work that starts without a request, and says why it waits            |
 //! | [`round`]       | combines the operation, the controllers and the membership change into one round |
 //! | [`operations`]  | removal, rotation, renewal, shutdown, drill and recovery, behind one trait       |
 //! | [`rollout`]     | the node-by-node procedure that operations share                                 |
@@ -40,6 +41,7 @@ pub mod progress;
 pub mod rollout;
 pub mod round;
 pub mod safety;
+pub mod unattended;
 
 #[cfg(test)]
 mod testing;

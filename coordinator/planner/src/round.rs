@@ -17,7 +17,6 @@ use crate::model::{
 };
 use crate::operations::{self, Operation, Planned, update};
 use crate::progress::{self, Progress};
-use crate::safety::storage;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -28,8 +27,6 @@ pub struct Round {
     /// The decision of the active operation. It is empty if there is none.
     pub operation: Decision,
     pub dead: Dead,
-    /// Steps that start only if no operation is under way.
-    pub at_rest: Vec<Step>,
     pub progress: BTreeMap<NodeName, Progress>,
     pub outcome: Outcome,
 }
@@ -62,9 +59,7 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     let outcome = operation
         .outcome(cx, planned)
         .unwrap_or_else(|| convergence(cx, &membership, &side, &progress));
-    let tidy = || storage::tidy(cx).filter(|_| !operation.is_exclusive());
     Round {
-        at_rest: Vec::from_iter(tidy().or_else(|| dead.storage_check.clone())),
         membership,
         steps: side,
         operation: decision,

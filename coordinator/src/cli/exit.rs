@@ -14,7 +14,7 @@ pub enum Exit {
     Refused = 5,
     /// The command timed out or detached while the operation continues.
     StillRunning = 6,
-    /// A removal was refused because the cluster would lose quorum.
+    /// The request was refused because the cluster or the coordinators would lose quorum.
     Quorum = 7,
 }
 

@@ -5,10 +5,10 @@ use super::record::{Member, Record, Stage};
 use super::{Coordinators, lock};
 use crate::VERSION;
 use crate::engine::shared::CoordinatorsStatus;
-use quorate_planner::model::NodeName;
+use quorate_planner::model::{CoordinatorFacts, NodeName};
 use quorate_planner::safety::availability::layout::Group;
-use quorate_planner::safety::quorum::quorum;
 use quorate_proto::v1::*;
+use std::collections::BTreeSet;
 
 impl Coordinators {
     pub fn list(&self) -> Result<ListCoordinatorsResponse, Problem> {
@@ -22,7 +22,10 @@ impl Coordinators {
 
     pub(super) fn for_clusters(&self, record: &Record, facts: &Facts) -> CoordinatorsStatus {
         CoordinatorsStatus {
-            group: (!facts.own.is_empty()).then(|| group(record, facts)),
+            facts: match facts.own.is_empty() {
+                true => CoordinatorFacts::default(),
+                false => machines(record, facts),
+            },
             notices: self.describe(record, facts).warnings,
         }
     }
@@ -86,7 +89,9 @@ impl Coordinators {
                 (true, Some(_)) => "external-etcd",
             }
             .to_owned(),
-            tolerates: group(record, facts).spare().unwrap_or(0) as u32,
+            tolerates: Group::of_coordinators(&machines(record, facts))
+                .spare()
+                .unwrap_or(0) as u32,
             changing,
             coordinators,
         }
@@ -123,8 +128,7 @@ impl Coordinators {
     }
 }
 
-/// The machines that a leader can come from, and how many of them it needs.
-fn group(record: &Record, facts: &Facts) -> Group {
+fn machines(record: &Record, facts: &Facts) -> CoordinatorFacts {
     let standbys = record
         .members
         .iter()
@@ -136,14 +140,28 @@ fn group(record: &Record, facts: &Facts) -> Group {
             .zip(record.member(node))
             .is_none_or(|(all, it)| all.healthy.contains(&it.etcd_node()))
     };
-    Group {
+    let started = record
+        .members
+        .iter()
+        .filter(|member| facts.is_shared && member.stage != Stage::Added);
+    let names = started.map(|member| &member.node).chain([&facts.own]);
+    let machines = BTreeSet::from_iter(names.cloned().map(NodeName));
+    CoordinatorFacts {
         up: standbys
             .chain([&facts.own])
             .filter(votes)
             .cloned()
             .map(NodeName)
             .collect(),
-        needed: cluster.map_or(1, |it| quorum(it.voters)),
+        // The member list may be unknown.
+        voters: cluster.map_or(0, |etcd| {
+            if etcd.voters == 0 {
+                machines.len()
+            } else {
+                etcd.voters
+            }
+        }),
+        machines,
     }
 }
 

@@ -2,8 +2,7 @@
 //! operation through the same admission as an operator.
 
 pub mod bookkeeping;
-pub mod due_operations;
+mod due;
 pub mod joins;
-pub mod purge;
 pub mod snapshots;
-pub mod upkeep;
+pub mod unattended;

@@ -19,10 +19,10 @@ use crate::instruments::INSTRUMENTS;
 use crate::store::{Entry, Key, Kind, Prefix, Revision, Store, Transaction};
 use inbox::LoopEvent;
 use per_cluster::PerCluster;
-use quorate_planner::model::{DesiredState, Facts, StorageCheck, Time};
+use quorate_planner::model::{CoordinatorFacts, DesiredState, Facts, Inputs, StorageCheck, Time};
 use quorate_planner::round;
 use quorate_planner::round::Round;
-use quorate_planner::safety::availability::layout::Group;
+use quorate_planner::unattended::{self, Agenda, Backlog};
 use quorate_proto::v1::{
     BackupStatus, Code, CoordinatorMessage, Delivery, Order, OrderDone, Problem,
     coordinator_message,
@@ -46,6 +46,9 @@ pub type IdGenerator = Arc<dyn Fn() -> ulid::Ulid + Send + Sync>;
 /// The planner. A simulation substitutes a faulty one to prove that its checks detect the fault.
 pub type Decide = Arc<dyn Fn(&Facts, &DesiredState, Time) -> Round + Send + Sync>;
 
+/// The planner's choice of unattended work, which a simulation substitutes too.
+pub type Choose = fn(Inputs<'_>, &Backlog) -> Agenda;
+
 pub struct Shared {
     pub store: Arc<Store>,
     pub clock: Clock,
@@ -53,6 +56,7 @@ pub struct Shared {
     pub started_ms: u64,
     pub ids: IdGenerator,
     pub decide: Decide,
+    pub choose: Choose,
     tasks: Mutex<JoinSet<()>>,
     pub agents: Arc<dyn Agents>,
     pub artifacts: Arc<dyn ArtifactChoice>,
@@ -71,14 +75,15 @@ pub struct Shared {
     /// Why the last snapshot failed, by node.
     pub snapshot_failures: PerCluster<BTreeMap<String, Problem>>,
     pub backups: PerCluster<BackupStatus>,
+    /// The unattended work that the last round chose or postponed.
+    pub agendas: PerCluster<Agenda>,
     pub coordinators: Mutex<CoordinatorsStatus>,
 }
 
-/// What `status` and `plan` say about the coordinators.
+/// What the clusters know about the coordinators.
 #[derive(Clone, Default, PartialEq)]
 pub struct CoordinatorsStatus {
-    /// Their machines. `None` if a single coordinator runs on a machine that is not enrolled.
-    pub group: Option<Group>,
+    pub facts: CoordinatorFacts,
     pub notices: Vec<String>,
 }
 
@@ -115,6 +120,7 @@ impl Shared {
             clock,
             ids: Arc::new(ulid::Ulid::new),
             decide: Arc::new(round::next),
+            choose: unattended::choose,
             tasks: Mutex::default(),
             agents,
             artifacts,
@@ -130,6 +136,7 @@ impl Shared {
             storage: PerCluster::default(),
             snapshot_failures: PerCluster::default(),
             backups: PerCluster::default(),
+            agendas: PerCluster::default(),
             coordinators: Mutex::default(),
         }
     }
@@ -142,6 +149,16 @@ impl Shared {
     pub fn with_decide(mut self, decide: Decide) -> Self {
         self.decide = decide;
         self
+    }
+
+    pub fn coordinator_facts(&self) -> CoordinatorFacts {
+        lock(&self.coordinators).facts.clone()
+    }
+
+    pub fn may_start(&self, cluster: &str, work: unattended::Work) -> bool {
+        self.agendas
+            .get(cluster)
+            .is_some_and(|agenda| agenda.background.contains(&work))
     }
 
     pub fn new_id(&self) -> ulid::Ulid {

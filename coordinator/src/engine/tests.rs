@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 mod activities;
 mod adopted;
 mod coordinator_crashes;
+mod coordinators;
 mod crash_loops;
 mod external_etcd;
 mod first_reports;

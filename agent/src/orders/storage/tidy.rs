@@ -24,7 +24,9 @@ pub async fn run(context: &Context, order: &TidyCeph) -> Done {
     };
     let mut api = Api::new(paths)?;
     let mut state = State::read(&toolbox).await?;
-    for chore in chores(&state, &nodes::uids(&mut api).await?, now_ms()) {
+    let mut due = chores(&state, &nodes::uids(&mut api).await?, now_ms());
+    due.retain(|chore| !order.only_noout || matches!(chore, Chore::ClearNoout(_)));
+    for chore in due {
         let done = carry_out(
             &toolbox,
             &mut RookObjects {

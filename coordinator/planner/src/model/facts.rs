@@ -61,6 +61,19 @@ pub struct Facts {
     pub config_changed: bool,
     /// Unknown also if the cluster has no CoreDNS Deployment.
     pub dns: Observed<DnsFacts>,
+    pub coordinators: CoordinatorFacts,
+    /// The nodes that a control plane lists as unschedulable.
+    pub cordoned: BTreeSet<NodeName>,
+}
+
+/// The coordinators' machines, which need not be in the cluster. There is none if a single coordinator's machine is not enrolled.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct CoordinatorFacts {
+    pub machines: BTreeSet<NodeName>,
+    /// Those that can lead, and whose etcd member is healthy.
+    pub up: BTreeSet<NodeName>,
+    /// The voters of their own etcd. Without one it is 0, and any coordinator is enough.
+    pub voters: usize,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

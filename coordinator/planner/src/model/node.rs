@@ -51,6 +51,8 @@ pub enum Capability {
     Repair,
     /// Writes the files of the `security` section, and rotates keys.
     Security,
+    /// Clears `noout` in Ceph without touching the OSDs that are leaving.
+    ClearNoout,
     /// Reports Ceph and fragile workloads, and measures a volume drill.
     Storage,
 }

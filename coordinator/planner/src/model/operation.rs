@@ -175,6 +175,11 @@ pub enum Rejoin {
 }
 
 impl Removal {
+    /// Whether the node's machine has a coordinator, which ends when its certificate is revoked.
+    pub fn removes_coordinator(&self, facts: &Facts) -> bool {
+        !self.identity.is_empty() && facts.coordinators.machines.contains(&self.node)
+    }
+
     pub fn rebuilds_member(&self) -> bool {
         self.rejoin == Some(Rejoin::Member)
     }

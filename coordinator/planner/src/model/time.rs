@@ -11,6 +11,11 @@ impl Time {
         self.0.saturating_sub(earlier.0)
     }
 
+    /// In whole seconds.
+    pub fn unix(self) -> i64 {
+        i64::try_from(self.0 / 1_000).unwrap_or(i64::MAX)
+    }
+
     pub fn plus(self, ms: u64) -> Time {
         Time(self.0.saturating_add(ms))
     }

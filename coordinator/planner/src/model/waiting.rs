@@ -172,6 +172,20 @@ pub enum WaitReason {
         healthy: usize,
         needed: usize,
     },
+    #[error(
+        "without {node}, the coordinators would lose their quorum: {healthy} would be healthy, and they need {needed}"
+    )]
+    CoordinatorsLoseQuorum {
+        node: NodeName,
+        healthy: usize,
+        needed: usize,
+    },
+    #[error("{0} has the only coordinator")]
+    LastCoordinator(NodeName),
+    #[error("{0} is the only worker that can take pods")]
+    LastWorker(NodeName),
+    #[error("{0} is down or not ready, so no other node is taken down unattended")]
+    NodeDown(NodeName),
     /// The cluster's endpoint is this node's address.
     #[error("the cluster's endpoint is {0}'s own address, so clients cannot fail over")]
     NodeIsEndpoint(NodeName),
@@ -215,6 +229,16 @@ pub enum WaitReason {
     /// A dead node has returned, and its old pods have not terminated yet.
     #[error("{node} has returned, and {pods} of its old pods are still terminating")]
     PodsTerminating { node: NodeName, pods: u32 },
+}
+
+impl WaitReason {
+    /// Whether a node may not go down because a quorum needs it.
+    pub fn is_quorum_loss(&self) -> bool {
+        matches!(
+            self,
+            WaitReason::DownCostsQuorum { .. } | WaitReason::CoordinatorsLoseQuorum { .. }
+        )
+    }
 }
 
 /// A signal of whether a node is alive.

@@ -114,6 +114,9 @@ pub fn blockers(facts: &Facts, desired: &DesiredState, drill: &Drill) -> Vec<Wai
     if takes_member(drill, node) {
         blockers.extend(safety::outage::costs_quorum(facts, node));
     }
+    if drill.part.cuts_network() {
+        blockers.extend(safety::outage::costs_coordinators(facts, &node.name));
+    }
     blockers.extend(safety::problems(members));
     blockers.extend(unready_api_servers(facts, desired));
     blockers.extend(outdated_balancer(Inputs {

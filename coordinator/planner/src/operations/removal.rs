@@ -85,6 +85,14 @@ impl Rollout for Removal {
         if let Some(replacement) = removal::awaited_replacement(facts, desired, self, now) {
             return NodeState::Blocked(WaitReason::ReplacementPending(replacement));
         }
+        // The coordinator leaves last, and its own etcd is asked again then.
+        if self.removes_coordinator(facts)
+            && !self.drained
+            && !self.is_irreversible()
+            && let Some(wait) = outage::removal_costs_coordinators(facts, &name)
+        {
+            return NodeState::Blocked(wait);
+        }
         let blocker = match presence(facts, node) {
             _ if self.reset => None,
             Presence::Unreachable if !self.dead => Some(WaitReason::NodeLost(name)),

@@ -1,10 +1,12 @@
 //! The one answer to whether a node may go down now. Every rollout asks it in each round, until the node's own step has started.
+//!
+//! It knows the quorums of the cluster's etcd and of the coordinators. Storage answers for its own, in [`super::storage`].
 
 use super::{can_stop, can_vote, other_live_voters, quorum, removal_blockers};
 use crate::health::{self, balancers, reachable};
 use crate::model::{
-    BalancerFacts, DesiredNode, DesiredState, EtcdPlacement, Facts, Inputs, Member, NodeName,
-    VirtualIpState, WaitReason,
+    ActiveOperation, BalancerFacts, DesiredNode, DesiredState, EtcdPlacement, Facts, Inputs,
+    MaintenanceStage, Member, NodeName, VirtualIpState, WaitReason,
 };
 
 /// What goes down on a node. In each case, no other server may be in the middle of a step that disrupts it.
@@ -40,7 +42,89 @@ pub fn blockers(
     let last = || last_api_server(cx, node).filter(|_| !may_be_last);
     let peers = peer_blocker(cx, node, outage).or_else(last);
     let peers = peers.filter(|_| !is_broken);
-    Vec::from_iter(peers.into_iter().chain(member_blockers(cx, node, outage)))
+    let mut all = Vec::from_iter(peers.into_iter().chain(member_blockers(cx, node, outage)));
+    all.extend(window_blocker(cx, node));
+    all
+}
+
+/// A maintenance window drains no further node once another is down. The nodes that it has drained go on, and so return to service.
+fn window_blocker(cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
+    let Some(ActiveOperation::Maintenance(patch)) = &cx.desired.operation else {
+        return None;
+    };
+    if patch.until.is_none() || patch.node(&node.name)?.stage >= MaintenanceStage::Drained {
+        return None;
+    }
+    let is_outside = |other: &DesiredNode| patch.node(&other.name).is_none();
+    let down = cx
+        .desired
+        .nodes
+        .iter()
+        .find(|other| is_outside(other) && is_down(cx, other));
+    let is_last = node.worker && !schedulable_workers(cx).any(is_outside);
+    down.map(|other| WaitReason::NodeDown(other.name.clone()))
+        .or(is_last.then(|| WaitReason::LastWorker(node.name.clone())))
+}
+
+/// Whether the node is not known to do its part. Its readiness is only observed for a maintenance, its window or a dead node policy.
+pub fn is_down(cx: Inputs<'_>, node: &DesiredNode) -> bool {
+    let (Inputs { facts, desired, .. }, known) = (cx, cx.facts.node(&node.name));
+    (!known.connected && !facts.runs_without_agent(&node.name))
+        || (desired.has_kubelet(node) && !known.node_ready.is(&true))
+        || (node.is_server() && health::serves(facts, desired, node) == Some(false))
+}
+
+/// The workers that can take the pods of a drained node.
+pub fn schedulable_workers(cx: Inputs<'_>) -> impl Iterator<Item = &DesiredNode> {
+    cx.desired.nodes.iter().filter(move |node| {
+        let (name, known) = (&node.name, cx.facts.node(&node.name));
+        node.worker
+            && (known.connected || cx.facts.runs_without_agent(name))
+            && !known.node_ready.is(&false)
+            && !cx.facts.cordoned.contains(name)
+    })
+}
+
+/// What the node is the last of. Only an operator may reboot such a node, because it may not come back.
+pub fn last_of_anything(cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
+    let is_last_worker =
+        node.worker && schedulable_workers(cx).all(|other| other.name == node.name);
+    downtime(cx.facts, cx.desired, node)
+        .or_else(|| last_coordinator(cx.facts, &node.name))
+        .or(is_last_worker.then(|| WaitReason::LastWorker(node.name.clone())))
+}
+
+fn last_coordinator(facts: &Facts, node: &NodeName) -> Option<WaitReason> {
+    let is_last = facts.coordinators.machines.iter().eq([node]);
+    is_last.then(|| WaitReason::LastCoordinator(node.clone()))
+}
+
+/// Why the coordinators cannot do without this machine for a while. A single one has no quorum to lose, and returns with its machine.
+pub fn costs_coordinators(facts: &Facts, node: &NodeName) -> Option<WaitReason> {
+    too_few_coordinators(facts, node, facts.coordinators.voters)
+        .filter(|_| facts.coordinators.machines.len() > 1)
+}
+
+/// Why the coordinators cannot do without this machine for good.
+pub fn removal_costs_coordinators(facts: &Facts, node: &NodeName) -> Option<WaitReason> {
+    let remaining = facts.coordinators.voters.saturating_sub(1);
+    last_coordinator(facts, node).or_else(|| too_few_coordinators(facts, node, remaining))
+}
+
+fn too_few_coordinators(facts: &Facts, node: &NodeName, voters: usize) -> Option<WaitReason> {
+    let node = facts.coordinators.machines.get(node)?.clone();
+    let healthy = facts
+        .coordinators
+        .up
+        .iter()
+        .filter(|other| **other != node)
+        .count();
+    let needed = quorum::quorum(voters);
+    (healthy < needed).then_some(WaitReason::CoordinatorsLoseQuorum {
+        node,
+        healthy,
+        needed,
+    })
 }
 
 /// The reason to wait, if the node's API server may serve and no other is known to. The only control plane has nothing to wait for.
@@ -140,7 +224,7 @@ pub fn not_in_service(
     nodes.iter().find_map(problem).or(unreported)
 }
 
-/// Why etcd, or the endpoint, cannot do without the node. Its agent checks the quorum once more before it stops the member.
+/// Why etcd, the coordinators or the endpoint cannot do without the node. Its agent checks the quorum once more before it stops the member.
 fn member_blockers(cx: Inputs<'_>, node: &DesiredNode, outage: Outage) -> Vec<WaitReason> {
     let facts = cx.facts;
     let unknown = facts.member_list().err().filter(|_| node.holds_etcd());
@@ -177,9 +261,10 @@ pub fn costs_quorum(facts: &Facts, node: &DesiredNode) -> Option<WaitReason> {
     })
 }
 
-/// Why clients would lose access to the cluster while the node reboots.
+/// Why clients would lose access to the cluster, or to the coordinators, while the node reboots.
 pub fn downtime(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Option<WaitReason> {
-    if let Some(wait) = costs_quorum(facts, node) {
+    if let Some(wait) = costs_quorum(facts, node).or_else(|| costs_coordinators(facts, &node.name))
+    {
         return Some(wait);
     }
     let host = &desired.endpoint.address.host;

@@ -68,7 +68,7 @@ pub fn check(cx: Inputs<'_>, node: &NodeName, purpose: StoragePurpose) -> Option
     Some(decision)
 }
 
-/// The step that cleans up after checks. It may start only between operations.
+/// The step that cleans up after checks.
 pub fn tidy(cx: Inputs<'_>) -> Option<Step> {
     let step = Step::TidyCeph {
         via: cx.facts.untidy_ceph.clone()?,

@@ -202,6 +202,9 @@ pub struct ReplaceArgs {
     /// IP address of the replacement, or the new address of the same machine [default: the address that its agent reports]
     #[arg(long, value_name = "IP")]
     pub address: Option<IpAddr>,
+    /// If the node has a coordinator, make the replacement one, which gets the key of the coordinator's CA (admins only)
+    #[arg(long, conflicts_with = "no_wait")]
+    pub move_coordinator: bool,
     #[command(flatten)]
     pub removal: RemovalArgs,
 }

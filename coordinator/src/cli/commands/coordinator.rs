@@ -123,12 +123,24 @@ async fn change(
         confirm::yes(streams, "Change the coordinators?", args.yes)?;
     }
     call(&context, SHORT, client.change_coordinators(request)).await?;
+    let listed = settled(session, &context, &client, args.timeout).await?;
+    output::show(streams, Format::Table, &listed)?;
+    Ok(Exit::of_health(is_settled(&listed)))
+}
 
+/// Follows a change of the coordinators to its end.
+pub async fn settled(
+    session: &Session<'_>,
+    context: &ContextFile,
+    client: &Client,
+    timeout: Duration,
+) -> Outcome<ListCoordinatorsResponse> {
+    let streams = session.streams;
     let (begun, mut shown) = (Instant::now(), BTreeSet::new());
     let mut last_change = begun;
-    while begun.elapsed() < args.timeout {
+    while begun.elapsed() < timeout {
         // The leader may be handing over.
-        match list(&context, &client).await {
+        match list(context, client).await {
             Err(failure)
                 if failure.exit != Exit::Unreachable
                     || last_change.elapsed() > 6 * FIRST_REPORT =>
@@ -137,7 +149,7 @@ async fn change(
             }
             Err(_) => {}
             Ok(listed) => {
-                crate::cli::connect::known::remember(&context, &listed);
+                crate::cli::connect::known::remember(context, &listed);
                 for it in listed
                     .coordinators
                     .iter()
@@ -158,8 +170,7 @@ async fn change(
                 if listed.changing {
                     last_change = Instant::now();
                 } else if is_settled(&listed) || last_change.elapsed() > FIRST_REPORT {
-                    output::show(streams, Format::Table, &listed)?;
-                    return Ok(Exit::of_health(is_settled(&listed)));
+                    return Ok(listed);
                 }
             }
         }

@@ -1,20 +1,24 @@
 //! `quorate node remove`, `quorate node replace` and `quorate member remove`.
 
 use super::change::Change;
-use super::{Session, resolve_cluster};
+use super::{Session, coordinator, resolve_cluster};
 use crate::cli::args::{MemberCommand, RemovalArgs, RemoveArgs, ReplaceArgs};
 use crate::cli::connect::{LONG, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::text::clean;
-use quorate_proto::v1::RemovalRequest;
+use quorate_proto::v1::{ChangeCoordinatorsRequest, RemovalRequest};
+use std::time::Duration;
+
+/// Allows for installing the package and copying the artifacts.
+const COORDINATOR_CHANGE: Duration = Duration::from_secs(20 * 60);
 
 pub async fn remove(session: &Session<'_>, args: RemoveArgs) -> Outcome<Exit> {
     let request = RemovalRequest {
         node: args.name,
         ..RemovalRequest::default()
     };
-    node(session, request, args.removal).await
+    node(session, request, args.removal, false).await
 }
 
 pub async fn replace(session: &Session<'_>, args: ReplaceArgs) -> Outcome<Exit> {
@@ -25,13 +29,14 @@ pub async fn replace(session: &Session<'_>, args: ReplaceArgs) -> Outcome<Exit> 
         address: args.address.map(|it| it.to_string()).unwrap_or_default(),
         ..RemovalRequest::default()
     };
-    node(session, request, args.removal).await
+    node(session, request, args.removal, args.move_coordinator).await
 }
 
 async fn node(
     session: &Session<'_>,
     mut request: RemovalRequest,
     args: RemovalArgs,
+    move_coordinator: bool,
 ) -> Outcome<Exit> {
     request.dead = args.dead;
     request.without_storage = args.without_storage_check;
@@ -42,6 +47,28 @@ async fn node(
         return Ok(exit);
     }
     let name = clean(&request.node);
+    let moves = move_coordinator && plan.removes_coordinator;
+    // A lost coordinator has to leave first. Otherwise the new one comes first, so that they never tolerate less.
+    let adds_first = moves && !request.dead && plan.successor != request.node;
+    let addition = ChangeCoordinatorsRequest {
+        add: vec![plan.successor.clone()],
+        ..Default::default()
+    };
+    if moves {
+        // Even without a node, this fails for a user who is no admin.
+        let mut trial = ChangeCoordinatorsRequest {
+            dry_run: true,
+            ..addition.clone()
+        };
+        trial.add.retain(|_| adds_first);
+        call(&context, LONG, client.change_coordinators(trial)).await?;
+        session.streams.note(format!(
+            "{} becomes a coordinator, and gets the private key of the coordinator's CA.",
+            clean(&plan.successor)
+        ));
+    } else if move_coordinator {
+        session.streams.note(format!("The plan has no coordinator on {name} to move. To add one: quorate coordinator add NODE"));
+    }
     if request.dead {
         let warning = format!(
             "This declares {name} permanently down. It cannot rejoin with its current state."
@@ -51,9 +78,27 @@ async fn node(
         let verb = if request.replace { "Replace" } else { "Remove" };
         change.confirm(&format!("{verb} {name}?"))?;
     }
+    let timeout = args.plan.change.watch.timeout.unwrap_or(COORDINATOR_CHANGE);
+    if adds_first {
+        call(&context, LONG, client.change_coordinators(addition.clone())).await?;
+        coordinator::settled(session, &context, &client, timeout).await?;
+    }
     let exit = change.run(client.remove_node(request.clone())).await?;
-    if exit == Exit::Ok && !args.plan.change.no_wait {
-        session.streams.note(next_step(&request));
+    if exit != Exit::Ok || args.plan.change.no_wait {
+        return Ok(exit);
+    }
+    session.streams.note(next_step(&request));
+    // The user may switch the machine off as soon as this command ends.
+    if plan.removes_coordinator
+        && coordinator::settled(session, &context, &client, timeout)
+            .await
+            .is_err()
+    {
+        session.streams.alert(format!("{name} may still be a coordinator. Before you switch it off, run on another machine: quorate coordinator list"));
+    }
+    if moves && !adds_first {
+        call(&context, LONG, client.change_coordinators(addition)).await?;
+        coordinator::settled(session, &context, &client, timeout).await?;
     }
     Ok(exit)
 }

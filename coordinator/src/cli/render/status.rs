@@ -125,6 +125,10 @@ fn heading(status: &ClusterStatus, etcd: &EtcdStatus, style: &Style) -> String {
             "  ... and {more} more (use -o wide to list all)\n"
         ));
     }
+    for postponed in &status.postponed {
+        let (work, reason) = (clean(&postponed.work), one_line(&postponed.reason));
+        out.push_str(&format!("  postponed: {work}: {reason}\n"));
+    }
     if !status.operation.is_empty() {
         let id = clean(&status.operation);
         out.push_str(&format!("  in progress: quorate operation watch {id}\n"));

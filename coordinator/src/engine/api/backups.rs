@@ -7,6 +7,7 @@ use crate::engine::state::ClusterRecord;
 use crate::spec::export;
 use crate::store::{Key, Transaction};
 use prost::Message;
+use quorate_planner::unattended::Work;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ const EXPORT_SECONDS: u32 = 30;
 /// A cluster with `backups`.
 pub struct Target {
     pub record: Arc<ClusterRecord>,
-    /// No operation runs, and etcd has a quorum.
+    /// No operation holds the backup back, and etcd has a quorum.
     pub is_ready: bool,
     /// Those of connected members, newest first.
     pub snapshots: Vec<(String, SnapshotInfo)>,
@@ -46,7 +47,8 @@ pub fn targets(shared: &Shared) -> Vec<Target> {
                     .any(|member| member.config.name == it.node)
         };
         Target {
-            is_ready: !snapshots::is_busy(shared, &record)
+            is_ready: (!snapshots::is_busy(shared, &record)
+                || shared.may_start(&record.name, Work::Backup))
                 && snapshots::can_take_snapshot(shared, &record),
             snapshots: lines
                 .filter(of_member)

@@ -9,7 +9,7 @@ mod tests;
 
 use crate::auth::NodeRecord;
 use crate::engine::agents::AgentState;
-use crate::engine::controllers::joins;
+use crate::engine::controllers::{joins, unattended};
 use crate::engine::observe::certificates::summary;
 use crate::engine::observe::{
     FRESH_AT_REST_MS, availability, components, facts_from, pace, storage, versions,
@@ -215,6 +215,7 @@ pub fn cluster_status(
         ]
         .concat(),
         version_notes: versions::notes(record, &agents),
+        postponed: unattended::describe(shared, &record.name),
         addons: components::addons(record, &agents, now),
         backups: super::backups::status(shared, record),
         joins: joins::describe(shared, record, desired, &facts)?,

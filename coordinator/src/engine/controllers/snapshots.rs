@@ -1,8 +1,9 @@
 //! Takes etcd snapshots on a schedule. Recent requests are kept in memory, because a new snapshot shows only in the
 //! member's next report.
 
-use crate::engine::execute::snapshots::{self, MemberView, due, is_busy, take};
+use crate::engine::execute::snapshots::{self, MemberView, due, take};
 use crate::engine::shared::Shared;
+use quorate_planner::unattended::Work;
 use quorate_proto::v1::{Problem, SnapshotInfo};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +50,9 @@ pub async fn run(shared: Arc<Shared>) {
             let Some(every) = record.spec.snapshots.every_seconds else {
                 continue;
             };
-            if tasks.len() >= MAX_CONCURRENT_CLUSTERS || is_busy(&shared, &record) {
+            if tasks.len() >= MAX_CONCURRENT_CLUSTERS
+                || !shared.may_start(&record.name, Work::Snapshot)
+            {
                 continue;
             }
             let members =

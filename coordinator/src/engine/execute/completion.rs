@@ -5,7 +5,7 @@ use crate::engine::events::progress::ProgressReporter;
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OperationRecord, OperationState, history};
 use crate::store::Key;
-use quorate_planner::model::{NodeName, StepKind};
+use quorate_planner::model::{Maintenance, MaintenanceStage, NodeName, StepKind};
 use quorate_planner::round;
 use quorate_proto::v1::Problem;
 use std::sync::Arc;
@@ -59,6 +59,30 @@ fn end_rollout(record: &mut ClusterRecord, view: &View, state: OperationState) {
     *update = update.restarted();
 }
 
+/// Records the nodes that a patch may have broken. One that ends before it installs anything has broken none.
+fn end_patch(record: &mut ClusterRecord, view: &View, state: OperationState) {
+    let maintenance = view.record.active.maintenance();
+    let Some(patch) = maintenance.filter(|patch| patch.action == Maintenance::Patch) else {
+        return;
+    };
+    if state == OperationState::Done {
+        return record.upkeep.failed_patch.clear();
+    }
+    // A cancelled window does not go on with other nodes.
+    record.upkeep.left_out.clear();
+    for node in patch.current() {
+        if (MaintenanceStage::Patched..MaintenanceStage::Uncordoned).contains(&node.stage)
+            || view.facts.is_running(StepKind::InstallPatches, &node.name)
+            || view
+                .facts
+                .failure(StepKind::InstallPatches, &node.name)
+                .is_some()
+        {
+            record.upkeep.failed_patch.insert(node.name.clone());
+        }
+    }
+}
+
 /// Stores the final record of an operation together with the cluster's record.
 pub async fn store(
     cx: &mut LoopState,
@@ -68,6 +92,7 @@ pub async fn store(
 ) -> Result<(), Problem> {
     record.operation = None;
     end_rollout(&mut record, view, operation.state);
+    end_patch(&mut record, view, operation.state);
     let detail = format!("{}: {}", operation.id, operation.state);
     let transaction = view
         .update(&record)

@@ -336,6 +336,7 @@ impl<'a> OrderBuilder<'a> {
             }
             Step::TidyCeph { .. } => Action::TidyCeph(TidyCeph {
                 rook_namespace: spec.storage.as_ref()?.rook_namespace()?.to_owned(),
+                only_noout: self.view.operation.is_some() || desired.shutdown().is_some(),
             }),
             Step::SetSans { .. } => Action::SetServingNames(SetServingNames {
                 names: desired.required_sans().into_iter().collect(),
@@ -374,7 +375,9 @@ impl<'a> OrderBuilder<'a> {
             )?,
             Step::ApproveServing { .. } => Action::ApproveServing(kubelet_names::approval(spec)),
             Step::Renew { node } => Action::RenewCertificates(RenewCertificates {
-                not_before_unix: desired.renewal()?.since_unix,
+                not_before_unix: desired
+                    .renewal()
+                    .map_or(self.view.now.unix(), |renewal| renewal.since_unix),
                 without_quorum: renewal::lacks_quorum(self.facts, desired, node),
             }),
         })

@@ -5,11 +5,13 @@
 mod tests;
 
 use super::{orders, query};
+use crate::engine::agents::AgentState;
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
 use crate::store::Transaction;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
@@ -37,7 +39,13 @@ pub fn is_busy(shared: &Shared, record: &ClusterRecord) -> bool {
 }
 
 pub fn members(shared: &Shared, record: &ClusterRecord) -> Vec<MemberView> {
-    let agents = shared.agents_of(record);
+    members_among(&shared.agents_of(record), record)
+}
+
+pub fn members_among(
+    agents: &BTreeMap<String, AgentState>,
+    record: &ClusterRecord,
+) -> Vec<MemberView> {
     let view = |node: &str| {
         let agent = agents.get(node)?;
         let report = agent.report.as_deref()?;

@@ -2,7 +2,6 @@
 
 use super::storage;
 use crate::engine::agents::AgentState;
-use crate::engine::mutex::lock;
 use crate::engine::names::at_most;
 use crate::engine::shared::Shared;
 use crate::spec::Spec;
@@ -39,7 +38,7 @@ pub fn surroundings(
     Surroundings {
         resolved: resolved.into_iter().cloned().collect(),
         dns_disabled: disabled.next_back() == Some(&Value::Bool(true)),
-        coordinators: lock(&shared.coordinators).group.clone(),
+        coordinators: Some(Group::of_coordinators(&shared.coordinator_facts())),
         ceph: storage::ceph(spec, storage::view(spec, agents, shared.now()))
             .as_ref()
             .map(storage::groups),

@@ -58,6 +58,7 @@ pub fn facts_from(
         past: &PastOrders::default(),
         verify_balancer: false,
         started_ms: shared.started_ms,
+        coordinators: shared.coordinator_facts(),
         storage: shared.storage.get(&record.name),
         now,
     };

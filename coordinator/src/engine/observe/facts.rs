@@ -78,6 +78,8 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         fencing_armed: isolation::armed(sources.record, sources.desired),
         orphaned_nodes: orphans::observe(sources, tracker),
         dns: dns(sources),
+        coordinators: sources.coordinators.clone(),
+        cordoned: cordoned(sources),
         config_changed: (sources.record.uploaded_documents.as_ref())
             .is_some_and(|it| *it != sources.record.spec.cluster.kubeadm_documents),
     }
@@ -98,6 +100,16 @@ fn dns(sources: &Sources<'_>) -> Observed<DnsFacts> {
             managed: view.managed,
         })
     })
+}
+
+fn cordoned(sources: &Sources<'_>) -> BTreeSet<NodeName> {
+    let servers = sources.desired.control_planes();
+    let agents = servers.filter_map(|node| sources.agents.get(&node.name.0));
+    let views = agents.filter_map(|agent| fresh_report(sources, agent)?.kube.as_ref());
+    let objects = views
+        .flat_map(|view| &view.nodes)
+        .filter(|node| node.unschedulable);
+    objects.map(|node| NodeName(node.name.clone())).collect()
 }
 
 fn untidy_ceph(sources: &Sources<'_>) -> Option<NodeName> {
@@ -207,6 +219,7 @@ const SINCE: &[(Capability, u32)] = &[
     (Capability::UpdateEtcd, 8),
     (Capability::Repair, 9),
     (Capability::Security, 10),
+    (Capability::ClearNoout, 12),
     (Capability::Storage, 11),
 ];
 

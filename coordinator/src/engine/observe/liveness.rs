@@ -35,9 +35,10 @@ pub fn observe(
     witnesses.leases.retain(|name, _| nodes.contains_key(name));
     witnesses.peers.retain(|name, _| nodes.contains_key(name));
     let off = !dead::is_enabled(sources.desired) && sources.record.out_of_service.is_empty();
-    // A cluster start and a reboot wait until the nodes are Ready, regardless of the dead node policy.
+    // A cluster start, a reboot and a maintenance window wait until the nodes are Ready, regardless of the dead node policy.
     let active = &sources.record.active;
     let off = off && active.shutdown().is_none() && active.maintenance().is_none();
+    let off = off && sources.record.spec.maintenance.window.is_none();
     if off || !sources.desired.has_kubernetes() {
         return;
     }

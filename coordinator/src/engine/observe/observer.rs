@@ -110,6 +110,7 @@ impl Observer {
             past: &self.past,
             verify_balancer: durable.operation.as_ref().is_some_and(is_apply),
             started_ms: shared.started_ms,
+            coordinators: shared.coordinator_facts(),
             storage: shared.storage.get(&self.cluster),
             now: durable.now,
         };

@@ -3,7 +3,7 @@
 use super::pace;
 use crate::engine::agents::AgentState;
 use crate::engine::state::{ClusterRecord, FindingsRecord};
-use quorate_planner::model::{DesiredState, NodeName, StorageCheck, Time};
+use quorate_planner::model::{CoordinatorFacts, DesiredState, NodeName, StorageCheck, Time};
 use quorate_planner::model::{MembershipChange, RunningStep, StepFailure};
 use quorate_proto::v1::NodeReport;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +30,7 @@ pub struct Sources<'a> {
     pub started_ms: u64,
     /// The last answer to a storage check.
     pub storage: Option<StorageCheck>,
+    pub coordinators: CoordinatorFacts,
     pub now: Time,
 }
 

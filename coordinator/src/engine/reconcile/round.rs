@@ -2,9 +2,8 @@
 
 use super::deadline::ProgressDeadline;
 use super::failure::{self, FailureCause};
-use crate::engine::controllers::due_operations::DueOperations;
-use crate::engine::controllers::purge::Purge;
-use crate::engine::controllers::{bookkeeping, joins, upkeep};
+use crate::engine::controllers::unattended::Unattended;
+use crate::engine::controllers::{bookkeeping, joins};
 use crate::engine::events::progress::ProgressReporter;
 use crate::engine::execute::interrupt::Interrupts;
 use crate::engine::execute::{LoopState, delivery, dispatch, failures, membership};
@@ -33,8 +32,7 @@ pub struct Reconciler {
     pub busy: Duration,
     interrupts: Interrupts,
     deadline: ProgressDeadline,
-    purge: Purge,
-    due_operations: DueOperations,
+    unattended: Unattended,
     seen_artifacts: Option<u64>,
 }
 
@@ -45,8 +43,7 @@ impl Reconciler {
             busy: Duration::ZERO,
             interrupts: Interrupts::default(),
             deadline: ProgressDeadline::default(),
-            purge: Purge::default(),
-            due_operations: DueOperations::default(),
+            unattended: Unattended::default(),
             seen_artifacts: None,
         }
     }
@@ -95,7 +92,11 @@ impl Reconciler {
             view.may_start_steps()
                 || (step.is_allowed_at_rest(view.desired.distribution) && !is_cancelled(view, step))
         };
-        let at_rest = round.at_rest.iter().filter(|_| view.operation.is_none());
+        let at_rest = round
+            .dead
+            .storage_check
+            .iter()
+            .filter(|_| view.operation.is_none());
         let steps: Vec<_> = round.steps.iter().filter(allowed).chain(at_rest).collect();
         changed |= dispatch::start(&mut self.cx, view, &steps).await?;
         if view.operation.is_some() && !changed {
@@ -109,18 +110,18 @@ impl Reconciler {
         let shared = Arc::clone(&self.cx.shared);
         let admission =
             operations::admission(&shared, COORDINATOR, |shared, name| shared.wake(name));
-        if let Some(node) = &round.dead.purge {
-            self.purge.run(&admission, view, node).await?;
-        }
         if bookkeeping::record_caught_up(&self.cx, view).await?
             || bookkeeping::record_images(&self.cx, view, &mut self.seen_artifacts).await?
             || joins::run(&mut self.cx, &admission, view, round).await?
+            || self
+                .unattended
+                .run(&mut self.cx, &admission, view, round)
+                .await?
         {
             return Ok(true);
         }
         let Some(operation) = operations::current(&view.record) else {
-            return Ok(self.due_operations.start_due(&admission, view).await?
-                || upkeep::run(&self.cx, &admission, view).await?);
+            return Ok(false);
         };
         let effect = operation
             .advance(&mut self.cx, view, &round.operation)
@@ -143,15 +144,7 @@ impl Reconciler {
             (Outcome::Working, None) if overdue => FailureCause::DeadlineExceeded(round),
             (Outcome::Stuck(_), Some(_)) | (Outcome::Working, _) => return Ok(()),
         };
-        // Repairs and patches limit their own attempts.
-        let is_upkeep =
-            view.record.active.repair().is_some() || view.record.active.maintenance().is_some();
-        if view.ordered_by() == COORDINATOR && !is_upkeep {
-            self.due_operations.back_off(view.now);
-            if view.record.active.removal().is_some() {
-                self.purge.back_off();
-            }
-        }
+        self.unattended.operation_failed(view);
         failure::fail(&mut self.cx, view, failure).await
     }
 }

@@ -200,6 +200,12 @@ pub struct UpkeepRecord {
     pub window_end_ms: u64,
     /// The nodes that the last window ended before. They go first in the next one.
     pub unpatched: BTreeSet<String>,
+    /// The nodes that could not be taken down in that window so far.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub left_out: BTreeSet<NodeName>,
+    /// The nodes that a patch has changed and not brought back. No window is used until another patch has succeeded.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub failed_patch: BTreeSet<NodeName>,
 }
 
 /// The fencing settings, under which nodes stop their own pods when they are isolated.

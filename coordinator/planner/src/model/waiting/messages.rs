@@ -35,6 +35,7 @@ pub(super) fn ability(skill: Capability) -> &'static str {
         Capability::DualStack => "give a node an address of each IP family",
         Capability::ProbeNetwork => "test the pod network",
         Capability::Repair => "repair or patch a node",
+        Capability::ClearNoout => "clear noout during an operation",
         Capability::Storage => "measure a volume drill",
         Capability::Security => "apply the security section or rotate keys",
         Capability::UpdateEtcd => "update etcd ahead of the control plane",

@@ -2,7 +2,8 @@
 
 use crate::health;
 use crate::model::{
-    Balancing, DesiredNode, DesiredState, Facts, NodeName, Observed, VirtualIpState,
+    Balancing, CoordinatorFacts, DesiredNode, DesiredState, Facts, NodeName, Observed,
+    VirtualIpState,
 };
 use crate::safety::quorum;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +28,13 @@ pub struct Group {
 }
 
 impl Group {
+    pub fn of_coordinators(coordinators: &CoordinatorFacts) -> Self {
+        Group {
+            up: coordinators.up.clone(),
+            needed: quorum::quorum(coordinators.voters),
+        }
+    }
+
     fn any_of<'a>(nodes: impl Iterator<Item = &'a DesiredNode>) -> Self {
         Group {
             up: nodes.map(|it| it.name.clone()).collect(),

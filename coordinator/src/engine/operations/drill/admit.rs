@@ -218,7 +218,7 @@ fn invalid(what: impl Into<String>) -> Problem {
 fn refusal(record: &ClusterRecord, blocker: &WaitReason) -> Problem {
     let name = &record.name;
     let problem = |code: Code| Problem::new(code, blocker.to_string()).at(name.clone());
-    if matches!(blocker, WaitReason::DownCostsQuorum { .. }) {
+    if blocker.is_quorum_loss() {
         return problem(Code::RefusedQuorumLoss).next(format!(
             "bring the other members up first: quorate status {name}"
         ));

@@ -8,10 +8,10 @@ use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::Entry;
 use quorate_planner::health::{self, reachable};
 use quorate_planner::model::{
-    ActiveOperation, Capability, DesiredNode, MaintainedNode, Maintenance, MaintenanceStage,
-    NodeMaintenance, NodeName, Time, WaitReason,
+    ActiveOperation, Capability, DesiredNode, Inputs, MaintainedNode, Maintenance,
+    MaintenanceStage, NodeMaintenance, NodeName, Time, WaitReason,
 };
-use quorate_planner::safety::outage::downtime;
+use quorate_planner::safety::outage::{downtime, schedulable_workers};
 use quorate_proto::v1::{ApplyResponse, Code, MaintenanceAction, MaintenanceRequest, Problem};
 use std::collections::BTreeSet;
 
@@ -90,14 +90,14 @@ pub fn evaluate(
             refusals.extend(nodes.iter().filter_map(|it| refusal(&seen, action, it)));
             for node in nodes.iter().filter(|_| action.may_reboot()) {
                 match downtime(&seen.facts, &seen.desired, node) {
-                    Some(reason) if request.accept_downtime => warnings.push(format!(
-                        "clients lose access while {} reboots: {reason}",
-                        node.name
-                    )),
+                    Some(reason) if request.accept_downtime => {
+                        warnings.push(format!("{}: {reason}", loss(&node.name, &reason)))
+                    }
                     Some(reason) => refusals.push(downtime_refusal(&node.name, &reason)),
                     None => {}
                 }
             }
+            warnings.extend(coordinator_warning(&seen, &nodes).filter(|_| action.may_reboot()));
             batches(&seen, nodes)
         }
     };
@@ -119,13 +119,28 @@ pub fn evaluate(
     })
 }
 
-/// The patch of a maintenance window. It leaves out the nodes that `quorate node patch` would refuse, and begins with those in `first`.
-pub fn scheduled(seen: &Observation, first: &BTreeSet<String>, until: Time) -> NodeMaintenance {
-    let Observation { facts, desired, .. } = seen;
-    let is_safe = |it: &&DesiredNode| {
-        refusal(seen, Maintenance::Patch, it).is_none() && downtime(facts, desired, it).is_none()
-    };
-    let mut batches = batches(seen, desired.nodes.iter().filter(is_safe).collect());
+/// The patch of `nodes` in a maintenance window. It begins with those in `first`, and no batch has all the workers.
+pub fn scheduled(
+    seen: &Observation,
+    nodes: &BTreeSet<NodeName>,
+    first: &BTreeSet<String>,
+    until: Time,
+) -> NodeMaintenance {
+    let (facts, desired, now) = (&seen.facts, &seen.desired, seen.now);
+    let spare = schedulable_workers(Inputs {
+        facts,
+        desired,
+        now,
+    })
+    .skip(1)
+    .count();
+    let nodes = desired
+        .nodes
+        .iter()
+        .filter(|node| nodes.contains(&node.name));
+    let whole = batches(seen, nodes.collect());
+    let parts = whole.iter().flat_map(|batch| batch.chunks(spare.max(1)));
+    let mut batches = Vec::from_iter(parts.map(<[_]>::to_vec));
     batches.sort_by_key(|batch| !batch.iter().any(|it| first.contains(&it.name.0)));
     NodeMaintenance {
         action: Maintenance::Patch,
@@ -136,11 +151,11 @@ pub fn scheduled(seen: &Observation, first: &BTreeSet<String>, until: Time) -> N
     }
 }
 
-/// Servers and load balancers go one at a time, and the workers follow as they do in an upgrade.
+/// Servers, load balancers and coordinators go one at a time, and the workers follow as they do in an upgrade.
 fn batches(seen: &Observation, nodes: Vec<&DesiredNode>) -> Vec<Vec<MaintainedNode>> {
-    let (single, mut workers): (Vec<_>, Vec<_>) = nodes
-        .into_iter()
-        .partition(|it| it.is_server() || it.balancer);
+    let (single, mut workers): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| {
+        node.is_server() || node.balancer || seen.facts.coordinators.machines.contains(&node.name)
+    });
     // A storage check approves one node, on the condition that all others run.
     let size = match seen.desired.storage {
         true => 1,
@@ -163,6 +178,16 @@ fn batches(seen: &Observation, nodes: Vec<&DesiredNode>) -> Vec<Vec<MaintainedNo
     batches
         .map(|it| it.into_iter().map(maintained).collect())
         .collect()
+}
+
+fn coordinator_warning(seen: &Observation, nodes: &[&DesiredNode]) -> Option<String> {
+    let machines = &seen.facts.coordinators.machines;
+    let affected = nodes.iter().filter(|node| machines.contains(&node.name));
+    let names = Vec::from_iter(affected.map(|node| node.name.0.as_str())).join(", ");
+    (!names.is_empty()).then(|| match machines.len() {
+        1 => format!("{names} has the only coordinator, so the operation pauses while it reboots"),
+        _ => format!("a coordinator runs on {names}; if it leads, quorate pauses until another has taken over"),
+    })
 }
 
 fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Option<Problem> {
@@ -207,12 +232,19 @@ fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Optio
     )
 }
 
+fn loss(node: &NodeName, reason: &WaitReason) -> String {
+    match matches!(reason, WaitReason::CoordinatorsLoseQuorum { .. }) {
+        true => format!("no coordinator would serve while {node} reboots"),
+        false => format!("clients would lose access while {node} reboots"),
+    }
+}
+
 fn downtime_refusal(node: &NodeName, reason: &WaitReason) -> Problem {
-    let code = match matches!(reason, WaitReason::DownCostsQuorum { .. }) {
-        true => Code::RefusedQuorum,
+    let code = match reason.is_quorum_loss() {
+        true => Code::RefusedQuorumLoss,
         false => Code::RefusedDowntime,
     };
-    Problem::new(code, format!("clients would lose access while {node} reboots"))
+    Problem::new(code, loss(node, reason))
         .at(node.0.clone())
         .because(reason.to_string())
         .next("quorate status names the single points of failure; to reboot it anyway, add --accept-downtime")

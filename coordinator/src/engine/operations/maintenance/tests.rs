@@ -68,7 +68,7 @@ async fn a_reboot_that_costs_the_endpoint_or_the_quorum_is_refused() {
     };
     run(&engine, accepted).await.expect("admitted");
     power_off(&world, &["n3"]).await;
-    assert_code(run(&engine, reboot("n2")).await, "refused-quorum");
+    assert_code(run(&engine, reboot("n2")).await, "refused-quorum-loss");
     assert_code(run(&engine, reboot("n3")).await, "refused-unreachable");
     assert_code(run(&engine, reboot("n9")).await, "not-found-node");
     assert_eq!(recipients(&world, "reboot"), ["n1"]);

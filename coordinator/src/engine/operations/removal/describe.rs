@@ -7,7 +7,7 @@ use crate::engine::operations::plan;
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
 use crate::spec::file::Mode;
-use quorate_planner::model::{NodeName, Removal};
+use quorate_planner::model::{Facts, NodeName, Removal};
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::{PlanRemovalResponse, Problem, QuorumEffect, RemovalRequest};
 
@@ -33,6 +33,9 @@ fn try_plan(
         successor: successor(&proposal.removal),
         revision: proposal.entry.value.revision,
         refusals: proposal.refusals.clone(),
+        removes_coordinator: proposal
+            .removal
+            .removes_coordinator(&proposal.observation.facts),
         ..PlanRemovalResponse::default()
     };
     if answer.refusals.is_empty() {
@@ -106,7 +109,33 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
         ));
     }
     warnings.extend(even_voters_warning(updated, removal));
+    if removal.removes_coordinator(&proposal.observation.facts) {
+        warnings.push(coordinator_warning(&proposal.observation.facts, removal));
+    }
     warnings
+}
+
+fn coordinator_warning(facts: &Facts, removal: &Removal) -> String {
+    let (node, machines) = (&removal.node, &facts.coordinators.machines);
+    let others = machines.iter().filter(|other| *other != node);
+    let others = Vec::from_iter(others.map(|other| other.0.as_str()));
+    let mut text = format!(
+        "{node} stops being a coordinator, which leaves {}",
+        others.join(", ")
+    );
+    if others.len() < 2 || (others.len() == 2 && facts.coordinators.voters > 0) {
+        text += ", with no failure to spare";
+    }
+    if !removal.dead {
+        text += "; keep its machine running until `quorate coordinator list` no longer has it";
+    }
+    match &removal.replacement {
+        Some(new) if others.contains(&new.0.as_str()) => text,
+        Some(new) => format!(
+            "{text}. {new} takes over the role only with --move-coordinator, or with: quorate coordinator add {new}"
+        ),
+        None => format!("{text}. To add another: quorate coordinator add NODE"),
+    }
 }
 
 fn even_voters_warning(updated: &ClusterRecord, removal: &Removal) -> Option<String> {

@@ -29,12 +29,33 @@ pub fn refusals(case: &Case<'_>) -> Vec<Problem> {
     problems.extend(balancer(case));
     problems.extend(quorum(case));
     problems.extend(last_control_plane(case));
+    problems.extend(coordinators(case));
     problems.extend(halted_rollout(case));
     problems
 }
 
 pub fn name<'a>(case: &'a Case<'_>) -> &'a str {
     &case.node.config.name
+}
+
+fn coordinators(case: &Case<'_>) -> Option<Problem> {
+    let reason = safety::outage::removal_costs_coordinators(case.facts, &case.removal.node)
+        .filter(|_| case.removal.removes_coordinator(case.facts))?;
+    let (code, next) = match reason.is_quorum_loss() {
+        true => (
+            Code::RefusedQuorumLoss,
+            "bring back or remove the lost coordinators first: quorate coordinator list",
+        ),
+        false => (
+            Code::RefusedCoordinators,
+            "as an admin, add another first: quorate coordinator add NODE",
+        ),
+    };
+    Some(
+        Problem::new(code, reason.to_string())
+            .at(name(case))
+            .next(next),
+    )
 }
 
 /// A replacement would join with the version and the settings that the rollout has failed to bring to the others.

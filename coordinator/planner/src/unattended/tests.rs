@@ -1,0 +1,97 @@
+use super::*;
+use crate::model::{CoordinatorFacts, Facts, Observed};
+use crate::testing::*;
+
+fn backlog(works: &[Work], for_ms: u64) -> Backlog {
+    let due = Due {
+        since: Time(LATER.0 - for_ms),
+        nodes: [(name("n2"), Vec::new())].into(),
+    };
+    Backlog {
+        due: works.iter().map(|work| (*work, due.clone())).collect(),
+        ..Backlog::default()
+    }
+}
+
+const LATER: Time = Time(NOW.0 + AFTER_FAILURE_MS);
+
+fn agenda(facts: &Facts, backlog: &Backlog) -> Agenda {
+    choose(inputs(facts, &desired(3), LATER), backlog)
+}
+
+#[test]
+fn protective_work_gives_way_to_an_operation_only_for_a_while() {
+    use Work::*;
+    let mut facts = healthy(3);
+    facts.untidy_ceph = Some(name("n1"));
+    let after = |ms| {
+        let due = backlog(
+            &[Snapshot, Backup, Renewal, CephCleanup, Defragmentation],
+            ms,
+        );
+        agenda(
+            &facts,
+            &Backlog {
+                operation_runs: true,
+                ..due
+            },
+        )
+    };
+    assert_eq!(after(PATIENCE_MS - 1).postponed.len(), 5);
+    let late = after(PATIENCE_MS);
+    assert_eq!(late.background, [Snapshot, Backup].into());
+    assert_eq!(kinds(&late.steps), [StepKind::Renew, StepKind::TidyCeph]);
+    assert_eq!(late.postponed, [(Defragmentation, Hold::Busy)].into());
+}
+
+#[test]
+fn a_peer_that_does_not_serve_only_delays_a_renewal() {
+    let mut facts = healthy(3);
+    health_mut(&mut facts, 2).serving = false;
+    let after = |ms| agenda(&facts, &backlog(&[Work::Renewal], ms));
+    assert_eq!(
+        after(0).postponed[&Work::Renewal].to_string(),
+        "etcd member n3 is not serving"
+    );
+    assert_eq!(after(PATIENCE_MS).steps, [Step::Renew { node: name("n2") }]);
+}
+
+#[test]
+fn a_failure_delays_only_its_own_kind() {
+    let mut due = backlog(&[Work::EndpointRepair, Work::Renewal], 0);
+    due.setbacks
+        .insert(Work::EndpointRepair, Setback::Failed(LATER));
+    let chosen = agenda(&healthy(3), &due);
+    assert_eq!(chosen.operation, Some((Work::Renewal, names(&["n2"]))));
+    assert_eq!(
+        chosen.postponed,
+        [(Work::EndpointRepair, Hold::Backoff(60))].into()
+    );
+}
+
+#[test]
+fn a_patch_needs_a_whole_cluster_and_spares_the_only_coordinator() {
+    let (mut facts, mut due) = (healthy(3), backlog(&[Work::Patch], 0));
+    node_mut(&mut facts, "n2").boot_id = Observed::Known("boot".into());
+    assert!(agenda(&facts, &due).operation.is_some());
+    let held = |hold: Hold| Agenda {
+        postponed: [(Work::Patch, hold)].into(),
+        ..Agenda::default()
+    };
+    facts.coordinators = CoordinatorFacts {
+        machines: names(&["n2"]),
+        up: names(&["n2"]),
+        voters: 0,
+    };
+    assert_eq!(
+        agenda(&facts, &due),
+        held(WaitReason::LastCoordinator(name("n2")).into())
+    );
+    disconnect(&mut facts, "n3");
+    assert_eq!(
+        agenda(&facts, &due),
+        held(WaitReason::NodeDown(name("n3")).into())
+    );
+    due.failed_patch = names(&["n1"]);
+    assert_eq!(agenda(&facts, &due), held(Hold::FailedPatch(name("n1"))));
+}

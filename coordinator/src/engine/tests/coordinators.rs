@@ -1,0 +1,77 @@
+//! Operations on machines that have coordinators.
+
+use super::*;
+use crate::engine::shared::CoordinatorsStatus;
+use quorate_planner::model::{CoordinatorFacts, NodeName};
+use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest};
+
+fn report(engine: &Engine, machines: &[&str], up: &[&str]) {
+    let set = |names| owned(names).into_iter().map(NodeName).collect();
+    let facts = CoordinatorFacts {
+        machines: set(machines),
+        up: set(up),
+        voters: machines.len(),
+    };
+    engine.report_coordinators(CoordinatorsStatus {
+        facts,
+        notices: Vec::new(),
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reboot_keeps_the_quorum_of_the_coordinators() {
+    let (world, _, engine) = bootstrap(World::new(&THREE), file(3, false)).await;
+    let reboot = || MaintenanceRequest {
+        action: MaintenanceAction::Reboot.into(),
+        nodes: owned(&["n2", "n3"]),
+        ..Default::default()
+    };
+    report(&engine, &THREE, &["n1", "n3"]);
+    assert_code(
+        engine.maintain_nodes(WHO, reboot()).await,
+        "refused-quorum-loss",
+    );
+
+    report(&engine, &THREE, &THREE);
+    let started = engine
+        .maintain_nodes(WHO, reboot())
+        .await
+        .expect("admitted");
+    report(&engine, &THREE, &["n1", "n3"]);
+    sleep_secs(120).await;
+    assert_eq!(
+        recipients(&world, "reboot"),
+        ["n2"],
+        "its coordinator is not back"
+    );
+    assert_contains(&wait_reasons(&engine).await, "without n3, the coordinators");
+    report(&engine, &THREE, &THREE);
+    done(&engine, &started.operation).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removal_names_the_coordinator_and_spares_the_last() {
+    let (_world, _, engine) = bootstrap(World::new(&THREE), file(3, false)).await;
+    report(&engine, &["n3"], &["n3"]);
+    assert_code(
+        engine.remove_node(WHO, removal("n3")).await,
+        "refused-coordinators",
+    );
+    report(&engine, &THREE, &["n1", "n3"]);
+    assert_code(
+        engine.remove_node(WHO, removal("n3")).await,
+        "refused-quorum-loss",
+    );
+
+    report(&engine, &["n1", "n3"], &["n1", "n3"]);
+    let plan = engine
+        .plan_removal(WHO, removal("n3"))
+        .await
+        .expect("a plan");
+    assert!(plan.removes_coordinator);
+    assert_contains(
+        &plan.warnings.concat(),
+        "n3 stops being a coordinator, which leaves n1",
+    );
+    remove(&engine, removal("n3")).await;
+}
