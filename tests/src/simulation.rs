@@ -7,10 +7,11 @@
 //!   and fencing, and `storage` the answers to storage checks. `agent` runs the agent, and its orders step by step.
 //! - Coordinators: `coordinator` is the process, `site` its disk, `failover` restores a second one, and `network` connects the agents.
 //! - Scenarios: a `scenario` has a `cluster` and `goals`. The `operator` pursues them with `requests` and manual `interventions`, in spite
-//!   of `faults`.
+//!   of `faults`. Some end with an `absence` of the operator.
 //! - Verdict: `checks` holds the invariants, `outcome` the result of the goals, `broken` the coordinators that must violate them, and
 //!   `coverage` the operations and crash points that were reached.
 
+mod absence;
 mod agent;
 #[cfg(test)]
 mod broken;

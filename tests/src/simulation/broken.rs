@@ -3,10 +3,12 @@
 
 use quorate_planner::membership;
 use quorate_planner::model::{
-    ChangeKind, DesiredState, Facts, MemberList, MembershipChange, MembershipDecision,
-    MembershipStep, Observed, Step, StepKind, Time,
+    ActiveOperation, Advance, ChangeKind, Decision, DesiredState, Facts, Inputs, KeyPart, KeyStage,
+    MemberList, MembershipChange, MembershipDecision, MembershipStep, Observed, Step, StepKind,
+    Time,
 };
 use quorate_planner::round::{self, Round};
+use quorate_planner::unattended::{self, Agenda, Backlog, Work};
 
 /// The planner does not see joins that are in flight.
 pub fn without_serialization(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
@@ -68,6 +70,64 @@ pub fn without_turns(facts: &Facts, desired: &DesiredState, now: Time) -> Round 
         round.steps = all.map(|node| Step::UpdateControlPlane { node }).collect();
     }
     round
+}
+
+/// All members are repaired at once.
+pub fn without_turns_in_repairs(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+    let mut round = round::next(facts, desired, now);
+    if round
+        .steps
+        .iter()
+        .any(|step| step.kind() == StepKind::Repair)
+    {
+        let all = desired.etcd_members().map(|node| node.name.clone());
+        round.steps = all
+            .map(|node| Step::Repair { node, signer: None })
+            .collect();
+    }
+    round
+}
+
+/// New keys sign before the last server accepts them.
+pub fn without_trust(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+    let mut round = round::next(facts, desired, now);
+    if let Some(ActiveOperation::KeyRotation(rotation)) = &desired.operation
+        && (rotation.stage, rotation.part, rotation.todo.len())
+            == (KeyStage::Trust, Some(KeyPart::Servers), 1)
+    {
+        round.operation = Decision::default().advance_if_idle(Advance::Complete);
+    }
+    round
+}
+
+/// A maintenance window patches every worker that it can reach.
+pub fn without_spares(cx: Inputs<'_>, backlog: &Backlog) -> Agenda {
+    let mut agenda = unattended::choose(cx, backlog);
+    if backlog.due.contains_key(&Work::Patch) {
+        let workers = cx
+            .desired
+            .nodes
+            .iter()
+            .filter(|node| node.worker && cx.facts.node(&node.name).connected);
+        agenda.operation = Some((Work::Patch, workers.map(|node| node.name.clone()).collect()));
+    }
+    agenda
+}
+
+/// The rollout takes the patch of a window for one that an operator has requested.
+pub fn without_window(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+    let mut attended = desired.clone();
+    if let Some(ActiveOperation::Maintenance(patch)) = &mut attended.operation {
+        patch.until = None;
+    }
+    round::next(facts, &attended, now)
+}
+
+/// This work gives way to an operation for ever.
+pub fn without_deadline(work: Work, cx: Inputs<'_>, backlog: &Backlog) -> Agenda {
+    let mut patient = backlog.clone();
+    patient.due.entry(work).and_modify(|due| due.since = cx.now);
+    unattended::choose(cx, &patient)
 }
 
 /// The rollout takes every other API server for ready, so it admits any control plane.

@@ -6,7 +6,7 @@ use super::site::{SITES, Site};
 use quorate::backup::discard_work_in_progress;
 use quorate::engine::Engine;
 use quorate::engine::agents::AgentEvent;
-use quorate::engine::shared::{Decide, Shared};
+use quorate::engine::shared::{Choose, Decide, Shared};
 use quorate::engine::state::ArtifactChoice;
 use quorate::engine::state::desired::ArtifactNeeds;
 use quorate::store::{Store, StoreError};
@@ -25,6 +25,7 @@ pub struct Coordinator {
     world: Arc<World>,
     at: usize,
     decide: Option<Decide>,
+    choose: Option<Choose>,
     engine: Mutex<Option<Arc<Engine>>>,
 }
 
@@ -34,10 +35,10 @@ pub struct Coordinators {
 }
 
 impl Coordinators {
-    pub fn new(world: &Arc<World>, decide: Option<&Decide>) -> Arc<Self> {
+    pub fn new(world: &Arc<World>, decide: Option<&Decide>, choose: Option<Choose>) -> Arc<Self> {
         Arc::new(Coordinators {
             world: Arc::clone(world),
-            all: std::array::from_fn(|at| Coordinator::new(world, at, decide)),
+            all: std::array::from_fn(|at| Coordinator::new(world, at, decide, choose)),
         })
     }
 
@@ -75,11 +76,17 @@ impl ArtifactChoice for NoArtifacts {
 }
 
 impl Coordinator {
-    fn new(world: &Arc<World>, at: usize, decide: Option<&Decide>) -> Arc<Self> {
+    fn new(
+        world: &Arc<World>,
+        at: usize,
+        decide: Option<&Decide>,
+        choose: Option<Choose>,
+    ) -> Arc<Self> {
         let coordinator = Arc::new(Coordinator {
             world: Arc::clone(world),
             at,
             decide: decide.cloned(),
+            choose,
             engine: Mutex::default(),
         });
         tokio::spawn(Arc::clone(&coordinator).step_down());
@@ -130,10 +137,11 @@ impl Coordinator {
                 u128::from(state.random.next()) << 16 | u128::from(state.model.next_id() & 0xffff);
             Ulid::from_parts(now, random)
         }));
-        let shared = match &self.decide {
+        let mut shared = match &self.decide {
             Some(decide) => shared.with_decide(Arc::clone(decide)),
             None => shared,
         };
+        shared.choose = self.choose.unwrap_or(shared.choose);
         match Engine::start_with(shared, events) {
             Ok(engine) => {
                 self.set(Some(engine));

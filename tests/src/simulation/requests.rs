@@ -375,8 +375,12 @@ async fn newest(engine: &Engine) -> Result<String, Problem> {
 }
 
 async fn apply(engine: &Engine, cluster: &Cluster) -> Result<ApplyResponse, Problem> {
+    apply_file(engine, cluster.file()).await
+}
+
+pub async fn apply_file(engine: &Engine, file: String) -> Result<ApplyResponse, Problem> {
     let plan = PlanRequest {
-        file: cluster.file(),
+        file,
         ..PlanRequest::default()
     };
     let shown = engine.plan(WHO, plan.clone()).await?;

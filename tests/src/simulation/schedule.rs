@@ -1,5 +1,6 @@
 //! Runs one schedule, from its seed to its verdict.
 
+use super::absence::Absence;
 use super::cluster::{Cluster, Topology, address_of};
 use super::coordinator::Coordinators;
 use super::coverage::Coverage;
@@ -13,7 +14,7 @@ use super::scenario::Scenario;
 use super::site::SITES;
 use super::storage::Answer;
 use super::{World, agent, faults, kubelets};
-use quorate::engine::shared::Decide;
+use quorate::engine::shared::{Choose, Decide};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -34,6 +35,10 @@ pub struct Options {
     pub keep_trace: bool,
     /// Replaces the planner.
     pub decide: Option<Decide>,
+    /// Replaces the choice of unattended work.
+    pub choose: Option<Choose>,
+    /// How a given scenario ends.
+    pub absence: Option<Absence>,
     /// Replaces the scenario of the seed.
     pub scenario: Option<Scenario>,
 }
@@ -103,7 +108,7 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
     if first.has_kubernetes() {
         tokio::spawn(kubelets::run(Arc::clone(&world)));
     }
-    let coordinators = Coordinators::new(&world, options.decide.as_ref());
+    let coordinators = Coordinators::new(&world, options.decide.as_ref(), options.choose);
     coordinators.start();
     let operator = Operator {
         world: Arc::clone(&world),
@@ -148,6 +153,15 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
                 describe(&world, &coordinators, last).await
             )),
         }
+    }
+    // A restore may still be to come, and would abandon the operations.
+    let drawn = Absence::of(seed, last).filter(|_| options.scenario.is_none());
+    let is_calm = !fails_over && world.lock().checks.violations().is_empty();
+    if let Some(absence) = options.absence.or(drawn).filter(|_| is_calm)
+        && let Some(engine) = coordinators.engine()
+        && let Err(violation) = absence.run(&world, &engine, last).await
+    {
+        world.violated(violation);
     }
     for site in &world.sites {
         let active = world.active_site().is_some_and(|it| std::ptr::eq(it, site));

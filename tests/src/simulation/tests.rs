@@ -1,5 +1,6 @@
 //! Runs schedules with the ordinary tests, and proves that the checks detect broken coordinators.
 
+use super::absence::Absence;
 use super::broken;
 use super::checks::{Checks, Membership, Voter};
 use super::cluster::{BALANCER, Balancing, Cluster, Policy, Topology};
@@ -9,8 +10,9 @@ use super::scenario::Scenario;
 use super::schedule::{Options, run};
 use quorate_planner::model::{DesiredState, Facts, Time};
 use quorate_planner::round::Round;
+use quorate_planner::unattended::Work;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{AddMember, Order};
+use quorate_proto::v1::{AddMember, ClusterKey, Order, RotationIntent};
 use std::sync::Arc;
 use ulid::Ulid;
 
@@ -80,6 +82,11 @@ fn assert_caught(
         scenario: Some(scenario),
         ..Options::default()
     };
+    assert_violates(&options, expected);
+}
+
+#[track_caller]
+fn assert_violates(options: &Options, expected: &str) {
     let found = LIKELY.into_iter().chain(1..=SEEDS).find(|seed| {
         let report = run(*seed, &scratch(), options.clone()).expect("run");
         report.violations.iter().any(|it| it.contains(expected))
@@ -121,6 +128,56 @@ fn a_rollout_that_takes_a_second_server_down_is_caught() {
     assert_caught(broken::without_turns, upgrade, "are updated at once");
     let scenario = reconfiguration(Balancing::None);
     assert_caught(broken::without_turns, scenario, "are updated at once");
+}
+
+#[test]
+fn members_that_are_defragmented_together_are_caught() {
+    let scenario = etcd().then(Operation::Repair, vec![Goal::Repair { full: false }]);
+    assert_caught(
+        broken::without_turns_in_repairs,
+        scenario,
+        "are updated at once",
+    );
+}
+
+#[test]
+fn a_key_that_signs_too_early_is_caught() {
+    let goal = Goal::Keys(RotationIntent::Unspecified, vec![ClusterKey::EtcdCa]);
+    assert_caught(
+        broken::without_trust,
+        etcd().then(Operation::RotateKeys, vec![goal]),
+        "would refuse",
+    );
+}
+
+#[test]
+fn a_window_that_takes_what_cannot_be_spared_is_caught() {
+    for (nodes, expected) in [
+        (&["n1", "w1"][..], "the workers cannot spare"),
+        (&["n1", "w1", "w2"], "is down"),
+    ] {
+        let options = Options {
+            decide: Some(Arc::new(broken::without_window)),
+            choose: Some(broken::without_spares),
+            scenario: Some(Scenario::new(Cluster::new(Topology::Stacked, nodes))),
+            absence: Some(Absence::Window),
+            ..Options::default()
+        };
+        assert_violates(&options, expected);
+    }
+}
+
+#[test]
+fn work_that_an_operation_holds_back_for_ever_is_caught() {
+    let mut options = Options {
+        scenario: Some(Scenario::new(Cluster::new(Topology::Etcd, &["n1"]))),
+        absence: Some(Absence::StuckOperation),
+        ..Options::default()
+    };
+    options.choose = Some(|cx, backlog| broken::without_deadline(Work::Snapshot, cx, backlog));
+    assert_violates(&options, "holds back the snapshots");
+    options.choose = Some(|cx, backlog| broken::without_deadline(Work::Renewal, cx, backlog));
+    assert_violates(&options, "holds back the renewal");
 }
 
 #[test]

@@ -1,0 +1,164 @@
+//! Leaves a cluster that has converged to the coordinator, and checks what that does unattended.
+
+use super::cluster::{Cluster, Policy};
+use super::requests::apply_file;
+use super::{POLL, World};
+use quorate::engine::Engine;
+use std::collections::BTreeSet;
+
+const MINUTE_MS: u64 = 60_000;
+/// The manual promises 30 minutes, after which the work itself takes a moment.
+const HELD_BACK_AT_MOST_MS: u64 = 35 * MINUTE_MS;
+/// The coordinator may have decided on a drain before it could know of a loss.
+const NOTICED_WITHIN_MS: u64 = MINUTE_MS;
+const TEN_MONTHS_SECONDS: i64 = 300 * 86_400;
+
+#[derive(Clone, Copy, Debug)]
+pub enum Absence {
+    /// Every node has updates, a maintenance window opens, and a machine may be lost before or during it.
+    Window,
+    /// An apply waits for a machine that never comes, while a snapshot and a renewal are due.
+    StuckOperation,
+}
+
+impl Absence {
+    /// Few schedules have one, because they last long.
+    pub fn of(seed: u64, cluster: &Cluster) -> Option<Self> {
+        match seed % 100 {
+            _ if cluster.stopped || cluster.policy == Policy::Purge => None,
+            13 => Some(Absence::StuckOperation),
+            rest => (rest % 10 == 4).then_some(Absence::Window),
+        }
+    }
+
+    /// Returns the first violation.
+    pub async fn run(
+        self,
+        world: &World,
+        engine: &Engine,
+        cluster: &Cluster,
+    ) -> Result<(), String> {
+        world.trace(&format!("the operator is away: {self:?}"));
+        world.lock().checks.expect_removal(None);
+        match self {
+            Absence::Window => window(world, engine, cluster).await,
+            Absence::StuckOperation => stuck_operation(world, engine, cluster.clone()).await,
+        }
+    }
+}
+
+async fn window(world: &World, engine: &Engine, cluster: &Cluster) -> Result<(), String> {
+    let opens = world.now_ms() / MINUTE_MS + 3;
+    let at = |minute: u64| format!("{:02}:{:02}", minute / 60 % 24, minute % 60);
+    let file = format!(
+        "{}maintenance: {{window: {}-{}}}\n",
+        cluster.file(),
+        at(opens),
+        at(opens + 60)
+    );
+    apply_file(engine, file)
+        .await
+        .map_err(|problem| problem.to_string())?;
+    for name in &cluster.nodes {
+        world.machine(name, |machine| machine.wear.updates = Some(true));
+    }
+    let ends_ms = (opens + 3) * MINUTE_MS;
+    let victim = world.lock().random.pick(&cluster.nodes).clone();
+    let lost_ms = world
+        .lock()
+        .random
+        .between(opens * MINUTE_MS - 90_000, (opens + 2) * MINUTE_MS);
+    let (members, mut before) = (cluster.members(), out_of_service(world, cluster));
+    let groups = [
+        ("etcd members", members.len() / 2 + 1, members),
+        ("servers", 1, cluster.servers()),
+        ("workers", 1, cluster.named('w')),
+    ];
+    while world.now_ms() < ends_ms {
+        tokio::time::sleep(POLL).await;
+        let now_ms = world.now_ms();
+        if now_ms >= lost_ms
+            && !world.machine(&victim, |machine| {
+                std::mem::replace(&mut machine.gone, true)
+            })
+        {
+            world.fault("a machine is lost while unattended", &victim);
+            world.power_off(&victim);
+        }
+        let mut out = out_of_service(world, cluster);
+        out.retain(|name| *name != victim || now_ms < lost_ms);
+        for taken in out.difference(&before) {
+            if now_ms >= lost_ms + NOTICED_WITHIN_MS {
+                return Err(format!(
+                    "unattended work takes {taken} while {victim} is down"
+                ));
+            }
+            for (what, needed, group) in &groups {
+                if group.contains(taken)
+                    && group.iter().filter(|name| !out.contains(*name)).count() < *needed
+                {
+                    return Err(format!(
+                        "unattended work takes {taken}, which the {what} cannot spare"
+                    ));
+                }
+            }
+        }
+        before = out;
+    }
+    Ok(())
+}
+
+/// The nodes that are off or cordoned.
+fn out_of_service(world: &World, cluster: &Cluster) -> BTreeSet<String> {
+    let model = &world.lock().model;
+    let is_out = |name: &&String| {
+        let object = model.kubernetes.nodes.get(*name);
+        !model.nodes[*name].alive || object.is_some_and(|object| object.node.unschedulable)
+    };
+    cluster.nodes.iter().filter(is_out).cloned().collect()
+}
+
+async fn stuck_operation(
+    world: &World,
+    engine: &Engine,
+    mut cluster: Cluster,
+) -> Result<(), String> {
+    let servers = BTreeSet::from_iter([cluster.members(), cluster.servers()].concat());
+    cluster.nodes.push(
+        if cluster.has_kubernetes() {
+            "w9"
+        } else {
+            "n19"
+        }
+        .to_owned(),
+    );
+    apply_file(engine, cluster.file())
+        .await
+        .map_err(|problem| problem.to_string())?;
+    world.lock().least_report_ms = 2_500;
+    // A snapshot that has begun ends first.
+    world.sleep(MINUTE_MS, MINUTE_MS).await;
+    let old_unix = (world.now_ms() / 1_000).cast_signed() - TEN_MONTHS_SECONDS;
+    for name in &servers {
+        world.machine(name, |machine| {
+            (machine.issued_unix, machine.snapshots) = (old_unix, Vec::new())
+        });
+    }
+    world
+        .sleep(HELD_BACK_AT_MOST_MS, HELD_BACK_AT_MOST_MS)
+        .await;
+    let machines = &world.lock().model.nodes;
+    if servers
+        .iter()
+        .all(|name| machines[name].snapshots.is_empty())
+    {
+        return Err("an operation holds back the snapshots".to_owned());
+    }
+    match servers
+        .iter()
+        .find(|name| machines[*name].issued_unix == old_unix)
+    {
+        Some(name) => Err(format!("an operation holds back the renewal of {name}")),
+        None => Ok(()),
+    }
+}
