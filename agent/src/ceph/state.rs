@@ -7,8 +7,8 @@ use quorate_proto::v1::Problem;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// All queries in one call of the toolbox.
-const QUERIES: &str = "for query in status 'osd dump' 'osd df tree' 'node ls mon' 'pg dump pgs_brief' 'config-key dump quorate/'; do \
+/// All queries in one call of the toolbox. `node ls osd` has the host names of `osd metadata`, without its kilobytes for each OSD.
+const QUERIES: &str = "for query in status 'osd dump' 'osd df tree' 'node ls mon' 'node ls osd' 'pg dump pgs_brief' 'config-key dump quorate/'; do \
     ceph $query --format json || exit; done";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,12 +38,21 @@ pub struct State {
 pub struct Osd {
     /// Its host in the CRUSH map.
     pub host: String,
+    /// Where it last started, if that is not `host`. For a portable OSD, Rook puts the name of its claim into the CRUSH map.
+    pub runs_on: Option<String>,
     pub uuid: String,
     pub up: bool,
     pub out: bool,
     pub noout: bool,
     pub size_kb: u64,
     pub used_kb: u64,
+}
+
+impl Osd {
+    /// The machine whose loss stops it.
+    pub fn machine(&self) -> &str {
+        self.runs_on.as_deref().unwrap_or(&self.host)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,9 +94,10 @@ impl State {
 
     /// `None` if an answer is missing.
     pub fn parse(answers: &str) -> Option<State> {
-        let answers = serde_json::Deserializer::from_str(answers).into_iter::<Value>();
+        let answers = with_finite_numbers(answers);
+        let answers = serde_json::Deserializer::from_str(&answers).into_iter::<Value>();
         let answers: Vec<Value> = answers.collect::<Result<_, _>>().ok()?;
-        let [status, map, tree, monitors, groups, keys] = &answers[..] else {
+        let [status, map, tree, monitors, machines, groups, keys] = &answers[..] else {
             return None;
         };
         let checks = status["health"]["checks"].as_object().into_iter().flatten();
@@ -104,7 +114,7 @@ impl State {
             osds: map["osds"]
                 .as_array()?
                 .iter()
-                .map(|it| osd(it, tree))
+                .map(|entry| osd(entry, tree, machines))
                 .collect::<Option<_>>()?,
             monitors: monitors_of(monitors, status),
             monitor_count: number(&status["monmap"]["num_mons"])?,
@@ -119,6 +129,17 @@ impl State {
         .filter(|it| it.groups.is_empty() == array(&map["pools"]).is_empty())
     }
 
+    /// The OSDs that run on the node, and would move to another with their volumes.
+    pub fn portable_osds_on(&self, node: &str) -> Vec<OsdId> {
+        let is_guest = |osd: &Osd| is_host_of(osd.machine(), node) && !is_host_of(&osd.host, node);
+        self.osds
+            .iter()
+            .filter(|(_, osd)| is_guest(osd))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// The OSDs whose disks belong to the node.
     pub fn osds_of(&self, node: &str) -> Vec<OsdId> {
         let there = self.osds.iter().filter(|it| is_host_of(&it.1.host, node));
         there.map(|it| *it.0).collect()
@@ -137,22 +158,52 @@ impl State {
     }
 }
 
+/// Replaces each bare `inf` and `nan` with `null`. Ceph 18 before 18.2.5 prints them for a pool's read balance, although JSON has neither.
+fn with_finite_numbers(json: &str) -> String {
+    let (mut valid, mut is_string) = (String::with_capacity(json.len()), false);
+    for piece in json.split_inclusive('"') {
+        if is_string {
+            valid += piece;
+            let backslashes = piece
+                .bytes()
+                .rev()
+                .skip(1)
+                .take_while(|byte| *byte == b'\\');
+            is_string = backslashes.count() % 2 == 1;
+        } else {
+            valid += &piece
+                .replace("inf", "null")
+                .replace("nan", "null")
+                .replace("-null", "null");
+            is_string = true;
+        }
+    }
+    valid
+}
+
 fn number<T: TryFrom<u64>>(value: &Value) -> Option<T> {
     value.as_u64()?.try_into().ok()
 }
 
-fn osd(entry: &Value, tree: &Value) -> Option<(OsdId, Osd)> {
+fn osd(entry: &Value, tree: &Value, machines: &Value) -> Option<(OsdId, Osd)> {
     let (id, mut buckets) = (&entry["osd"], array(&tree["nodes"]).iter());
     let usage = buckets
         .clone()
         .find(|it| it["id"] == *id)
         .unwrap_or(&Value::Null);
     let host = buckets.find(|it| it["type"] == "host" && array(&it["children"]).contains(id));
+    let host = host
+        .and_then(|bucket| bucket["name"].as_str())
+        .unwrap_or_default();
+    let machine = machines
+        .as_object()?
+        .iter()
+        .find(|(_, ids)| array(ids).contains(id));
     let osd = Osd {
-        host: host
-            .and_then(|it| it["name"].as_str())
-            .unwrap_or_default()
-            .to_owned(),
+        host: host.to_owned(),
+        runs_on: machine
+            .map(|(name, _)| name.clone())
+            .filter(|name| !is_host_of(host, name)),
         uuid: entry["uuid"].as_str()?.to_owned(),
         up: entry["up"] == 1,
         out: entry["in"] == 0,
@@ -205,6 +256,28 @@ fn group(entry: &Value, map: &Value) -> Option<PlacementGroup> {
 mod tests {
     use super::*;
     use crate::ceph::testing::ANSWERS;
+
+    #[test]
+    fn numbers_that_json_lacks_are_read_and_strings_stay_as_they_are() {
+        let scores = r#""read_balance":{"a\\":inf,"b": -inf,"c":[nan,-nan]},"min_size""#;
+        let warning = r#""checks":{"X":{"summary":{"message":"\"finance\":inf,"}}}"#;
+        let answers = ANSWERS
+            .replace(r#""min_size""#, scores)
+            .replace(r#""checks":{}"#, warning);
+        assert_eq!(
+            State::parse(&answers).expect("a state").warnings,
+            [r#""finance":inf,"#]
+        );
+    }
+
+    #[test]
+    fn a_portable_osd_is_found_where_it_runs() {
+        let answers = ANSWERS.replace(r#""name":"w4""#, r#""name":"set1-data-0x7k2p""#);
+        let state = State::parse(&answers).expect("a state");
+        let found = |node| (state.osds_of(node), state.portable_osds_on(node));
+        assert_eq!(found("w4"), (vec![], vec![3]));
+        assert_eq!(found("w3"), (vec![2], vec![]));
+    }
 
     #[test]
     fn only_complete_answers_are_a_state() {

@@ -32,7 +32,7 @@ pub fn of(state: &State, uids: &NodeUids, now_ms: i64) -> CephView {
             noout: osd.noout,
         };
         nodes
-            .entry(name_of(&osd.host))
+            .entry(name_of(osd.machine()))
             .or_default()
             .osds
             .push(daemon);
@@ -93,7 +93,7 @@ fn margin<'a>(state: &'a State, group: &PlacementGroup) -> (i32, Vec<&'a str>) {
         .filter_map(|it| state.osds.get(it))
         .filter(|it| it.up)
     {
-        *copies.entry(&osd.host).or_default() += 1;
+        *copies.entry(osd.machine()).or_default() += 1;
     }
     let extra = copies.values().sum::<usize>().checked_sub(group.min_size);
     let Some(extra) = extra.filter(|_| group.active) else {
@@ -118,7 +118,12 @@ mod tests {
     #[test]
     fn the_spare_nodes_follow_from_where_the_copies_are() {
         type Change = fn(&mut State);
-        let cases: [(Change, i32, &[&str]); 4] = [
+        let cases: [(Change, i32, &[&str]); 5] = [
+            (
+                |state| state.osds.entry(2).or_default().runs_on = Some("w1".into()),
+                0,
+                &["w1"],
+            ),
             (|_| {}, 1, &[]),
             (|it| stop(it, "w1"), 0, &["w2.example", "w3"]),
             (

@@ -35,7 +35,9 @@ pub async fn run(
         )
         .await;
     }
-    let osds = state.osds_of(node);
+    // A portable OSD stops with the node, but never leaves with it.
+    let (own, portable) = (state.osds_of(node), state.portable_osds_on(node));
+    let osds = [own.as_slice(), &portable].concat();
     let cannot = format!("Ceph cannot tolerate stopping {node}");
     ask(
         toolbox,
@@ -45,16 +47,17 @@ pub async fn run(
     )
     .await?;
     if request.purpose == StoragePurpose::Evacuate {
-        return evacuate(toolbox, state, &osds, request).await;
+        evacuate(toolbox, state, &own, request).await?;
+        return ask(toolbox, &["osd", "ok-to-stop"], &portable, &cannot).await;
     }
     ask(toolbox, &["osd", "ok-to-stop"], &osds, &cannot).await?;
     match request.purpose {
         StoragePurpose::Stop => set_noout(toolbox, state, &osds, request).await,
         // Ceph lets an OSD stop that is down already, even if it has the only current copy.
-        _ if !osds.is_empty() && state.groups.iter().any(|it| !it.active) => Err(refusal(format!(
+        _ if !own.is_empty() && state.groups.iter().any(|it| !it.active) => Err(refusal(format!(
             "some of Ceph's placement groups do not serve, and may need the OSDs of {node}"
         ))),
-        StoragePurpose::Remove => mark_out(toolbox, state, &osds, request).await,
+        StoragePurpose::Remove => mark_out(toolbox, state, &own, request).await,
         StoragePurpose::Unspecified | StoragePurpose::Evacuate => Ok(()),
     }
 }
@@ -206,6 +209,21 @@ mod tests {
         };
         let answer = run(&toolbox, state, &request).await;
         (answer.err().unwrap_or_default().what, toolbox.calls())
+    }
+
+    #[tokio::test]
+    async fn a_portable_osd_is_checked_but_never_marked_out_or_listed_for_a_purge() {
+        let mut state = healthy();
+        state.osds.entry(3).or_default().runs_on = Some("n1".into());
+        for purpose in [Unspecified, Stop, Remove, Evacuate] {
+            let (why, _) = check(&state, "n1", purpose, "osd ok").await;
+            assert!(why.contains("cannot tolerate"), "{purpose:?}: {why}");
+            let mut expected = vec!["osd ok-to-stop 3"];
+            if purpose == Stop {
+                expected.extend(["config-key set", "osd set-group noout 3"]);
+            }
+            assert_eq!(check(&state, "n1", purpose, "").await.1, expected);
+        }
     }
 
     #[tokio::test]
