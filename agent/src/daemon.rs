@@ -2,7 +2,6 @@
 
 pub mod status;
 
-use crate::cluster_dns::failover;
 use crate::host::{files, key_pair};
 use crate::isolation::{self, Isolation};
 use crate::kubeadm::{early_connections, flannel};
@@ -20,6 +19,7 @@ use crate::runner::systemd::{self, Systemd};
 use crate::runner::unit::{self, UnitLauncher};
 use crate::runner::{Launcher, Runner, Settings};
 use crate::state::identity::{AgentIdentity, not_enrolled};
+use crate::traffic::{api_proxies, watcher};
 use quorate_pki::Reloadable;
 use quorate_proto::v1::{Code, Problem, Welcome};
 use sd_notify::NotifyState;
@@ -68,7 +68,11 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
         redial,
         announced: announced_here,
     };
-    let dns_failover = tokio::spawn(failover::run(paths.clone()));
+    let traffic = tokio::spawn(watcher::run(
+        paths.clone(),
+        renewal.identity.node_name.clone(),
+    ));
+    let api_proxies = tokio::spawn(api_proxies::run(paths.clone()));
     let image_keeper = tokio::spawn(keeper::run(paths.clone()));
     let releaser = tokio::spawn(early_connections::run(paths.clone()));
     let flannel = tokio::spawn(flannel::node::run(paths.clone()));
@@ -78,7 +82,8 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
         renewal.run(stop.clone()),
         feed_watchdog(stop),
     );
-    dns_failover.abort();
+    traffic.abort();
+    api_proxies.abort();
     image_keeper.abort();
     releaser.abort();
     flannel.abort();

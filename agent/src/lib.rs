@@ -6,7 +6,8 @@
 //! - [`runner`]: admits orders and runs them, also across a restart of the agent.
 //! - [`orders`]: what each order does.
 //! - [`observe`]: what the agent reports. It only reads.
-//! - [`cluster_dns`]: decides where the cluster DNS runs, and withdraws its pods on a dead node.
+//! - [`traffic`]: takes traffic away from a lost machine.
+//! - [`cluster_dns`]: decides where the cluster DNS runs.
 //! - [`isolation`]: stops the pods of a node that has lost contact with its cluster.
 //! - [`ceph`]: reads Ceph through Rook's toolbox, and decides what is left to do in it.
 //! - [`link`]: the mTLS connection to the coordinator.
@@ -47,3 +48,4 @@ pub mod runner;
 pub mod state;
 #[cfg(test)]
 mod testing;
+pub mod traffic;

@@ -45,6 +45,8 @@ pub trait Handler: Send + Sync + 'static {
     fn unacknowledged(&self) -> Vec<OrderResult>;
     /// `pace` is the coordinator's latest request in this session. `fresh` forbids cached observations, because an order has finished.
     async fn report(&self, sequence: u64, pace: Pace, fresh: bool) -> NodeReport;
+    /// Receives whether a lost node's pods are withdrawn from all Services.
+    fn withdraw_traffic(&self, _all_services: bool) {}
     fn changed(&self, _state: &LinkState) {}
     /// The coordinator has acknowledged the heartbeat that was sent at `sent_ms` on the boot clock.
     fn heard(&self, _sent_ms: u64) {}

@@ -341,6 +341,10 @@ impl Handler for Runner {
         (self.settings.observe)(sequence, pace, changed).await
     }
 
+    fn withdraw_traffic(&self, all_services: bool) {
+        crate::traffic::scope::store(&self.settings.paths, all_services);
+    }
+
     fn changed(&self, state: &LinkState) {
         (self.settings.on_change)(state);
     }

@@ -14,12 +14,17 @@ use std::fmt::Write;
 pub const STATS: &str = "quorate-stats";
 /// With a virtual IP, this path on the statistics port fails while the API frontend has no healthy server.
 pub const HEALTH_PATH: &str = "/healthz";
-const API: &str = "api";
+pub const API: &str = "api";
 /// etcd serves its health check here without TLS. Its client port requires a certificate.
 const ETCD_HEALTH_PORT: u16 = 2381;
 const MAX_NAME: usize = 63;
 /// The timing of checks without TLS. HAProxy uses the interval as the connect timeout, which is enough since the kernel answers at once.
 const PLAIN_CHECK_TIMING: &str = "inter 500ms fall 2";
+/// A node port passes each check on to any of its Service's pods, so the checks of healthy nodes also fail now and then while a machine is
+/// lost. That must not end their connections. A closed port is marked down within 1 s, and an unresponsive machine within 4 s.
+const NODE_PORT_CHECK_TIMING: &str = "inter 500ms fastinter 100ms fall 6";
+/// Until then, a connection that meets a lost node or pod soon tries another node. All attempts together get eight seconds.
+const NODE_PORT_RETRIES: &[&str] = &["timeout connect 500ms", "retries 15", "option redispatch 1"];
 /// The connect timeout includes the handshake, which takes a busy API server 0.5 s. Marking it down would disconnect all its clients, whose
 /// handshakes would then overload the next server. The API server also caches its etcd check for a second, which three checks must outlast.
 /// A server that refuses connections is marked down within 2.2 s, and an unresponsive machine within 5.2 s.
@@ -178,7 +183,7 @@ fn health_check(frontend: &Frontend) -> Result<(&'static [&'static str], String)
             let what = format!("unknown health check type {}", frontend.check);
             Err(version_skew(Code::LoadBalancerInvalid, what).at(&frontend.name))
         }
-        HealthCheck::Tcp => Ok((&[], format!(" {PLAIN_CHECK_TIMING}"))),
+        HealthCheck::Tcp => Ok((NODE_PORT_RETRIES, format!(" {NODE_PORT_CHECK_TIMING}"))),
         HealthCheck::Readyz => Ok((
             &["option httpchk GET /readyz", "http-check expect status 200"],
             format!(" check-ssl verify none {TLS_CHECK_TIMING}"),

@@ -1,6 +1,7 @@
 //! Parses the output of `show stat`, a CSV table of proxies and servers with a header line.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 
 /// One proxy, or one of its servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -8,6 +9,7 @@ pub struct Row {
     pub proxy: String,
     /// "FRONTEND", "BACKEND", or the server's name.
     pub server: String,
+    pub address: Option<SocketAddr>,
     status: String,
     check_status: String,
     check_detail: String,
@@ -38,6 +40,11 @@ impl Row {
     pub fn is_up(&self) -> bool {
         let checked = !matches!(self.check_status.as_str(), "" | "INI" | "UNK");
         (self.status.starts_with("UP") && checked) || self.status == "no check"
+    }
+
+    /// Whether the server is on its way down, with a status such as "UP 2/3".
+    pub fn is_failing(&self) -> bool {
+        self.is_up() && self.status.starts_with("UP ")
     }
 
     /// The status with the last check's result, such as "DOWN: L4CON Connection refused".
@@ -75,6 +82,7 @@ pub fn parse(table: &str) -> Option<Vec<Row>> {
         Row {
             proxy: get("pxname"),
             server: get("svname"),
+            address: get("addr").parse().ok(),
             status: get("status"),
             // An asterisk marks a check in progress.
             check_status: get("check_status").trim_start_matches("* ").to_owned(),

@@ -85,8 +85,6 @@ lenient_structs! {
     struct PodStatus {
         phase: Phase,
         conditions: Conditions,
-        #[serde(rename = "hostIP")]
-        host_ip: String,
         #[serde(rename = "podIP")]
         pod_ip: String,
         init_container_statuses: Vec<ContainerStatus>,
@@ -147,14 +145,15 @@ lenient_structs! {
     }
     struct BudgetStatus { observed_generation: u64, disruptions_allowed: u64, expected_pods: u64, desired_healthy: u64 }
 
-    struct Service { spec: ServiceSpec }
+    struct Service { metadata: Metadata, spec: ServiceSpec }
     struct ServiceSpec {
         #[serde(rename = "clusterIP")]
         cluster_ip: String,
         ports: Vec<Port>,
+        publish_not_ready_addresses: bool,
     }
-    struct Port { protocol: String, port: Option<u16> }
-    struct EndpointSlice { metadata: Metadata, endpoints: Vec<Verbatim<SliceEndpoint>>, ports: Vec<Port> }
+    struct Port { name: String, protocol: String, port: Option<u16> }
+    struct EndpointSlice { metadata: Metadata, address_type: String, endpoints: Vec<Verbatim<SliceEndpoint>>, ports: Vec<Port> }
     struct SliceEndpoint { addresses: Vec<String>, conditions: EndpointConditions, node_name: Option<String>, target_ref: Option<TargetRef> }
     struct EndpointConditions { ready: Option<bool> }
     struct TargetRef { name: String, uid: String }

@@ -267,6 +267,7 @@ impl<H: Handler> Session<'_, H> {
         pace.heartbeat_ms = bounded(pace.heartbeat_ms, self.welcomed_ms, HEARTBEAT_RANGE_MS);
         pace.watch.truncate(MAX_WATCHED);
         pace.suspects.truncate(MAX_SUSPECTS);
+        self.link.handler.withdraw_traffic(pace.withdraw_traffic);
         self.report = ticker(Duration::from_millis(pace.report_ms.into()));
         if pace.heartbeat_ms != self.pace.heartbeat_ms {
             self.heartbeat = ticker(Duration::from_millis(pace.heartbeat_ms.into()));

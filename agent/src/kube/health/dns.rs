@@ -111,16 +111,6 @@ pub fn address(ip: &str, ports: &[Port]) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip.parse().ok()?, port))
 }
 
-/// Whether the server responds to a single query, even if with an error.
-pub async fn responds(server: SocketAddr, name: &str) -> bool {
-    let ask = async {
-        let socket = connect(server).await?;
-        socket.send(&question(name, A)?).await?;
-        socket.recv(&mut [0; HEADER_BYTES]).await
-    };
-    matches!(tokio::time::timeout(QUERY_TIMEOUT, ask).await, Ok(Ok(_)))
-}
-
 async fn connect(server: SocketAddr) -> io::Result<UdpSocket> {
     let any: IpAddr = match server {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),

@@ -51,6 +51,7 @@ impl Pacer {
             heartbeat_ms: heartbeat_ms(&view.desired, false),
             isolation: isolation::terms(&view.record),
             storage: None,
+            withdraw_traffic: false,
         };
         let balancers = Pace {
             report_ms: pace,
@@ -60,6 +61,7 @@ impl Pacer {
         let members = Pace {
             report_ms: liveness::watch_interval_ms(&view.facts, &suspects, pace),
             suspects: suspects.into_iter().map(|node| node.0).collect(),
+            withdraw_traffic: self.handles_dead_nodes,
             ..balancers.clone()
         };
         let watcher = storage::watch(&view.record.spec, &view.facts, &view.desired);

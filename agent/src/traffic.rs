@@ -1,0 +1,17 @@
+//! Takes traffic away from a lost machine within seconds. Kubernetes needs about a minute for that.
+//!
+//! The agents do this among themselves, because the machine may have run the coordinator and the leading controller manager.
+//!
+//! - [`watcher`] runs on each control plane. It learns from `probe` which machines are silent, and from `verdict` which of them are lost.
+//! - `endpoints` decides what to change in the Services that [`scope`] names, and `objects` reads and writes it.
+//! - [`api_proxies`] runs on each node, so that kube-proxy does not wait for that news from the lost machine.
+
+pub mod api_proxies;
+mod endpoints;
+mod objects;
+mod probe;
+pub mod scope;
+#[cfg(test)]
+mod testing;
+mod verdict;
+pub mod watcher;
