@@ -17,12 +17,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 const ROUND: Duration = Duration::from_secs(2);
 /// The pause between rounds for the first seconds of a silence.
 const QUICK_ROUND: Duration = Duration::from_millis(100);
 const QUICK_FOR: Duration = Duration::from_secs(10);
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(300);
 /// Kubernetes has taken over by then.
 const SUSPECT_FOR: Duration = Duration::from_secs(120);
 /// How many rounds restore the pods of a node that has returned. Its pod network may lag.
@@ -43,6 +44,7 @@ pub async fn run(paths: Paths, name: String) {
     loop {
         if let Err(problem) = watcher.round().await {
             tracing::info!(%problem, "cannot move the traffic of a silent node yet");
+            sleep(PAUSE_AFTER_FAILURE).await;
         }
         let is_urgent = watcher
             .suspects
