@@ -3,8 +3,8 @@
 //! HAProxy's own checks need up to 5.2 s, because they must be patient with a busy server. They also bring the server back.
 
 use super::probe::{self, ATTEMPTS_TO_CONFIRM, Reach, SECOND_PORT};
+use crate::haproxy::Instance;
 use crate::haproxy::config::{API, is_server_name};
-use crate::haproxy::instance::Instance;
 use crate::haproxy::socket::send_command;
 use crate::haproxy::stats::{self, Row};
 use crate::paths::Paths;
