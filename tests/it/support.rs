@@ -9,6 +9,7 @@ pub mod expect;
 pub mod failover;
 pub mod fleets;
 pub mod nodes;
+pub mod production;
 pub mod recovery;
 pub mod repair;
 pub mod rotation;

@@ -6,6 +6,7 @@ mod dead_nodes;
 mod external_etcd;
 mod formation;
 mod formed;
+mod harm;
 mod keys;
 mod lifecycle;
 mod quick_start;

@@ -13,6 +13,6 @@ pub mod simulation;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Ignores poisoning: the values stay consistent, and hosts must still be removed after a panic.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

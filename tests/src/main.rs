@@ -55,6 +55,8 @@ enum Verb {
     },
     /// Print the directory of Kubernetes artifacts that hosts install from, creating it if needed
     Kubernetes,
+    /// Download what the default host tests need
+    Download,
     /// Build the arm64 packages that a test needs
     #[command(hide = true)]
     Arm64,
@@ -131,6 +133,7 @@ fn main() -> Result<()> {
             Distribution::Etcd => demo::etcd(),
         },
         Verb::Kubernetes => kit::folder().map(|it| println!("{}", it.display())),
+        Verb::Download => download(),
         Verb::Arm64 => quorate_tests::product::arm64::packages().map(drop),
         Verb::Faults(options) => faults::run(options),
         Verb::Simulate(args) => simulate(args),
@@ -143,6 +146,13 @@ fn main() -> Result<()> {
             Bench::Soak { minutes, agents } => bench::soak::run(minutes, agents),
         },
     }
+}
+
+fn download() -> Result<()> {
+    Lab::download()?;
+    kit::weed()?;
+    kit::folder()?;
+    kit::release(kit::NEWEST).map(drop)
 }
 
 fn simulate(args: Simulate) -> Result<()> {

@@ -5,7 +5,7 @@ use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::load::Target;
 use quorate_tests::product::packages::Packages;
-use quorate_tests::product::{Fleet, kubernetes, saved, virtual_ip};
+use quorate_tests::product::{Fleet, kubernetes, saved};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -13,20 +13,9 @@ pub const CLUSTER: &str = "prod";
 pub const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
 /// Allows for real control planes on two cores.
 pub const FORM: Duration = Duration::from_secs(540);
+/// Selects a control plane's etcd for `pkill`, and not that of the coordinators on the same machine.
+pub const STATIC_ETCD: &str = "-f '^[^ ]*etcd .*--data-dir=/var/lib/etcd'";
 pub const SOON: Duration = Duration::from_secs(60);
-
-/// n1 to n3 with every role, a virtual IP and node-local proxies, as in the quick start. The coordinator runs on n1.
-pub fn three_machines() -> Result<Fleet> {
-    saved_cluster("three-machines", |lab| {
-        let fleet = Fleet::on_first_node(lab, &MEMBERS)?;
-        kubernetes::add_artifacts(&fleet)?;
-        kubernetes::install_etcdctl(&fleet)?;
-        virtual_ip::add_artifacts(&fleet)?;
-        let text = virtual_ip::file_all_roles(&fleet, CLUSTER, &MEMBERS)?;
-        fleet.apply(&text, FORM)?;
-        Ok(fleet)
-    })
-}
 
 /// The Kubernetes nodes of [`behind_load_balancers`].
 pub const FIVE_NODES: [&str; 5] = ["n1", "n2", "n3", "w1", "w2"];
@@ -36,7 +25,7 @@ pub const FIVE_NODES: [&str; 5] = ["n1", "n2", "n3", "w1", "w2"];
 pub fn behind_load_balancers() -> Result<Fleet> {
     const BALANCERS: [&str; 2] = ["lb1", "lb2"];
     const DUAL_STACK: &str = "kubernetes:\n  podSubnet: 10.244.0.0/16,fd00:244::/56\n";
-    saved_cluster("load-balancers", |lab| {
+    saved_cluster("load-balancers", &[], |lab| {
         let fleet = kubernetes::fleet(lab, &[&FIVE_NODES[..], &BALANCERS].concat())?;
         let (at, workers) = (api_on(&fleet, "lb1")?.to_string(), &FIVE_NODES[3..]);
         let text = kubernetes::file_at(&fleet, CLUSTER, Some(&at), &MEMBERS, workers, &BALANCERS)?;
@@ -46,7 +35,11 @@ pub fn behind_load_balancers() -> Result<Fleet> {
 }
 
 /// Boots a copy of the cluster, and waits until it is healthy. [`Fleet::applied`] is its file.
-fn saved_cluster(name: &str, form: impl FnOnce(Lab) -> Result<Fleet>) -> Result<Fleet> {
+pub fn saved_cluster(
+    name: &str,
+    sources: &[&str],
+    form: impl FnOnce(Lab) -> Result<Fleet>,
+) -> Result<Fleet> {
     let folder = kit::folder()?;
     let settings = kubernetes::lab_settings();
     let key = [
@@ -55,7 +48,7 @@ fn saved_cluster(name: &str, form: impl FnOnce(Lab) -> Result<Fleet>) -> Result<
         &folder.to_string_lossy(),
     ];
     let start = Instant::now();
-    let fleet = saved::fleet(name, &key, |lab| {
+    let fleet = saved::fleet(name, &[&key, sources].concat(), |lab| {
         let fleet = form(lab)?;
         fleet.wait_health(CLUSTER, "healthy", SOON)?;
         println!("{name} has formed after {:.0?}", start.elapsed());
@@ -116,6 +109,26 @@ pub fn sh(host: &Host, script: &str) -> Result<String> {
 pub fn edit(text: &str, old: &str, new: &str) -> Result<String> {
     ensure!(text.contains(old), "no {old:?} in: {text}");
     Ok(text.replacen(old, new, 1))
+}
+
+/// A file from `quorate cluster init`, with the settings that containers cannot do without.
+pub fn with_lab_settings(starter: &str) -> Result<String> {
+    // Its `security` section turns this on.
+    let settings = edit(
+        &kubernetes::lab_settings(),
+        "    serverTLSBootstrap: true\n",
+        "",
+    )?;
+    edit(starter, "kubernetes:\n", &settings)
+}
+
+/// Adds [`kubernetes::USERS_CONFIG`] to a file from [`with_lab_settings`].
+pub fn with_users_config(text: &str) -> Result<String> {
+    edit(
+        text,
+        "    ---\n",
+        &format!("{}    ---\n", kubernetes::USERS_CONFIG),
+    )
 }
 
 /// The cluster file without this node.

@@ -1,13 +1,13 @@
-//! Three machines with every role survive the loss of any one of them, including the coordinator's. The console and planned
-//! restarts are tested on the same cluster.
+//! The production cluster survives the loss of any one machine. The console and planned restarts are tested on it too.
 
-mod console;
+pub mod console;
 mod reconfigure;
 mod support_bundle;
 
 use crate::support::expect::all_ready;
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, edit, three_machines};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, edit};
 use crate::support::nodes::run_drill;
+use crate::support::production::{Production, WITHDRAWAL, ledger, production_steps};
 use crate::support::traffic::ANSWERED;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
@@ -44,42 +44,92 @@ enum Cut {
 #[derive(Clone, Copy, PartialEq)]
 enum Until {
     Recovered,
+    LedgerMoved,
     NotReady,
 }
 
-struct Cluster {
+struct Cluster<'a> {
     load: Load,
     writes: Arc<Writes>,
-    fleet: Fleet,
-}
-
-#[test]
-fn three_machines_survive_the_loss_of_each() -> Result<()> {
-    let cluster = Cluster::watch(three_machines()?)?;
-    let first = cluster.holder()?.name();
-    let second = if first == "n1" { "n2" } else { "n1" };
-    let third = if first == "n3" { "n2" } else { "n3" };
-    cluster.lose(cluster.fleet.node(first)?, Cut::Power, Until::Recovered)?;
-    cluster.lose(cluster.fleet.node(second)?, Cut::Packets, Until::Recovered)?;
-    cluster.stopping_haproxy_hands_over()?;
-    console::follows_a_cluster(&cluster.drill(third)?)
+    production: &'a Production,
+    fleet: &'a Fleet,
 }
 
 #[test]
 #[ignore = "runs in tests/run full"]
 fn settings_roll_out_and_only_a_lost_machine_becomes_not_ready() -> Result<()> {
-    let fleet = three_machines()?;
-    reconfigure::all(&fleet)?;
-    let cluster = Cluster::watch(fleet)?;
-    cluster.lose(cluster.fleet.node("n1")?, Cut::Power, Until::Recovered)?;
-    cluster.lose(cluster.holder()?, Cut::Packets, Until::NotReady)?;
-    dns_recovers_without_local_proxies(&cluster)
+    production_steps![
+        reconfigure::audit_policy,
+        reconfigure::kubelet_setting,
+        reconfigure::kube_proxy_setting,
+        reconfigure::containerd_setting,
+        reconfigure::blocked_drain,
+        reconfigure::drain_and_uncordon,
+        reconfigure::reboot_required,
+        power_cut_of::<0>,
+        power_cut_of::<1>,
+        power_cut_of::<2>,
+        long_partition,
+        dns_recovers_without_local_proxies,
+    ]
+}
+
+pub fn power_cut_of_the_leader(production: &Production) -> Result<()> {
+    Cluster::watch(production)?.lose(production.leader()?, Cut::Power, Until::Recovered)
+}
+
+fn power_cut_of<const MEMBER: usize>(production: &Production) -> Result<()> {
+    let victim = production.node(MEMBERS[MEMBER])?;
+    Cluster::watch(production)?.lose(victim, Cut::Power, Until::LedgerMoved)
+}
+
+/// The machine has the virtual IP and the ledger, whose volume it can still write to.
+pub fn partition_of_the_holder(production: &Production) -> Result<()> {
+    let cluster = Cluster::watch(production)?;
+    production.move_ledger(cluster.holder()?.name())?;
+    cluster.lose(cluster.holder()?, Cut::Packets, Until::LedgerMoved)
+}
+
+fn long_partition(production: &Production) -> Result<()> {
+    let cluster = Cluster::watch(production)?;
+    cluster.lose(cluster.holder()?, Cut::Packets, Until::NotReady)
+}
+
+pub fn haproxy_stops(production: &Production) -> Result<()> {
+    Cluster::watch(production)?.stopping_haproxy_hands_over()?;
+    production.may_restart(&["/probe/"], "no later step needs them");
+    probe::remove(production.alive()?)
+}
+
+/// The machine neither leads the coordinators nor has the virtual IP.
+pub fn drill_of_a_follower(production: &Production) -> Result<()> {
+    let fleet = &production.fleet;
+    let busy = [production.leader()?, virtual_ip::holder(&fleet.nodes)?].map(Host::name);
+    let node = MEMBERS.into_iter().rfind(|name| !busy.contains(name));
+    let node = node.context("no follower")?;
+    production.may_restart(&[node], "it is cut off");
+    production.may_fail_visits(FORM, "the drill chooses the time of the cut");
+    let shown = run_drill(fleet, &["network", node, "--for", "15s"])?;
+    println!("drill network {node}: {shown}");
+    let gap = shown["longest_gap_ms"].as_u64().map(Duration::from_millis);
+    ensure!(gap.is_some_and(|gap| gap <= API_GAP), "{shown}");
+    let dns = shown["dns_outage_ms"].as_f64();
+    ensure!(dns.is_some_and(|gap| gap <= DNS_GAP * 1000.0), "{shown}");
+    if let [first, .., last] = production.failed_visits()[..] {
+        ensure!(
+            last - first <= WITHDRAWAL,
+            "visits failed for {:.1?}",
+            last - first
+        );
+    }
+    Ok(())
 }
 
 /// Every node's connection is still in an HAProxy process that a reload has replaced, as it is right after forming.
-fn dns_recovers_without_local_proxies(cluster: &Cluster) -> Result<()> {
-    let fleet = &cluster.fleet;
-    fleet.apply(&edit(&fleet.applied()?, ", nodeLocal: true", "")?, FORM)?;
+fn dns_recovers_without_local_proxies(production: &Production) -> Result<()> {
+    let (cluster, fleet) = (Cluster::watch(production)?, &production.fleet);
+    production.may_restart(&["kube-proxy"], "it moves to the endpoint");
+    fleet.apply(&edit(&fleet.applied()?, "  nodeLocal: true\n", "")?, FORM)?;
     whole(fleet)?;
     let holder = cluster.holder()?;
     holder.ok(["systemctl", "reload", "haproxy"])?;
@@ -87,19 +137,20 @@ fn dns_recovers_without_local_proxies(cluster: &Cluster) -> Result<()> {
     let mut others = cluster.others(holder).into_iter();
     let victim = others.find(|it| with_dns.contains(it.name()));
     let (victim, since) = (victim.context("only the holder has DNS")?, probe::now()?);
-    victim.power_cut()?;
+    cluster.cut(&victim, Cut::Power)?;
     names_resolve(&cluster.others(&victim), since)?;
     let gap = dns_gap(&cluster.others(&victim), since)?;
     println!("DNS gap {gap:.1} s");
     ensure!(gap <= 10.0, "a lookup failed {gap:.1} s after the cut");
-    Ok(())
+    victim.boot()
 }
 
-impl Cluster {
-    fn watch(fleet: Fleet) -> Result<Self> {
+impl<'a> Cluster<'a> {
+    fn watch(production: &'a Production) -> Result<Self> {
+        let fleet = &production.fleet;
         let n1 = fleet.node("n1")?;
         probe::deploy(n1)?;
-        whole(&fleet)?;
+        whole(fleet)?;
         let writes = Arc::new(Writes::default());
         let access = Access::kubernetes(n1)?.recording(&writes);
         let load = Load::start(&fleet.lab, access, &[virtual_ip::api()])?;
@@ -109,6 +160,7 @@ impl Cluster {
         Ok(Cluster {
             load,
             writes,
+            production,
             fleet,
         })
     }
@@ -122,6 +174,16 @@ impl Cluster {
         all.filter(|it| it.name() != host.name()).cloned().collect()
     }
 
+    fn cut(&self, victim: &Host, cut: Cut) -> Result<()> {
+        let reason = format!("{victim} is lost");
+        self.production.may_restart(&[victim.name()], &reason);
+        self.production.may_fail_visits(WITHDRAWAL, &reason);
+        match cut {
+            Cut::Power => victim.power_cut(),
+            Cut::Packets => victim.set_silent(true),
+        }
+    }
+
     /// Cuts a machine off and brings it back. The gaps cover its return too.
     fn lose(&self, victim: &Host, cut: Cut, until: Until) -> Result<()> {
         let others = self.others(victim);
@@ -131,14 +193,16 @@ impl Cluster {
         ready.remove(victim.name());
 
         let (start, cut_at) = (Instant::now(), probe::now()?);
-        match cut {
-            Cut::Power => victim.power_cut()?,
-            Cut::Packets => victim.set_silent(true)?,
-        }
+        self.cut(victim, cut)?;
         let recovered = names_resolve(&others, cut_at);
         recovered
             .with_context(|| format!("the API's gap is {:.1?}", self.writes.longest_gap(start)))?;
         self.load.answered(RATE.into(), ANSWERED)?;
+        if until != Until::Recovered {
+            eventually(SOON, "the ledger to be written elsewhere", || {
+                Ok((ledger::writer(self.fleet)?.name() != victim.name()).then_some(()))
+            })?;
+        }
         if until == Until::NotReady {
             eventually(SOON, "Kubernetes to notice the loss", || {
                 let nodes = kubernetes::nodes(&others[0])?;
@@ -155,7 +219,7 @@ impl Cluster {
             Cut::Power => victim.boot()?,
             Cut::Packets => victim.set_silent(false)?,
         }
-        whole(&self.fleet)?;
+        whole(self.fleet)?;
 
         let (api, dns) = (self.writes.longest_gap(start), dns_gap(&others, cut_at)?);
         let back = start.elapsed() - away;
@@ -194,6 +258,7 @@ impl Cluster {
     fn stopping_haproxy_hands_over(&self) -> Result<()> {
         let holder = self.holder()?;
         let start = Instant::now();
+        self.production.may_fail_visits(HANDOVER, "HAProxy stops");
         holder.ok(["systemctl", "stop", "haproxy"])?;
         virtual_ip::holder(&self.others(holder))?;
         self.load.answered(RATE.into(), ANSWERED)?;
@@ -206,19 +271,6 @@ impl Cluster {
         holder.ok(["systemctl", "start", "haproxy"])?;
         self.fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
     }
-
-    fn drill(self, node: &str) -> Result<Fleet> {
-        // The drill sends its own writes.
-        self.load.finish()?;
-        let shown = run_drill(&self.fleet, &["network", node, "--for", "15s"])?;
-        println!("drill network {node}: {shown}");
-        let gap = shown["longest_gap_ms"].as_u64().map(Duration::from_millis);
-        ensure!(gap.is_some_and(|it| it <= API_GAP), "{shown}");
-        let dns = shown["dns_outage_ms"].as_f64();
-        ensure!(dns.is_some_and(|it| it <= DNS_GAP * 1000.0), "{shown}");
-        self.fleet.wait_health(CLUSTER, "healthy", SOON)?;
-        Ok(self.fleet)
-    }
 }
 
 /// The seconds from `since` to the start of the last failed lookup on these hosts.
@@ -228,8 +280,7 @@ fn dns_gap(hosts: &[Host], since: f64) -> Result<f64> {
     Ok(failed.map(|it| it.at - since).fold(0.0, f64::max))
 }
 
-/// Waits until lookups have stopped failing, and the pod on each host has reached the service since. Some calls still fail,
-/// because the lost machine's replica stays in the service until its node is NotReady.
+/// Waits until lookups have stopped failing, and the pod on each host has reached the service since.
 fn names_resolve(hosts: &[Host], since: f64) -> Result<()> {
     eventually(ANSWERED, "names to resolve again", || {
         // Later attempts may still fail.

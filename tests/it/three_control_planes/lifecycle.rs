@@ -1,14 +1,15 @@
-//! Three machines through their life. Each step starts from the cluster that the step before it left.
+//! The production cluster through its life. Each step starts from the cluster that the step before it left.
 
+use super::any_machine::{self, console};
 use crate::support::certificates::{
     certificate_serials, change_certificates, ensure_all_renewed, ensure_san,
 };
 use crate::support::expect::{all_ready, ensure_nodes, ensure_serves, ensure_voters};
-use crate::support::fleets::{CLUSTER, three_machines};
+use crate::support::fleets::CLUSTER;
 use crate::support::nodes::{ensure_leadership_transfer, make_etcd_leader, node_command};
+use crate::support::production::{LEASE_HOLDERS, Production, production_steps};
 use crate::support::recovery::restore_new_snapshot;
 use crate::support::rotation::move_clients;
-use crate::support::steps::steps;
 use crate::support::traffic::{ensure_undisturbed, start_load, without_failed_requests_at};
 use anyhow::{Context, Result};
 use quorate_tests::product::load::Target;
@@ -16,8 +17,18 @@ use quorate_tests::product::{Fleet, endpoint, etcd, kubernetes, virtual_ip};
 
 #[test]
 fn a_cluster_through_its_life() -> Result<()> {
-    let mut fleet = three_machines()?;
-    steps!(&mut fleet => rotate_to_a_name, renew, replace, remove_the_etcd_leader, restore)
+    production_steps![
+        any_machine::power_cut_of_the_leader,
+        any_machine::partition_of_the_holder,
+        any_machine::haproxy_stops,
+        any_machine::drill_of_a_follower,
+        console::follows_a_cluster,
+        rotate_to_a_name,
+        renew,
+        replace,
+        remove_the_etcd_leader,
+        restore
+    ]
 }
 
 fn by_name() -> Target {
@@ -27,7 +38,8 @@ fn by_name() -> Target {
     }
 }
 
-fn rotate_to_a_name(fleet: &Fleet) -> Result<()> {
+fn rotate_to_a_name(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
     let (from, to) = (virtual_ip::api(), by_name());
     fleet.lab.alias(&to.host, &[to.at])?;
     let (access, load) = start_load(fleet, "n1", &from)?;
@@ -44,7 +56,13 @@ fn under_load(fleet: &Fleet, change: impl FnOnce() -> Result<()>) -> Result<()> 
     without_failed_requests_at(fleet, &by_name(), change)
 }
 
-fn renew(fleet: &Fleet) -> Result<()> {
+fn renew(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    cluster.may_restart(
+        &["/etcd-", "kube-apiserver"],
+        "they load their certificates",
+    );
+    cluster.may_restart(&LEASE_HOLDERS, "their API server is away");
     let before = certificate_serials(fleet, CLUSTER)?;
     under_load(fleet, || change_certificates(fleet, &["renew"]))?;
     ensure_all_renewed(&before, &certificate_serials(fleet, CLUSTER)?)
@@ -57,10 +75,12 @@ fn not_the_holder<'a>(fleet: &Fleet, names: &[&'a str]) -> Result<&'a str> {
     other.context("there is no other node")
 }
 
-fn replace(fleet: &mut Fleet) -> Result<()> {
-    fleet.add(&["n4"])?;
+fn replace(cluster: &mut Production) -> Result<()> {
+    cluster.fleet.add(&["n4"])?;
+    let fleet = &cluster.fleet;
     kubernetes::install_etcdctl(fleet)?;
     let goes = not_the_holder(fleet, &["n3", "n2"])?;
+    cluster.may_restart(&[goes], "it is replaced");
     under_load(fleet, || {
         node_command(fleet, &["replace", goes, "n4"]).map(drop)
     })?;
@@ -70,14 +90,17 @@ fn replace(fleet: &mut Fleet) -> Result<()> {
             .filter(|it| *it != goes),
     );
     ensure_voters(fleet.node("n1")?, &members)?;
-    all_ready(fleet, &members)
+    all_ready(fleet, &members)?;
+    cluster.discard(goes)
 }
 
-fn remove_the_etcd_leader(fleet: &Fleet) -> Result<()> {
+fn remove_the_etcd_leader(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
     let n1 = fleet.node("n1")?;
     let voters = etcd::voters(n1)?;
     let mut voters = Vec::from_iter(voters.iter().map(String::as_str));
     let goes = not_the_holder(fleet, &voters[1..])?;
+    cluster.may_restart(&[goes], "it is removed");
     make_etcd_leader(fleet, goes)?;
     under_load(fleet, || {
         ensure_leadership_transfer(&node_command(fleet, &["remove", goes, "--verbose"])?, 2)
@@ -88,7 +111,12 @@ fn remove_the_etcd_leader(fleet: &Fleet) -> Result<()> {
 }
 
 /// The recovery must stop the other member even without a kubelet.
-fn restore(fleet: &Fleet) -> Result<()> {
+fn restore(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    cluster.may_restart(
+        &["/kube-system/"],
+        "the control planes start from the snapshot",
+    );
     let n1 = fleet.node("n1")?;
     let voters = etcd::voters(n1)?;
     let voters = Vec::from_iter(voters.iter().map(String::as_str));

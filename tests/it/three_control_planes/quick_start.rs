@@ -7,7 +7,7 @@
 //! - No package has the etcd of Kubernetes 1.33 (3.5.21) or 1.34 (3.6.5). Their images hold 3.5.16 and Debian 14's 3.5, as does that of the
 //!   release between them. The steps of the upgrade are real, but etcd's own change to 3.6 is not.
 
-use crate::support::fleets::{FORM, edit};
+use crate::support::fleets::{FORM, edit, with_lab_settings};
 use crate::support::traffic::ensure_none_failed;
 use anyhow::{Context, Result, ensure};
 use quorate_proto::releases::{Minor, etcd_upgrade};
@@ -138,13 +138,7 @@ fn for_containers(internet: &Internet, text: &str) -> Result<String> {
     internet.publish_file(value("url: ")?, kit::POD_NETWORK)?;
     let digest = hex::encode(Sha256::digest(kit::POD_NETWORK));
     let text = edit(text, value("sha256: ")?, &digest)?;
-    // The section turns this on.
-    let settings = edit(
-        &kubernetes::lab_settings(),
-        "    serverTLSBootstrap: true\n",
-        "",
-    )?;
-    edit(&text, "kubernetes:\n", &settings)
+    with_lab_settings(&text)
 }
 
 /// Every node runs the folder's Kubernetes from packages, and a pod reaches a Service on another node by its name.

@@ -10,6 +10,7 @@ mod nspawn;
 pub(super) mod qemu;
 
 pub use background::Background;
+pub(super) use disks::copy_folder;
 pub use exec::Output;
 
 use std::fmt;

@@ -8,6 +8,8 @@ use anyhow::{Context, Result, bail, ensure};
 const DEFAULT_DIR: &str = "/var/lib/quorate-lab";
 /// The most tests that run at a time. Three keep two cores busy.
 pub(super) const LABS: usize = 3;
+/// Where hosts mount [`Layout::storage`].
+pub(super) const STORAGE: &str = "/media/storage";
 /// A host's interface is named `v-NAME`, and Linux allows 15 bytes.
 const LONGEST_NAME: usize = 12;
 
@@ -70,6 +72,11 @@ impl Layout {
 
     pub(super) fn hosts_dir(&self) -> PathBuf {
         self.dir.join("hosts")
+    }
+
+    /// The directory that all hosts mount.
+    pub(super) fn storage(&self) -> PathBuf {
+        self.dir.join("storage")
     }
 
     pub(super) fn host_dir(&self, name: &str) -> PathBuf {

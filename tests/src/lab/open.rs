@@ -10,12 +10,15 @@ use anyhow::{Context, Result, ensure};
 use nix::fcntl::Flock;
 
 use super::apt::{self, Debian};
-use super::host::{Host, each, qemu};
+use super::host::{Host, copy_folder, each, qemu};
 use super::layout::{LABS, Layout};
 use super::shared::Shared;
 use super::sweep::sweep;
 use super::{base, cgroups, cloud_image, journals, lock, network};
 use crate::locked;
+
+/// No host can have this name.
+const SAVED_STORAGE: &str = "_storage";
 
 /// A lab. It holds a lock so that tests do not disturb each other, and removes its hosts on drop.
 pub struct Lab {
@@ -29,6 +32,13 @@ pub struct Lab {
 impl Lab {
     /// This machine's address on the lab's network.
     pub const GATEWAY: std::net::Ipv4Addr = super::network::GATEWAY;
+    /// A directory that all containers of the lab can write to, like a network file system that no partition affects.
+    pub const STORAGE: &str = super::layout::STORAGE;
+
+    /// Downloads what the hosts boot from, without taking a lab.
+    pub fn download() -> Result<()> {
+        base::prepare(Debian::Bookworm).map(drop)
+    }
 
     /// Opens an empty lab with exclusive use of the machine. Waits for other tests, and removes what crashed runs left.
     pub fn open() -> Result<Self> {
@@ -112,6 +122,7 @@ impl Lab {
         cgroups::prepare_machine().context("cannot prepare the machine's cgroups")?;
         network::make_switch(&layout).context("cannot create the lab's network")?;
         drop(making);
+        fs::create_dir_all(layout.storage())?;
         let shared = Arc::new(Shared::new(layout, base)?);
         let hosts = Host::all(&shared);
         let keep = Layout::keep();
@@ -140,11 +151,24 @@ impl Lab {
         self.add(&wanted)
     }
 
+    /// [`Self::STORAGE`], as the machine sees it.
+    pub fn storage(&self) -> PathBuf {
+        self.shared.layout.storage()
+    }
+
+    /// Cuts the power of all hosts, and saves their disks and their storage in `folder`.
+    pub fn save(&self, folder: &Path) -> Result<()> {
+        each(&self.all(), Host::power_cut)?;
+        each(&self.all(), |host| host.save_disk(folder))?;
+        copy_folder(&self.storage(), &folder.join(SAVED_STORAGE))
+    }
+
     /// Boots copies of the hosts whose disks are saved in `folder`.
     pub fn restore(&self, hosts: &[(String, Ipv4Addr)], folder: &Path) -> Result<Vec<Host>> {
         let wanted = Vec::from_iter(hosts.iter().map(|(name, ip)| (name.as_str(), Some(*ip))));
         let hosts = self.create(&wanted, Host::make_disk)?;
         each(&hosts, |it| it.restore_disk(folder))?;
+        copy_folder(&folder.join(SAVED_STORAGE), &self.storage())?;
         each(&hosts, Host::boot)?;
         Ok(hosts)
     }

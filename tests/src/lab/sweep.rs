@@ -29,6 +29,7 @@ pub(super) fn sweep(layout: &Layout) -> Result<()> {
         host.remove()?;
     }
     remove_dir(&hosts)?;
+    remove_dir(&layout.storage())?;
     match fs::remove_file(layout.record_file()) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
         _ => Ok(()),

@@ -26,7 +26,11 @@ pub struct Attempts {
 
 pub fn deploy(host: &Host) -> Result<()> {
     let manifest = format!(
-        r#"apiVersion: apps/v1
+        r#"apiVersion: v1
+kind: Namespace
+metadata: {{name: probe, labels: {{pod-security.kubernetes.io/enforce: privileged}}}}
+---
+apiVersion: apps/v1
 kind: DaemonSet
 metadata: {{name: probe}}
 spec:
@@ -54,7 +58,7 @@ spec:
                 echo "$kind $at $?" >>/log/attempts
               }}
               while true; do
-                attempt lookup nslookup -type=a probe.default.svc.cluster.local &
+                attempt lookup nslookup -type=a probe.probe.svc.cluster.local &
                 attempt call wget -qO- http://probe &
                 usleep 500000
               done
@@ -68,7 +72,11 @@ spec:
 "#
     );
     host.write("/root/probe.yaml", manifest, 0o644)?;
-    kubectl(host, &["apply", "-f", "/root/probe.yaml"]).map(drop)
+    kubectl(host, &["apply", "-n", "probe", "-f", "/root/probe.yaml"]).map(drop)
+}
+
+pub fn remove(host: &Host) -> Result<()> {
+    kubectl(host, &["delete", "-n", "probe", "daemonset/probe"]).map(drop)
 }
 
 /// The seconds since the kernel booted. All hosts and pods share the kernel, and so this clock.

@@ -1,8 +1,9 @@
 //! Forms a cluster once, and gives each test a copy of its machines. They boot as after a power cut.
 
 use super::Fleet;
+use super::fleet::COORDINATOR;
 use super::packages::packages;
-use crate::lab::{Host, Lab, cache, each};
+use crate::lab::{Host, Lab, cache};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -22,6 +23,9 @@ struct Record {
 
 /// A copy of the fleet that `form` makes. It is made again when the packages or `key` have changed.
 pub fn fleet(name: &str, key: &[&str], form: impl FnOnce(Lab) -> Result<Fleet>) -> Result<Fleet> {
+    if std::env::var_os("QUORATE_LAB_ATTACH").is_some_and(|value| value == "1") {
+        return kept();
+    }
     let packages = packages()?;
     let mut digest = Sha256::new();
     for package in [&packages.agent, &packages.coordinator] {
@@ -51,10 +55,32 @@ pub fn fleet(name: &str, key: &[&str], form: impl FnOnce(Lab) -> Result<Fleet>) 
     })
 }
 
+/// The hosts that an earlier test has kept, with power and on the network. They are kept again.
+fn kept() -> Result<Fleet> {
+    let mut lab = Lab::attach()?;
+    lab.keep();
+    let mut nodes = lab.all();
+    for host in &nodes {
+        if !host.running() {
+            host.boot()?;
+        }
+        host.heal()?;
+        host.set_silent(false)?;
+    }
+    let first = nodes.first().cloned();
+    nodes.retain(|host| host.name() != COORDINATOR);
+    Ok(Fleet {
+        coordinator: first.context("the lab has no hosts; keep some with QUORATE_LAB_KEEP=1")?,
+        nodes,
+        packages: packages()?.clone(),
+        tokens: Vec::new().into(),
+        lab,
+    })
+}
+
 fn save(fleet: &Fleet, folder: &Path) -> Result<()> {
     let hosts = fleet.lab.all();
-    each(&hosts, Host::power_cut)?;
-    each(&hosts, |it| it.save_disk(folder))?;
+    fleet.lab.save(folder)?;
     let name = |host: &Host| host.name().to_owned();
     let record = Record {
         hosts: hosts.iter().map(|it| (name(it), it.ip())).collect(),

@@ -3,8 +3,9 @@
 use super::support_bundle;
 use crate::support::expect::sign_in;
 use crate::support::fleets::{CLUSTER, FORM};
+use crate::support::production::{LEASE_HOLDERS, Production, WITHDRAWAL};
 use anyhow::{Context, Result, ensure};
-use quorate_tests::lab::Host;
+use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::Fleet;
 use quorate_tests::product::browser::Browser;
 use quorate_tests::product::kubernetes::kubectl;
@@ -12,17 +13,41 @@ use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(90);
 
-/// Starts with a healthy cluster of n1, n2 and n3, with the coordinator on n1. Leaves it without a quorum and without a coordinator.
-pub fn follows_a_cluster(fleet: &Fleet) -> Result<()> {
+/// The cluster gains a worker, loses a machine, its quorum and its coordinators, and then returns to what it was.
+pub fn follows_a_cluster(cluster: &mut Production) -> Result<()> {
+    // A session ends with its leader, so that has to be the machine that stays.
+    eventually(SOON, "n1 to lead the coordinators", || {
+        let leader = cluster.leader()?;
+        if leader.name() != "n1" {
+            leader.ok(["systemctl", "restart", "quorate-coordinator"])?;
+        }
+        Ok((leader.name() == "n1").then_some(()))
+    })?;
+    cluster.healthy()?;
+    cluster.fleet.nodes.push(cluster.fleet.lab.host("w1")?);
+    follow(cluster)?;
+    cluster
+        .node("n1")?
+        .ok(["systemctl", "start", "quorate-coordinator"])?;
+    support_bundle::undo(&cluster.fleet)?;
+    cluster.node("n3")?.boot()?;
+    cluster.healthy()?;
+    cluster.remove_worker("w1")
+}
+
+fn follow(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
     fleet.add_agent_package()?;
     let browser = &Browser::start(&fleet.lab)?;
     sign_in(fleet, browser, &[], "admin")?;
     browser.click(CLUSTER)?;
     browser.shows(".drawing", "etcd leader", SOON)?;
-    add_worker(fleet, browser, &fleet.lab.host("w1")?).context("adding a node")?;
+    add_worker(fleet, browser, fleet.node("w1")?).context("adding a node")?;
     downloads(fleet, browser).context("downloads")?;
 
     browser.screenshot("cluster")?;
+    cluster.may_restart(&["n3"], "it is lost");
+    cluster.may_fail_visits(WITHDRAWAL, "n3 is lost");
     fleet.node("n3")?.power_cut()?;
     browser.shows(".drawing [href='/nodes/n3']", "not connected", SOON)?;
     browser.shows("#health", "degraded", SOON)?;
@@ -30,6 +55,8 @@ pub fn follows_a_cluster(fleet: &Fleet) -> Result<()> {
     browser.screenshot("cluster-degraded")?;
 
     viewer_is_refused(fleet, browser).context("as a viewer")?;
+    cluster.may_restart(&["/etcd-", "kube-apiserver"], "etcd loses its quorum");
+    cluster.may_restart(&LEASE_HOLDERS, "their API server is away");
     support_bundle::without_the_api(fleet).context("the support bundle")?;
     browser.shows(".drawing [href='/nodes/w1']", "unknown", SOON)?;
     browser.screenshot("cluster-down")?;

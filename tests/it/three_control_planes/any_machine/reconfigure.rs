@@ -1,10 +1,10 @@
-//! Changes the settings of three machines that have every role, and drains and reboots them. The coordinator runs on n1.
+//! Changes the production cluster's settings, and drains and reboots its machines.
 
 use crate::support::expect::{
     all_ready, ask_api_server, ensure_cordoned, says_nothing_to_do, system_field,
 };
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, hosts};
-use crate::support::steps::steps;
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, hosts, with_users_config};
+use crate::support::production::{LEASE_HOLDERS, Production};
 use crate::support::traffic::{ANSWERED, SOME, without_failed_requests};
 use crate::support::updates::{API_SERVER, ARGUMENT, Processes};
 use anyhow::{Context, Result, ensure};
@@ -26,10 +26,6 @@ max_concurrent_downloads = 7
 /// The virtual IP moves when its holder reboots, which ends the connections to it.
 const API_GAP: Duration = Duration::from_secs(5);
 
-pub fn all(fleet: &Fleet) -> Result<()> {
-    steps!(fleet => audit_policy, kubelet_setting, kube_proxy_setting, containerd_setting, blocked_drain, drain_and_uncordon, reboot_required)
-}
-
 fn in_service(fleet: &Fleet) -> Result<()> {
     all_ready(fleet, &MEMBERS)?;
     ensure_cordoned(fleet.node("n1")?, &[])?;
@@ -50,7 +46,10 @@ fn roll_out(fleet: &Fleet, text: &str, program: &str, kept: &[&str]) -> Result<(
     says_nothing_to_do(&fleet.apply(text, FORM)?)
 }
 
-fn audit_policy(fleet: &Fleet) -> Result<()> {
+pub fn audit_policy(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    cluster.may_restart(&[API_SERVER], "its flags change");
+    cluster.may_restart(&LEASE_HOLDERS, "their API server is away");
     let policy = serde_json::json!({
         "apiVersion": "audit.k8s.io/v1",
         "kind": "Policy",
@@ -64,9 +63,13 @@ fn audit_policy(fleet: &Fleet) -> Result<()> {
         "{ARGUMENT}, {{name: audit-policy-file, value: {POLICY_FILE}}}, {{name: audit-log-path, value: /var/log/audit/api.log}}]
       extraVolumes:
         - {{name: policy, hostPath: /etc/kubernetes/audit, mountPath: /etc/kubernetes/audit, readOnly: true}}
-        - {{name: audit-log, hostPath: /var/log/audit, mountPath: /var/log/audit, pathType: DirectoryOrCreate}}"
+        - {{name: own-log, hostPath: /var/log/audit, mountPath: /var/log/audit, pathType: DirectoryOrCreate}}"
     );
-    let text = edit(&fleet.applied()?, &format!("{ARGUMENT}]"), &settings)?;
+    let text = edit(
+        &with_users_config(&fleet.applied()?)?,
+        &format!("{ARGUMENT}]"),
+        &settings,
+    )?;
     let text = format!(
         "{text}files: [{{path: {POLICY_FILE}, content: '{policy}', mode: '0600', roles: [control-plane]}}]\n"
     );
@@ -119,7 +122,8 @@ fn with_setting(fleet: &Fleet, kind: &str, line: &str) -> Result<String> {
     edit(&fleet.applied()?, &kind, &format!("{kind}\n    {line}"))
 }
 
-fn kubelet_setting(fleet: &Fleet) -> Result<()> {
+pub fn kubelet_setting(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
     let text = with_setting(fleet, "KubeletConfiguration", "maxPods: 77")?;
     roll_out(fleet, &text, "kubelet", &[API_SERVER, "etcd", "containerd"])?;
     eventually(SOON, "every node to report its new capacity", || {
@@ -129,7 +133,9 @@ fn kubelet_setting(fleet: &Fleet) -> Result<()> {
     })
 }
 
-fn kube_proxy_setting(fleet: &Fleet) -> Result<()> {
+pub fn kube_proxy_setting(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    cluster.may_restart(&["kube-proxy"], "its settings change");
     let n1 = fleet.node("n1")?;
     let field = |path: &str| system_field(n1, "configmap/kube-proxy", path);
     let kubeconfig = field(r".data.kubeconfig\.conf")?;
@@ -171,7 +177,8 @@ fn kube_proxy_setting(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-fn containerd_setting(fleet: &Fleet) -> Result<()> {
+pub fn containerd_setting(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
     fleet.write_file("downloads.toml", CONTAINERD)?;
     let drop_in = "containerd: {dropIns: {downloads: downloads.toml}, ";
     let text = edit(&fleet.applied()?, "containerd: {", drop_in)?;
@@ -191,11 +198,16 @@ fn guarded_node(host: &Host) -> Result<String> {
     Ok(budget::pods(host)?.pop().context("no pod with a budget")?.1)
 }
 
-fn blocked_drain(fleet: &Fleet) -> Result<()> {
+pub fn blocked_drain(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
     let (n1, text) = (fleet.node("n1")?, fleet.applied()?);
     fleet.apply(&format!("{text}rollout: {{drainTimeout: 10s}}\n"), FORM)?;
     budget::deploy(n1, "n2", budget::REPLICAS)?;
     let (pods, node) = (budget::pods(n1)?, guarded_node(n1)?);
+    cluster.may_restart(
+        &[&format!("{node}/default/"), "coredns"],
+        "the node is drained",
+    );
     let output = fleet.quorate_output(&["node", "drain", &node, "--yes"], FORM)?;
     let printed = format!("{}{}", output.stdout, output.stderr);
     println!("{printed}");
@@ -215,10 +227,15 @@ fn blocked_drain(fleet: &Fleet) -> Result<()> {
     in_service(fleet)
 }
 
-fn drain_and_uncordon(fleet: &Fleet) -> Result<()> {
+pub fn drain_and_uncordon(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
     let n1 = fleet.node("n1")?;
     budget::deploy(n1, "n2", 1)?;
     let node = guarded_node(n1)?;
+    cluster.may_restart(
+        &[&format!("{node}/default/"), "coredns"],
+        "the node is drained",
+    );
     fleet.quorate(&["node", "drain", &node, "--yes"])?;
     let pods = budget::pods(n1)?;
     ensure!(
@@ -232,8 +249,8 @@ fn drain_and_uncordon(fleet: &Fleet) -> Result<()> {
     in_service(fleet)
 }
 
-/// One of the two has the coordinator.
-fn reboot_required(fleet: &Fleet) -> Result<()> {
+pub fn reboot_required(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
     const REQUIRED: [&str; 2] = ["n1", "n3"];
     for host in hosts(fleet, &REQUIRED)? {
         let text = "*** System restart required ***\n";
@@ -250,6 +267,7 @@ fn reboot_required(fleet: &Fleet) -> Result<()> {
         })?;
     }
     in_service(fleet)?;
+    cluster.may_restart(&REQUIRED, "they reboot");
     reboot(fleet, &REQUIRED)
 }
 

@@ -1,5 +1,6 @@
 //! A support bundle from a cluster whose API is down, with secrets planted wherever the bundle reads.
 
+use crate::support::fleets::{STATIC_ETCD, sh};
 use crate::support::secrets::secret_patterns;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::eventually;
@@ -20,11 +21,21 @@ const PLANT: &str = r#"
     journalctl --sync
 "#;
 
+/// Takes the planted values out of n2's files, and starts its kubelet.
+pub fn undo(fleet: &Fleet) -> Result<()> {
+    let files = "/etc/kubernetes/manifests/kube-scheduler.yaml /var/lib/kubelet/config.yaml /var/lib/kubelet/kubeadm-flags.env";
+    let script = format!("sed -i /{MARK}/d {files}; systemctl start kubelet");
+    sh(fleet.node("n2")?, &script).map(drop)
+}
+
 /// Starts with n3 down, and stops etcd on n2.
 pub fn without_the_api(fleet: &Fleet) -> Result<()> {
     let (n1, n2, co) = (fleet.node("n1")?, fleet.node("n2")?, &fleet.coordinator);
     n2.ok(["sh", "-ec", PLANT, "sh", "/etc/kubernetes/pki/ca.key"])?;
-    n2.ok(["sh", "-ec", "systemctl stop kubelet; pkill -KILL -x etcd"])?;
+    sh(
+        n2,
+        &format!("systemctl stop kubelet; pkill -KILL {STATIC_ETCD}"),
+    )?;
     eventually(Duration::from_secs(60), "the API to be down", || {
         Ok(kubectl(n1, &["get", "nodes", "--request-timeout=2s"])
             .is_err()

@@ -1,10 +1,12 @@
 //! etcd fills up, and its members' data is damaged.
 
 use crate::support::expect::{ask_api_server, ensure_voters};
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, edit, hosts, sh, three_machines};
+use crate::support::fleets::{
+    CLUSTER, FORM, MEMBERS, STATIC_ETCD, edit, hosts, sh, with_users_config,
+};
 use crate::support::nodes::make_etcd_leader;
+use crate::support::production::{LEASE_HOLDERS, Production, production_steps};
 use crate::support::repair::{named, named_and_repaired};
-use crate::support::steps::steps;
 use crate::support::traffic::without_failed_requests;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
@@ -17,8 +19,15 @@ const QUOTA_MIB: usize = 64;
 #[test]
 #[ignore = "runs in tests/run full"]
 fn etcd_is_kept_well() -> Result<()> {
-    let fleet = three_machines()?;
-    steps!(&fleet => small_quota_and_another_metrics_port, fragmented, full_of_history, restored, corrupt, stale_alarm, full_of_data)
+    production_steps![
+        small_quota_and_another_metrics_port,
+        fragmented,
+        full_of_history,
+        restored,
+        corrupt,
+        stale_alarm,
+        full_of_data
+    ]
 }
 
 fn quota(mebibytes: usize) -> String {
@@ -28,13 +37,23 @@ fn quota(mebibytes: usize) -> String {
     )
 }
 
-fn small_quota_and_another_metrics_port(fleet: &Fleet) -> Result<()> {
+fn small_quota_and_another_metrics_port(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    cluster.may_restart(&["/etcd-", "kube-apiserver"], "their flags change");
+    cluster.may_restart(&LEASE_HOLDERS, "their API server is away");
     let metrics = "{name: listen-metrics-urls, value: 'http://0.0.0.0:2382'}";
     let flags = format!(
         "    etcd: {{local: {{extraArgs: [{}, {metrics}]}}}}\n    apiServer:\n",
         quota(QUOTA_MIB)
     );
-    fleet.apply(&edit(&fleet.applied()?, "    apiServer:\n", &flags)?, FORM)?;
+    fleet.apply(
+        &edit(
+            &with_users_config(&fleet.applied()?)?,
+            "    apiServer:\n",
+            &flags,
+        )?,
+        FORM,
+    )?;
     fleet.wait_health(CLUSTER, "healthy", FORM).map(drop)
 }
 
@@ -74,7 +93,8 @@ fn ensure_all_take_writes(fleet: &Fleet) -> Result<()> {
         .try_for_each(|it| etcd::put(it, None, "/history", ""))
 }
 
-fn fragmented(fleet: &Fleet) -> Result<()> {
+fn fragmented(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
     ensure!(write(fleet, "/history", QUOTA_MIB / 2)?, "etcd is full");
     without_failed_requests(fleet, || {
         compact(fleet.node("n1")?)?;
@@ -92,7 +112,9 @@ fn fragmented(fleet: &Fleet) -> Result<()> {
     })
 }
 
-fn full_of_history(fleet: &Fleet) -> Result<()> {
+fn full_of_history(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    cluster.may_restart(&LEASE_HOLDERS, "etcd takes no writes");
     ensure!(
         !write(fleet, "/history", 2 * QUOTA_MIB)?,
         "etcd is not full"
@@ -109,17 +131,23 @@ fn full_of_history(fleet: &Fleet) -> Result<()> {
 }
 
 /// n3 gets back the data that it had before the latest writes, as from a snapshot of its machine.
-fn restored(fleet: &Fleet) -> Result<()> {
+fn restored(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    cluster.may_restart(&["n3/kube-system/"], "its member is rebuilt");
     let (n1, n3) = (fleet.node("n1")?, fleet.node("n3")?);
     make_etcd_leader(fleet, "n1")?;
     sh(
         n3,
-        "pkill -STOP -x etcd; cp -a /var/lib/etcd/member /var/tmp/member; pkill -CONT -x etcd",
+        &format!(
+            "pkill -STOP {STATIC_ETCD}; cp -a /var/lib/etcd/member /var/tmp/member; pkill -CONT {STATIC_ETCD}"
+        ),
     )?;
     (0..20).try_for_each(|it| etcd::put(n3, None, "/later", &it.to_string()))?;
     sh(
         n3,
-        "pkill -STOP -x etcd; rm -r /var/lib/etcd/member/*; cp -a /var/tmp/member/. /var/lib/etcd/member; pkill -KILL -x etcd",
+        &format!(
+            "pkill -STOP {STATIC_ETCD}; rm -r /var/lib/etcd/member/*; cp -a /var/tmp/member/. /var/lib/etcd/member; pkill -KILL {STATIC_ETCD}"
+        ),
     )?;
     let uid = || {
         kubernetes::kubectl(
@@ -138,7 +166,10 @@ fn restored(fleet: &Fleet) -> Result<()> {
 }
 
 /// A byte of a value changes on the disk of a running member.
-fn corrupt(fleet: &Fleet) -> Result<()> {
+fn corrupt(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    cluster.may_restart(&["n2/kube-system/"], "its member is rebuilt");
+    cluster.may_restart(&LEASE_HOLDERS, "etcd takes no writes");
     const VALUE: &str = "a-value-that-rots";
     let (n1, n2) = (fleet.node("n1")?, fleet.node("n2")?);
     make_etcd_leader(fleet, "n1")?;
@@ -161,14 +192,19 @@ fn corrupt(fleet: &Fleet) -> Result<()> {
 }
 
 /// The alarm of a member that someone has replaced by hand.
-fn stale_alarm(fleet: &Fleet) -> Result<()> {
+fn stale_alarm(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    cluster.may_restart(&LEASE_HOLDERS, "etcd takes no writes");
     etcd::raise_alarm(fleet.node("n1")?, "CORRUPT", 7)?;
     named_and_repaired(fleet, &["etcd has raised CORRUPT"])?;
     ensure_all_take_writes(fleet)
 }
 
 /// No compaction helps, so the operator follows the advice and raises the quota.
-fn full_of_data(fleet: &Fleet) -> Result<()> {
+fn full_of_data(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    cluster.may_restart(&["/etcd-", "kube-apiserver"], "their flags change");
+    cluster.may_restart(&LEASE_HOLDERS, "their API server is away");
     eventually(FORM, "a defragmentation to free too little", || {
         ensure!(
             !write(fleet, "/data/$(date +%s%N)", 2 * QUOTA_MIB)?,

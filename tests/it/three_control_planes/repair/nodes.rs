@@ -2,10 +2,10 @@
 
 use super::outage::thirteen_months_off;
 use crate::support::expect::{all_ready, checked, ensure_cordoned, ensure_serves, ensure_voters};
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, edit, sh, three_machines};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, sh};
 use crate::support::nodes::node_command;
+use crate::support::production::{Production, WITHDRAWAL, production_steps};
 use crate::support::repair::{named, named_and_repaired};
-use crate::support::steps::steps;
 use crate::support::traffic::without_failed_requests;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
@@ -16,17 +16,24 @@ const NODES: [&str; 4] = ["n1", "n2", "n3", "w1"];
 #[test]
 #[ignore = "runs in tests/run full"]
 fn nodes_are_kept_well() -> Result<()> {
-    let mut fleet = three_machines()?;
-    fleet.add(&["w1"])?;
-    let worker = format!(
-        "nodes:\n  - {{name: w1, address: {}, roles: [worker]}}\n",
-        fleet.node("w1")?.ip()
-    );
-    fleet.apply(&edit(&fleet.applied()?, "nodes:\n", &worker)?, FORM)?;
-    steps!(&fleet => drift, kubelet_certificate, patch, thirteen_months_off, renamed_interface, changed_addresses)
+    production_steps![
+        add_a_worker,
+        drift,
+        kubelet_certificate,
+        patch,
+        thirteen_months_off,
+        renamed_interface,
+        changed_addresses
+    ]
 }
 
-fn drift(fleet: &Fleet) -> Result<()> {
+fn add_a_worker(cluster: &mut Production) -> Result<()> {
+    cluster.add_worker("w1").map(drop)
+}
+
+fn drift(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    cluster.may_fail_visits(FORM, "w1 forwards no packets to its pods");
     let (n2, w1) = (fleet.node("n2")?, fleet.node("w1")?);
     w1.write(
         "/etc/containerd/config.toml",
@@ -56,7 +63,8 @@ fn drift(fleet: &Fleet) -> Result<()> {
 }
 
 /// The certificate expires as it is issued.
-fn kubelet_certificate(fleet: &Fleet) -> Result<()> {
+fn kubelet_certificate(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
     const REQUEST: &str = "openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout /tmp/key -subj";
     let (n1, w1) = (fleet.node("n1")?, fleet.node("w1")?);
     let ca = "-CA /etc/kubernetes/pki/ca.crt -CAkey /etc/kubernetes/pki/ca.key -set_serial 7";
@@ -118,8 +126,10 @@ fn ensure_patched(host: &Host) -> Result<()> {
 
 /// The operator patches w1, and a window the others. Only the updates of one standby need a reboot, because that of the
 /// virtual IP's holder ends the connections through it. any_machine measures such a reboot.
-fn patch(fleet: &Fleet) -> Result<()> {
+fn patch(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
     let (rebooted, w1) = (standby(fleet)?, fleet.node("w1")?);
+    cluster.may_restart(&[rebooted.name(), "w1"], "they are patched");
     for host in &fleet.nodes {
         offer_updates(
             host,
@@ -148,20 +158,22 @@ fn patch(fleet: &Fleet) -> Result<()> {
     ensure_cordoned(rebooted, &[])
 }
 
-/// A load balancer that neither holds the virtual IP nor runs the coordinator.
+/// A load balancer that neither holds the virtual IP nor runs the commands.
 fn standby(fleet: &Fleet) -> Result<&Host> {
     let holder = virtual_ip::holder(&fleet.nodes)?.name();
     fleet.node(if holder == "n2" { "n3" } else { "n2" })
 }
 
-fn renamed_interface(fleet: &Fleet) -> Result<()> {
+fn renamed_interface(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
     let standby = standby(fleet)?;
     // The cure takes only seconds. A mount point cannot be replaced, which holds it up until the finding has been seen.
     let file = sh(standby, "grep -rl 'interface eth0' /etc/quorate")?;
     standby.ok(["mount", "--bind", file.trim(), file.trim()])?;
+    cluster.may_fail_visits(WITHDRAWAL, "a link goes down");
     sh(
         standby,
-        "route=$(ip route show default); ip link set eth0 down; ip link set eth0 name ens3 up; [ -z \"$route\" ] || ip route add ${route%% dev*}",
+        "routes=$(ip route show dev eth0 | grep via); ip link set eth0 down; ip link set eth0 name ens3 up; echo \"$routes\" | sed 's/^/route add /' | ip -batch -",
     )?;
     named(fleet, &[&format!("{} cannot take over", standby.name())])?;
     standby.ok(["umount", file.trim()])?;
@@ -176,7 +188,8 @@ fn renamed_interface(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-fn changed_addresses(fleet: &Fleet) -> Result<()> {
+fn changed_addresses(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
     for (name, new) in [("w1", "10.77.0.28"), ("n3", "10.77.0.29")] {
         let host = fleet.node(name)?;
         let old = host.ip();
@@ -184,6 +197,8 @@ fn changed_addresses(fleet: &Fleet) -> Result<()> {
             "route=$(ip route show default); link=$(ip -brief address show to {old} | cut -d@ -f1)
             ip address del {old}/24 dev $link; ip address add {new}/24 dev $link; [ -z \"$route\" ] || ip route replace $route"
         );
+        cluster.may_restart(&[name], "it loses its address");
+        cluster.may_fail_visits(WITHDRAWAL, "a node loses its address");
         sh(host, &script)?;
         named(
             fleet,

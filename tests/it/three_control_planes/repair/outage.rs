@@ -2,8 +2,10 @@
 //! them instead. Other stored times, such as those of leases and tokens, stay as they are.
 
 use crate::support::certificates::certificate_serials;
+use crate::support::coordinators::settled;
 use crate::support::expect::{ensure_says, ensure_serves};
 use crate::support::fleets::{CLUSTER, FORM, SOON, sh};
+use crate::support::production::Production;
 use anyhow::{Context, Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,7 +15,6 @@ use quorate::context_file::ContextFile;
 use quorate::store::{Key, Kind, Prefix, Store, Transaction};
 use quorate_pki::signed_by;
 use quorate_tests::lab::{Host, each, eventually};
-use quorate_tests::product::Fleet;
 
 const DAYS: i64 = 396;
 /// Without their suffixes. n1 is a control plane and the coordinator's machine, so it has them all.
@@ -26,7 +27,13 @@ const CAS: [&str; 4] = [
 const FILES: &str = "grep -rlsE 'BEGIN CERTIFICATE|client-certificate-data' /etc/kubernetes/pki /etc/kubernetes/*.conf /root/.kube \
     /var/lib/kubelet/pki /var/lib/quorate/tls /var/lib/quorate-agent/identity | grep -v 'ca[.]'";
 
-pub fn thirteen_months_off(fleet: &Fleet) -> Result<()> {
+pub fn thirteen_months_off(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    // The records can be aged only in the store of a single coordinator.
+    cluster.quorate(&["coordinator", "remove", "n2", "n3", "--yes"])?;
+    settled(fleet, 1)?;
+    cluster.may_restart(&["/"], "all machines are off");
+    cluster.may_fail_visits(2 * FORM, "all machines are off");
     sh(&fleet.coordinator, "systemctl stop quorate-coordinator")?;
     age_coordinator(&fleet.coordinator)?;
     fleet

@@ -41,13 +41,15 @@ const COPY: &str = r#"cp --archive --link -- "$1" "$2"; cd "$1"
 
 fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
-    for layer in LAYERS {
-        let (from, to) = (from.join(layer), to.join(layer));
-        if to.exists() {
-            fs::remove_dir_all(&to)?;
-        }
-        let words = ["-ec", COPY, "sh"].map(Path::new);
-        machine::run("sh", words.into_iter().chain([&*from, &*to]))?;
+    let copy_layer = |layer| copy_folder(&from.join(layer), &to.join(layer));
+    LAYERS.into_iter().try_for_each(copy_layer)
+}
+
+/// Replaces `to` by a copy of `from`.
+pub fn copy_folder(from: &Path, to: &Path) -> Result<()> {
+    if to.exists() {
+        fs::remove_dir_all(to)?;
     }
-    Ok(())
+    let words = ["-ec", COPY, "sh"].map(Path::new);
+    machine::run("sh", words.into_iter().chain([from, to])).map(drop)
 }

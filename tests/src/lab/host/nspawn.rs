@@ -6,6 +6,7 @@ use std::process::Command;
 
 use super::Host;
 use crate::lab::cgroups;
+use crate::lab::layout::STORAGE;
 use crate::lab::network;
 
 /// overlayfs on overlayfs does not work, and containerd's snapshots are overlays.
@@ -47,6 +48,8 @@ pub(super) fn complete(command: &mut Command, host: &Host, shares: &[(PathBuf, P
         let outside = host.dir().join(folder);
         command.arg(option("bind", &format!("{}:{inside}", outside.display())));
     }
+    let storage = format!("{}:{STORAGE}", layout.storage().display());
+    command.arg(option("bind", &storage));
     for (outside, inside) in shares {
         command.arg(option(
             "bind-ro",

@@ -1,0 +1,79 @@
+//! Forms the production cluster as a user would.
+
+use crate::support::coordinators;
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, sh, with_lab_settings};
+use crate::support::steps::steps;
+use anyhow::{Result, ensure};
+use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::product::{Fleet, kubernetes, virtual_ip};
+
+const APPLICATIONS: &str = include_str!("applications.yaml");
+/// The saved cluster is formed again when one of these changes.
+pub const SOURCES: [&str; 2] = [include_str!("form.rs"), APPLICATIONS];
+const FRONTEND: &str =
+    "loadBalancer:\n  frontends: [{name: shop, port: 80, backendPort: 30080, to: workers}]\n";
+/// Nobody has its private key. The tests that read backups make their own.
+const RECIPIENT: &str = "age1gda4tfrsnyr8rjkc9f75tu6ncq5lht70kl8vgrn2xal6k2hkzaqqghw7am";
+
+pub fn form(lab: Lab) -> Result<Fleet> {
+    let fleet = Fleet::on_first_node(lab, &MEMBERS)?;
+    steps!(&fleet => add_artifacts, apply_the_starter, add_standbys, await_applications_and_backup)?;
+    Ok(fleet)
+}
+
+fn add_artifacts(fleet: &Fleet) -> Result<()> {
+    kubernetes::add_artifacts(fleet)?;
+    kubernetes::install_etcdctl(fleet)?;
+    virtual_ip::add_artifacts(fleet)?;
+    fleet.add_artifacts(&fleet.lab.debs(&["etcd-server"])?)?;
+    coordinators::add_package(fleet)
+}
+
+fn apply_the_starter(fleet: &Fleet) -> Result<()> {
+    let (n1, address) = (&fleet.coordinator, virtual_ip::ADDRESS);
+    sh(
+        n1,
+        &format!(
+            "cd /root; quorate cluster init {CLUSTER} --virtual-ip {address} --network cni.yaml"
+        ),
+    )?;
+    let text = edit(
+        &with_lab_settings(&fleet.applied()?)?,
+        "loadBalancer:\n",
+        FRONTEND,
+    )?;
+    let location = format!("{}/backups", Lab::STORAGE);
+    n1.ok(["install", "--directory", "--owner=quorate", &location])?;
+    let backups = format!("backups: {{location: {location}, recipients: [{RECIPIENT}]}}\n");
+    fleet.apply(&(text + &backups), FORM)?;
+    apply_manifest(n1, APPLICATIONS)
+}
+
+fn add_standbys(fleet: &Fleet) -> Result<()> {
+    coordinators::add(fleet, "n2 n3")?;
+    // With its first call, each command line learns the addresses of all coordinators.
+    fleet
+        .nodes
+        .iter()
+        .try_for_each(|host| host.ok(["quorate", "nodes"]).map(drop))
+}
+
+fn await_applications_and_backup(fleet: &Fleet) -> Result<()> {
+    for application in ["deployment/shop", "statefulset/ledger"] {
+        let status = ["rollout", "status", "--timeout=9s", application];
+        eventually(SOON, application, || {
+            kubectl(&fleet.coordinator, &status).map(Some)
+        })?;
+    }
+    eventually(FORM, "the first backup", || {
+        let backups = &fleet.status(CLUSTER)?["backups"];
+        ensure!(backups["newest"]["id"].is_string(), "{backups}");
+        Ok(Some(()))
+    })
+}
+
+pub fn apply_manifest(host: &Host, manifest: &str) -> Result<()> {
+    host.write("/root/manifest.yaml", manifest, 0o644)?;
+    kubectl(host, &["apply", "-f", "/root/manifest.yaml"]).map(drop)
+}

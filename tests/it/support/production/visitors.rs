@@ -1,0 +1,85 @@
+//! The shop's visitors open 20 new connections a second. Each waits two seconds, and none tries again.
+
+use anyhow::{Result, ensure};
+use quorate_tests::lab::Lab;
+use quorate_tests::locked;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::{Duration, Instant};
+
+const INTERVAL: Duration = Duration::from_millis(50);
+const PATIENCE: Duration = Duration::from_secs(2);
+
+#[derive(Clone)]
+pub struct Visit {
+    pub began: Instant,
+    pub ended: Instant,
+    pub error: Option<String>,
+}
+
+#[derive(Default)]
+struct Log {
+    under_way: Vec<Instant>,
+    ended: Vec<Visit>,
+}
+
+/// They leave when this is dropped.
+#[derive(Default)]
+pub struct Visitors(Arc<Mutex<Log>>);
+
+impl Visitors {
+    pub fn start(lab: &Lab, at: SocketAddr) -> Result<Self> {
+        let visitors = Visitors::default();
+        let weak = Arc::downgrade(&visitors.0);
+        let arrive = move || {
+            while let Some(log) = weak.upgrade() {
+                let (began, weak) = (Instant::now(), weak.clone());
+                locked(&log).under_way.push(began);
+                thread::spawn(move || {
+                    let error = visit(at).err().map(|error| error.to_string());
+                    let ended = Instant::now();
+                    if let Some(log) = weak.upgrade() {
+                        let mut log = locked(&log);
+                        log.under_way.retain(|other| *other != began);
+                        log.ended.push(Visit {
+                            began,
+                            ended,
+                            error,
+                        });
+                    }
+                });
+                thread::sleep(INTERVAL);
+            }
+        };
+        lab.beside_hosts(|| thread::spawn(arrive))?;
+        Ok(visitors)
+    }
+
+    /// All visits so far, oldest first. Waits for those that are under way, whose patience is limited.
+    pub fn visits(&self) -> Vec<Visit> {
+        let now = Instant::now();
+        while locked(&self.0).under_way.iter().any(|began| *began < now) {
+            thread::sleep(INTERVAL);
+        }
+        let mut visits = locked(&self.0).ended.clone();
+        visits.sort_by_key(|visit| visit.began);
+        visits
+    }
+}
+
+/// The calling thread must be in the lab's network.
+pub fn visit(at: SocketAddr) -> Result<()> {
+    let began = Instant::now();
+    let mut stream = TcpStream::connect_timeout(&at, PATIENCE)?;
+    stream.set_read_timeout(Some(PATIENCE.saturating_sub(began.elapsed())))?;
+    stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
+    let mut page = String::new();
+    stream.read_to_string(&mut page)?;
+    ensure!(
+        page.contains(" 200 ") && page.contains("shop-"),
+        "the answer was {page:?}"
+    );
+    Ok(())
+}

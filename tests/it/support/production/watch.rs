@@ -1,0 +1,126 @@
+//! Finds the harm that a step has done and has not declared.
+
+use super::visitors::{Visit, Visitors};
+use super::{containers, ledger};
+use anyhow::{Context, Result, ensure};
+use quorate_tests::locked;
+use quorate_tests::product::{Fleet, kubernetes, virtual_ip};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+#[derive(Default)]
+pub struct Watch {
+    visitors: Visitors,
+    outages: Mutex<Vec<Range<Instant>>>,
+    /// The containers that have to keep running.
+    guarded: Mutex<BTreeMap<String, String>>,
+    earlier_entries: usize,
+}
+
+impl Watch {
+    pub fn start(fleet: &Fleet) -> Result<Self> {
+        let mut guarded = running(fleet)?;
+        // An earlier step may have deleted pods that are still ending.
+        let lasting = r#"-o=go-template={{range .items}}{{if not .metadata.deletionTimestamp}}/{{.metadata.namespace}}/{{.metadata.name}}/ {{end}}{{end}}"#;
+        let lasting = kubernetes::kubectl(&fleet.coordinator, &["get", "pods", "-A", lasting])?;
+        guarded.retain(|_, name| lasting.split_whitespace().any(|pod| name.contains(pod)));
+        ensure!(
+            guarded.values().any(|name| name.contains("/shop-")),
+            "the shop is not among {guarded:?}"
+        );
+        Ok(Watch {
+            visitors: Visitors::start(&fleet.lab, (virtual_ip::ADDRESS, 80).into())?,
+            outages: Mutex::default(),
+            guarded: guarded.into(),
+            earlier_entries: ledger::entries(fleet)?.len(),
+        })
+    }
+
+    pub fn may_restart(&self, fleet: &Fleet, parts: &[&str]) {
+        // The random end of a pod's name may contain a node's name.
+        let matches = |name: &str, part: &str| match fleet.node(part) {
+            Ok(node) => name.starts_with(&format!("{node}/")),
+            Err(_) => name.contains(part),
+        };
+        locked(&self.guarded).retain(|_, name| !parts.iter().any(|part| matches(name, part)));
+    }
+
+    pub fn may_fail_visits(&self, within: Duration) {
+        let now = Instant::now();
+        locked(&self.outages).push(now..now + within);
+    }
+
+    pub fn failed_visits(&self) -> Vec<Instant> {
+        let visits = self.visitors.visits().into_iter();
+        visits
+            .filter_map(|visit| visit.error.map(|_| visit.began))
+            .collect()
+    }
+
+    pub fn check(&self, fleet: &Fleet) -> Result<()> {
+        let entries = ledger::entries(fleet)?;
+        let entries = entries
+            .get(self.earlier_entries..)
+            .context("the ledger has lost entries")?;
+        let checks = [
+            self.check_visits(),
+            self.check_containers(fleet),
+            ledger::ensure_one_writer(entries),
+        ];
+        let errors = checks.into_iter().filter_map(Result::err);
+        let harm = Vec::from_iter(errors.map(|error| format!("{error:#}")));
+        ensure!(harm.is_empty(), "{}", harm.join("; "));
+        Ok(())
+    }
+
+    fn check_visits(&self) -> Result<()> {
+        let (visits, outages) = (self.visitors.visits(), locked(&self.outages));
+        let start = visits.first().context("the shop had no visitor")?.began;
+        let by_second = |visits: &[&Visit]| {
+            let mut counts = BTreeMap::<u64, usize>::new();
+            for visit in visits {
+                *counts.entry((visit.began - start).as_secs()).or_default() += 1;
+            }
+            counts
+        };
+        let mut failed = Vec::from_iter(visits.iter().filter(|visit| visit.error.is_some()));
+        println!(
+            "{} of {} visits failed, by second since {:.0}: {:?}",
+            failed.len(),
+            visits.len(),
+            jiff::Timestamp::now() - start.elapsed(),
+            by_second(&failed)
+        );
+        for outage in outages.iter() {
+            failed.retain(|visit| visit.ended < outage.start || visit.began > outage.end);
+        }
+        ensure!(
+            failed.is_empty(),
+            "visits failed without a reason, by second: {:?}, first with: {}",
+            by_second(&failed),
+            failed[0].error.as_deref().unwrap_or_default()
+        );
+        Ok(())
+    }
+
+    fn check_containers(&self, fleet: &Fleet) -> Result<()> {
+        let (now, mut ended) = (running(fleet)?, locked(&self.guarded).clone());
+        ended.retain(|id, _| !now.contains_key(id));
+        ensure!(
+            ended.is_empty(),
+            "containers ended without a reason: {:?}",
+            ended.values()
+        );
+        Ok(())
+    }
+}
+
+fn running(fleet: &Fleet) -> Result<BTreeMap<String, String>> {
+    let mut all = BTreeMap::new();
+    for host in &fleet.nodes {
+        all.extend(containers::running(host)?);
+    }
+    Ok(all)
+}
