@@ -3,11 +3,13 @@
 use crate::coordinator::Coordinator;
 use crate::outputs::STARTUP;
 use crate::release::{
-    Backup, Release, V0_1, V0_2, contains, each, json, name, program, round_trip, run,
+    Backup, Release, V0_1, V0_2, V0_3, contains, each, json, name, program, round_trip, run,
 };
 use anyhow::{Context as _, Result, bail, ensure};
 use quorate::auth::{CertificateRecord, JoinRecord, NodeRecord, TokenRecord, UserRecord};
 use quorate::context_file::ContextFile;
+use quorate::coordinators::local::Local;
+use quorate::coordinators::record::Record as Coordinators;
 use quorate::engine::state::history::History;
 use quorate::engine::state::records::{
     ClusterRecord, FindingsRecord, MembershipLockRecord, OperationRecord, OrderRecord,
@@ -25,6 +27,7 @@ use quorate_agent::state::{markers, written_files};
 use quorate_proto::v1::{ArtifactRef, SnapshotInfo};
 use quorate_tests::lab::eventually;
 use serde_json::{Value, from_value, json, to_value};
+use std::collections::BTreeMap;
 use std::fs;
 
 /// Checks the record's value against its type, and its key against the one under which today's code looks for it.
@@ -37,6 +40,7 @@ fn check_record(key: &str, old: &Value) -> Result<()> {
         ["finding", of, id] => (Key::finding(of, id), round_trip::<FindingsRecord>(old)),
         ["history", id] => (Key::history(id), round_trip::<History>(old)),
         ["join", id] => (Key::join(id), round_trip::<JoinRecord>(old)),
+        ["meta", "coordinators"] => (Coordinators::key(), round_trip::<Coordinators>(old)),
         ["meta", id] => (Key::meta(id), Ok(())),
         ["node", id] => (Key::node(id), round_trip::<NodeRecord>(old)),
         ["node-name", id] => (Key::node_name(id), round_trip::<String>(old)),
@@ -47,6 +51,11 @@ fn check_record(key: &str, old: &Value) -> Result<()> {
             round_trip::<MembershipLockRecord>(old),
         ),
         ["source", id] => (Key::source(id), round_trip::<String>(old)),
+        ["source", id, "attachments"] => (
+            Key::source_attachments(id),
+            round_trip::<BTreeMap<String, String>>(old),
+        ),
+        ["source", id, "author"] => (Key::source_author(id), round_trip::<String>(old)),
         ["token", id] => (Key::token(id), round_trip::<TokenRecord>(old)),
         ["user", id] => (Key::user(id), round_trip::<UserRecord>(old)),
         _ => bail!("unknown kind of record"),
@@ -151,6 +160,8 @@ fn agents_read_their_identity_and_snapshots() -> Result<()> {
         old["version"] = new.version.clone().into();
         contains(&old, &to_value(new)?)?;
 
+        let holder = if release.commit == V0_3 { "n2" } else { "n1" };
+        let paths = Paths::under(release.path("agents").join(holder));
         for cluster in release.list(paths.snapshots())? {
             for file in release.list(cluster)? {
                 round_trip::<SnapshotInfo>(&json(&file)?)?;
@@ -162,8 +173,17 @@ fn agents_read_their_identity_and_snapshots() -> Result<()> {
 
 #[test]
 fn agents_read_their_isolation_terms() -> Result<()> {
-    let release = Release::unpack(V0_1)?;
-    round_trip::<Policy>(&json(&release.agent("w1").join("isolation.json"))?)
+    for (commit, node) in [(V0_1, "w1"), (V0_3, "n1")] {
+        let release = Release::unpack(commit)?;
+        round_trip::<Policy>(&json(&release.agent(node).join("isolation.json"))?)
+            .context(commit)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_standby_reads_how_to_reach_its_etcd() -> Result<()> {
+    round_trip::<Local>(&json(&Release::unpack(V0_3)?.path("coordinators.json"))?)
 }
 
 #[test]

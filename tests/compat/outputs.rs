@@ -1,7 +1,7 @@
 //! Today's `-o json` outputs have the fields, values and exit codes of the releases'.
 
 use crate::coordinator::{Coordinator, restore};
-use crate::release::{Release, V0_1, V0_2, each, json, name, round_trip};
+use crate::release::{Release, V0_1, V0_2, V0_3, each, json, name, round_trip};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_proto::v1;
 use quorate_tests::lab::eventually;
@@ -49,9 +49,14 @@ fn replay(coordinator: &Coordinator, folder: &str, changing: &[&str]) -> Result<
             bail!("cannot parse {line}");
         };
         let mut old = json(&folder.join(format!("{name}.json")))?;
-        // Whether a snapshot is overdue depends on the date.
+        // Whether a snapshot or a backup is overdue depends on the date.
         if let Some(Value::Array(lines)) = old.get_mut("lines") {
-            lines.retain(|line| line["finding"]["name"] != "Snapshots");
+            lines.retain(|line| {
+                !matches!(
+                    line["finding"]["name"].as_str(),
+                    Some("Snapshots" | "Backups")
+                )
+            });
         }
         eventually(STARTUP, command, || {
             let (exit, new) = coordinator.json(command)?;
@@ -85,7 +90,7 @@ fn the_old_state_gives_the_same_outputs() -> Result<()> {
 
 #[test]
 fn a_restored_backup_gives_the_same_outputs() -> Result<()> {
-    for (commit, backup) in [(V0_1, "recovery"), (V0_2, "updating")] {
+    for (commit, backup) in [(V0_1, "recovery"), (V0_2, "updating"), (V0_3, "rotating")] {
         let coordinator = Coordinator::on_backup(Release::unpack(commit)?, backup)?;
         let changing = [".epoch", ".version", ".tokens.state"];
         // The restore ends the operation that was running.
@@ -151,15 +156,18 @@ fn outputs_of_a_live_cluster_fit_the_messages() -> Result<()> {
                 "adopt" => round_trip::<v1::PlanAdoptionResponse>,
                 "certificates" => round_trip::<v1::ShowCertificatesResponse>,
                 "check" => round_trip::<v1::CheckResponse>,
+                "coordinators" => round_trip::<v1::ListCoordinatorsResponse>,
                 "drain" | "reboot" | "upgrade" => round_trip::<v1::PlanMaintenanceResponse>,
                 "drill" if name == "drill" => round_trip::<v1::Measured>,
                 "drill" => round_trip::<v1::PlanDrillResponse>,
                 "endpoint" => round_trip::<v1::ShowEndpointResponse>,
+                "keys" => round_trip::<v1::PlanKeyRotationResponse>,
                 "member" | "remove" | "replace" => round_trip::<v1::PlanRemovalResponse>,
                 "nodes" => round_trip::<v1::ListNodesResponse>,
                 "plan" => round_trip::<v1::PlanResponse>,
                 "progress" => round_trip::<v1::OperationEvent>,
                 "recover" => round_trip::<v1::PlanRecoveryResponse>,
+                "repair" => round_trip::<v1::PlanRepairResponse>,
                 "rotate" => round_trip::<v1::PlanRotationResponse>,
                 "snapshot" => round_trip::<v1::ListSnapshotsResponse>,
                 "start" | "stop" => round_trip::<v1::PlanPowerResponse>,

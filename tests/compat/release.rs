@@ -14,11 +14,12 @@ use tempfile::TempDir;
 /// A release is named by its commit, like the folder of its data.
 pub const V0_1: &str = "c6bafd5";
 pub const V0_2: &str = "67d21198";
+pub const V0_3: &str = "c47807a7";
 
 /// Runs the test on the data of each release.
 pub fn each(test: impl Fn(Release) -> Result<()>) -> Result<()> {
     let run = |commit| test(Release::unpack(commit)?).context(commit);
-    [V0_1, V0_2].into_iter().try_for_each(run)
+    [V0_1, V0_2, V0_3].into_iter().try_for_each(run)
 }
 
 /// An unpacked copy of a release's data, which a test may change.

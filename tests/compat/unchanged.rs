@@ -1,8 +1,8 @@
 //! An upgrade of quorate changes nothing in a cluster whose file is unchanged. If a digest changed, that step would be repeated on every node.
 
 use crate::outputs::undecorate;
-use crate::release::{Release, V0_1, V0_2, contains, json, name};
-use anyhow::{Context, Result, anyhow, ensure};
+use crate::release::{Release, V0_1, V0_2, V0_3, contains, json, name};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use quorate::artifacts::Artifacts;
 use quorate::engine::Engine;
 use quorate::engine::agents::{AgentEvent, AgentState, Agents};
@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep};
 const OBSERVED: Duration = Duration::from_secs(600);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Agents of 0.2.0 that repeat their recorded reports, and note what they are told to do.
+/// A release's agents that repeat their recorded reports, and note what they are told to do.
 struct Recorded {
     agents: Vec<AgentState>,
     clock: Clock,
@@ -83,6 +83,11 @@ async fn upgrade(
     file: &str,
 ) -> Result<(PlanResponse, Vec<String>)> {
     let records = release.backup(backup)?.records;
+    let (version, protocol) = match release.commit {
+        V0_2 => ("0.2.0", 7),
+        V0_3 => ("0.3.0", 11),
+        other => bail!("{other} has no reports"),
+    };
     let (mut agents, mut reported_ms) = (Vec::new(), 0);
     for path in release.list(format!("reports/{backup}"))? {
         let (name, mut report) = (name(&path), json(&path)?);
@@ -94,8 +99,8 @@ async fn upgrade(
             name,
             connected: true,
             report: Some(Arc::new(report)),
-            version: "0.2.0".to_owned(),
-            protocol: 7,
+            version: version.to_owned(),
+            protocol,
             ..AgentState::default()
         });
     }
@@ -148,10 +153,15 @@ async fn upgrade(
 
 #[tokio::test(start_paused = true)]
 async fn the_unchanged_file_plans_nothing_and_no_order_is_sent() -> Result<()> {
-    let release = Release::unpack(V0_2)?;
-    for (backup, file) in [("final", "kubeadm.yaml"), ("adopted", "adopted.yaml")] {
+    for (commit, backup, file) in [
+        (V0_2, "final", "kubeadm.yaml"),
+        (V0_2, "adopted", "adopted.yaml"),
+        (V0_3, "final", "kubeadm.yaml"),
+        (V0_3, "standbys", "kubeadm.yaml"),
+    ] {
+        let release = Release::unpack(commit)?;
         let (plan, ordered) = upgrade(&release, backup, file).await?;
-        ensure!(ordered.is_empty(), "{backup}: {ordered:?}");
+        ensure!(ordered.is_empty(), "{commit} {backup}: {ordered:?}");
         ensure!(plan.nothing_to_do && plan.refusals.is_empty(), "{plan:#?}");
         ensure!(
             plan.stages.is_empty() && plan.changes.is_empty(),
