@@ -23,6 +23,8 @@ use std::time::Instant;
 
 const GUIDE: &str = include_str!("../../../docs/quick-start.md");
 const ENDED: &str = "2026-06-28";
+/// Lab hosts have no time service, and their Kubernetes is out of support.
+const WARNINGS: [&str; 2] = ["ClockSync", "ReleaseSupport"];
 const FILE: &str = "/root/cluster.yaml";
 
 #[test]
@@ -116,8 +118,10 @@ HOME=/root TERM=dumb NO_COLOR=1 script --quiet --return --echo never --command "
     let output = host.run_within(2 * FORM, ["sh", "-c", TERMINAL, "sh", command])?;
     let printed = output.stdout.replace('\r', "");
     println!("{host}# {command}\n{printed}({:.0?})", began.elapsed());
-    // Lab hosts have no time service, and their Kubernetes is out of support.
-    let warns = output.status == 3 && printed.trim_end().ends_with(" with warnings");
+    let mut warnings = printed.lines().filter(|line| line.contains('‼'));
+    let warns = output.status == 3
+        && printed.trim_end().ends_with(" with warnings")
+        && warnings.all(|line| WARNINGS.iter().any(|check| line.contains(check)));
     let notable = Vec::from_iter(printed.lines().filter(|it| !it.contains('✓')));
     let end = notable[notable.len().saturating_sub(60)..].join("\n");
     ensure!(output.success() || warns, "{command} has failed:\n{end}");

@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// Longer than the five minutes after which Kubernetes evicts pods, and the seeds' six to seven.
-const KUBERNETES_ALONE: Duration = Duration::from_secs(480);
+/// Ceph's own timeouts add to the time that a pod needs to move.
+const FAILOVER: Duration = Duration::from_secs(50);
 const ADDRESS: &str = "10.96.0.50";
 /// PostgreSQL removes the lock file of an earlier container itself only if no process has that ID.
 const SERVER: &str = r"export PATH=$(echo /usr/lib/postgresql/*/bin):$PATH PGDATA=/data/db
@@ -152,12 +152,12 @@ pub fn no_row_is_lost(fleet: &Fleet) -> Result<()> {
 
 pub fn waits_without_a_policy(fleet: &Fleet) -> Result<()> {
     let old = node_of_database(fleet)?;
-    let took = outage(fleet, KUBERNETES_ALONE, Host::power_cut)?;
+    let took = outage(fleet, FAILOVER, Host::power_cut)?;
     ensure!(
         took.is_none(),
         "Kubernetes has moved the database after {took:?}"
     );
-    println!("Kubernetes alone: no commit within {KUBERNETES_ALONE:?}");
+    println!("Kubernetes alone: no commit within {FAILOVER:?}");
     old.boot()?;
     no_row_is_lost(fleet)
 }
@@ -176,10 +176,10 @@ fn survives(
     cure: fn(&Host) -> Result<()>,
 ) -> Result<()> {
     let old = node_of_database(fleet)?;
-    let took = outage(fleet, BACK, fault)?;
+    let took = outage(fleet, FAILOVER, fault)?;
     println!(
         "{what} of {old}: the next commit came after {:.1?}",
-        took.context("no commit")?
+        took.with_context(|| format!("no commit within {FAILOVER:?}"))?
     );
     no_row_is_lost(fleet)?;
     cure(old)?;

@@ -83,7 +83,7 @@ impl Caller {
         });
         let result = result.await;
         if let (Ok(()), Some(record)) = (&result, self.record_of(turn)) {
-            record.acknowledge(object(turn));
+            record.acknowledge(record.name(turn));
         }
         self.tally.answered(&self.shown, result);
     }
@@ -156,10 +156,10 @@ impl Caller {
     }
 
     fn request(&self, turn: usize) -> Request<Body> {
+        if let (Service::Kubernetes, Some(record)) = (&self.access.service, self.record_of(turn)) {
+            return self.apply(&record.name(turn), turn);
+        }
         match self.access.service {
-            Service::Kubernetes if self.record_of(turn).is_some() => {
-                self.apply(&object(turn), turn)
-            }
             Service::Kubernetes if self.access.writes && turn.is_multiple_of(WRITES) => {
                 self.apply(&object(turn / WRITES % OBJECTS), turn / WRITES)
             }

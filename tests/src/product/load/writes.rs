@@ -6,22 +6,38 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// The name of each written object, in the order of acknowledgement.
-#[derive(Default)]
-pub struct Writes(Mutex<Vec<(Instant, String)>>);
+pub struct Writes {
+    /// Keeps the objects of an earlier load from hiding a lost write.
+    series: u32,
+    acknowledged: Mutex<Vec<(Instant, String)>>,
+}
+
+impl Default for Writes {
+    fn default() -> Self {
+        Writes {
+            series: rand::random(),
+            acknowledged: Mutex::default(),
+        }
+    }
+}
 
 impl Writes {
+    pub(super) fn name(&self, turn: usize) -> String {
+        format!("load-{}-{turn}", self.series)
+    }
+
     pub(super) fn acknowledge(&self, name: String) {
-        locked(&self.0).push((Instant::now(), name));
+        locked(&self.acknowledged).push((Instant::now(), name));
     }
 
     pub fn names(&self) -> BTreeSet<String> {
-        let all = locked(&self.0);
+        let all = locked(&self.acknowledged);
         all.iter().map(|(_, name)| name.clone()).collect()
     }
 
     /// The longest time without an acknowledged write between `since` and now.
     pub fn longest_gap(&self, since: Instant) -> Duration {
-        let all = locked(&self.0);
+        let all = locked(&self.acknowledged);
         longest_gap(since, all.iter().map(|(at, _)| *at), Instant::now())
     }
 }
