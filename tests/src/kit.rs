@@ -116,16 +116,24 @@ pub fn busybox_image() -> Result<PathBuf> {
 
 /// The helm binary.
 pub fn helm(version: &str) -> Result<PathBuf> {
-    let package = format!("kubernetes-helm={version}");
-    let install = |out: &Path| conda::install(&out.join("env"), &[&package]);
-    Ok(cache::folder("helm", &[package.as_str()], install)?.join("env/bin/helm"))
+    program("helm", &format!("kubernetes-helm={version}"))
 }
 
 /// SeaweedFS, which serves S3.
 pub fn weed() -> Result<PathBuf> {
-    const PACKAGE: &str = "seaweedfs=4.18";
-    let install = |out: &Path| conda::install(&out.join("env"), &[PACKAGE]);
-    Ok(cache::folder("seaweedfs", &[PACKAGE], install)?.join("env/bin/weed"))
+    program("weed", "seaweedfs=4.18")
+}
+
+pub fn cargo_deny() -> Result<PathBuf> {
+    program("cargo-deny", "cargo-deny=0.19.0")
+}
+
+/// A program from a package of conda-forge.
+fn program(name: &str, package: &str) -> Result<PathBuf> {
+    let install = |out: &Path| conda::install(&out.join("env"), &[package]);
+    Ok(cache::folder(name, &[package], install)?
+        .join("env/bin")
+        .join(name))
 }
 
 /// The name of a component's image (`etcd`, `pause`, `kube-apiserver`), as the folder's kubeadm expects it.

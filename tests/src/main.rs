@@ -57,6 +57,9 @@ enum Verb {
     Kubernetes,
     /// Download what the default host tests need
     Download,
+    /// Print the path of cargo-deny, downloading it if needed
+    #[command(hide = true)]
+    CargoDeny,
     /// Build the arm64 packages that a test needs
     #[command(hide = true)]
     Arm64,
@@ -134,6 +137,7 @@ fn main() -> Result<()> {
         },
         Verb::Kubernetes => kit::folder().map(|it| println!("{}", it.display())),
         Verb::Download => download(),
+        Verb::CargoDeny => kit::cargo_deny().map(|path| println!("{}", path.display())),
         Verb::Arm64 => quorate_tests::product::arm64::packages().map(drop),
         Verb::Faults(options) => faults::run(options),
         Verb::Simulate(args) => simulate(args),
