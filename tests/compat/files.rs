@@ -40,7 +40,7 @@ fn check_record(key: &str, old: &Value) -> Result<()> {
         ["finding", of, id] => (Key::finding(of, id), round_trip::<FindingsRecord>(old)),
         ["history", id] => (Key::history(id), round_trip::<History>(old)),
         ["join", id] => (Key::join(id), round_trip::<JoinRecord>(old)),
-        ["meta", "coordinators"] => (Coordinators::key(), round_trip::<Coordinators>(old)),
+        ["meta", "coordinators"] => (Key::meta("coordinators"), round_trip::<Coordinators>(old)),
         ["meta", id] => (Key::meta(id), Ok(())),
         ["node", id] => (Key::node(id), round_trip::<NodeRecord>(old)),
         ["node-name", id] => (Key::node_name(id), round_trip::<String>(old)),
