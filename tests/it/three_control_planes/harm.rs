@@ -1,5 +1,7 @@
 //! Faults and operations in which quorate must do no harm that plain Kubernetes would not do. Each step can also run alone.
 
+mod withdrawal;
+
 use crate::support::production::production_steps;
 use anyhow::Result;
 
@@ -7,6 +9,10 @@ use anyhow::Result;
 #[ignore = "runs in tests/run full"]
 fn quorate_does_no_harm() -> Result<()> {
     production_steps![
+        withdrawal::closed_ports_move_no_traffic,
+        withdrawal::a_stopped_kubelet_moves_no_traffic,
+        withdrawal::one_cut_link_moves_no_traffic,
+        withdrawal::traffic_leaves_and_returns_without_a_coordinator,
         // One step a line, such as `module::step,`.
     ]
 }
