@@ -4,6 +4,7 @@ use crate::daemon;
 use crate::daemon::status::Status;
 use crate::host::{files, key_pair};
 use crate::instance::Instance;
+use crate::isolation;
 use crate::kubeadm::etcd_data_guard;
 use crate::link::enroll::{self, Options};
 use crate::orders::install::prepare_host;
@@ -54,6 +55,8 @@ pub struct Cli {
 enum Command {
     /// Run the agent in the foreground, as quorate-agent.service does
     Run,
+    /// Freeze the pods that must not run twice while this node is isolated, as quorate-fence.service does
+    Fence,
     /// Enroll this node with a coordinator
     Enroll {
         /// Join token from `quorate token create`. Use "-" to read it from standard input, which hides it from `ps`.
@@ -136,7 +139,11 @@ fn reexec_as_root(command: &Command, root: &Path) -> Result<(), Problem> {
         | Command::GuardEtcd
         | Command::PrepareHost
         | Command::Status { .. } => true,
-        Command::Run | Command::Execute { .. } | Command::CompletePairs | Command::Version => false,
+        Command::Run
+        | Command::Fence
+        | Command::Execute { .. }
+        | Command::CompletePairs
+        | Command::Version => false,
     };
     if !needs_root || geteuid().is_root() || root != Path::new("/") {
         return Ok(());
@@ -157,6 +164,10 @@ fn reexec_as_root(command: &Command, root: &Path) -> Result<(), Problem> {
 fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
     match command {
         Command::Run => in_runtime(daemon::run(paths))?,
+        Command::Fence => in_runtime(async {
+            isolation::service::run(paths).await;
+            Ok(())
+        })?,
         Command::Execute { id } => in_runtime(daemon::execute(paths, &id))?,
         Command::CompletePairs => key_pair::complete_all(&paths)?,
         Command::Enroll { token, name, force } => {

@@ -3,7 +3,7 @@
 pub mod status;
 
 use crate::host::{files, key_pair};
-use crate::isolation::{self, Isolation};
+use crate::isolation::Isolation;
 use crate::kubeadm::{early_connections, flannel};
 use crate::link::Link;
 use crate::link::artifacts::ArtifactClient;
@@ -44,7 +44,6 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
     let (announced, announced_here) = watch::channel(Welcome::default());
     let (redial, redial_here) = watch::channel(());
     let isolation = Arc::new(Isolation::new(paths.clone()));
-    isolation::start(isolation.clone(), identity.node_name.clone(), stop.clone())?;
     let settings = settings(&paths, &identity, &outbox, announced, isolation);
     let runner = Runner::start(settings, outbox.clone()).await?;
     let material = Arc::new(Reloadable::new(identity.material.clone()));

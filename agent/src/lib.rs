@@ -8,7 +8,7 @@
 //! - [`observe`]: what the agent reports. It only reads.
 //! - [`traffic`]: takes traffic away from a lost machine.
 //! - [`cluster_dns`]: decides where the cluster DNS runs.
-//! - [`isolation`]: stops the pods of a node that has lost contact with its cluster.
+//! - [`isolation`]: freezes the pods that must not run twice on a node that has lost contact with its cluster.
 //! - [`ceph`]: reads Ceph through Rook's toolbox, and decides what is left to do in it.
 //! - [`link`]: the mTLS connection to the coordinator.
 //! - [`kubeadm`]: the files, kubelet and static pods of a kubeadm node.

@@ -139,16 +139,23 @@ async fn probe_suspects(
     etcd: &mut Option<EtcdView>,
     kube: &mut Option<KubeView>,
 ) {
-    let (Some(etcd), Some(kube)) = (etcd, kube) else {
+    let Some(kube) = kube else {
         return;
     };
     if suspects.is_empty() || !kube.api_ready {
         return;
     }
-    let (lives, ()) = tokio::join!(
-        silent_nodes::liveness(paths, suspects),
-        silent_nodes::fill_peers(paths, etcd, peer_traffic)
-    );
+    let peers = async {
+        if let Some(etcd) = etcd {
+            silent_nodes::fill_peers(paths, etcd, peer_traffic).await;
+        }
+    };
+    let (mut lives, ()) = tokio::join!(silent_nodes::liveness(paths, suspects), peers);
+    for life in &mut lives {
+        // A boot has erased what this witness heard before it.
+        let unheard_ms = isolation::record::unheard_ms(paths, &life.name);
+        life.unheard_ms = unheard_ms.or(Some(crate::host::boot_clock::now_ms()));
+    }
     kube.lives = lives;
 }
 

@@ -9,6 +9,9 @@
 /// 11: the state and the upkeep of Ceph, volume drills. 12: fencing of single pods, withdrawal of traffic, restarts of pods by a drain.
 pub const PROTOCOL: u32 = 12;
 
+/// How many of the pods that a node has frozen are named in its report.
+pub const FENCED_PODS_NAMED: usize = 5;
+
 /// The agent's Debian package. An agent reports the version that it was started from under this name.
 pub const AGENT_PACKAGE: &str = "quorate-agent";
 /// The largest message in a session or an operator's call. A cluster file with its add-on manifests must fit.

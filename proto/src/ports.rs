@@ -3,6 +3,9 @@
 use crate::v1::{Distribution, NodeConfig};
 use std::collections::BTreeMap;
 
+/// With fencing, a control plane hears on this port from nodes that have lost the coordinator.
+pub const WITNESS: u16 = 7442;
+
 /// Maps each port to the component that listens on it.
 pub type Ports = BTreeMap<u16, &'static str>;
 

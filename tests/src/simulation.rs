@@ -21,6 +21,7 @@ mod coordinator;
 mod coverage;
 mod failover;
 mod faults;
+mod fencing;
 mod goals;
 mod host;
 mod interventions;

@@ -1,40 +1,63 @@
-//! Stores whether this node must stop its pods when it is isolated. That setting survives a reboot. Whether pods may run, and the time
-//! of the last contact, do not.
-//!
-//! The kubelet's unit reads two of these files (`packaging/debian/kubelet.service.d/`). On a worker with the setting, the kubelet
-//! starts only while pods may run, so none runs after a reboot that the cluster has not noticed.
+//! The files that the agent and the fencing service share. The policy and the last fencing survive a reboot, and the others do not. Times
+//! are on [`boot_clock`].
 
-use super::decide::PodState;
-use crate::host::files;
+use super::decide::Permit;
+use super::pods::Pods;
+use crate::host::{boot_clock, files};
+use crate::kube::api::percent_encode;
 use crate::paths::Paths;
 use crate::state::markers;
-use quorate_proto::v1::{Code, Endpoint, Isolation, Problem};
+use quorate_proto::v1::{Code, Endpoint, Fencing, Isolation, Problem};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
     pub cluster: String,
     pub fence_ms: u64,
     pub generation: u64,
-    /// Set once the node has accepted the policy while in contact with the coordinator. From then on it is enforced.
+    /// Only releases up to 0.3.0 read this, and need it after a downgrade.
     pub armed: bool,
     /// Where the control planes' own API servers listen.
     #[serde(default)]
     pub api_servers: Vec<Endpoint>,
+    /// How many of those control planes rule out a takeover. With 0, the coordinator does not ask them.
+    #[serde(default)]
+    pub witnesses: u32,
+}
+
+/// What the service knows.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct State {
+    pub enforced: Option<Enforced>,
+    pub permit: Permit,
+    pub pods: Pods,
+    pub last: Option<Fencing>,
+}
+
+/// The policy that the service has last enforced, and when.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Enforced {
+    pub fence_ms: u64,
+    pub generation: u64,
+    pub at_ms: u64,
 }
 
 fn policy_file(paths: &Paths) -> PathBuf {
     paths.state().join("isolation.json")
 }
 
-/// While this file exists, the kubelet starts only if [`may_run_file`] exists too.
-fn gate_file(paths: &Paths) -> PathBuf {
-    paths.state().join("kubelet-gate")
+fn last_file(paths: &Paths) -> PathBuf {
+    paths.state().join("last-fencing.json")
 }
 
-fn may_run_file(paths: &Paths) -> PathBuf {
-    paths.runtime().join("pods-may-run")
+fn state_file(paths: &Paths) -> PathBuf {
+    paths.runtime().join("fencing.json")
+}
+
+fn heard_file(paths: &Paths, node: &str) -> PathBuf {
+    paths.runtime().join("heard").join(percent_encode(node))
 }
 
 fn contact_file(paths: &Paths) -> PathBuf {
@@ -59,70 +82,71 @@ pub fn load(paths: &Paths) -> Result<Option<Policy>, Problem> {
     Ok((joined && markers.cluster_id == terms.cluster).then_some(terms))
 }
 
-fn store(paths: &Paths, terms: &Policy) -> Result<(), Problem> {
-    files::write_json(&policy_file(paths), terms)
-}
-
 /// Stores the coordinator's policy. A `fence_ms` of zero removes it.
 pub fn apply_policy(paths: &Paths, policy: &Isolation) -> Result<(), Problem> {
     if policy.fence_ms == 0 {
         return files::remove(&policy_file(paths));
     }
-    let present = load(paths)?;
     let terms = Policy {
         cluster: markers::load(paths)?.cluster_id,
         fence_ms: policy.fence_ms,
         generation: policy.generation,
-        armed: present.as_ref().is_some_and(|it| it.armed),
+        armed: false,
         api_servers: policy.api_servers.clone(),
+        witnesses: policy.witnesses,
     };
-    match present.as_ref() == Some(&terms) {
+    match read(&policy_file(paths)).as_ref() == Some(&terms) {
         true => Ok(()),
-        false => store(paths, &terms),
+        false => files::write_json(&policy_file(paths), &terms),
     }
 }
 
-/// Arms the policy. Pods are allowed before the gate is created; otherwise the gate would block a kubelet that restarts in between.
-pub fn arm(paths: &Paths, terms: &Policy, worker: bool, contact_ms: u64) -> Result<(), Problem> {
-    save_last_contact(paths, contact_ms)?;
-    allow(paths)?;
-    if worker {
-        files::write_if_changed(&gate_file(paths), b"", 0o600)?;
-    }
-    let armed = Policy {
-        armed: true,
-        ..terms.clone()
-    };
-    store(paths, &armed)
+fn read<T: DeserializeOwned>(file: &Path) -> Option<T> {
+    serde_json::from_slice(&std::fs::read(file).ok()?).ok()
 }
 
-pub fn open_gate(paths: &Paths) -> Result<(), Problem> {
-    files::remove(&gate_file(paths))
+pub(super) fn load_state(paths: &Paths) -> Option<State> {
+    read(&state_file(paths))
 }
 
-pub fn allow(paths: &Paths) -> Result<(), Problem> {
-    files::write_if_changed(&may_run_file(paths), b"", 0o600).map(drop)
+pub(super) fn state_at_start(paths: &Paths) -> State {
+    load_state(paths).unwrap_or_else(|| {
+        // An agent up to 0.3.0 has this file while its permit is valid.
+        let is_upgrade = paths.runtime().join("pods-may-run").exists();
+        let contact_ms = load_acknowledged(paths).filter(|_| is_upgrade);
+        State {
+            permit: contact_ms.map(Permit::since).unwrap_or_default(),
+            last: read(&last_file(paths)),
+            ..State::default()
+        }
+    })
 }
 
-pub fn forbid(paths: &Paths) -> Result<(), Problem> {
-    files::remove(&may_run_file(paths))
+pub(super) fn save_state(paths: &Paths, state: &State) -> Result<(), Problem> {
+    files::write_json(&state_file(paths), state)
 }
 
-pub fn pod_state(paths: &Paths) -> PodState {
-    match may_run_file(paths).exists() {
-        true => PodState::MayRun,
-        false => PodState::Stopped,
-    }
+pub(super) fn save_last(paths: &Paths, last: Option<&Fencing>) -> Result<(), Problem> {
+    files::write_json(&last_file(paths), &last)
 }
 
-/// Saves the time of the last contact, on [`crate::host::boot_clock`], for use after an agent restart.
-pub fn save_last_contact(paths: &Paths, at_ms: u64) -> Result<(), Problem> {
-    files::write_if_changed(&contact_file(paths), at_ms.to_string().as_bytes(), 0o600).map(drop)
+/// Saves when the last acknowledged heartbeat was sent.
+pub fn save_acknowledged(paths: &Paths, sent_ms: u64) -> Result<(), Problem> {
+    files::write_json(&contact_file(paths), &sent_ms)
 }
 
-pub fn load_last_contact(paths: &Paths) -> Option<u64> {
-    let bytes = files::read_optional(&contact_file(paths)).ok()??;
-    std::str::from_utf8(&bytes).ok()?.parse().ok()
+pub fn load_acknowledged(paths: &Paths) -> Option<u64> {
+    read(&contact_file(paths))
+}
+
+pub fn save_heard(paths: &Paths, node: &str, at_ms: u64) -> Result<(), Problem> {
+    files::write_json(&heard_file(paths, node), &at_ms)
+}
+
+/// For how long a node has not called this witness. `None` if it has not since the boot.
+pub fn unheard_ms(paths: &Paths, node: &str) -> Option<u64> {
+    let heard_ms = read(&heard_file(paths, node))?;
+    Some(boot_clock::now_ms().saturating_sub(heard_ms))
 }
 
 #[cfg(test)]
@@ -150,25 +174,14 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_policy_is_armed_updated_and_removed() {
+    fn the_policy_is_stored_updated_and_removed() {
         let (_root, paths) = joined();
         assert_eq!(load(&paths).unwrap(), None);
-        apply_policy(&paths, &policy(12_000, 1)).unwrap();
-        let terms = load(&paths).unwrap().unwrap();
-        assert!(!terms.armed && !gate_file(&paths).exists());
-        arm(&paths, &terms, true, 7).unwrap();
-        assert!(load(&paths).unwrap().unwrap().armed && gate_file(&paths).exists());
-        assert_eq!(
-            (pod_state(&paths), load_last_contact(&paths)),
-            (PodState::MayRun, Some(7))
-        );
-        // A new timeout leaves the policy armed.
-        apply_policy(&paths, &policy(20_000, 2)).unwrap();
-        let terms = load(&paths).unwrap().unwrap();
-        assert_eq!(
-            (terms.fence_ms, terms.generation, terms.armed),
-            (20_000, 2, true)
-        );
+        for sent in [(12_000, 1), (20_000, 2)] {
+            apply_policy(&paths, &policy(sent.0, sent.1)).unwrap();
+            let terms = load(&paths).unwrap().unwrap();
+            assert_eq!((terms.fence_ms, terms.generation), sent);
+        }
         apply_policy(&paths, &policy(0, 3)).unwrap();
         assert_eq!(load(&paths).unwrap(), None);
     }

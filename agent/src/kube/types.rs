@@ -40,10 +40,15 @@ lenient_structs! {
     struct Node { metadata: Metadata, spec: NodeSpec, status: NodeStatus }
     struct NodeSpec { unschedulable: bool, taints: Vec<Verbatim<Taint>> }
     struct Taint { key: String, value: String, effect: String }
-    struct NodeStatus { conditions: Conditions, addresses: Vec<NodeAddress>, node_info: NodeInfo, images: Vec<NodeImage> }
+    struct NodeStatus { conditions: Conditions, addresses: Vec<NodeAddress>, node_info: NodeInfo, images: Vec<NodeImage>, volumes_in_use: Vec<String> }
     struct NodeImage { names: Vec<String> }
     struct NodeAddress { r#type: String, address: String }
-    struct NodeInfo { kubelet_version: String, container_runtime_version: String }
+    struct NodeInfo {
+        kubelet_version: String,
+        container_runtime_version: String,
+        #[serde(rename = "bootID")]
+        boot_id: String,
+    }
     struct Lease { spec: LeaseSpec }
     struct LeaseSpec { renew_time: Option<Timestamp> }
 
@@ -74,9 +79,20 @@ lenient_structs! {
     struct VolumeMount { name: String, mount_path: Option<String>, sub_path: String }
     struct SecurityContext { privileged: bool, capabilities: Capabilities }
     struct Capabilities { add: Vec<String> }
-    struct Volume { name: String, host_path: Option<HostPath>, persistent_volume_claim: Option<ClaimSource>, projected: Value }
+    struct Volume {
+        name: String,
+        host_path: Option<HostPath>,
+        persistent_volume_claim: Option<ClaimSource>,
+        projected: Value,
+        nfs: Option<RemoteSource>,
+        iscsi: Option<RemoteSource>,
+        fc: Option<RemoteSource>,
+        flex_volume: Option<RemoteSource>,
+        vsphere_volume: Option<RemoteSource>,
+    }
+    struct RemoteSource { read_only: bool }
     struct HostPath { path: String }
-    struct ClaimSource { claim_name: String }
+    struct ClaimSource { claim_name: String, read_only: bool }
     struct Affinity { node_affinity: NodeAffinity }
     struct NodeAffinity { required_during_scheduling_ignored_during_execution: Option<NodeSelector> }
     struct NodeSelector { node_selector_terms: Vec<Selector> }
@@ -301,16 +317,20 @@ impl Pod {
 }
 
 impl PersistentVolume {
-    /// Whether it exists on one node only. CSI drivers for local disks say so with a topology key of their own.
+    /// Whether it exists on one node only.
     pub fn is_local(&self) -> bool {
+        self.is_pinned() || self.spec.host_path.is_some() || self.spec.local.is_some()
+    }
+
+    /// Whether its pods can run on one node only. CSI drivers for local disks say so with a topology key of their own.
+    pub fn is_pinned(&self) -> bool {
         let names_node = |it: &Requirement| {
             let key = it.key.rsplit('/').next().unwrap_or_default();
             ["hostname", "node", "nodename", "nodeid"].contains(&key)
                 && it.operator == Operator::In
                 && it.values.len() == 1
         };
-        let is_pinned = matches!(&self.spec.node_affinity.required.node_selector_terms[..], [only] if only.match_expressions.iter().any(names_node));
-        is_pinned || self.spec.host_path.is_some() || self.spec.local.is_some()
+        matches!(&self.spec.node_affinity.required.node_selector_terms[..], [only] if only.match_expressions.iter().any(names_node))
     }
 
     pub fn is_shared(&self) -> bool {

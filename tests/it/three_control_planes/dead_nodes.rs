@@ -1,7 +1,7 @@
 //! Where and when pods run after Kubernetes nodes die and return, and recovery once too many have died.
 
 mod quorum_lost;
-mod volume;
+pub mod volume;
 
 use crate::support::expect::all_ready;
 use crate::support::failover::{
@@ -27,7 +27,7 @@ const POLL: Duration = Duration::from_secs(2);
 #[ignore = "runs in tests/run full"]
 fn pods_of_a_dead_node_run_elsewhere_and_a_lost_quorum_is_recovered() -> Result<()> {
     let mut fleet = behind_load_balancers()?;
-    steps!(&mut fleet => a_worker_loses_power, partitioned_node_fences_itself, volume::is_attached_elsewhere, coordinator_and_load_balancer_die, the_etcd_leader_loses_power, quorum_lost::all)
+    steps!(&mut fleet => a_worker_loses_power, turn_on_fencing, volume::is_attached_elsewhere, coordinator_and_load_balancer_die, the_etcd_leader_loses_power, quorum_lost::all)
 }
 
 fn a_worker_loses_power(fleet: &Fleet) -> Result<()> {
@@ -82,55 +82,9 @@ fn kubelet_retry(host: &Host, since: Instant) -> Result<Duration> {
     })
 }
 
-/// A partitioned node stops its pods before they start elsewhere, so they never run twice. The same time limit applies.
-fn partitioned_node_fences_itself(fleet: &Fleet) -> Result<()> {
-    fleet.apply(
-        &edit(&fleet.applied()?, "policy: taint", "policy: fence")?,
-        FORM,
-    )?;
-    let (cut, other) = run_on_one(fleet, ["w1", "w2"])?;
-    wait_self_fencing(fleet)?;
-    let (n1, host) = (fleet.node("n1")?, fleet.node(cut)?);
-    ensure!(
-        !running_containers(host)?.is_empty(),
-        "nothing runs on {cut}"
-    );
-    host.cut()?;
-    let since = Instant::now();
-    let mut twice = None;
-    let stopped = eventually(FAILOVER * 2, &format!("the pods on {cut} to stop"), || {
-        // The order matters: a pod seen running elsewhere must not be seen here afterwards.
-        let elsewhere = pod_nodes(n1).is_ok_and(|nodes| nodes.iter().any(|it| it == other));
-        let here = running_containers(host)?;
-        if elsewhere && !here.is_empty() {
-            twice = Some(here.clone());
-        }
-        ensure!(here.is_empty(), "{here:?}");
-        Ok(Some(since.elapsed()))
-    })?;
-    ensure!(twice.is_none(), "they ran twice: {twice:?}");
-    println!(
-        "{cut} was cut off: its pods stopped after {:.1} s",
-        stopped.as_secs_f64()
-    );
-    moved(fleet, other, since)?;
-    ensure!(
-        running_containers(host)?.is_empty(),
-        "they run on {cut} again"
-    );
-
-    // After a reboot during the partition, neither the kubelet nor any pod starts.
-    host.power_cut()?;
-    host.boot()?;
-    eventually(BACK, "its agent to run", || {
-        let agent = host.run(["systemctl", "is-active", "quorate-agent"])?;
-        Ok(agent.success().then_some(()))
-    })?;
-    let kubelet = host.run(["systemctl", "is-active", "kubelet"])?;
-    ensure!(!kubelet.success(), "its kubelet runs: {}", kubelet.stdout);
-    host.heal()?;
-    wait_untainted(fleet, cut)?;
-    all_ready(fleet, &FIVE_NODES)
+fn turn_on_fencing(fleet: &Fleet) -> Result<()> {
+    let text = edit(&fleet.applied()?, "policy: taint", "policy: fence")?;
+    fleet.apply(&text, FORM).map(drop)
 }
 
 /// They may share a machine. Every node can still reach the control planes, so none may fence itself.
@@ -162,11 +116,13 @@ fn coordinator_and_load_balancer_die(fleet: &Fleet) -> Result<()> {
     balancer.boot()?;
     fleet.coordinator.boot()?;
     fleet.wait_health("prod", "healthy", BACK)?;
+    let fenced = &fleet.status("prod")?["fenced_nodes"];
+    ensure!(fenced.as_array().is_some_and(Vec::is_empty), "{fenced}");
     all_ready(fleet, &FIVE_NODES)?;
     wait_self_fencing(fleet)
 }
 
-/// The kubelet's start time (fencing stops it before any pod), and the running containers.
+/// The kubelet's start time, and the running containers.
 fn kubelet_and_containers(host: &Host) -> Result<(String, Vec<String>)> {
     let properties = "--property=ActiveState,ActiveEnterTimestampMonotonic";
     let kubelet = host.ok(["systemctl", "show", properties, "kubelet"])?;

@@ -138,6 +138,7 @@ impl<X> Model<X> {
                     tainted: it.tainted,
                     terminating: it.terminating,
                     to_free: if it.tainted { it.pods } else { 0 },
+                    ..NodeLife::default()
                 })
             };
             view.api_version = node.kubeadm.static_pods[&StaticPod::ApiServer]

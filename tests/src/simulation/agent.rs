@@ -64,6 +64,9 @@ fn observe(process: &Process, sequence: u64, pace: &Pace) -> NodeReport {
     report.sequence = sequence;
     let machine = &model.nodes[&process.name];
     report.isolation = machine.fence.view();
+    for life in report.kube.iter_mut().flat_map(|kube| &mut kube.lives) {
+        life.unheard_ms = Some(machine.fence.unheard_ms(&life.name, model.now_ms));
+    }
     report.host.get_or_insert_default().addresses = vec![machine.address.clone()];
     // HAProxy checks the health of API servers.
     let views = report

@@ -104,6 +104,19 @@ pub fn without_target(facts: &Facts, desired: &DesiredState, now: Time) -> Round
     round::next(&optimistic, desired, now)
 }
 
+/// The planner takes a node for dead when only its agent is silent.
+pub fn without_other_signals(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+    let mut deaf = facts.clone();
+    for life in deaf.nodes.values_mut().map(|node| &mut node.liveness) {
+        life.unheard_since.fill(Time(0));
+        life.peer_disconnected_since = Observed::Known(Some(Time(0)));
+        if let Observed::Known(lease) = &mut life.lease {
+            lease.unchanged_since = Time(0);
+        }
+    }
+    round::next(&deaf, desired, now)
+}
+
 /// The planner does not wait until a silent node must have stopped its pods.
 pub fn without_fence_time(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     let mut impatient = desired.clone();

@@ -1,10 +1,10 @@
 //! The part of a node that only the simulation knows: its agent, its boots and its link to the coordinators. Also the faults of a node.
 
 use super::World;
+use super::fencing::Fence;
 use super::site::SITES;
 use quorate_agent::link::outbox::Outbox;
 use quorate_model::{Node, RESTART_MS};
-use quorate_proto::v1::Isolation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -123,8 +123,7 @@ impl World {
         let _ = std::fs::remove_dir_all(self.paths(name).runtime());
         self.change(name, |machine, now| {
             machine.boot(now);
-            let control_plane = machine.has_ca;
-            machine.fence.boot(control_plane);
+            machine.fence.boot(now);
             machine.excuse(now);
         });
     }
@@ -169,51 +168,5 @@ impl World {
                 machine.excuse(now);
             }
         });
-    }
-}
-
-/// What an agent knows when it decides whether pods may run. Unlike its session, this outlives the agent's process.
-#[derive(Default)]
-pub struct Fence {
-    /// The coordinator's settings.
-    pub terms: Option<Isolation>,
-    pub armed: bool,
-    /// By how many millionths this machine's clock is slower than the coordinator's.
-    pub drift: u64,
-    pub coordinator_ms: Option<u64>,
-    pub api_ms: Option<u64>,
-    pub stopped: bool,
-}
-
-impl Fence {
-    pub fn clock(&self, now: u64) -> u64 {
-        now - now * self.drift / 1_000_000
-    }
-
-    pub fn fence_ms(&self) -> Option<u64> {
-        self.terms
-            .as_ref()
-            .map(|it| it.fence_ms)
-            .filter(|it| *it > 0)
-    }
-
-    /// The coordinator has acknowledged the heartbeat that was sent at this time.
-    pub fn acknowledged(&mut self, sent_ms: u64) {
-        self.coordinator_ms = Some(self.clock(sent_ms));
-        self.armed = self.fence_ms().is_some();
-    }
-
-    pub fn view(&self) -> Option<Isolation> {
-        self.terms.clone().filter(|_| self.armed)
-    }
-
-    pub fn has_stopped_pods(&self) -> bool {
-        self.stopped
-    }
-
-    /// The kubelet of a worker that fences itself waits for the agent to start it.
-    pub fn boot(&mut self, control_plane: bool) {
-        (self.coordinator_ms, self.api_ms) = (None, None);
-        self.stopped = self.armed && !control_plane;
     }
 }

@@ -1,10 +1,8 @@
-//! What Kubernetes does by itself: kubelets renew their Leases, and a StatefulSet keeps one pod running. Beside each kubelet, the agent
-//! makes its real fencing decisions.
+//! What Kubernetes does by itself: kubelets renew their Leases, and a StatefulSet keeps one pod running.
 
 use super::host::Machine;
 use super::random::Random;
 use super::{State, World};
-use quorate_agent::isolation::decide::{self, Action, IsolationState, PodState};
 use quorate_model::kubernetes::NodeObject;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,8 +15,6 @@ const RENEWS_MS: u64 = 10_000;
 const READY_MS: u64 = 40_000;
 /// A node has two seconds for clock drift and for its other work. One is for the drift: this many millionths of 18 s.
 pub const MAX_DRIFT: u64 = 54_000;
-/// The rest of the node's time is for killing all containers.
-const KILLS_MS: (u64, u64) = (100, 4_000);
 /// A force-deleted pod takes this long to terminate if its kubelet runs.
 const ENDS_MS: (u64, u64) = (1_000, 10_000);
 
@@ -33,7 +29,7 @@ pub async fn run(world: Arc<World>) {
 impl State {
     pub fn pod_runs_on(&self) -> Vec<String> {
         let machines = self.model.nodes.values();
-        let runs = machines.filter(|it| it.kubeadm.runs_pods);
+        let runs = machines.filter(|it| it.kubeadm.runs_pods && !it.fence.is_frozen());
         runs.map(|it| it.name.clone()).collect()
     }
 
@@ -42,7 +38,7 @@ impl State {
         let serving = self.api_servers().into_iter().filter(|it| it.serves);
         let partitions =
             BTreeSet::from_iter(serving.map(|it| self.model.nodes[&it.name].partition));
-        let (now, mut lines) = (self.model.now_ms, Vec::new());
+        let (now, mut lines) = (self.model.now_ms, self.run_fencing(&partitions));
         let objects = &mut self.model.kubernetes.nodes;
         for machine in self.model.nodes.values_mut().filter(|it| it.alive) {
             let object = objects.get_mut(&machine.name);
@@ -52,7 +48,7 @@ impl State {
                 random: &mut self.random,
                 now,
             };
-            let events = [kubelet.fence(), kubelet.sync()].into_iter().flatten();
+            let events = kubelet.sync();
             lines.extend(events.map(|it| format!("{} {it}", kubelet.machine.name)));
         }
         if !partitions.is_empty() {
@@ -80,57 +76,13 @@ struct Kubelet<'a> {
 }
 
 impl Kubelet<'_> {
-    /// The agent decides whether pods may run.
-    fn fence(&mut self) -> Option<&'static str> {
-        let machine = &mut *self.machine;
-        let (healthy, runs_pods) = (machine.kubeadm.kubelet_runs(), machine.kubeadm.runs_pods);
-        let control_plane = machine.has_ca;
-        let fence = &mut machine.fence;
-        let known = IsolationState {
-            now_ms: fence.clock(self.now),
-            fence_ms: fence.fence_ms().filter(|_| fence.armed),
-            coordinator_ms: fence.coordinator_ms,
-            api_ms: fence.api_ms,
-            pods: if fence.stopped {
-                PodState::Stopped
-            } else {
-                PodState::MayRun
-            },
-            still_running: runs_pods,
-            control_plane,
-        };
-        if let Some(at) = known.contact_implied_by_pods().filter(|_| runs_pods) {
-            fence.coordinator_ms = Some(at);
-        }
-        match decide::next(&known) {
-            Action::Nothing => None,
-            // While pods run, the agent renews the Lease only for a healthy kubelet.
-            Action::RenewLease => {
-                let object = self.object.as_mut().filter(|_| healthy || fence.stopped)?;
-                object.lease_us = microseconds(self.now);
-                fence.api_ms = Some(known.now_ms);
-                None
-            }
-            Action::Start => {
-                fence.stopped = false;
-                machine.lease_renews_ms = 0;
-                Some("may run pods again")
-            }
-            Action::Stop => {
-                let is_new = !std::mem::replace(&mut fence.stopped, true);
-                self.end_pod(KILLS_MS);
-                is_new.then_some("stops its pods")
-            }
-        }
-    }
-
     /// The kubelet admits no pod on a node that is out of service.
     fn sync(&mut self) -> Option<&'static str> {
         let machine = &mut *self.machine;
         if machine.pod_ends_ms.take_if(|it| *it <= self.now).is_some() {
             machine.kubeadm.runs_pods = false;
         }
-        let runs = machine.kubeadm.kubelet_runs() && !machine.fence.stopped;
+        let runs = machine.kubeadm.kubelet_runs();
         let object = self.object.as_mut().filter(|_| runs)?;
         if self.now >= machine.lease_renews_ms || !object.node.ready || object.lease_us == 0 {
             machine.lease_renews_ms = self.now + RENEWS_MS;
@@ -158,6 +110,6 @@ impl Kubelet<'_> {
     }
 }
 
-fn microseconds(ms: u64) -> i64 {
+pub fn microseconds(ms: u64) -> i64 {
     i64::try_from(ms * 1_000).unwrap_or(i64::MAX)
 }

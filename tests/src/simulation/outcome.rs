@@ -203,7 +203,7 @@ fn nodes_are_in_service(cluster: &Cluster, state: &State) -> Verdict {
     );
     for (name, object) in objects {
         let (machine, version) = (&state.model.nodes[name], &object.node.kubelet_version);
-        let takes_pods = object.takes_pods() && !machine.fence.has_stopped_pods();
+        let takes_pods = object.takes_pods() && !machine.fence.is_frozen();
         require!(takes_pods, "{name} takes no pods");
         require!(
             version == cluster.version,

@@ -137,13 +137,28 @@ fn a_rollout_that_skips_the_admission_is_caught() {
     }
 }
 
-#[test]
-fn nodes_without_the_time_to_stop_their_pods_are_caught() {
+fn outage_with_fencing(calm: bool) -> Scenario {
     let mut cluster = Cluster::new(Topology::Stacked, &["n1", "n2", "n3", "w1", "w2"]);
     cluster.policy = Policy::Fence;
-    let outage = vec![Goal::Outage { calm: true }];
-    let scenario = Scenario::new(cluster).then(Operation::Outage, outage);
-    assert_caught(broken::without_fence_time, scenario, "the pod runs on");
+    Scenario::new(cluster).then(Operation::Outage, vec![Goal::Outage { calm }])
+}
+
+#[test]
+fn nodes_without_the_time_to_stop_their_pods_are_caught() {
+    assert_caught(
+        broken::without_fence_time,
+        outage_with_fencing(true),
+        "the pod runs on",
+    );
+}
+
+#[test]
+fn pods_that_stop_needlessly_are_caught() {
+    assert_caught(
+        broken::without_other_signals,
+        outage_with_fencing(false),
+        "needlessly",
+    );
 }
 
 /// Of three voters, the second may be down. Stopping or removing the third is then a violation.

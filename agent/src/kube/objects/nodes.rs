@@ -15,6 +15,8 @@ const EFFECT: &str = "NoExecute";
 const VALUE: &str = "nodeshutdown";
 /// A Node annotation that records that quorate set the taint. A taint that someone else set is never removed.
 pub const TAINT_ANNOTATION: &str = "quorate.dev/out-of-service";
+/// A Node annotation with the boot in which the node had volumes attached when it was tainted.
+const BOOT_ANNOTATION: &str = "quorate.dev/detached-in-boot";
 
 pub const NODES: &str = "/api/v1/nodes";
 
@@ -59,6 +61,8 @@ pub async fn read(api: &mut Api, name: &str) -> Result<Option<NodeLife>, Problem
         tainted,
         terminating,
         to_free,
+        needs_reboot: needs_reboot(&node),
+        unheard_ms: None,
     }))
 }
 
@@ -88,9 +92,17 @@ pub fn is_tainted(node: &Node) -> bool {
         .any(|it| it.is_same(&out_of_service()))
 }
 
-/// Counts the terminating pods, and the pods that still have to be force-deleted.
+/// Whether volumes were detached from the node without being unmounted, and its kernel may still have writes for them.
+fn needs_reboot(node: &Node) -> bool {
+    is_tainted(node)
+        && node.metadata.annotations.get(BOOT_ANNOTATION) == Some(&node.status.node_info.boot_id)
+}
+
+/// Counts the pods that the kubelet has yet to stop, and the pods that still have to be force-deleted.
 fn pod_counts(all: &[Pod]) -> (u32, u32) {
-    let terminating = all.iter().filter(|pod| pod.metadata.is_terminating());
+    let terminating = all
+        .iter()
+        .filter(|pod| pod.metadata.is_terminating() && !pods::is_force_deleted(pod));
     let to_free = all
         .iter()
         .filter(|pod| pods::must_force_delete(pod, &out_of_service()));
@@ -105,7 +117,9 @@ pub fn out_of_service() -> Verbatim<Taint> {
 /// A merge patch that sets the taint, or `None` if it is set. The patch fails if the Node has changed since it was read.
 pub fn taint(node: &Node) -> Option<Value> {
     let taints = [&node.spec.taints[..], &[out_of_service()]].concat();
-    (!is_tainted(node)).then(|| patch(node, &taints, json!("true")))
+    let boot = (!node.status.volumes_in_use.is_empty()).then_some(&node.status.node_info.boot_id);
+    let annotations = json!({TAINT_ANNOTATION: "true", BOOT_ANNOTATION: boot});
+    (!is_tainted(node)).then(|| patch(node, &taints, annotations))
 }
 
 /// A merge patch that removes the taint, or `None` if quorate did not set it.
@@ -113,12 +127,15 @@ pub fn untaint(node: &Node) -> Option<Value> {
     node.metadata.annotations.get(TAINT_ANNOTATION)?;
     let mut taints = node.spec.taints.clone();
     taints.retain(|it| !it.is_same(&out_of_service()));
-    Some(patch(node, &taints, Value::Null))
+    Some(patch(
+        node,
+        &taints,
+        json!({TAINT_ANNOTATION: null, BOOT_ANNOTATION: null}),
+    ))
 }
 
-fn patch(node: &Node, taints: &[Verbatim<Taint>], ours: Value) -> Value {
-    let patch =
-        json!({"metadata": {"annotations": {TAINT_ANNOTATION: ours}}, "spec": {"taints": taints}});
+fn patch(node: &Node, taints: &[Verbatim<Taint>], annotations: Value) -> Value {
+    let patch = json!({"metadata": {"annotations": annotations}, "spec": {"taints": taints}});
     node.metadata.unless_changed(patch)
 }
 
@@ -145,6 +162,20 @@ mod tests {
         }
         let deleted = |grace: u32| json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace}});
         let pods = [deleted(30), deleted(0), json!({})].map(Pod::from);
-        assert_eq!(pod_counts(&pods), (2, 2));
+        assert_eq!(pod_counts(&pods), (1, 2));
+    }
+
+    #[test]
+    fn a_node_with_attached_volumes_needs_a_new_boot() {
+        for (volumes, boot, expected) in [
+            (vec!["a"], "1", true),
+            (vec!["a"], "2", false),
+            (vec![], "1", false),
+        ] {
+            let before = json!({"status": {"volumesInUse": volumes, "nodeInfo": {"bootID": "1"}}});
+            let mut after = taint(&before.into()).unwrap();
+            after["status"] = json!({"nodeInfo": {"bootID": boot}});
+            assert_eq!(needs_reboot(&after.into()), expected);
+        }
     }
 }

@@ -19,10 +19,14 @@ pub fn must_force_delete(pod: &Pod, taint: &Taint) -> bool {
         .is_some();
     !is_static
         && match pod.metadata.is_terminating() {
-            // Only finalizers keep a pod that has been force-deleted.
-            true => pod.metadata.deletion_grace_period_seconds != Some(0),
+            true => !is_force_deleted(pod),
             false => !tolerates(&pod.spec, taint),
         }
+}
+
+/// Only finalizers keep such a pod, and its kubelet cannot remove them.
+pub fn is_force_deleted(pod: &Pod) -> bool {
+    pod.metadata.is_terminating() && pod.metadata.deletion_grace_period_seconds == Some(0)
 }
 
 /// A status patch that marks the pod as failed, so that Jobs count it and it no longer appears to run. `None` if it has finished.

@@ -53,7 +53,7 @@ async fn reports_on_the_endpoints_that_the_coordinator_watches() {
 #[tokio::test]
 async fn an_acknowledged_heartbeat_records_its_send_time() {
     let (node, _coordinator, agent, mut session) = connected().await;
-    let isolation = agent.runner.settings.isolation.clone();
+    let acknowledged = || crate::isolation::record::load_acknowledged(&agent.runner.settings.paths);
     beat(&mut session).await;
     let settings = v1::Isolation {
         fence_ms: 12_000,
@@ -68,7 +68,7 @@ async fn an_acknowledged_heartbeat_records_its_send_time() {
         }))
         .await;
     let sequence = beat(&mut session).await.expect("a heartbeat");
-    assert_eq!(isolation.coordinator_ms(), None, "none was answered");
+    assert_eq!(acknowledged(), None, "none was answered");
     let sent_before_ms = boot_clock::now_ms();
     beat(&mut session).await;
     let heard = v1::Heartbeat {
@@ -78,7 +78,7 @@ async fn an_acknowledged_heartbeat_records_its_send_time() {
     session.send(ToAgent::Heard(heard)).await;
     let at = soon("the answer", async {
         loop {
-            if let Some(at) = isolation.coordinator_ms() {
+            if let Some(at) = acknowledged() {
                 return at;
             }
             tokio::task::yield_now().await;

@@ -1,7 +1,7 @@
 //! Detects dead nodes and applies the cluster file's `deadNodes` policy, which is off by default.
 //!
-//! A node is dead when three independent signals have been absent for the configured time: its agent, its kubelet's lease, and its etcd
-//! member's peer connections. An unknown signal does not count as absent.
+//! A node is dead when independent signals have all been absent for the configured time: its agent, its kubelet's lease, its etcd member's
+//! peer connections and, with fencing, its calls to the witnesses. An unknown signal does not count as absent.
 //!
 //! A partitioned coordinator would see many nodes as dead. So nothing is done unless the silent nodes are a minority and enough healthy
 //! ones remain.
@@ -24,8 +24,7 @@ const MAX_WATCHED: usize = 16;
 /// A node becomes a suspect after three missed heartbeats. Its lease is timed from then on, so any delay here delays the failover of its
 /// pods.
 pub const SUSPECT_MS: u64 = 3_000;
-/// An isolated node starts to stop its pods this long before it counts as dead: four seconds to stop them, and two for clock drift and
-/// load.
+/// An isolated node freezes its pods this long before it counts as dead. The time is for clock drift, load and the age of reports.
 const FENCE_MARGIN_MS: u64 = 6_000;
 /// With `fence`, a node first needs several attempts to be sure that it is isolated.
 pub const MIN_FENCED_AFTER_MS: u64 = 18_000;
@@ -185,14 +184,35 @@ pub fn is_enabled(desired: &DesiredState) -> bool {
     desired.has_kubernetes() && desired.dead_nodes.policy != DeadNodePolicy::Off
 }
 
-/// How long a node may be isolated before it stops its own pods, if the policy requires fencing.
+/// How long a node may be isolated before it freezes its pods, if the policy requires fencing and can ever move them.
 pub fn fence_ms(desired: &DesiredState) -> Option<u64> {
     let fences = match desired.dead_nodes.policy {
         DeadNodePolicy::Off | DeadNodePolicy::Taint => false,
         DeadNodePolicy::Fence | DeadNodePolicy::Purge => true,
     };
     let before = desired.dead_nodes.after_ms.saturating_sub(FENCE_MARGIN_MS);
-    (fences && is_enabled(desired)).then_some(before)
+    let can_act = quorum::is_minority(1, kubernetes_nodes(desired).take(3).count());
+    (fences && can_act && is_enabled(desired)).then_some(before)
+}
+
+/// How many control planes must not have heard from a node for it to be dead.
+fn witnesses_of_death(desired: &DesiredState) -> usize {
+    let usual = usual_control_planes(desired);
+    let wanted = desired.dead_nodes.min_healthy_control_planes;
+    wanted.unwrap_or(usual).clamp(1, usual)
+}
+
+/// How many control planes a node must reach to rule out a takeover. Each such group has a member in common with the witnesses of a death.
+pub fn witnesses_of_life(desired: &DesiredState) -> usize {
+    desired.control_planes().count() + 1 - witnesses_of_death(desired)
+}
+
+/// The fewest control planes with which the cluster works.
+fn usual_control_planes(desired: &DesiredState) -> usize {
+    match desired.has_external_etcd() {
+        true => 1,
+        false => quorum::quorum(desired.control_planes().count()).max(1),
+    }
 }
 
 fn kubernetes_nodes(desired: &DesiredState) -> impl Iterator<Item = &DesiredNode> {
@@ -221,32 +241,28 @@ fn cluster_blockers(facts: &Facts, desired: &DesiredState) -> Vec<WaitReason> {
     let mut reasons = Vec::new();
     let nodes = kubernetes_nodes(desired).count();
     let silent = kubernetes_nodes(desired)
-        .filter(|node| facts.out_of_service.contains_key(&node.name) || !is_reporting(facts, node))
+        .filter(|node| !is_reporting(facts, node))
         .count();
     if !quorum::is_minority(silent, nodes) {
         reasons.push(WaitReason::TooManySilent { silent, nodes });
     }
-    let healthy = |of: fn(&DesiredNode) -> bool| {
+    let healthy = |of: &dyn Fn(&DesiredNode) -> bool| {
         let nodes = kubernetes_nodes(desired).filter(|node| of(node));
         nodes.filter(|node| is_healthy(facts, node)).count()
     };
     let policy = &desired.dead_nodes;
-    let control_planes = desired.control_planes().count();
     let workers = kubernetes_nodes(desired).any(|node| node.worker);
     for (role, healthy, needed) in [
         (
             Role::ControlPlane,
-            healthy(|node| node.control_plane),
-            policy.min_healthy_control_planes.unwrap_or_else(|| {
-                match desired.has_external_etcd() {
-                    true => 1,
-                    false => quorum::quorum(control_planes),
-                }
-            }),
+            healthy(&|node| node.control_plane),
+            policy
+                .min_healthy_control_planes
+                .unwrap_or(usual_control_planes(desired)),
         ),
         (
             Role::Worker,
-            healthy(|node| node.worker),
+            healthy(&|node| node.worker && !facts.out_of_service.contains_key(&node.name)),
             policy.min_healthy_workers.unwrap_or(usize::from(workers)),
         ),
     ] {
@@ -267,8 +283,7 @@ fn is_reporting(facts: &Facts, node: &DesiredNode) -> bool {
 
 fn is_healthy(facts: &Facts, node: &DesiredNode) -> bool {
     let known = facts.node(&node.name);
-    let out = facts.out_of_service.contains_key(&node.name);
-    known.connected && is_reporting(facts, node) && known.node_ready.is(&true) && !out
+    known.connected && is_reporting(facts, node) && known.node_ready.is(&true)
 }
 
 enum Comeback {
@@ -277,7 +292,7 @@ enum Comeback {
     Complete,
 }
 
-/// A node has returned once its agent is connected, its kubelet has renewed its lease, and its old pods have terminated.
+/// A node has returned once its agent is connected, its kubelet has renewed its lease, and its old pods and mounts are gone.
 fn comeback(facts: &Facts, node: &DesiredNode, out: &OutOfService) -> Comeback {
     let life = &facts.node(&node.name).liveness;
     let renewed = life
@@ -296,7 +311,11 @@ fn comeback(facts: &Facts, node: &DesiredNode, out: &OutOfService) -> Comeback {
     if let Some(order) = orders.find(evicts) {
         return Comeback::Pending(WaitReason::StepRunning(order.on.clone()));
     }
+    if object.needs_reboot {
+        return Comeback::Pending(WaitReason::RebootFirst(node.name.clone()));
+    }
     match object.terminating {
+        0 if life.has_old_pods => Comeback::Pending(WaitReason::OldPodsMayRun(node.name.clone())),
         0 => Comeback::Complete,
         pods => Comeback::Pending(WaitReason::PodsTerminating {
             node: node.name.clone(),

@@ -127,6 +127,10 @@ pub struct Liveness {
     /// Since when no other etcd member has been connected to this node's member. `None` while one is.
     pub peer_disconnected_since: Observed<Option<Time>>,
     pub object: Observed<NodeObject>,
+    /// For each witness with a recent report, since when the node has not called it.
+    pub unheard_since: Vec<Time>,
+    /// Whether the node says that pods which were deleted during its isolation may still run.
+    pub has_old_pods: bool,
 }
 
 /// The kubelet's lease. Its renewal time comes from the node's clock, and is only compared with earlier renewals.
@@ -145,6 +149,8 @@ pub struct NodeObject {
     pub terminating: u32,
     /// Pods that the taint evicts and that have not been force-deleted yet.
     pub to_force_delete: u32,
+    /// It had volumes attached when it was tainted, and has not booted since.
+    pub needs_reboot: bool,
 }
 
 /// The record of an out-of-service node. It is persisted from before the taint is added until after it is removed.

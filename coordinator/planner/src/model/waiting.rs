@@ -136,7 +136,7 @@ pub enum WaitReason {
     #[error("{node}'s agent is silent, but the node is not dead: {}", .signal.alive())]
     SignalAlive { node: NodeName, signal: Signal },
     /// The node is connected, but has not confirmed that it will fence itself.
-    #[error("{0} has not yet confirmed that it stops its pods when it is isolated")]
+    #[error("{0} has not yet confirmed that it fences itself when it is isolated")]
     FencingNotArmed(NodeName),
     /// The node is silent, and its pods may still run.
     #[error(
@@ -215,6 +215,12 @@ pub enum WaitReason {
     /// A dead node has returned, and its old pods have not terminated yet.
     #[error("{node} has returned, and {pods} of its old pods are still terminating")]
     PodsTerminating { node: NodeName, pods: u32 },
+    #[error("{0} has returned, and has not yet confirmed that its old pods have stopped")]
+    OldPodsMayRun(NodeName),
+    #[error(
+        "{0} has returned, but takes no pods before a reboot, because its volumes were detached while they were mounted: quorate node reboot {0}"
+    )]
+    RebootFirst(NodeName),
 }
 
 /// A signal of whether a node is alive.
@@ -225,6 +231,8 @@ pub enum Signal {
     Kubelet,
     /// Its etcd member, as the other members see it.
     Etcd,
+    /// With fencing, its calls to the control planes.
+    Witnesses,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

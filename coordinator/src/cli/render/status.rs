@@ -83,6 +83,11 @@ fn cluster(status: &ClusterStatus, style: &Style) -> String {
             &with_next_steps(&status.fragile_workloads),
         );
     }
+    let fenced = status
+        .fenced_nodes
+        .iter()
+        .map(|node| format!("{}\n", one_line(&node.what)));
+    add("Fenced in the last day", "", &String::from_iter(fenced));
     // Nothing can be said of a cluster that is stopped, or whose members are unknown.
     let runs = etcd.known && status.shutdown_unix == 0;
     if let Some(it) = status.availability.as_ref().filter(|_| runs) {

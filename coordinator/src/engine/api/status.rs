@@ -191,6 +191,7 @@ pub fn cluster_status(
         ceph: storage::ceph(&record.spec, stored),
         fragile_workloads: storage::fragile_workloads(stored, desired),
         id: record.id.clone(),
+        fenced_nodes: dead_nodes::fenced(record, now),
         name: record.name.clone(),
         distribution: record.spec.cluster.distribution,
         version: record.spec.cluster.version.clone(),
@@ -305,7 +306,11 @@ fn health(
     let all_serve = desired
         .control_planes()
         .all(|node| health::serves(facts, desired, node) == Some(true));
-    if all_ready && all_serve && etcd.healthy_voters == etcd.voters {
+    if all_ready
+        && all_serve
+        && record.out_of_service.is_empty()
+        && etcd.healthy_voters == etcd.voters
+    {
         Health::Healthy
     } else {
         Health::Degraded

@@ -3,7 +3,7 @@
 use crate::engine::execute::LoopState;
 use crate::engine::observe::{View, isolation};
 use crate::engine::operations::endpoint_rotation::admit;
-use crate::engine::state::{ClusterRecord, OperationKind, images, pending_settings};
+use crate::engine::state::{COORDINATOR, ClusterRecord, OperationKind, images, pending_settings};
 use crate::store::Kind;
 use quorate_planner::health::sans;
 use quorate_planner::membership::bootstrap;
@@ -58,7 +58,14 @@ pub async fn record_nodes(cx: &LoopState, view: &View) -> Result<bool, Problem> 
         may_hold_data: may_hold,
         ..ClusterRecord::clone(before)
     };
-    cx.commit(view.update(&record)).await?;
+    let mut transaction = view.update(&record);
+    for (node, fencing) in &record.isolation.last {
+        if before.isolation.last.get(node) != Some(fencing) {
+            let detail = format!("{}: {}", record.name, isolation::describe(node, fencing));
+            transaction = transaction.audit(COORDINATOR, "node-fenced", detail);
+        }
+    }
+    cx.commit(transaction).await?;
     Ok(true)
 }
 

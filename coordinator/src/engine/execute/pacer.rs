@@ -49,7 +49,7 @@ impl Pacer {
             watch,
             suspects: Vec::new(),
             heartbeat_ms: heartbeat_ms(&view.desired, false),
-            isolation: isolation::terms(&view.record),
+            isolation: isolation::terms(&view.record, &view.desired),
             storage: None,
             withdraw_traffic: false,
         };

@@ -1,4 +1,4 @@
-//! Collects the evidence that a silent node is dead: its agent, its kubelet lease and its etcd peer connections.
+//! Collects the evidence that a silent node is dead: its agent, its kubelet lease, its etcd peer connections and the witnesses.
 
 #[cfg(test)]
 mod tests;
@@ -17,6 +17,8 @@ use std::collections::BTreeMap;
 const OUT_OF_SERVICE_REPORT_MS: u32 = 5_000;
 /// [`OUT_OF_SERVICE_REPORT_MS`], plus the two seconds that a report can take.
 const MAX_REPORT_AGE_MS: u64 = 7_500;
+/// A witness may have been called since its report. This much is within the planner's margin for fencing.
+const MAX_WITNESS_AGE_MS: u64 = 3_000;
 
 /// Since when each lease and peer connection has shown no sign of life. This is observed again after the coordinator restarts.
 #[derive(Default)]
@@ -57,7 +59,10 @@ pub fn observe(
             None => Observed::Unknown,
             Some(ready) => Observed::Known(ready.get(node.name.0.as_str()) == Some(&true)),
         };
+        let agent = sources.agents.get(&node.name.0);
+        let isolation = agent.and_then(|agent| agent.report.as_deref()?.isolation.as_ref());
         facts.liveness = Liveness {
+            has_old_pods: isolation.is_some_and(|reported| reported.has_old_pods),
             silent_since: silent_since(facts, sources.now),
             ..witnesses.liveness(&node.name, &views, sources)
         };
@@ -131,6 +136,12 @@ impl SilenceTimers {
             let life = lives.iter().find(|life| life.name == name.0)?;
             Some((life, agent.reported_ms))
         });
+        let recent = reported
+            .clone()
+            .filter(|(_, at)| now.since(Time(*at)) <= MAX_WITNESS_AGE_MS);
+        let unheard_since = recent
+            .map(|(life, at)| Time(at.saturating_sub(life.unheard_ms.unwrap_or(at))))
+            .collect();
         let newest = reported.max_by_key(|(life, at)| (life.lease_unix_us, *at));
         let Some((reported, at)) = newest else {
             return Liveness::default();
@@ -150,12 +161,14 @@ impl SilenceTimers {
                 tainted: reported.tainted,
                 terminating: reported.terminating,
                 to_force_delete: reported.to_free,
+                needs_reboot: reported.needs_reboot,
             }),
             false => Observed::Unknown,
         };
         Liveness {
             lease: Observed::Known(*lease),
             object,
+            unheard_since,
             ..Liveness::default()
         }
     }

@@ -202,7 +202,7 @@ pub struct UpkeepRecord {
     pub unpatched: BTreeSet<String>,
 }
 
-/// The fencing settings, under which nodes stop their own pods when they are isolated.
+/// The fencing settings, under which nodes freeze pods when they are isolated.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IsolationRecord {
     /// 0 disables fencing.
@@ -211,6 +211,9 @@ pub struct IsolationRecord {
     pub generation: u64,
     /// The nodes that have confirmed the settings.
     pub armed: BTreeSet<String>,
+    /// When each node last fenced itself.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub last: BTreeMap<String, quorate_proto::v1::Fencing>,
 }
 
 /// The limit on failures in a finished operation. Hundreds of operations are kept, and each may have failed on thousands of nodes.

@@ -96,9 +96,9 @@ fn committed(fleet: &Fleet) -> Result<Vec<String>> {
         .collect())
 }
 
-/// A process that has been killed does not count. It stays for as long as the kernel waits for its last call to the unreachable storage.
+/// A process that is frozen or has been killed does not count. The latter stays for as long as the kernel waits for its last call to the unreachable storage.
 fn runs(host: &Host) -> bool {
-    let alive = r"for pid in $(pgrep -x postgres); do grep '^ShdPnd' /proc/$pid/status; done | grep -qv '[13579bdf]..$'";
+    let alive = r"for pid in $(pgrep -x postgres); do grep -q THAWED /sys/fs/cgroup/freezer$(sed -n 's/.*:freezer://p' /proc/$pid/cgroup)/freezer.state && grep '^ShdPnd' /proc/$pid/status; done | grep -qv '[13579bdf]..$'";
     host.running() && sh(host, alive).is_ok()
 }
 

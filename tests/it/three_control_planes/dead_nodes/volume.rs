@@ -8,7 +8,7 @@ use quorate_tests::product::Fleet;
 use quorate_tests::product::kubernetes::kubectl;
 use std::time::Instant;
 
-const WORKLOAD: &str = r"apiVersion: v1
+pub const WORKLOAD: &str = r"apiVersion: v1
 kind: PersistentVolume
 metadata: {name: disk}
 spec:
@@ -65,7 +65,7 @@ fn attachments(n1: &Host, path: &str) -> Result<String> {
 }
 
 /// Marks the volume as attached. Returns the node once its kubelet reports the volume in use, which prevents a detach.
-fn attach(n1: &Host) -> Result<Option<String>> {
+pub fn attach(n1: &Host) -> Result<Option<String>> {
     let name = attachments(n1, "{.items[0].metadata.name}")?;
     let attached = r#"--patch={"status": {"attached": true}}"#;
     kubectl(

@@ -1,6 +1,7 @@
 //! Taints a dead node as out of service and force-deletes its pods, and removes the taint again.
 
 use crate::context::{Context, Done, Outcome};
+use crate::isolation::record;
 use crate::kube::api::{ATTEMPTS, Api, conflict};
 use crate::kube::objects::{nodes, pods};
 use crate::kube::types::Pod;
@@ -19,6 +20,7 @@ pub async fn taint(context: &Context, order: &TaintNode) -> Done {
             context.say(format!("node {} not found", order.name));
             return Ok(Outcome::done());
         };
+        verify_unheard(context, &order.name)?;
         verify_still_dead(&mut api, order).await?;
         let Some(patch) = nodes::taint(&node) else {
             return force_delete_pods(context, &mut api, order).await;
@@ -31,12 +33,24 @@ pub async fn taint(context: &Context, order: &TaintNode) -> Done {
     Err(conflict(&path))
 }
 
-async fn verify_still_dead(api: &mut Api, order: &TaintNode) -> Result<(), Problem> {
-    let renewed = nodes::lease_renew_time(api, &order.name).await?;
-    match renewed == Some(order.lease_unix_us) {
-        true => Ok(()),
-        false => Err(alive(&order.name, renewed.is_some())),
+/// This control plane keeps its word as a witness, even if its report was late or an older coordinator has taken over.
+fn verify_unheard(context: &Context, name: &str) -> Result<(), Problem> {
+    let fence_ms = record::load(&context.paths)?.map_or(0, |policy| policy.fence_ms);
+    match record::unheard_ms(&context.paths, name) {
+        Some(unheard_ms) if unheard_ms < fence_ms => {
+            Err(alive(name, "it has just called this control plane"))
+        }
+        Some(_) | None => Ok(()),
     }
+}
+
+async fn verify_still_dead(api: &mut Api, order: &TaintNode) -> Result<(), Problem> {
+    let because = match nodes::lease_renew_time(api, &order.name).await? {
+        Some(renewed) if renewed == order.lease_unix_us => return Ok(()),
+        Some(_) => "its kubelet has renewed its lease since the node was declared dead",
+        None => "its kubelet no longer has a lease",
+    };
+    Err(alive(&order.name, because))
 }
 
 /// Force-deletes the node's pods as the pod garbage collector would, but without waiting most of a minute for NotReady and then for its
@@ -69,11 +83,7 @@ pub async fn untaint(context: &Context, order: &UntaintNode) -> Done {
     Ok(Outcome::done())
 }
 
-fn alive(name: &str, has_lease: bool) -> Problem {
-    let because = match has_lease {
-        true => "its kubelet has renewed its lease since the node was declared dead",
-        false => "its kubelet no longer has a lease",
-    };
+fn alive(name: &str, because: &str) -> Problem {
     Problem::new(
         Code::NodeAlive,
         format!("refusing to mark node {name} as out of service"),

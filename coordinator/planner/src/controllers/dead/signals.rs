@@ -1,6 +1,6 @@
-//! Decides from three independent signals whether a node is dead.
+//! Decides from independent signals whether a node is dead.
 
-use super::fence_ms;
+use super::{fence_ms, witnesses_of_death};
 use crate::model::{
     DesiredNode, DesiredState, Facts, Liveness, Observed, Signal, Time, WaitReason,
 };
@@ -19,7 +19,8 @@ pub fn doubts(
     let agent = (Signal::Agent, known.liveness.silent_since.clone());
     let kubelet = (Signal::Kubelet, kubelet(&known.liveness));
     let etcd = etcd(facts, node).map(|it| (Signal::Etcd, it));
-    for (signal, since) in [agent, kubelet].into_iter().chain(etcd) {
+    let calls = fence_ms(desired).map(|_| (Signal::Witnesses, calls(desired, &known.liveness)));
+    for (signal, since) in [agent, kubelet].into_iter().chain(etcd).chain(calls) {
         let name = node.name.clone();
         match since {
             Observed::Unknown => reasons.push(WaitReason::SignalUnknown { node: name, signal }),
@@ -52,6 +53,13 @@ fn kubelet(life: &Liveness) -> Absence {
         Some((lease, _)) => Observed::Known(Some(lease.unchanged_since)),
         // Without a lease or a Node object, the node has not joined yet or cannot be observed.
         None => Observed::Unknown,
+    }
+}
+
+fn calls(desired: &DesiredState, life: &Liveness) -> Absence {
+    match life.unheard_since.len() >= witnesses_of_death(desired) {
+        true => Observed::Known(life.unheard_since.iter().max().copied()),
+        false => Observed::Unknown,
     }
 }
 

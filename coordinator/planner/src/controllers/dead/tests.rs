@@ -49,6 +49,8 @@ fn dies(facts: &mut Facts, node: &str) {
         lease: lease(7, long_ago),
         peer_disconnected_since: Observed::Known(Some(long_ago)),
         object: Observed::Known(NodeObject::default()),
+        unheard_since: vec![long_ago; 2],
+        has_old_pods: false,
     };
 }
 
@@ -169,8 +171,10 @@ fn several_are_tainted_as_long_as_they_are_a_minority() {
     facts.running.push(tainting);
     facts.out_of_service.insert(name("n3"), out());
     assert_eq!(next(&facts, &desired, NOW).steps, [taint("n5")]);
-    // A node that is already out of service counts as silent too.
-    facts.out_of_service.insert(name("n4"), out());
+    // A node that is out of service counts only while it is silent.
+    facts.out_of_service.insert(name("n2"), out());
+    assert_eq!(next(&facts, &desired, NOW).steps, [taint("n5")]);
+    dies(&mut facts, "n2");
     let dead = next(&facts, &desired, NOW);
     assert!(dead.steps.is_empty(), "{dead:?}");
 }
@@ -222,13 +226,12 @@ fn the_taint_is_removed_when_every_signal_has_returned() {
         *life(&mut facts, "n5") = Liveness {
             silent_since: Observed::Known(None),
             lease: lease(8, NOW),
-            peer_disconnected_since: Observed::Unknown,
             object: Observed::Known(NodeObject {
                 ready: true,
                 tainted: true,
-                terminating: 0,
-                to_force_delete: 0,
+                ..NodeObject::default()
             }),
+            ..Liveness::default()
         };
         change(&mut facts, &mut desired);
         next(&facts, &desired, NOW)
@@ -247,7 +250,9 @@ fn the_taint_is_removed_when_every_signal_has_returned() {
     });
     let (node, via) = (name("n1"), name("n1"));
     assert_eq!(alone.steps, [Step::UntaintNode { node, via }]);
-    let rows: [(&str, Edit); 6] = [
+    let rows: [(&str, Edit); 8] = [
+        ("old mounts", |f, _| object(f, "n5").needs_reboot = true),
+        ("old processes", |f, _| life(f, "n5").has_old_pods = true),
         ("its pods are still being freed", |f, _| {
             f.running.push(running_via("n1", StepKind::TaintNode, "n5"));
         }),
@@ -286,6 +291,23 @@ fn a_fenced_node_is_tainted_after_it_has_stopped_its_pods() {
         None,
         "the taint policy needs no fencing"
     );
+}
+
+#[test]
+fn a_node_that_may_have_reached_enough_witnesses_is_not_dead() {
+    let (mut facts, mut desired) = cluster();
+    desired.dead_nodes.policy = DeadNodePolicy::Fence;
+    dies(&mut facts, "n5");
+    facts.fencing_armed.insert(name("n5"));
+    assert_eq!(witnesses_of_life(&desired), 2);
+    for reports in [vec![ago(AFTER)], vec![ago(AFTER), ago(AFTER - 1)]] {
+        life(&mut facts, "n5").unheard_since = reports;
+        assert_eq!(next(&facts, &desired, NOW).steps, []);
+    }
+    desired.dead_nodes.min_healthy_control_planes = Some(0);
+    assert_eq!(witnesses_of_life(&desired), 3);
+    desired.nodes.truncate(2);
+    assert_eq!(fence_ms(&desired), None, "one of two is no minority");
 }
 
 #[test]

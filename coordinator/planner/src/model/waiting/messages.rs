@@ -51,6 +51,7 @@ impl Signal {
             Signal::Agent => "its agent is not enrolled",
             Signal::Kubelet => "no control plane reports its lease",
             Signal::Etcd => "no etcd member reports on its peer connection",
+            Signal::Witnesses => "too few control planes report on it",
         }
     }
 
@@ -59,6 +60,7 @@ impl Signal {
             Signal::Agent => "its agent responds",
             Signal::Kubelet => "its kubelet renews its lease",
             Signal::Etcd => "its etcd member responds to the leader",
+            Signal::Witnesses => "it calls the control planes",
         }
     }
 }

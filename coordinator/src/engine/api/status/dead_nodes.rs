@@ -1,12 +1,25 @@
-//! Describes the nodes that are dead, or that have stopped their pods because they are isolated.
+//! Describes the nodes that are dead, or that have fenced themselves.
 
 use crate::clock;
 use crate::engine::agents::AgentState;
+use crate::engine::observe::isolation;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::controllers::dead::{Dead, NodeLiveness};
 use quorate_planner::model::{Facts, NodeName, Time};
 use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeMap;
+
+/// How long `quorate status` shows that a node has fenced itself.
+const SHOWN_MS: u64 = 24 * 3_600_000;
+
+pub fn fenced(record: &ClusterRecord, now: Time) -> Vec<Problem> {
+    let all = record.isolation.last.iter();
+    all.filter(|(_, last)| now.since(Time(last.ended_unix_ms.unsigned_abs())) < SHOWN_MS)
+        .map(|(node, last)| {
+            Problem::new(Code::NodeIsolated, isolation::describe(node, last)).at(node)
+        })
+        .collect()
+}
 
 /// The node's detail in `quorate status`.
 pub fn detail(
@@ -17,13 +30,16 @@ pub fn detail(
 ) -> Option<String> {
     let Some((_, state)) = dead.states.iter().find(|(name, _)| name == node) else {
         let stopped = agent.is_some_and(stopped);
-        return stopped.then(|| "stopped its pods because it was isolated".to_owned());
+        return stopped.then(|| "has frozen pods because it was isolated".to_owned());
     };
     let silent = facts.node(node).liveness.silent_since.known();
     let silent = since(silent.copied().flatten());
     Some(match state {
         NodeLiveness::Silent => format!("its agent is silent{silent}"),
         NodeLiveness::Dead => format!("dead: agent, kubelet and etcd are silent{silent}"),
+        NodeLiveness::OutOfService if silent.is_empty() && facts.node(node).connected => {
+            "has returned, but is still out of service".to_owned()
+        }
         NodeLiveness::OutOfService => {
             let out = facts.out_of_service.get(node).map(|it| it.since);
             format!(
@@ -38,16 +54,18 @@ pub fn detail(
 pub fn findings(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vec<Problem> {
     let out = record.out_of_service.iter().map(|(node, out)| {
         let what = format!("{node} is out of service{}", since(Some(out.since)));
+        let next = match agents.get(node).is_some_and(|agent| agent.connected) {
+            true => "it has returned; see what it waits for: quorate status".to_owned(),
+            false => format!("start the machine, and it returns to service automatically; if it will not come back: quorate node remove {node} --dead"),
+        };
         Problem::new(Code::NodeDead, what)
             .at(node.clone())
             .because("its agent, kubelet and etcd stopped responding")
-            .next(format!(
-                "start the machine, and it returns to service automatically; if it will not come back: quorate node remove {node} --dead"
-            ))
+.next(next)
     });
     let stopped = agents.iter().filter(|(_, agent)| stopped(agent));
     let stopped = stopped.map(|(node, _)| {
-        Problem::new(Code::NodeIsolated, format!("{node} has stopped its pods"))
+        Problem::new(Code::NodeIsolated, format!("{node} has frozen the pods that must not run twice"))
             .at(node.clone())
             .because("it could neither reach the coordinator nor renew its lease, so other nodes may run its pods (deadNodes.policy)")
             .next(format!(
@@ -57,7 +75,7 @@ pub fn findings(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -
     out.chain(stopped).collect()
 }
 
-/// Whether the agent reports that it has stopped its pods. It repeats the report when it reconnects.
+/// Whether the agent reports that pods are frozen. It repeats the report when it reconnects.
 fn stopped(agent: &AgentState) -> bool {
     let report = agent.report.as_deref().filter(|_| agent.connected);
     let isolation = report.and_then(|it| it.isolation.as_ref());

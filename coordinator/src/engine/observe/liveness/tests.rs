@@ -154,7 +154,9 @@ async fn a_node_is_tainted_after_it_has_fenced_itself() {
     let record = cluster_record(&engine);
     assert_eq!(record.isolation.armed.len(), NODES.len(), "{record:?}");
     assert_eq!(record.isolation.fence_ms, 12_000);
-    let settings = isolation::terms(&record).expect("told");
+    let cached = engine.shared.cached_cluster(&record.name).unwrap().unwrap();
+    let settings = isolation::terms(&record, &cached.desired).expect("told");
+    assert_eq!(settings.witnesses, 2);
     let members: Vec<String> = record
         .spec
         .members()

@@ -141,7 +141,7 @@ fn isolation_warnings(proposal: &Proposal) -> Vec<String> {
         .filter(|_| has_pods && proposal.drill.part == DrillTarget::Network)
     {
         warnings.push(format!(
-            "under deadNodes.policy, {node} kills its pods after about {} s without contact, and restarts them when it is back",
+            "under deadNodes.policy, {node} freezes the pods that must not run twice after about {} s without contact, and thaws them when it is back",
             ms / 1_000
         ));
     }

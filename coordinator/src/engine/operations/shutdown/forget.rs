@@ -106,7 +106,7 @@ fn fencing_refusal(record: &ClusterRecord) -> Option<Problem> {
     (record.isolation.fence_ms > 0 && !record.isolation.armed.is_empty()).then(|| {
         Problem::new(
             Code::RefusedFenced,
-            "fencing is enabled: the cluster's nodes stop their pods when they are isolated",
+            "fencing is enabled: the cluster's nodes freeze stateful pods when they are isolated",
         )
         .at(record.name.clone())
         .next("remove deadNodes from the cluster file, apply it and retry; or reset the nodes: --reset")

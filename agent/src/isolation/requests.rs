@@ -1,0 +1,160 @@
+//! The requests of fencing to the Kubernetes API, which it makes with the kubelet's certificate.
+
+use super::pods::{Listing, must_not_run_twice};
+use crate::kube::api::{Api, cached, conflict};
+use crate::kube::kubeconfig::Kubeconfig;
+use crate::kube::objects::nodes;
+use crate::kube::types::{Lease, PersistentVolume, Pod, VolumeClaim};
+use crate::net::http::Target;
+use crate::paths::Paths;
+use jiff::Timestamp;
+use quorate_proto::v1::{Code, Endpoint, Problem};
+use rand::seq::SliceRandom;
+use serde_json::json;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+/// The delay before the next API server is tried as well. A healthy one responds sooner.
+const STAGGER: Duration = Duration::from_millis(150);
+/// On a Node, when it last reclaimed its pods.
+const RECLAIMED: &str = "quorate.dev/pods-reclaimed";
+
+/// The kubelet's API server and credentials.
+pub fn kubelet_target(paths: &Paths) -> Result<Target, Problem> {
+    let config = Kubeconfig::read(&paths.kubernetes().join("kubelet.conf"))?;
+    let (host, port) = config
+        .endpoint()
+        .ok_or_else(|| Problem::new(Code::Kubeconfig, "no server is set").at("kubelet.conf"))?;
+    let tls = config.tls().map_err(|problem| problem.at("kubelet.conf"))?;
+    Ok(Target { host, port, tls })
+}
+
+/// Renews the node's Lease through the kubelet's server or any other, and returns the one that did it. The requests overlap, because a
+/// machine that has lost power never responds.
+pub async fn renew(kubelet: &Target, others: &[Endpoint], node: &str) -> Result<Api, Problem> {
+    let mut targets = Vec::from_iter(others.iter().filter_map(|server| {
+        let (host, port) = (server.host.clone(), u16::try_from(server.port).ok()?);
+        Some(Target {
+            host,
+            port,
+            ..kubelet.clone()
+        })
+    }));
+    targets.shuffle(&mut rand::rng());
+    let mut requests = JoinSet::new();
+    for (index, target) in (0..).zip([kubelet.clone()].into_iter().chain(targets)) {
+        let (mut api, path) = (Api::at(target), nodes::lease_path(node));
+        requests.spawn(async move {
+            sleep(STAGGER * index).await;
+            let now = Timestamp::now()
+                .strftime("%Y-%m-%dT%H:%M:%S.%6fZ")
+                .to_string();
+            let patch = json!({"spec": {"renewTime": now}});
+            // A node without a Lease has just joined, or has no Node any more.
+            let renewed = api
+                .update::<Lease>(&path, |_| Ok(Some(patch.clone())))
+                .await;
+            renewed.map(|_| api)
+        });
+    }
+    let mut failed = Problem::new(Code::LeaseNotRenewed, "no request completed");
+    while let Some(Ok(ended)) = requests.join_next().await {
+        match ended {
+            Ok(api) => return Ok(api),
+            Err(problem) => failed = problem,
+        }
+    }
+    Err(failed)
+}
+
+/// After a renewal of the Lease, returns the node's current pods and whether it is out of service.
+///
+/// It writes to the Node first. A taint that was decided before the renewal is then either seen here, or fails with a conflict.
+pub async fn reclaim(api: &mut Api, node: &str) -> Result<(Vec<Pod>, bool), Problem> {
+    let path = nodes::node_path(node);
+    let patch = json!({"metadata": {"annotations": {RECLAIMED: Timestamp::now().to_string()}}});
+    let is_tainted = api.exists(&path).await? && {
+        let written = api.merge(&path, &patch).await?;
+        nodes::is_tainted(&written.ok_or_else(|| conflict(&path))?.into())
+    };
+    Ok((api.list(&nodes::pods_path(node)).await?, is_tainted))
+}
+
+/// Lists the node's pods from the API server's cache. `is_pinned` spares the requests for pods that are known to be.
+pub async fn list(
+    api: &mut Api,
+    node: &str,
+    is_pinned: impl Fn(&str) -> bool,
+) -> Result<Listing, Problem> {
+    let mut listing = Listing {
+        pods: api.list(&cached(&nodes::pods_path(node))).await?,
+        ..Listing::default()
+    };
+    for pod in listing.pods.iter().filter(|pod| must_not_run_twice(pod)) {
+        if is_pinned(&pod.metadata.uid) || has_local_volume(api, pod).await == Ok(true) {
+            listing.pinned.insert(pod.metadata.uid.clone());
+        }
+    }
+    Ok(listing)
+}
+
+async fn has_local_volume(api: &mut Api, pod: &Pod) -> Result<bool, Problem> {
+    let volumes = pod.spec.volumes.iter();
+    for source in volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref()) {
+        let (namespace, name) = (&pod.metadata.namespace, &source.claim_name);
+        let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}");
+        let claim: VolumeClaim = api.get_or_empty(&cached(&path)).await?;
+        let path = format!("/api/v1/persistentvolumes/{}", claim.spec.volume_name);
+        if api
+            .get_or_empty::<PersistentVolume>(&cached(&path))
+            .await?
+            .is_pinned()
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kube::testing::FakeApi;
+    use tokio::net::TcpListener;
+    use tokio::time::timeout;
+
+    /// The load balancer has lost its power together with the coordinator.
+    #[tokio::test]
+    async fn renews_through_a_control_plane_when_the_endpoint_is_down() {
+        let fake = FakeApi::start().await;
+        let path = nodes::lease_path("w1");
+        fake.put(&path, json!({"metadata": {}, "spec": {"renewTime": "old"}}));
+        let working = crate::kube::api::target(&fake.paths).unwrap();
+        let others = [Endpoint {
+            host: working.host.clone(),
+            port: working.port.into(),
+        }];
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let kubelet = Target {
+            port: silent.local_addr().unwrap().port(),
+            ..working
+        };
+        let renewed = timeout(Duration::from_secs(5), renew(&kubelet, &others, "w1")).await;
+        assert!(renewed.unwrap().is_ok());
+        assert_ne!(fake.get(&path)["spec"]["renewTime"], "old");
+    }
+
+    #[tokio::test]
+    async fn a_taint_that_was_decided_before_the_node_reclaimed_its_pods_fails() {
+        let fake = FakeApi::start().await;
+        let (mut api, path) = (Api::new(&fake.paths).unwrap(), nodes::node_path("w1"));
+        fake.put(&path, json!({"metadata": {}}));
+        let taint = || nodes::taint(&fake.get(&path).into()).unwrap();
+        let outdated = taint();
+        assert!(!reclaim(&mut api, "w1").await.unwrap().1);
+        assert_eq!(api.merge(&path, &outdated).await, Ok(None));
+        api.merge(&path, &taint()).await.unwrap();
+        assert!(reclaim(&mut api, "w1").await.unwrap().1);
+    }
+}

@@ -1,0 +1,150 @@
+//! Each node's fencing service, with the agent's real permit, and the check that no pod stops needlessly.
+
+use super::State;
+use super::host::Machine;
+use super::kubelets::microseconds;
+use quorate_agent::isolation::decide::{Action, Permit};
+use quorate_proto::v1::Isolation;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Pods may stop for this long after their node was out of touch, because orders can be slow.
+const AFTERMATH_MS: u64 = 30_000;
+
+/// Unlike a session, this outlives the agent's process.
+#[derive(Default)]
+pub struct Fence {
+    /// The coordinator's settings.
+    pub terms: Option<Isolation>,
+    /// By how many millionths this machine's clock is slower than the coordinator's.
+    pub drift: u64,
+    permit: Permit,
+    acknowledged_ms: Option<u64>,
+    /// When each node last called this witness.
+    heard_ms: BTreeMap<String, u64>,
+    booted_ms: u64,
+    out_of_touch_ms: u64,
+    had_stopped: bool,
+}
+
+impl Fence {
+    fn clock(&self, now: u64) -> u64 {
+        now - now * self.drift / 1_000_000
+    }
+
+    fn policy(&self) -> Option<&Isolation> {
+        self.terms.as_ref().filter(|terms| terms.fence_ms > 0)
+    }
+
+    /// The coordinator has acknowledged the heartbeat that was sent at this time.
+    pub fn acknowledged(&mut self, sent_ms: u64) {
+        self.acknowledged_ms = Some(self.clock(sent_ms));
+    }
+
+    pub fn view(&self) -> Option<Isolation> {
+        let has_old_pods = self.is_frozen();
+        Some(Isolation {
+            has_old_pods,
+            ..self.policy()?.clone()
+        })
+    }
+
+    pub fn unheard_ms(&self, node: &str, now: u64) -> u64 {
+        self.clock(now.saturating_sub(*self.heard_ms.get(node).unwrap_or(&self.booted_ms)))
+    }
+
+    pub fn is_frozen(&self) -> bool {
+        self.policy().is_some() && self.permit.has_expired()
+    }
+
+    pub fn boot(&mut self, now: u64) {
+        *self = Fence {
+            terms: self.terms.take(),
+            drift: self.drift,
+            booted_ms: now,
+            out_of_touch_ms: now,
+            ..Fence::default()
+        };
+    }
+}
+
+fn answers(witness: &Machine, caller: &Machine) -> bool {
+    let policies = witness.fence.policy().zip(caller.fence.policy());
+    witness.alive
+        && witness.partition == caller.partition
+        && policies.is_some_and(|(own, other)| {
+            own == other
+                && own
+                    .api_servers
+                    .iter()
+                    .any(|server| server.host == witness.address)
+        })
+}
+
+impl State {
+    /// `with_api` has the network partitions in which an API server serves. Returns lines for the trace.
+    pub(super) fn run_fencing(&mut self, with_api: &BTreeSet<u8>) -> Vec<String> {
+        let alive = self.model.nodes.values().filter(|machine| machine.alive);
+        let names = Vec::from_iter(alive.map(|machine| machine.name.clone()));
+        names
+            .iter()
+            .filter_map(|name| self.fence(name, with_api))
+            .collect()
+    }
+
+    fn fence(&mut self, name: &str, with_api: &BTreeSet<u8>) -> Option<String> {
+        let (now, machines) = (self.model.now_ms, &mut self.model.nodes);
+        let answering = machines
+            .values()
+            .filter(|other| answers(other, &machines[name]));
+        let witnesses = Vec::from_iter(answering.map(|other| other.name.clone()));
+        let machine = machines.get_mut(name)?;
+        let reaches_api = with_api.contains(&machine.partition);
+        let renews = reaches_api && machine.kubeadm.kubelet_runs();
+        let object = self.model.kubernetes.nodes.get_mut(name);
+        let is_tainted = object.as_ref().is_some_and(|object| object.tainted);
+        let fence = &mut machine.fence;
+        let clock = fence.clock(now);
+        let policy = fence
+            .policy()
+            .map(|terms| (terms.fence_ms, terms.witnesses as usize));
+        let is_heard = policy.is_some_and(|(_, needed)| witnesses.len() >= needed);
+        if object.is_none() || fence.is_frozen() || !(renews || is_heard) {
+            fence.out_of_touch_ms = now;
+        }
+        let action = policy
+            .map(|(fence_ms, _)| fence.permit.advance(fence.acknowledged_ms, clock, fence_ms));
+        let has_stopped = fence.is_frozen() || is_tainted;
+        let stops = !std::mem::replace(&mut fence.had_stopped, has_stopped) && has_stopped;
+        if stops && now - fence.out_of_touch_ms > AFTERMATH_MS {
+            self.checks
+                .violated(format!("the pods of {name} stop needlessly"));
+        }
+        let (is_permitted, renews) = match action {
+            None => (true, false),
+            Some(Action::Nothing) => (false, false),
+            Some(Action::MakeContact) => (is_heard || renews, renews && !is_heard),
+            Some(Action::Reclaim) => (reaches_api, reaches_api),
+        };
+        if is_permitted {
+            fence.permit = Permit::since(clock);
+        }
+        if action == Some(Action::Reclaim) && reaches_api {
+            machine.kubeadm.runs_pods &=
+                !is_tainted && object.as_ref().is_some_and(|object| object.pods > 0);
+        }
+        if let Some(object) = object.filter(|_| renews) {
+            object.lease_us = microseconds(now);
+        }
+        for witness in witnesses
+            .iter()
+            .filter(|_| action == Some(Action::MakeContact))
+        {
+            machines
+                .get_mut(witness)?
+                .fence
+                .heard_ms
+                .insert(name.to_owned(), now);
+        }
+        stops.then(|| format!("{name} stops its pods"))
+    }
+}
