@@ -6,8 +6,9 @@
 //! - [`runner`]: admits orders and runs them, also across a restart of the agent.
 //! - [`orders`]: what each order does.
 //! - [`observe`]: what the agent reports. It only reads.
-//! - [`cluster_dns`]: decides where the cluster DNS runs, and withdraws its pods on a dead node.
-//! - [`isolation`]: stops the pods of a node that has lost contact with its cluster.
+//! - [`traffic`]: takes traffic away from a lost machine.
+//! - [`cluster_dns`]: decides where the cluster DNS runs.
+//! - [`isolation`]: freezes the pods that must not run twice on a node that has lost contact with its cluster.
 //! - [`ceph`]: reads Ceph through Rook's toolbox, and decides what is left to do in it.
 //! - [`link`]: the mTLS connection to the coordinator.
 //! - [`kubeadm`]: the files, kubelet and static pods of a kubeadm node.
@@ -47,3 +48,4 @@ pub mod runner;
 pub mod state;
 #[cfg(test)]
 mod testing;
+pub mod traffic;

@@ -55,6 +55,11 @@ enum Verb {
     },
     /// Print the directory of Kubernetes artifacts that hosts install from, creating it if needed
     Kubernetes,
+    /// Download what the default host tests need
+    Download,
+    /// Print the path of cargo-deny, downloading it if needed
+    #[command(hide = true)]
+    CargoDeny,
     /// Build the arm64 packages that a test needs
     #[command(hide = true)]
     Arm64,
@@ -131,6 +136,8 @@ fn main() -> Result<()> {
             Distribution::Etcd => demo::etcd(),
         },
         Verb::Kubernetes => kit::folder().map(|it| println!("{}", it.display())),
+        Verb::Download => download(),
+        Verb::CargoDeny => kit::cargo_deny().map(|path| println!("{}", path.display())),
         Verb::Arm64 => quorate_tests::product::arm64::packages().map(drop),
         Verb::Faults(options) => faults::run(options),
         Verb::Simulate(args) => simulate(args),
@@ -143,6 +150,13 @@ fn main() -> Result<()> {
             Bench::Soak { minutes, agents } => bench::soak::run(minutes, agents),
         },
     }
+}
+
+fn download() -> Result<()> {
+    Lab::download()?;
+    kit::weed()?;
+    kit::folder()?;
+    kit::release(kit::NEWEST).map(drop)
 }
 
 fn simulate(args: Simulate) -> Result<()> {

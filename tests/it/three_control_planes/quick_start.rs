@@ -7,7 +7,7 @@
 //! - No package has the etcd of Kubernetes 1.33 (3.5.21) or 1.34 (3.6.5). Their images hold 3.5.16 and Debian 14's 3.5, as does that of the
 //!   release between them. The steps of the upgrade are real, but etcd's own change to 3.6 is not.
 
-use crate::support::fleets::{FORM, edit};
+use crate::support::fleets::{FORM, edit, with_lab_settings};
 use crate::support::traffic::ensure_none_failed;
 use anyhow::{Context, Result, ensure};
 use quorate_proto::releases::{Minor, etcd_upgrade};
@@ -23,6 +23,8 @@ use std::time::Instant;
 
 const GUIDE: &str = include_str!("../../../docs/quick-start.md");
 const ENDED: &str = "2026-06-28";
+/// Lab hosts have no time service, and their Kubernetes is out of support.
+const WARNINGS: [&str; 2] = ["ClockSync", "ReleaseSupport"];
 const FILE: &str = "/root/cluster.yaml";
 
 #[test]
@@ -116,8 +118,10 @@ HOME=/root TERM=dumb NO_COLOR=1 script --quiet --return --echo never --command "
     let output = host.run_within(2 * FORM, ["sh", "-c", TERMINAL, "sh", command])?;
     let printed = output.stdout.replace('\r', "");
     println!("{host}# {command}\n{printed}({:.0?})", began.elapsed());
-    // Lab hosts have no time service, and their Kubernetes is out of support.
-    let warns = output.status == 3 && printed.trim_end().ends_with(" with warnings");
+    let mut warnings = printed.lines().filter(|line| line.contains('‼'));
+    let warns = output.status == 3
+        && printed.trim_end().ends_with(" with warnings")
+        && warnings.all(|line| WARNINGS.iter().any(|check| line.contains(check)));
     let notable = Vec::from_iter(printed.lines().filter(|it| !it.contains('✓')));
     let end = notable[notable.len().saturating_sub(60)..].join("\n");
     ensure!(output.success() || warns, "{command} has failed:\n{end}");
@@ -138,13 +142,7 @@ fn for_containers(internet: &Internet, text: &str) -> Result<String> {
     internet.publish_file(value("url: ")?, kit::POD_NETWORK)?;
     let digest = hex::encode(Sha256::digest(kit::POD_NETWORK));
     let text = edit(text, value("sha256: ")?, &digest)?;
-    // The section turns this on.
-    let settings = edit(
-        &kubernetes::lab_settings(),
-        "    serverTLSBootstrap: true\n",
-        "",
-    )?;
-    edit(&text, "kubernetes:\n", &settings)
+    with_lab_settings(&text)
 }
 
 /// Every node runs the folder's Kubernetes from packages, and a pod reaches a Service on another node by its name.
