@@ -1,5 +1,7 @@
 //! Faults and operations in which quorate must do no harm that plain Kubernetes would not do. Each step can also run alone.
 
+mod coordinators;
+mod window;
 mod withdrawal;
 
 use crate::support::production::production_steps;
@@ -13,6 +15,8 @@ fn quorate_does_no_harm() -> Result<()> {
         withdrawal::a_stopped_kubelet_moves_no_traffic,
         withdrawal::one_cut_link_moves_no_traffic,
         withdrawal::traffic_leaves_and_returns_without_a_coordinator,
+        coordinators::a_reboot_keeps_their_quorum,
+        window::waits_while_a_node_is_down,
         // One step a line, such as `module::step,`.
     ]
 }

@@ -154,7 +154,7 @@ fn a_key_that_signs_too_early_is_caught() {
 fn a_window_that_takes_what_cannot_be_spared_is_caught() {
     for (nodes, expected) in [
         (&["n1", "w1"][..], "the workers cannot spare"),
-        (&["n1", "w1", "w2"], "is down"),
+        (&["n1", "w1", "w2"][..], "is down"),
     ] {
         let options = Options {
             decide: Some(Arc::new(broken::without_window)),

@@ -94,7 +94,7 @@ async fn node(
             .await
             .is_err()
     {
-        session.streams.alert(format!("{name} may still be a coordinator. Before you switch it off, run on another machine: quorate coordinator list"));
+        session.streams.alert(&format!("{name} may still be a coordinator. Before you switch it off, run on another machine: quorate coordinator list"));
     }
     if moves && !adds_first {
         call(&context, LONG, client.change_coordinators(addition)).await?;

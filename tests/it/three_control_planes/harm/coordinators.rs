@@ -20,11 +20,16 @@ fn expect(cluster: &Production, command: &str, exit: i32, text: &str) -> Result<
 }
 
 pub fn a_reboot_keeps_their_quorum(cluster: &Production) -> Result<()> {
-    let (n3, reason) = (cluster.node("n3")?, "without n2, the coordinators would lose their quorum");
+    let (n3, reason) = (
+        cluster.node("n3")?,
+        "without n2, the coordinators would lose their quorum",
+    );
     n3.ok(["systemctl", "stop", "quorate-etcd"])?;
-    let refused = eventually(SOON, "the refusal", || expect(cluster, "node reboot n2 --dry-run", 7, reason).map(Some))
-        .and_then(|()| expect(cluster, "node reboot n2 --yes", 7, reason))
-        .and_then(|()| expect(cluster, "node remove n2 --dry-run", 7, reason));
+    let refused = eventually(SOON, "the refusal", || {
+        expect(cluster, "node reboot n2 --dry-run", 7, reason).map(Some)
+    })
+    .and_then(|()| expect(cluster, "node reboot n2 --yes", 7, reason))
+    .and_then(|()| expect(cluster, "node remove n2 --dry-run", 7, reason));
     n3.ok(["systemctl", "start", "quorate-etcd"])?;
     refused.and(coordinators::settled(&cluster.fleet, 3))
 }
@@ -32,11 +37,21 @@ pub fn a_reboot_keeps_their_quorum(cluster: &Production) -> Result<()> {
 fn the_role_moves_and_the_last_stays(cluster: &mut Production) -> Result<()> {
     cluster.fleet.add(&["n4"])?;
     cluster.may_restart(&["n3"], "it is replaced");
-    expect(cluster, "node replace n3 n4 --move-coordinator --yes", 0, "n3 stops being a coordinator")?;
+    expect(
+        cluster,
+        "node replace n3 n4 --move-coordinator --yes",
+        0,
+        "n3 stops being a coordinator",
+    )?;
     cluster.discard("n3")?;
     coordinators::settled(&cluster.fleet, 3)?;
     expect(cluster, "coordinator list", 0, "n4")?;
 
     cluster.quorate(&["coordinator", "remove", "n2", "n4", "--yes"])?;
-    expect(cluster, "node remove n1 --yes", 5, "n1 has the only coordinator")
+    expect(
+        cluster,
+        "node remove n1 --yes",
+        5,
+        "n1 has the only coordinator",
+    )
 }

@@ -15,7 +15,9 @@ pub fn waits_while_a_node_is_down(cluster: &Production) -> Result<()> {
     };
     let original = fleet.applied()?;
     n3.ok(["systemctl", "stop", "quorate-agent"])?;
-    let apply = begin_apply(&format!("{original}maintenance: {{window: '00:00-24:00'}}\n"))?;
+    let apply = begin_apply(&format!(
+        "{original}maintenance: {{window: '00:00-24:00'}}\n"
+    ))?;
     // The apply waits for n3. Its file stays in effect.
     cluster.quorate_output(&["operation", "cancel", &apply], SOON)?;
     eventually(SOON, "the patch to be postponed", || {
