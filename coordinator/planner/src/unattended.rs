@@ -30,6 +30,7 @@ pub enum Work {
     Snapshot,
     Backup,
     Purge,
+    Reboot,
     EndpointRepair,
     Renewal,
     NodeUpdate,
@@ -170,6 +171,7 @@ impl<'a> Case<'a> {
             Work::Purge | Work::EndpointRepair | Work::KeyRotation => {
                 self.start(agenda, |_| Ok(()))
             }
+            Work::Reboot => self.start(agenda, |node| self.may_reboot(node)),
             Work::NodeUpdate => self.start(agenda, |node| self.may_update(node)),
             Work::KubeletRenewal | Work::Defragmentation => {
                 self.start(agenda, |node| self.may_cure(node))
@@ -289,6 +291,15 @@ impl<'a> Case<'a> {
         unless(is_unknown.then(|| WaitReason::StateUnknown(node.clone())))?;
         agenda.steps.push(Step::Renew { node });
         Ok(())
+    }
+
+    /// The node is out of service and has no pods to lose, but it may be a server.
+    fn may_reboot(self, node: &DesiredNode) -> Result<(), Hold> {
+        let is_unknown = self.cx.facts.node(&node.name).boot_id.known().is_none();
+        unless(is_unknown.then(|| WaitReason::StateUnknown(node.name.clone())))?;
+        let accept_downtime = false;
+        unless(outage::blockers(self.cx, node, Outage::Reboot { accept_downtime }, false).pop())?;
+        unless(outage::last_of_anything(self.cx, node))
     }
 
     /// An update drains the node. If the cluster has no other worker, the operator has accepted that with the apply.

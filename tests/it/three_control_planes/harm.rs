@@ -1,6 +1,7 @@
 //! Faults and operations in which quorate must do no harm that plain Kubernetes would not do. Each step can also run alone.
 
 mod coordinators;
+mod fencing;
 mod window;
 mod withdrawal;
 
@@ -11,12 +12,17 @@ use anyhow::Result;
 #[ignore = "runs in tests/run full"]
 fn quorate_does_no_harm() -> Result<()> {
     production_steps![
+        fencing::etcd_pauses_on_two_machines,
+        fencing::an_agent_is_stopped,
+        fencing::etcd_crashes_without_a_coordinator,
+        fencing::two_machines_lose_power,
+        fencing::a_hung_node_is_cut_off,
+        fencing::a_finalizer_keeps_no_node_out_of_service,
         withdrawal::closed_ports_move_no_traffic,
         withdrawal::a_stopped_kubelet_moves_no_traffic,
         withdrawal::one_cut_link_moves_no_traffic,
         withdrawal::traffic_leaves_and_returns_without_a_coordinator,
         coordinators::a_reboot_keeps_their_quorum,
         window::waits_while_a_node_is_down,
-        // One step a line, such as `module::step,`.
     ]
 }

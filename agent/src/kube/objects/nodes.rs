@@ -61,7 +61,7 @@ pub async fn read(api: &mut Api, name: &str) -> Result<Option<NodeLife>, Problem
         tainted,
         terminating,
         to_free,
-        needs_reboot: needs_reboot(&node),
+        detached_in_boot: node.metadata.annotations.text(BOOT_ANNOTATION).to_owned(),
         unheard_ms: None,
     }))
 }
@@ -90,12 +90,6 @@ pub fn is_tainted(node: &Node) -> bool {
         .taints
         .iter()
         .any(|it| it.is_same(&out_of_service()))
-}
-
-/// Whether volumes were detached from the node without being unmounted, and its kernel may still have writes for them.
-fn needs_reboot(node: &Node) -> bool {
-    is_tainted(node)
-        && node.metadata.annotations.get(BOOT_ANNOTATION) == Some(&node.status.node_info.boot_id)
 }
 
 /// Counts the pods that the kubelet has yet to stop, and the pods that still have to be force-deleted.
@@ -166,16 +160,11 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_attached_volumes_needs_a_new_boot() {
-        for (volumes, boot, expected) in [
-            (vec!["a"], "1", true),
-            (vec!["a"], "2", false),
-            (vec![], "1", false),
-        ] {
-            let before = json!({"status": {"volumesInUse": volumes, "nodeInfo": {"bootID": "1"}}});
-            let mut after = taint(&before.into()).unwrap();
-            after["status"] = json!({"nodeInfo": {"bootID": boot}});
-            assert_eq!(needs_reboot(&after.into()), expected);
+    fn the_taint_records_the_boot_of_a_node_with_attached_volumes() {
+        for (volumes, expected) in [(vec!["a"], json!("1")), (vec![], json!(null))] {
+            let node = json!({"status": {"volumesInUse": volumes, "nodeInfo": {"bootID": "1"}}});
+            let patch = taint(&node.into()).unwrap();
+            assert_eq!(patch["metadata"]["annotations"][BOOT_ANNOTATION], expected);
         }
     }
 }

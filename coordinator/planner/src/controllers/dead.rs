@@ -128,6 +128,12 @@ fn is_due_for_purge(facts: &Facts, desired: &DesiredState, node: &DesiredNode, n
 }
 
 impl Dead {
+    /// The nodes that only need a new boot to return to service.
+    pub fn to_reboot(&self) -> impl Iterator<Item = NodeName> {
+        let nodes = self.states.iter().map(|(node, _)| node.clone());
+        nodes.filter(|node| self.waits.contains(&WaitReason::RebootFirst(node.clone())))
+    }
+
     fn request_purge(&mut self, cx: Inputs<'_>, node: &NodeName) {
         match storage::check(cx, node, StoragePurpose::Ask) {
             None => self.purge = Some(node.clone()),

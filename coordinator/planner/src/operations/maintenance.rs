@@ -171,7 +171,9 @@ impl Rollout for NodeMaintenance {
     }
 
     fn needs_drain(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
+        // The taint has removed its pods, except those that a drain would wait for in vain.
         is_drained_for_reboot(cx.desired, node)
+            && !cx.facts.out_of_service.contains_key(&node.name)
             && self.node(&node.name).is_some_and(|it| it.stage < Drained)
             && !is_downloading(self, node)
     }

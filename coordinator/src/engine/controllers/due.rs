@@ -47,6 +47,9 @@ pub fn work(shared: &Shared, view: &View, round: &Round) -> BTreeMap<Work, Nodes
             untried(behind.filter(|node| update::has_returned(facts, desired, node))),
         );
         due.insert(Work::Purge, untried(round.dead.purge.clone()));
+        if record.spec.maintenance.auto_repair {
+            due.insert(Work::Reboot, untried(round.dead.to_reboot()));
+        }
         if record.formation.is_formed() {
             due.extend(CURES.map(|(work, cure)| (work, to_cure(view, cure))));
             due.insert(Work::Patch, to_patch(view));

@@ -22,7 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const FORGET_AFTER_MS: u64 = 60_000;
 
 /// Cures and patches are missing, because their attempts are in the cluster's record.
-const OPERATIONS: [(OperationKind, Work); 5] = [
+const OPERATIONS: [(OperationKind, Work); 6] = [
+    (OperationKind::NodeReboot, Work::Reboot),
     (OperationKind::NodeRemove, Work::Purge),
     (OperationKind::EndpointRepair, Work::EndpointRepair),
     (OperationKind::CertificatesRenew, Work::Renewal),
@@ -155,6 +156,13 @@ impl Unattended {
                 OperationKind::CertificatesRotate,
                 key_rotation::admit::due(admission.shared, view),
             ),
+            Work::Reboot => {
+                let reboot = maintenance::admit::reboot(&observation(view), &nodes);
+                (
+                    OperationKind::NodeReboot,
+                    with(ActiveOperation::Maintenance(reboot)),
+                )
+            }
             Work::Patch => (OperationKind::NodePatch, with_patch(view, &nodes)),
         };
         if let Some(record) = record {
@@ -235,13 +243,16 @@ fn with_update(view: &View, nodes: BTreeSet<NodeName>) -> ClusterRecord {
     record
 }
 
-fn with_patch(view: &View, nodes: &BTreeSet<NodeName>) -> Option<ClusterRecord> {
-    let end = due::window_end(view)?;
-    let seen = Observation {
+fn observation(view: &View) -> Observation {
+    Observation {
         desired: (*view.desired).clone(),
         facts: view.facts.clone(),
         now: view.now,
-    };
+    }
+}
+
+fn with_patch(view: &View, nodes: &BTreeSet<NodeName>) -> Option<ClusterRecord> {
+    let (seen, end) = (observation(view), due::window_end(view)?);
     let patch =
         maintenance::admit::scheduled(&seen, nodes, &view.record.upkeep.unpatched, Time(end));
     let mut record = view.record.with(ActiveOperation::Maintenance(patch));

@@ -155,6 +155,7 @@ impl SilenceTimers {
         if seen.renewed_us > lease.renewed_us {
             *lease = seen;
         }
+        let host = sources.agents.get(&name.0).and_then(AgentState::host);
         // A Node object that was read before an order ended is outdated.
         let object = match sources.past.ended.values().all(|it| at >= it.at_ms) {
             true => Observed::Known(NodeObject {
@@ -162,7 +163,8 @@ impl SilenceTimers {
                 tainted: reported.tainted,
                 terminating: reported.terminating,
                 to_force_delete: reported.to_free,
-                needs_reboot: reported.needs_reboot,
+                needs_reboot: !reported.detached_in_boot.is_empty()
+                    && host.is_none_or(|host| host.boot_id == reported.detached_in_boot),
             }),
             false => Observed::Unknown,
         };
