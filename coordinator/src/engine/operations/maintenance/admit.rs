@@ -190,6 +190,18 @@ fn coordinator_warning(seen: &Observation, nodes: &[&DesiredNode]) -> Option<Str
     })
 }
 
+/// The reboot that nodes need to return to service.
+pub fn reboot(seen: &Observation, nodes: &BTreeSet<NodeName>) -> NodeMaintenance {
+    let nodes = nodes.iter().filter_map(|name| seen.desired.node(name));
+    NodeMaintenance {
+        action: Maintenance::Reboot,
+        batches: batches(seen, nodes.collect()),
+        accept_downtime: false,
+        without_storage: false,
+        until: None,
+    }
+}
+
 fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Option<Problem> {
     let Observation { facts, desired, .. } = seen;
     let (name, known) = (&node.name, facts.node(&node.name));
