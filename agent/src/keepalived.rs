@@ -5,6 +5,7 @@
 //! the address up. One whose HAProxy reaches no API server lowers its priority: it yields to any that does, which also decides who keeps the
 //! address when a partition ends, but the other frontends stay available while the API is down everywhere.
 
+pub mod hand_over;
 pub mod unused_address;
 
 use crate::haproxy::Instance::Balancer;

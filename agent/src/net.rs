@@ -1,5 +1,6 @@
 //! Network clients and socket-level operations that do not depend on the program at the other end.
 
+pub mod connections;
 pub mod dial;
 pub mod http;
 pub mod interfaces;

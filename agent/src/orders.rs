@@ -120,7 +120,7 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::InstallKeys(order) => Box::pin(keys::servers::run(context, order)).await,
         Action::PublishKeys(order) => keys::objects::run(context, order).await,
         Action::InstallKubeletCa(_) => keys::kubelet::run(context).await,
-        Action::RestartPods(order) => keys::pods::run(context, order).await,
+        Action::RestartPods(order) => kubeadm::nodes::restart::run(context, order).await,
         Action::DiscardMember(order) => Box::pin(repair::discard_member::run(context, order)).await,
         Action::PatchNode(order) => install::packages::patch::run(context, order).await,
         Action::WriteFiles(order) => update::node_files::run(context, order),

@@ -1,6 +1,7 @@
 //! Stops containers through `ctr`: workloads first, then the API server, then etcd. The kubelet must be stopped, or it restarts them.
-//! Pod sandboxes keep running, since they only hold the pods' networks.
+//! Pod sandboxes keep running until a shutdown, since they only hold the pods' networks.
 
+use super::grace::GracePeriods;
 use super::{CONTROL_PLANE, live_tasks};
 use crate::context::Context;
 use crate::json::array;
@@ -9,8 +10,6 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// The default grace period of a pod. The actual value is unknown, because the kubelet is stopped.
-const GRACE: Duration = Duration::from_secs(30);
 /// How long an API server gets to finish its requests before a restart. The node serves nothing meanwhile, and the load balancers stopped
 /// sending it clients earlier.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,6 +19,7 @@ const POLL: Duration = Duration::from_millis(500);
 const CTR_TIMEOUT: Duration = Duration::from_secs(20);
 
 const CONTAINER: &str = "labels.\"io.cri-containerd.kind\"==container";
+const SANDBOX: &str = "labels.\"io.cri-containerd.kind\"==sandbox";
 const NAME: &str = "labels.\"io.kubernetes.container.name\"";
 const NAMESPACE: &str = "labels.\"io.kubernetes.pod.namespace\"";
 
@@ -75,22 +75,24 @@ pub async fn stop(context: &Context, stage: Stage) -> Result<(), Problem> {
         stage.description(),
         containers.len()
     ));
+    let grace = GracePeriods::read(&context.paths).await;
     signal(&containers, "SIGTERM").await;
     if stage == Stage::ApiServer {
         // A second signal ends the open watches, which would keep it running until it is killed.
-        signal(&wait(stage, DRAIN_TIMEOUT).await?, "SIGTERM").await;
+        signal(&wait(stage, |_| DRAIN_TIMEOUT).await?, "SIGTERM").await;
     }
-    let left = wait(stage, GRACE.min(context.time_left())).await?;
+    let limit = context.time_left();
+    let left = wait(stage, |id| grace.of(id).min(limit)).await?;
     if left.is_empty() {
         return Ok(());
     }
     context.say(format!(
-        "killing {} containers that did not exit within {} s",
-        left.len(),
-        GRACE.as_secs()
+        "killing {} containers that did not exit within their grace periods",
+        left.len()
     ));
     signal(&left, "SIGKILL").await;
-    let left = wait(stage, KILL_TIMEOUT.min(context.time_left())).await?;
+    let limit = KILL_TIMEOUT.min(context.time_left());
+    let left = wait(stage, |_| limit).await?;
     if left.is_empty() {
         return Ok(());
     }
@@ -101,6 +103,17 @@ pub async fn stop(context: &Context, stage: Stage) -> Result<(), Problem> {
     .at(left.into_iter().collect::<Vec<_>>().join(", "))
     .because("their processes are blocked on a disk or a network file system")
     .next("restore that disk or file system; the step is retried automatically"))
+}
+
+/// Leaves systemd nothing to wait for when the machine shuts down. It would give 90 s to a container that ignores SIGTERM, and to a shim,
+/// which lives as long as its sandbox. A container that is blocked on its volume keeps nothing else from stopping.
+pub async fn stop_for_shutdown(context: &Context) -> Result<(), Problem> {
+    let mut result = Ok(());
+    for stage in Stage::ALL {
+        result = result.and(stop(context, stage).await);
+    }
+    signal(&running(&[SANDBOX.to_owned()]).await?, "SIGKILL").await;
+    result
 }
 
 /// Kills the containers as a crash would, with no grace period and in no particular order.
@@ -133,12 +146,15 @@ pub async fn arguments(id: &str) -> Result<Vec<String>, Problem> {
     Ok(words.filter_map(Value::as_str).map(str::to_owned).collect())
 }
 
-/// Waits for the stage's containers to exit, and returns those that are still running at the timeout.
-async fn wait(stage: Stage, within: Duration) -> Result<BTreeSet<String>, Problem> {
+/// Waits for the stage's containers to exit, and returns those that are still running after the last of their timeouts.
+async fn wait(
+    stage: Stage,
+    within: impl Fn(&str) -> Duration,
+) -> Result<BTreeSet<String>, Problem> {
     let since = Instant::now();
     loop {
         let left = running(&stage.filters()).await?;
-        if left.is_empty() || since.elapsed() >= within {
+        if left.iter().all(|id| since.elapsed() >= within(id)) {
             return Ok(left);
         }
         tokio::time::sleep(POLL).await;

@@ -6,18 +6,22 @@ use super::instance::Instance;
 use super::socket;
 use crate::host::files;
 use crate::paths::Paths;
-use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Problem};
+use quorate_proto::v1::{Backend, ConfigureLoadBalancer, HealthCheck, Problem};
 use std::collections::HashMap;
 
 /// A state file with only the format version and no servers.
 const EMPTY_STATE: &str = "1\n";
+/// The places of `srv_name` and `srv_op_state` in that format, and the state of a server that is up.
+const NAME_COLUMN: usize = 3;
+const STATE_COLUMN: usize = 5;
+const RUNNING: &str = "2";
 
 /// Saves the state before a reload. A failure is only logged; a server is then marked down at its first failed check.
 pub async fn save(paths: &Paths, instance: Instance, order: &ConfigureLoadBalancer) {
     let kept = match socket::send_command(paths, instance, "show servers state").await {
         Ok(state) => files::write_atomic(
             &paths.at(instance.state_file()),
-            unchanged_state(&state, order).as_bytes(),
+            with_new_servers_down(&unchanged_state(&state, order), order).as_bytes(),
             0o644,
         ),
         Err(problem) => Err(problem),
@@ -63,6 +67,31 @@ fn unchanged_state(state: &str, order: &ConfigureLoadBalancer) -> String {
     };
     let stays = lines.filter(stays).map(|line| format!("{line}\n"));
     format!("{EMPTY_STATE}{header}\n{}", stays.collect::<String>())
+}
+
+/// HAProxy takes a server without a state to be up until its first check, but a node that returns may not reach the pods yet. So it starts
+/// as down, unless no other server is up. An API server is listed only once it serves.
+fn with_new_servers_down(state: &str, order: &ConfigureLoadBalancer) -> String {
+    let rows = Vec::from_iter(state.lines().map(|line| Vec::from_iter(line.split(' '))));
+    let mut state = state.to_owned();
+    for frontend in order
+        .frontends
+        .iter()
+        .filter(|frontend| frontend.check() == HealthCheck::Tcp)
+    {
+        let proxy = frontend.name.as_str();
+        let has = |column: usize, value: &str| {
+            rows.iter()
+                .any(|row| row.get(1) == Some(&proxy) && row.get(column) == Some(&value))
+        };
+        for Backend { name, port, .. } in &frontend.backends {
+            if has(STATE_COLUMN, RUNNING) && !has(NAME_COLUMN, name) {
+                state +=
+                    &format!("0 {proxy} 0 {name} - 0 0 1 1 0 1 0 0 6 0 0 0 - {port} - 0 0 - - 0\n");
+            }
+        }
+    }
+    state
 }
 
 #[cfg(test)]
@@ -118,6 +147,23 @@ mod tests {
         let unchanged_state = unchanged_state(STATE, &order);
         let expected: Vec<&str> = STATE.lines().take(4).chain(STATE.lines().nth(8)).collect();
         assert_eq!(unchanged_state.lines().collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_node_that_returns_to_a_frontend_is_down_until_it_passes_its_checks() {
+        let frontends = ["web", "new"].map(|name| Frontend {
+            check: HealthCheck::Tcp.into(),
+            ..front(name, &[("w1", "w1.test", 80), ("w2", "10.0.0.8", 80)])
+        });
+        let order = ConfigureLoadBalancer {
+            frontends: frontends.into(),
+            ..ConfigureLoadBalancer::default()
+        };
+        let added = with_new_servers_down(STATE, &order).replace(STATE, "");
+        assert!(
+            added.starts_with("0 web 0 w2 - 0 ") && added.lines().count() == 1,
+            "{added}"
+        );
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::api::{Api, cached};
 use super::objects::BUDGETS;
 use super::objects::nodes::pods_path;
 use crate::findings::{fatal, ok, warning};
-use crate::kube::types::{Budget, Pod};
+use crate::kube::types::{Budget, OwnerReference, Pod, RestartPolicy};
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use std::collections::BTreeSet;
 
@@ -58,6 +58,21 @@ fn budgets<'a>(all: impl Iterator<Item = &'a Budget>) -> Finding {
         CheckName::DisruptionBudgets,
         Problem::new(Code::DrainBlocked, what).next(next),
     )
+}
+
+/// The controller that would replace a running pod. One that runs to completion would lose its work, and a static pod belongs to its Node.
+pub fn restarter(pod: &Pod) -> Option<&OwnerReference> {
+    let mut owners = pod.metadata.owner_references.iter();
+    let owner = owners.find(|owner| owner.controller && owner.kind != "Node");
+    owner.filter(|_| !pod.has_finished() && pod.spec.restart_policy == RestartPolicy::Always)
+}
+
+pub fn is_daemon(pod: &Pod) -> bool {
+    restarter(pod).is_some_and(|owner| owner.kind == "DaemonSet")
+}
+
+pub fn serves(pod: &Pod) -> bool {
+    pod.is_ready() && !pod.metadata.is_terminating()
 }
 
 /// The pods that a drain would lose for good, because nothing recreates them.

@@ -57,6 +57,7 @@ lenient_structs! {
     struct PodSpec {
         node_name: String,
         host_network: bool,
+        restart_policy: RestartPolicy,
         runtime_class_name: Option<String>,
         init_containers: Vec<Container>,
         containers: Vec<Container>,
@@ -76,7 +77,7 @@ lenient_structs! {
         security_context: SecurityContext,
     }
     struct EnvVar { name: String, value: String }
-    struct VolumeMount { name: String, mount_path: Option<String>, sub_path: String }
+    struct VolumeMount { name: String, mount_path: Option<String>, sub_path: String, mount_propagation: Propagation }
     struct SecurityContext { privileged: bool, capabilities: Capabilities }
     struct Capabilities { add: Vec<String> }
     struct Volume {
@@ -205,6 +206,21 @@ pub enum ConditionStatus {
     False,
     #[default]
     Unknown,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+pub enum RestartPolicy {
+    #[default]
+    Always,
+    OnFailure,
+    Never,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+pub enum Propagation {
+    Bidirectional,
+    #[default]
+    Other,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]

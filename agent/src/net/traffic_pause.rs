@@ -153,6 +153,31 @@ impl Hold {
     }
 }
 
+/// Drops the first packet of each new connection to the address for [`MAX_HOLD`]. Clients send it again after a second.
+pub async fn hold_new_connections(address: IpAddr) -> Result<(), Problem> {
+    let (family, kind) = match address {
+        IpAddr::V4(_) => ("ip", "ipv4_addr"),
+        IpAddr::V6(_) => ("ip6", "ipv6_addr"),
+    };
+    let longest = MAX_HOLD.as_millis();
+    nft(&format!(
+        "{CLOSE}\
+table inet quorate {{
+    set moving {{ type {kind}; flags timeout; elements = {{ {address} timeout {longest}ms }}; }}
+    chain arrivals {{
+        type filter hook prerouting priority -310; policy accept;
+        {family} daddr @moving tcp flags & (syn | ack) == syn drop
+    }}
+}}
+"
+    ))
+    .await
+}
+
+pub async fn admit_new_connections() -> Result<(), Problem> {
+    nft(CLOSE).await
+}
+
 const CLOSE: &str = "add table inet quorate\ndelete table inet quorate\n";
 const RELEASE: &str = "flush set inet quorate held\nflush set inet quorate shown\n";
 

@@ -4,7 +4,6 @@ pub mod create;
 pub mod kubelet;
 mod leaves;
 pub mod objects;
-pub mod pods;
 pub mod servers;
 pub mod survey;
 #[cfg(test)]

@@ -1,16 +1,19 @@
 //! Schedules a clean reboot, once for each boot.
 
-use super::kubeadm::control_plane::stop;
-use crate::context::{Context, Done, Outcome, malformed};
+use crate::containerd::containers;
+use crate::context::{Context, Distro, Done, Outcome, malformed};
 use crate::host::tool::Tool;
 use crate::host::{machine, service};
-use crate::kube::local_api_server::is_control_plane;
+use crate::keepalived::hand_over;
 use crate::kubeadm::kubelet;
 use quorate_proto::v1::Reboot;
+use std::time::Duration;
 
 const UNIT: &str = "quorate-reboot";
 /// Leaves time to journal the result and to send it.
 const DELAY: &str = "--on-active=2s";
+/// The part of the order's time that is kept for scheduling the reboot.
+const MARGIN: Duration = Duration::from_secs(20);
 
 pub async fn run(context: &Context, order: &Reboot) -> Done {
     let boot_id = machine::boot_id(&context.paths);
@@ -24,10 +27,11 @@ pub async fn run(context: &Context, order: &Reboot) -> Done {
     if service::active_state(&format!("{UNIT}.timer")).await? == "active" {
         return Ok(Outcome::done());
     }
-    let control_plane = is_control_plane(&context.paths);
-    if control_plane && let Err(problem) = stop::kubelet_and_api_server(context).await {
-        // A reboot is a common remedy for a container runtime that hangs.
-        context.say(format!("cannot stop kube-apiserver gracefully: {problem}"));
+    let node = context.node()?;
+    let has_kubelet = matches!(context.distro()?, Distro::Kubeadm) && (node.member || node.worker);
+    hand_over::run(context).await;
+    if has_kubelet {
+        stop_pods(context).await;
     }
     context.say("rebooting");
     let scheduled = Tool::new("systemd-run")
@@ -36,8 +40,23 @@ pub async fn run(context: &Context, order: &Reboot) -> Done {
         .args(["systemctl", "reboot"])
         .ok()
         .await;
-    if scheduled.is_err() && control_plane {
+    if scheduled.is_err() && has_kubelet {
         service::start(kubelet::UNIT).await?;
     }
     scheduled.map(|_| Outcome::done())
+}
+
+/// This cannot fail, because a reboot is a common remedy for a container runtime or a volume that hangs.
+async fn stop_pods(context: &Context) {
+    let stop = async {
+        kubelet::stop().await?;
+        containers::stop_for_shutdown(context).await
+    };
+    match tokio::time::timeout(context.time_left().saturating_sub(MARGIN), stop).await {
+        Ok(Ok(())) => {}
+        Ok(Err(problem)) => {
+            context.say(format!("cannot stop the containers gracefully: {problem}"))
+        }
+        Err(_) => context.say("the containers did not stop in time"),
+    }
 }

@@ -7,7 +7,8 @@
 //!     ─> wait until healthy ─> put back ─> next batch
 //! ```
 //!
-//! Only `act` is required. A node is admitted while [`outage::blockers`] finds nothing against it.
+//! Only `act` is required. A node is admitted while [`outage::blockers`] finds nothing against it. A drain begins with a bounded wait
+//! for the pods that the earlier drains have evicted.
 //!
 //! A rollout keeps no position. Each round finds the first unfinished stage from the facts, so a restarted coordinator, a node that
 //! returns and a manual change are all handled alike.

@@ -99,6 +99,7 @@ pub enum Effect<'a> {
     /// Ends this boot. The node's services are back at once.
     Reboot(&'a str),
     EvictPods(&'a str),
+    ForgetEvicted,
     Taint(&'a TaintNode),
     ForceDeletePods(&'a str),
     Untaint(&'a str),
@@ -420,10 +421,12 @@ impl<X> Model<X> {
             Effect::Uncordon(target) => api.uncordon(target),
             Effect::EvictPods(target) => {
                 api.evict_pods(target)?;
+                api.evicted.insert(target.to_owned());
                 if let Some(node) = self.nodes.get_mut(target) {
                     node.kubeadm.runs_pods = false;
                 }
             }
+            Effect::ForgetEvicted => api.evicted.clear(),
             Effect::Taint(order) => api.taint(order)?,
             Effect::ForceDeletePods(target) => {
                 if let Some(object) = api.nodes.get_mut(target) {

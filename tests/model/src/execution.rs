@@ -119,6 +119,7 @@ impl<X> Model<X> {
             }
             Condition::PodsCanEnd(target) => (self.nodes.get(target))
                 .is_none_or(|it| !it.kubeadm.runs_pods || self.reaches_api(it)),
+            Condition::AwaitsEvicted(seconds) => seconds > 0 && !self.kubernetes.evicted.is_empty(),
             Condition::DrillIsNew(id) => node.drill != id,
         })
     }

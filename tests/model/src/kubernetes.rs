@@ -6,7 +6,7 @@ pub use crate::kubeadm::{Component, Kubeadm, StaticPod};
 use crate::{Model, Node};
 use quorate_proto::kubeadm::node_endpoint;
 use quorate_proto::v1::*;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The objects in the Kubernetes API.
 #[derive(Default)]
@@ -20,6 +20,8 @@ pub struct Api {
     pub dns: Option<DnsView>,
     /// The CAs in ConfigMaps, and the keys of the stored tokens and Secrets.
     pub keys: Rings,
+    /// The drained nodes whose pods nothing has waited for yet.
+    pub evicted: BTreeSet<String>,
     /// The cluster when it was bootstrapped.
     pub(crate) created: ClusterConfig,
     /// The endpoint that kube-proxy's pod template is annotated with. It is empty until the first restart.

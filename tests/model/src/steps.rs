@@ -49,6 +49,8 @@ pub enum Condition<'a> {
     CrashesWith(&'a [String]),
     /// The kubelet of this node can confirm that its pods have ended.
     PodsCanEnd(&'a str),
+    /// The order may wait this many seconds, and the pods of an earlier drain are starting.
+    AwaitsEvicted(u32),
     DrillIsNew(&'a str),
 }
 
@@ -166,7 +168,10 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         ],
 
         // Removal
-        Action::DrainNode(it) => api(steps![Cordon(&it.name), Work(100, 5_000), Await(PodsCanEnd(&it.name)), EvictPods(&it.name)]),
+        Action::DrainNode(it) => api(steps![
+            If(AwaitsEvicted(it.ready_seconds), steps![Work(100, 10_000), ForgetEvicted]),
+            Cordon(&it.name), Work(100, 5_000), Await(PodsCanEnd(&it.name)), EvictPods(&it.name),
+        ]),
         Action::TransferLeadership(it) => steps![
             Work(1, 50), If(IsMember(it.leader), steps![Settle, TransferLeadership]),
         ],
@@ -213,7 +218,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
             Mark(|m| &mut m.install, it.install.as_ref().map_or("", |it| &it.digest)),
         ],
         Action::UncordonNode(it) => api(steps![Uncordon(&it.name)]),
-        Action::Reboot(it) => steps![Work(10, 100), Reboot(&it.boot_id)],
+        Action::Reboot(it) => steps![Work(10, 10_000), Reboot(&it.boot_id)],
 
         // Repairs and patches
         Action::Repair(it) => match it.cure.parse() {
@@ -296,7 +301,11 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         }
         Action::PublishKeys(it) => api(steps![Keys(KeyEffect::Publish(it))]),
         Action::InstallKubeletCa(_) => steps![RequireClaim, Work(10, 200), Keys(KeyEffect::InstallKubeletCa), Work(100, 2_000)],
-        Action::RestartPods(it) => api(steps![Work(100, 5_000), Keys(KeyEffect::RestartPods(&it.node))]),
+        Action::RestartPods(it) => api(steps![
+            Work(100, 5_000), Uncordon(&it.node),
+            If(AwaitsEvicted(it.ready_seconds), steps![Work(100, 10_000), ForgetEvicted]),
+            Keys(KeyEffect::RestartPods(&it.node)),
+        ]),
 
         // Other objects in the Kubernetes API
         Action::ApplyManifests(it) => api(steps![Mark(|m| &mut m.manifests, &it.digest)]),

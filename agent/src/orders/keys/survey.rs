@@ -1,14 +1,14 @@
 //! Finds what a rotation cannot do, or leaves to the operator. Changes nothing.
 
 use super::objects::TOKEN_SECRETS;
-use super::{KeyFiles, missing_keys, pods};
+use super::{KeyFiles, missing_keys};
 use crate::context::{Context, Done, Outcome};
 use crate::findings::{fatal, warning};
 use crate::host::{bundle, files, flags};
 use crate::kube::api::Api;
-use crate::kube::evictions;
 use crate::kube::objects::BUDGETS;
 use crate::kube::types::{Budget, Pod, Secret};
+use crate::kube::{evictions, key_users};
 use crate::kubeadm::layout::Layout;
 use crate::state::next_keys::NextKeys;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
@@ -49,20 +49,30 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
         "add yours again afterwards",
     );
     if has(ClusterKey::KubernetesCa) || has(ClusterKey::ServiceAccount) {
-        let all: Vec<Pod> = api.list("/api/v1/pods").await?;
-        let kept = all.iter().filter(|it| {
-            pods::has_token(it) && !it.has_finished() && pods::restarter(it).is_none()
-        });
+        let mut all: Vec<Pod> = api.list("/api/v1/pods").await?;
+        all.sort_by(|a, b| a.spec.node_name.cmp(&b.spec.node_name));
+        let nodes = all.chunk_by(|a, b| a.spec.node_name == b.spec.node_name);
+        let nodes = Vec::from_iter(nodes.map(|pods| key_users::of_node(pods, i64::MAX)));
+        let name = |pod: &&Pod| pod.metadata.qualified_name();
         warn(
-            kept.map(|it| it.metadata.qualified_name()).collect(),
-            "pods of Jobs and pods without a controller are not restarted",
+            nodes.iter().flat_map(|node| &node.kept).map(name).collect(),
+            "pods that run to completion and pods without a controller are not restarted",
             "if they call the API, create them again before you complete the rotation",
+        );
+        warn(
+            nodes
+                .iter()
+                .flat_map(|node| &node.kept_plugins)
+                .map(name)
+                .collect(),
+            "these storage plugins are not restarted, because a pod that stays has a volume on their node",
+            "delete them once that pod has ended, and before you complete the rotation",
         );
         let budgets: Vec<Budget> = api.list(BUDGETS).await?;
         warn(
             evictions::blocking(budgets.iter()),
             "these PodDisruptionBudgets allow no eviction",
-            "add replicas or relax them, or the rotation stops at their pods",
+            "unless an operator relaxes them once a node is cordoned, add replicas or relax them, or the rotation stops at their pods",
         );
     }
     if has(ClusterKey::ServiceAccount) {

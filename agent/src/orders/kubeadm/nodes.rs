@@ -2,8 +2,10 @@
 
 pub mod cordon;
 pub mod drain;
+mod evicted;
 pub mod labels;
 pub mod object;
 pub mod out_of_service;
+pub mod restart;
 #[cfg(test)]
 mod tests;

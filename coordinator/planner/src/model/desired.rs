@@ -250,6 +250,12 @@ impl DesiredState {
         Some(shutdown)
     }
 
+    /// How long the node must be silent to count as dead. One that quorate has drained in order to reboot it gets five minutes more.
+    pub fn dead_after_ms(&self, node: &NodeName) -> u64 {
+        let is_away = matches!(&self.operation, Some(ActiveOperation::Maintenance(planned)) if planned.is_away(node));
+        self.dead_nodes.after_ms + if is_away { 300_000 } else { 0 }
+    }
+
     pub fn is_being_removed(&self, name: &NodeName) -> bool {
         self.removal().is_some_and(|it| &it.node == name)
     }

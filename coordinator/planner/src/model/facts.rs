@@ -285,6 +285,8 @@ pub struct StorageCheck {
     pub node: NodeName,
     pub purpose: StoragePurpose,
     pub at: Time,
+    /// Since when the checks of this node have all passed, or all failed.
+    pub since: Time,
     pub verdict: StorageVerdict,
 }
 

@@ -55,6 +55,8 @@ pub enum Capability {
     ClearNoout,
     /// Reports Ceph and fragile workloads, and measures a volume drill.
     Storage,
+    /// Drains a node for a key rotation, and leaves the pods alone that nothing would bring back.
+    SelectiveDrain,
 }
 
 /// What a cluster runs. Decisions do not compare it, but ask what they mean, such as [`has_kubelet`](super::DesiredState::has_kubelet).

@@ -9,8 +9,8 @@
 use super::{Operation, Planned, update};
 use crate::health::{self, reachable};
 use crate::model::{
-    Advance, ChangeKind, ClusterKey, Decision, DesiredNode, DesiredState, Inputs, KeyPart,
-    KeyRotation, KeyStage, NodeName, Outcome, Step, Time, WaitReason,
+    Advance, Capability, ChangeKind, ClusterKey, Decision, DesiredNode, DesiredState, Inputs,
+    KeyPart, KeyRotation, KeyStage, NodeName, Outcome, Step, StepKind, Time, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Batch, NodeState, Rollout};
@@ -42,6 +42,7 @@ pub fn enter(
     };
     KeyRotation {
         part,
+        drained: None,
         todo: nodes
             .filter(concerns)
             .take(count)
@@ -76,6 +77,24 @@ pub fn following(rotation: &KeyRotation, desired: &DesiredState, now: Time) -> K
         Some(stage) => begin(rotation, stage, desired, now),
         None => enter(rotation, part, desired, now),
     }
+}
+
+/// Whether the node has yet to be drained before its DaemonSets restart. Its pods restart in place if they have nowhere to go, or if it
+/// catches up: they may not be able to stop until its network and storage plugins have the new keys.
+pub fn needs_drain(rotation: &KeyRotation, cx: Inputs<'_>, node: &NodeName) -> bool {
+    let mut others = rotation.nodes.iter().filter(|other| *other != node);
+    rotation.part == Some(KeyPart::Pods)
+        && rotation.stage != KeyStage::CatchUp
+        && rotation.drained.as_ref() != Some(node)
+        && others.any(|other| cx.desired.node(other).is_some_and(|other| other.worker))
+        && can_drain(cx)
+}
+
+/// Any control plane may get the order, and an older agent would evict every pod.
+pub fn can_drain(cx: Inputs<'_>) -> bool {
+    cx.desired
+        .control_planes()
+        .all(|node| cx.facts.is_able(&node.name, Capability::SelectiveDrain))
 }
 
 impl Operation for KeyRotation {
@@ -164,7 +183,9 @@ impl Rollout for Part<'_> {
 
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
         let name = node.name.clone();
-        if cx.facts.is_running(self.part.step(), &name) {
+        if cx.facts.is_running(self.part.step(), &name)
+            || cx.facts.is_running(StepKind::Drain, &name)
+        {
             NodeState::Blocked(WaitReason::StepRunning(name))
         } else if !cx.facts.node(&name).connected {
             NodeState::Blocked(WaitReason::Offline(name))
@@ -195,7 +216,11 @@ impl Rollout for Part<'_> {
             && reachable::joined_control_planes(cx.facts, cx.desired).len() > 1
     }
 
-    /// No node is drained, and disruption budgets protect the storage's pods.
+    fn needs_drain(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
+        needs_drain(self.rotation, cx, &node.name)
+    }
+
+    /// No node goes down, disruption budgets protect the storage's pods, and a leaked key cannot wait for storage to heal.
     fn checks_storage(&self, _: Inputs<'_>, _: &DesiredNode) -> bool {
         false
     }

@@ -16,12 +16,15 @@ use crate::model::MaintenanceStage::{
 use crate::model::{
     Advance, Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs, MaintainedNode,
     Maintenance, MaintenanceStage, NodeMaintenance, NodeName, Outcome, PendingPatch, Step,
-    StepKind, StoragePurpose, WaitReason,
+    StepKind, StoragePurpose, StorageVerdict, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Backend, Batch, NodeState, Rollout, attempt};
 use crate::safety::{self, outage::Outage};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// How long a drained node waits for the storage check. The storage may need the evicted pods to recover.
+const DRAINED_STORAGE_WAIT_MS: u64 = 300_000;
 
 impl Operation for NodeMaintenance {
     fn next(&self, cx: Inputs<'_>) -> Decision {
@@ -132,6 +135,26 @@ fn is_downloading(maintenance: &NodeMaintenance, node: &DesiredNode) -> bool {
             .is_some_and(|it| it.stage == Pending)
 }
 
+/// The drained node that the storage check has held up for too long, and the check's reason. The maintenance then gives up.
+pub fn refused_after_drain<'a>(
+    maintenance: &NodeMaintenance,
+    facts: &'a Facts,
+) -> Option<(&'a NodeName, &'a str)> {
+    let check = facts
+        .storage
+        .as_ref()
+        .filter(|_| !maintenance.without_storage)?;
+    let (StorageVerdict::Refused(reason) | StorageVerdict::Unanswered(reason)) = &check.verdict
+    else {
+        return None;
+    };
+    let waits = maintenance.is_away(&check.node)
+        && maintenance.node(&check.node)?.stage < Rebooting
+        && !facts.busy(&check.node);
+    (waits && check.at.since(check.since) >= DRAINED_STORAGE_WAIT_MS)
+        .then_some((&check.node, reason))
+}
+
 /// Whether the node has pods to move, and a control plane besides itself to move them.
 pub fn is_drained_for_reboot(desired: &DesiredState, node: &DesiredNode) -> bool {
     desired.distribution == Distribution::Kubeadm
@@ -150,7 +173,9 @@ impl Rollout for NodeMaintenance {
         match self.node(&name) {
             None => NodeState::Done,
             Some(it) if next_step(self, cx, it).is_none() => NodeState::Done,
-            Some(it) if it.stage == Rebooting => NodeState::Blocked(WaitReason::Rebooting(name)),
+            Some(it) if it.stage == Rebooting || cx.facts.is_running(StepKind::Reboot, &name) => {
+                NodeState::Blocked(WaitReason::Rebooting(name))
+            }
             Some(_) if cx.facts.node(&name).boot_id.known().is_none() => {
                 NodeState::Blocked(WaitReason::StateUnknown(name))
             }
@@ -166,8 +191,12 @@ impl Rollout for NodeMaintenance {
         (!is_downloading(self, node)).then_some(Outage::Reboot { accept_downtime })
     }
 
+    /// A node leaves the frontends of applications once it [is away](NodeMaintenance::is_away), because its pods serve until the drain.
     fn leaves_balancers(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
-        node.control_plane && cx.desired.control_planes().count() > 1 && !is_downloading(self, node)
+        match node.control_plane {
+            true => cx.desired.control_planes().count() > 1 && !is_downloading(self, node),
+            false => self.is_away(&node.name),
+        }
     }
 
     fn needs_drain(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {

@@ -268,6 +268,7 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
                 purpose: *purpose,
                 node: node.clone(),
                 at: Time(u64::MAX),
+                since: Time(u64::MAX),
                 verdict: StorageVerdict::Approved,
             });
         }

@@ -18,8 +18,8 @@ use crate::spec::kubelet_names;
 
 use quorate_planner::controllers::virtual_ip;
 use quorate_planner::model::{
-    Address, Capability, DRAIN_SECONDS, DesiredState, Facts, MANIFEST_WAIT_SECONDS, Maintenance,
-    MembershipStep, NodeName, Step, StepKind,
+    Address, Capability, DRAIN_SECONDS, DesiredState, EVICTED_READY_SECONDS, Facts,
+    MANIFEST_WAIT_SECONDS, Maintenance, MembershipStep, NodeName, Step, StepKind,
 };
 use quorate_planner::operations::renewal;
 use quorate_proto::kubeadm::node_endpoint;
@@ -116,7 +116,7 @@ impl<'a> OrderBuilder<'a> {
         let mut seconds = step.properties().timeout_seconds;
         if let Action::DrainNode(drain) = &action {
             seconds += drain.within_seconds + u32::from(drain.force) * FORCED_DRAIN_SECONDS;
-            seconds -= DRAIN_SECONDS;
+            seconds = seconds + drain.ready_seconds - DRAIN_SECONDS;
         }
         if step == StepKind::Bootstrap && self.record.restore.is_some() {
             seconds += RESTORE_SECONDS;
@@ -282,6 +282,16 @@ impl<'a> OrderBuilder<'a> {
                 temporary: !desired.is_being_removed(node),
                 force: self.drain_limits(node).1,
                 requested: self.maintains(Maintenance::Drain),
+                ready_seconds: match desired.is_being_removed(node)
+                    || self.maintains(Maintenance::Drain)
+                {
+                    true => 0,
+                    false => EVICTED_READY_SECONDS,
+                },
+                before_unix: match self.record.active.key_rotation() {
+                    Some(rotation) => keys::pods_before(rotation)?,
+                    None => 0,
+                },
             }),
             Step::Uncordon { node, .. } => Action::UncordonNode(UncordonNode {
                 name: name(node),

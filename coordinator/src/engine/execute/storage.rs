@@ -39,12 +39,19 @@ pub fn record_answer(
     let Some(Action::CheckStorage(order)) = &pending.order.action else {
         return;
     };
-    let answer = StorageCheck {
+    let mut answer = StorageCheck {
         purpose: purpose_of(order),
         node: NodeName(pending.subject.clone()),
         at: view.now,
+        since: view.now,
         verdict: verdict(result),
     };
+    let passed = |check: &StorageCheck| check.verdict == StorageVerdict::Approved;
+    if let Some(last) = cx.shared.storage.get(&cx.cluster)
+        && (&last.node, passed(&last)) == (&answer.node, passed(&answer))
+    {
+        answer.since = last.since;
+    }
     let line = match &answer.verdict {
         StorageVerdict::Approved => "the storage check allows taking it down".to_owned(),
         StorageVerdict::Refused(why) => format!("the storage check refuses to take it down: {why}"),

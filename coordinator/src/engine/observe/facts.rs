@@ -221,6 +221,7 @@ const SINCE: &[(Capability, u32)] = &[
     (Capability::Security, 10),
     (Capability::ClearNoout, 12),
     (Capability::Storage, 11),
+    (Capability::SelectiveDrain, 12),
 ];
 
 fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {

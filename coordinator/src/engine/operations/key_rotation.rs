@@ -11,7 +11,9 @@ use super::refusals::busy;
 use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
-use quorate_planner::model::{ActiveOperation, Decision, KeyRotation, KeyStage, NodeName};
+use quorate_planner::model::{
+    ActiveOperation, Decision, KeyPart, KeyRotation, KeyStage, NodeName, StepKind,
+};
 use quorate_planner::operations::key_rotation;
 use quorate_proto::v1::Problem;
 
@@ -25,7 +27,14 @@ impl Operation for KeyRotation {
     }
 
     fn on_failure(&self, _view: &View) -> OnFailure {
-        OnFailure::Discard
+        match self
+            .todo
+            .first()
+            .filter(|_| self.part == Some(KeyPart::Pods))
+        {
+            Some(node) => OnFailure::DiscardAndUncordon(node.clone()),
+            None => OnFailure::Discard,
+        }
     }
 
     fn retry_advice(&self) -> Option<&'static str> {
@@ -69,8 +78,13 @@ impl Operation for KeyRotation {
     /// The result of an order from before an interruption may arrive late, and says nothing about this stage.
     fn after_step(&self, order: &OrderRecord) -> Option<ActiveOperation> {
         let mut updated = self.clone();
-        let is_ours = order.step == self.part?.step() && order.sent_ms >= self.resumed.0;
-        is_ours.then(|| updated.todo.remove(&NodeName(order.subject.clone())))?;
+        let part = self.part.filter(|_| order.sent_ms >= self.resumed.0)?;
+        let node = NodeName(order.subject.clone());
+        if order.step == StepKind::Drain {
+            updated.drained = Some(node);
+        } else {
+            (order.step == part.step()).then(|| updated.todo.remove(&node))?;
+        }
         Some(ActiveOperation::KeyRotation(updated))
     }
 }

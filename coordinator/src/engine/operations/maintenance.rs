@@ -15,7 +15,8 @@ use quorate_planner::model::{
     ActiveOperation, Decision, MaintainedNode, Maintenance, MaintenanceStage, NodeMaintenance,
     StepKind,
 };
-use quorate_proto::v1::Problem;
+use quorate_planner::operations::maintenance::refused_after_drain;
+use quorate_proto::v1::{Code, Problem};
 
 #[tonic::async_trait]
 impl Operation for NodeMaintenance {
@@ -35,13 +36,12 @@ impl Operation for NodeMaintenance {
             let hint = "the later nodes keep their agents; if one stays disconnected, see journalctl -u quorate-agent on its machine";
             return OnFailure::DiscardWithHint(hint.to_owned());
         }
-        let cordoned = MaintenanceStage::Drained..MaintenanceStage::Uncordoned;
         let nodes = self
             .current()
             .iter()
-            .filter(|it| cordoned.contains(&it.stage));
+            .filter(|node| self.is_away(&node.name));
         let names: Vec<&str> = nodes.map(|it| it.name.0.as_str()).collect();
-        match self.action.may_reboot() && !names.is_empty() {
+        match !names.is_empty() {
             true => OnFailure::DiscardWithHint(format!(
                 "when they are healthy again: quorate node uncordon {}",
                 names.join(" ")
@@ -61,6 +61,21 @@ impl Operation for NodeMaintenance {
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {
+        if view.operation.is_some()
+            && let Some((node, reason)) = refused_after_drain(self, &view.facts)
+        {
+            let mut record = view.record.idle();
+            record.update.cordoned.insert(node.0.clone());
+            let what = format!(
+                "the storage check has not passed since {node} was drained, so the node returns to service"
+            );
+            let problem = Problem::new(Code::OperationFailed, what)
+                .at(&node.0)
+                .because(reason)
+                .next("repair the storage and run the command again; if the drain itself fails the check, add --without-storage-check");
+            completion::end(cx, view, record, Some(problem)).await?;
+            return Ok(Effect::Changed);
+        }
         if decision.is_complete() && view.operation.is_some() && self.is_window_over(view.now) {
             let mut record = view.record.idle();
             let left = self

@@ -3,7 +3,7 @@
 use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
-use quorate_planner::model::{ActiveOperation, Decision};
+use quorate_planner::model::{ActiveOperation, Decision, NodeName};
 use quorate_proto::v1::{Health, Problem};
 
 /// Implemented by the state of each [`ActiveOperation`], and by that of an update.
@@ -86,6 +86,8 @@ pub enum OnFailure {
     Discard,
     /// The state is removed, and the error starts with this next step.
     DiscardWithHint(String),
+    /// The state is removed, and a temporary cordon of this node is lifted.
+    DiscardAndUncordon(NodeName),
 }
 
 /// What [`Operation::advance`] has written.

@@ -51,6 +51,10 @@ pub async fn fail(
         .retain(|it| match operations::of(it).on_failure(view) {
             OnFailure::Keep => true,
             OnFailure::Discard => false,
+            OnFailure::DiscardAndUncordon(node) => {
+                record.update.cordoned.insert(node.0);
+                false
+            }
             OnFailure::DiscardWithHint(text) => {
                 hint = Some(text);
                 false

@@ -43,7 +43,7 @@ pub struct UpdateRecord {
     pub etcd_patch: BTreeSet<String>,
     /// The nodes that are drained for their update.
     pub drains: BTreeSet<String>,
-    /// The nodes that a drain was ordered for, until they are uncordoned.
+    /// The nodes that a drain was ordered for, until they are uncordoned. Other operations that fail leave theirs here too.
     pub cordoned: BTreeSet<String>,
     /// Those of them whose drain has succeeded.
     pub drained: BTreeSet<String>,

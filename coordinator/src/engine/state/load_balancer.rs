@@ -24,13 +24,17 @@ pub fn action(
     let extra = spec.frontends.iter().map(|frontend| Frontend {
         name: frontend.name.clone(),
         port: frontend.port.into(),
-        backends: spec
-            .nodes
-            .iter()
-            .filter(|node| frontend.leads_to(&node.config))
-            .filter(|node| !is_being_removed(record, node, members))
-            .map(|node| backend(node, frontend.backend_port))
-            .collect(),
+        backends: {
+            let nodes = spec.nodes.iter().filter(|node| {
+                frontend.leads_to(&node.config) && !is_being_removed(record, node, members)
+            });
+            let (away, here): (Vec<_>, Vec<_>) = nodes.partition(|node| is_away(record, node));
+            let nodes = if here.is_empty() { away } else { here };
+            nodes
+                .iter()
+                .map(|node| backend(node, frontend.backend_port))
+                .collect()
+        },
         check: HealthCheck::Tcp as i32,
     });
     let own = spec.node(node).map(|it| &it.config.address);
@@ -91,6 +95,12 @@ fn is_being_removed(record: &ClusterRecord, node: &SpecNode, members: &BTreeSet<
     let name = NodeName(node.config.name.clone());
     let leaves = record.active.removal().is_some_and(|it| it.node == name);
     leaves && !(node.config.member && members.contains(&name))
+}
+
+/// Health checks would notice a reboot only after some clients have.
+fn is_away(record: &ClusterRecord, node: &SpecNode) -> bool {
+    let maintenance = record.active.maintenance();
+    maintenance.is_some_and(|planned| planned.is_away(&NodeName(node.config.name.clone())))
 }
 
 /// Ports under which this load balancer serves the API.

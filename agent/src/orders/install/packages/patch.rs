@@ -4,6 +4,7 @@ use super::installed::Installed;
 use super::{apt, dpkg_repair};
 use crate::context::{Context, Done, Outcome};
 use crate::host::{files, pending_reboot};
+use crate::keepalived::hand_over;
 use crate::state::markers;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{PatchNode, PatchState, Problem};
@@ -44,6 +45,8 @@ pub async fn run(context: &Context, order: &PatchNode) -> Done {
         ));
         upgrade(context, &["--download-only"]).await?;
     } else {
+        // A package may restart HAProxy or the network.
+        hand_over::run(context).await;
         upgrade(context, &[]).await?;
     }
     let state = if order.download_only && !packages.is_empty() {

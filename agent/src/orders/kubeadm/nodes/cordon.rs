@@ -52,6 +52,12 @@ pub async fn apply(api: &mut Api, name: &str, change: Change) -> Result<(), Prob
     Ok(())
 }
 
+/// Whether a rollout has yet to put the node back.
+pub fn is_temporary(node: &Node) -> bool {
+    node.spec.unschedulable
+        && node.metadata.annotations.get(ANNOTATION) == Some(Purpose::Temporary.value())
+}
+
 fn patch(node: &Node, change: Change) -> Option<Value> {
     let cordoned = node.spec.unschedulable;
     let recorded = node.metadata.annotations.get(ANNOTATION);

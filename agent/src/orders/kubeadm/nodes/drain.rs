@@ -1,6 +1,7 @@
-//! Drains a node with `kubectl drain`, which cordons it and evicts its pods, so disruption budgets are respected.
+//! Cordons a node and evicts its pods, so disruption budgets are respected. `kubectl drain` evicts them, unless only some have to go.
 
 use super::cordon::{self, Change, Purpose};
+use super::{evicted, restart};
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::evictions;
@@ -10,6 +11,7 @@ use crate::kube::objects::{self, nodes};
 use crate::kube::types::{Budget, Node, Pod};
 use crate::kubeadm::command::report_line;
 use crate::kubeadm::ownership;
+use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, DrainNode, Problem};
 use std::time::Duration;
 
@@ -25,6 +27,10 @@ const REASON_LINES: usize = 6;
 pub async fn run(context: &Context, order: &DrainNode) -> Done {
     ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
+    let is_rollout = order.ready_seconds > 0;
+    if is_rollout {
+        evicted::wait(context, &mut api, order.ready_seconds).await;
+    }
     let Some(node) = api.get::<Node>(&nodes::node_path(&order.name)).await? else {
         context.say(format!("node {} not found", order.name));
         return Ok(Outcome::done());
@@ -35,7 +41,30 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
         false => Purpose::Removal,
     };
     cordon::apply(&mut api, &order.name, Change::Cordon(purpose)).await?;
-    let ready = node.is_ready();
+    if is_rollout && let Err(problem) = evicted::record(&mut api, &order.name).await {
+        context.say(format!(
+            "{WARNING}the next drain will not wait for these pods: {problem}"
+        ));
+    }
+    let drained = match order.before_unix {
+        0 => evict_all(context, &mut api, order, node.is_ready()).await,
+        _ => restart::drain(context, &mut api, order).await,
+    };
+    // The node stays in the cluster, so make it schedulable again.
+    if drained.is_err()
+        && let Err(other) = cordon::apply(&mut api, &order.name, Change::Undo(purpose)).await
+    {
+        context.say(format!("cannot uncordon {}: {other}", order.name));
+    }
+    drained.map(|()| Outcome::done())
+}
+
+async fn evict_all(
+    context: &Context,
+    api: &mut Api,
+    order: &DrainNode,
+    ready: bool,
+) -> Result<(), Problem> {
     let mut drained = drain(context, order, arguments(order), ready).await;
     if order.force && drained.is_err() {
         context.say("deleting the remaining pods in spite of their disruption budgets");
@@ -44,7 +73,7 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
         drained = drain(context, order, arguments, ready).await;
     }
     let Err(mut problem) = drained else {
-        return Ok(Outcome::done());
+        return Ok(());
     };
     if let (Ok(pods), Ok(budgets)) = (
         api.list(&nodes::pods_path(&order.name)).await,
@@ -61,10 +90,6 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
         {
             (problem.cause, problem.next) = (refused.what, refused.next);
         }
-    }
-    // The node stays in the cluster, so make it schedulable again.
-    if let Err(other) = cordon::apply(&mut api, &order.name, Change::Undo(purpose)).await {
-        context.say(format!("cannot uncordon {}: {other}", order.name));
     }
     Err(problem)
 }

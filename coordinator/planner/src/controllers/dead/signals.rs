@@ -12,7 +12,7 @@ pub fn doubts(
     node: &DesiredNode,
     now: Time,
 ) -> Vec<WaitReason> {
-    let after = desired.dead_nodes.after_ms;
+    let after = desired.dead_after_ms(&node.name);
     let mut reasons = Vec::new();
     let mut remaining_ms = 0;
     let known = facts.node(&node.name);

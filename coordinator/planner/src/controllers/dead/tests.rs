@@ -69,6 +69,33 @@ fn nothing_is_done_while_no_node_is_silent() {
 }
 
 #[test]
+fn a_node_that_quorate_reboots_has_five_more_minutes() {
+    let (mut facts, mut desired) = cluster();
+    dies(&mut facts, "n5");
+    for (stage, later_ms, is_dead) in [
+        (MaintenanceStage::Pending, 0, true),
+        (MaintenanceStage::Rebooting, 299_000, false),
+        (MaintenanceStage::Rebooting, 300_000, true),
+    ] {
+        let node = MaintainedNode {
+            name: name("n5"),
+            boot_id: "1".into(),
+            agent_package: String::new(),
+            stage,
+        };
+        desired.operation = Some(ActiveOperation::Maintenance(NodeMaintenance {
+            action: Maintenance::Reboot,
+            batches: vec![vec![node]],
+            accept_downtime: false,
+            without_storage: false,
+            until: None,
+        }));
+        let steps = next(&facts, &desired, NOW.plus(later_ms)).steps;
+        assert_eq!(steps == [taint("n5")], is_dead, "{stage:?} {later_ms}");
+    }
+}
+
+#[test]
 fn a_dead_node_is_tainted() {
     for node in ["n3", "n5"] {
         let (mut facts, desired) = cluster();
@@ -332,6 +359,7 @@ fn each_rule_blocks_a_purge() {
             purpose: StoragePurpose::Ask,
             node: name("n5"),
             at: NOW,
+            since: NOW,
             verdict: StorageVerdict::Approved,
         });
     };

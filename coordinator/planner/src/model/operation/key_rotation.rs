@@ -20,6 +20,9 @@ pub struct KeyRotation {
     pub nodes: BTreeSet<NodeName>,
     /// The nodes that the part has yet to handle.
     pub todo: BTreeSet<NodeName>,
+    /// The node that the part has drained last. The restart of its remaining pods uncordons it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drained: Option<NodeName>,
     /// Since when new pods get the CAs and tokens of this stage.
     pub pods_since: Option<Time>,
     /// When the running operation was admitted.

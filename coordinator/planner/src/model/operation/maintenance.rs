@@ -69,6 +69,15 @@ impl NodeMaintenance {
         self.until.is_some_and(|it| now >= it)
     }
 
+    /// Whether the node has been drained for a reboot or a patch, or reboots, and has not been put back yet.
+    pub fn is_away(&self, name: &NodeName) -> bool {
+        let away = MaintenanceStage::Drained..MaintenanceStage::Uncordoned;
+        self.action.may_reboot()
+            && self
+                .node(name)
+                .is_some_and(|node| away.contains(&node.stage))
+    }
+
     pub fn current(&self) -> &[MaintainedNode] {
         self.batches.first().map_or(&[], Vec::as_slice)
     }

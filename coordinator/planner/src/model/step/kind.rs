@@ -10,6 +10,8 @@ pub const MAX_PROBES: u32 = 12;
 pub const MANIFEST_WAIT_SECONDS: u32 = 300;
 /// The timeout of `kubectl drain`.
 pub const DRAIN_SECONDS: u32 = 300;
+/// How long a rollout waits for the pods that it has evicted. With more, a drain whose control plane dies would outlast the progress deadline.
+pub const EVICTED_READY_SECONDS: u32 = 240;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum StepKind {
@@ -365,12 +367,12 @@ impl StepKind {
                 during_endpoint_rotation: true,
                 ..row("drain", Phase::Removal, DRAIN_SECONDS + 30)
             },
-            // The timeout covers the graceful stop of an API server.
+            // The timeout covers the hand-over of the virtual IP and the grace periods of the containers.
             StepKind::Reboot => Properties {
                 description: "rebooting",
                 occupies_node: true,
                 disrupts_control_plane: true,
-                ..row("reboot", Phase::Stop, 120)
+                ..row("reboot", Phase::Stop, 300)
             },
             // The result comes from the new agent. If that stays silent, the upgrade stops.
             StepKind::UpgradeAgent => Properties {

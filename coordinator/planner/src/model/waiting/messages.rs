@@ -23,6 +23,7 @@ pub(super) fn ability(skill: Capability) -> &'static str {
         Capability::RemoveUnstarted => "remove orphans safely",
         Capability::UploadConfig => "update kubeadm's ConfigMaps",
         Capability::WithheldParts => "receive add-ons separately from their order",
+        Capability::SelectiveDrain => "drain a node for a key rotation",
         Capability::Drill => "take part in a drill",
         Capability::NetworkDrill => "take part in a network drill",
         Capability::Update => "update or reboot a running node",

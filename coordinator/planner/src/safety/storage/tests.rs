@@ -12,6 +12,7 @@ fn answered(verdict: StorageVerdict, age: u64) -> Facts {
         purpose: StoragePurpose::Stop,
         node: name("n3"),
         at: ago(age),
+        since: ago(age),
         verdict,
     });
     facts

@@ -1,6 +1,8 @@
 //! The orders of a key rotation.
 
-use quorate_planner::model::{ClusterKey, DesiredNode, KeyPart, KeyRotation, KeyStage};
+use quorate_planner::model::{
+    ClusterKey, DesiredNode, EVICTED_READY_SECONDS, KeyPart, KeyRotation, KeyStage,
+};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{self, InstallKubeletCa, RestartPods, RotateKeys};
 
@@ -13,10 +15,16 @@ pub fn action(rotation: &KeyRotation, part: KeyPart, node: &DesiredNode) -> Opti
         KeyPart::Kubelets => Action::InstallKubeletCa(InstallKubeletCa {}),
         KeyPart::Pods => Action::RestartPods(RestartPods {
             node: node.name.0.clone(),
-            before_unix: i64::try_from(rotation.pods_since?.0 / 1_000).ok()?,
+            before_unix: pods_before(rotation)?,
+            ready_seconds: EVICTED_READY_SECONDS,
         }),
         KeyPart::Tokens => return None,
     })
+}
+
+/// The Unix time up to which pods were created with earlier keys.
+pub fn pods_before(rotation: &KeyRotation) -> Option<i64> {
+    i64::try_from(rotation.pods_since?.0 / 1_000).ok()
 }
 
 /// A member of an external etcd has only etcd's CA.

@@ -142,6 +142,7 @@ fn new(
         completes: false,
         nodes: participants(record, cx),
         todo: BTreeSet::new(),
+        drained: None,
         pods_since: None,
         resumed: cx.now,
     };

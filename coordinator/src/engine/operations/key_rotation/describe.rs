@@ -9,7 +9,9 @@ use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::health;
-use quorate_planner::model::{ClusterKey, Inputs, KeyPart, KeyRotation, KeyStage, NodeName};
+use quorate_planner::model::{
+    ClusterKey, Inputs, KeyPart, KeyRotation, KeyStage, NodeName, StepKind,
+};
 use quorate_planner::operations::key_rotation;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
@@ -103,13 +105,13 @@ fn stages(cx: Inputs<'_>, rotation: &KeyRotation) -> Vec<PlanStage> {
         Some(key_rotation::following(it, cx.desired, cx.now))
     });
     let stage = |it: KeyRotation| {
-        let step = it.part?.step().properties();
-        let steps = it.todo.iter().map(|node| {
-            plan::step(
-                &node.0,
-                step.action,
-                format!("{}: {}", goal(it.stage), step.description),
-            )
+        let (kind, goal) = (it.part?.step(), goal(it.stage));
+        let steps = it.todo.iter().flat_map(|node| {
+            let drain = key_rotation::needs_drain(&it, cx, node).then_some(StepKind::Drain);
+            let rows = drain.into_iter().chain([kind]).map(StepKind::properties);
+            rows.map(move |row| {
+                plan::step(&node.0, row.action, format!("{goal}: {}", row.description))
+            })
         });
         Some(Vec::from_iter(
             steps.map(|it| PlanStage { steps: vec![it] }),
@@ -137,6 +139,9 @@ fn warnings(cx: Inputs<'_>, rotation: &KeyRotation) -> Vec<String> {
     }
     if rotation.parts().any(|it| it == KeyPart::Pods) {
         warnings.push("pods are evicted within their disruption budgets, so a workload with one replica is down until its new pod is ready".to_owned());
+        if !key_rotation::can_drain(cx) {
+            warnings.push("agents older than 0.4.0 drain no node, and also evict the pods of workflows and CI runners; run quorate node upgrade-agent first".to_owned());
+        }
     }
     if rotation.stage == KeyStage::Undo {
         warnings.push("credentials that `quorate kubeconfig` has issued since the rotation paused stop working".to_owned());

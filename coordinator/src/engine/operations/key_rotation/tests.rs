@@ -1,5 +1,6 @@
 //! After each order of a rotation, the fake agents check that no part of the cluster would refuse another's keys.
 
+mod drains;
 mod security;
 
 use crate::engine::api::Engine;

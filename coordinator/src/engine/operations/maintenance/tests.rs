@@ -1,6 +1,7 @@
 use crate::engine::api::Engine;
 use crate::engine::testing::World;
 use crate::engine::tests::*;
+use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest, Problem};
 
 const FOUR: [&str; 4] = ["n1", "n2", "n3", "n4"];
@@ -55,6 +56,61 @@ async fn each_node_is_back_in_service_before_the_next_reboots() {
         "each control plane leaves and returns once: {orders:?}"
     );
     assert!(FOUR.iter().all(|it| !is_cordoned(&world, it)));
+    let unawaited = world.state().kubernetes.evicted.clone();
+    assert_eq!(Vec::from_iter(unawaited), ["n4"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_is_out_of_the_frontends_from_its_drain_until_it_is_uncordoned() {
+    let frontend = "frontends: [{name: shop, port: 80, backendPort: 30080, to: workers}]";
+    let file = three_machines().replace("nodeLocal: true", frontend);
+    let (world, _, engine) = bootstrap(World::new(&FOUR), file).await;
+    run(&engine, request(MaintenanceAction::Reboot, &["n2", "n4"]))
+        .await
+        .expect("admitted");
+    sleep_secs(30).await;
+    let (mut listed, mut seen) = (String::new(), Vec::new());
+    for (order, _) in &world.state().deliveries {
+        let action = order.action.as_ref().expect("an action");
+        if let Action::ConfigureLoadBalancer(config) = action
+            && order.node.as_ref().is_some_and(|node| node.name == "n1")
+        {
+            listed = config.frontends[1]
+                .backends
+                .iter()
+                .map(|node| &node.name[1..])
+                .collect();
+        } else if ["drain-node", "reboot", "uncordon-node"].contains(&action.kind()) {
+            seen.push(listed.clone());
+        }
+    }
+    seen.push(listed);
+    assert_eq!(seen, ["1234", "134", "134", "1234", "123", "123", "1234"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drained_node_returns_to_service_if_the_storage_check_keeps_refusing() {
+    let file = three_machines() + "storage: {check: {command: [/bin/storage-ok]}}\n";
+    let (world, store, engine) = bootstrap(World::new(&FOUR), file).await;
+    let started = engine
+        .maintain_nodes(WHO, request(MaintenanceAction::Reboot, &["n2"]))
+        .await;
+    let operation = started.expect("admitted").operation;
+    while !is_cordoned(&world, "n2") {
+        assert!(!has_finished(&engine, &operation));
+        sleep_ms(10).await;
+    }
+    world.state().storage = Some("1 of 3 copies".to_owned());
+    // This ends the approval, as a long drain would.
+    let engine = restart(&world, &store, &engine, &FOUR).await;
+    sleep_secs(280).await;
+    assert!(is_cordoned(&world, "n2"));
+    sleep_secs(90).await;
+    assert_eq!(
+        ends(&engine, &operation, "failed").await.cause,
+        "1 of 3 copies"
+    );
+    assert!(!is_cordoned(&world, "n2") && count_orders(&world, "reboot") == 0);
 }
 
 #[tokio::test(start_paused = true)]

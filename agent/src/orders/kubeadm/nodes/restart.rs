@@ -1,15 +1,23 @@
-//! Evicts the pods of a node that may have cached a CA or a token. A controller loses one ready pod at a time.
+//! Restarts the pods of a node for a key rotation. A controller loses one ready pod at a time.
+//!
+//! ```text
+//!   drain, if the pods have somewhere to go ─> DaemonSets ─> uncordon ─> the pods that are left
+//! ```
 
+use super::cordon::{self, Change, Purpose};
+use super::evicted;
 use crate::context::{Context, Done, Outcome};
-use crate::json::array;
 use crate::kube::api::Api;
+use crate::kube::evictions::{is_daemon, restarter, serves};
+use crate::kube::key_users::{self, is_old};
 use crate::kube::objects::nodes::pods_path;
-use crate::kube::types::{OwnerReference, Pod};
+use crate::kube::types::{ConditionStatus, ConditionType, Pod};
 use crate::kubeadm::ownership;
-use quorate_proto::v1::{Code, Problem, RestartPods};
+use quorate_proto::problem::WARNING;
+use quorate_proto::v1::{Code, DrainNode, Problem, RestartPods};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Leaves the time to say what the order was waiting for.
@@ -23,6 +31,8 @@ struct Group {
     old: BTreeSet<String>,
     /// The UIDs of those that were ready before the last eviction.
     ready: BTreeSet<String>,
+    /// The node is cordoned, so a successor may have to wait for it.
+    drains: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -35,27 +45,71 @@ enum Next<'a> {
 pub async fn run(context: &Context, order: &RestartPods) -> Done {
     ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
-    let mut groups = BTreeMap::<String, Group>::new();
-    for pod in api.list::<Pod>(&pods_path(&order.node)).await? {
-        if let Some(owner) =
-            restarter(&pod).filter(|_| has_token(&pod) && is_old(&pod, order.before_unix))
-        {
-            let group = groups.entry(owner.uid.clone()).or_default();
-            group.namespace.clone_from(&pod.metadata.namespace);
-            group.old.insert(pod.metadata.uid.clone());
-        }
+    let pods: Vec<Pod> = api.list(&pods_path(&order.node)).await?;
+    let users = key_users::of_node(&pods, order.before_unix);
+    for plugin in &users.kept_plugins {
+        let name = plugin.metadata.qualified_name();
+        context.say(format!("{WARNING}pod {name} is not restarted, because it may serve the volume of a pod that stays"));
     }
-    loop {
-        let waits = round(context, &mut api, &mut groups, order.before_unix).await?;
-        if waits.is_empty() {
-            return Ok(Outcome::done());
+    let restart = Restart {
+        node: &order.node,
+        before: order.before_unix,
+        deadline: Instant::now() + context.time_left().saturating_sub(MARGIN),
+        drains: false,
+    };
+    let daemons = restart.all(context, &mut api, &users.daemons).await;
+    cordon::apply(&mut api, &order.node, Change::Undo(Purpose::Temporary)).await?;
+    daemons?;
+    evicted::wait(context, &mut api, order.ready_seconds).await;
+    restart.all(context, &mut api, &users.workloads).await?;
+    Ok(Outcome::done())
+}
+
+/// Moves the pods off a cordoned node.
+pub async fn drain(context: &Context, api: &mut Api, order: &DrainNode) -> Result<(), Problem> {
+    let pods: Vec<Pod> = api.list(&pods_path(&order.name)).await?;
+    let mut workloads = key_users::of_node(&pods, order.before_unix).workloads;
+    workloads.retain(|pod| !is_daemon(pod));
+    let restart = Restart {
+        node: &order.name,
+        before: order.before_unix,
+        deadline: Instant::now() + Duration::from_secs(order.within_seconds.into()),
+        drains: true,
+    };
+    restart.all(context, api, &workloads).await
+}
+
+struct Restart<'a> {
+    node: &'a str,
+    before: i64,
+    deadline: Instant,
+    drains: bool,
+}
+
+impl Restart<'_> {
+    async fn all(&self, context: &Context, api: &mut Api, pods: &[&Pod]) -> Result<(), Problem> {
+        let mut groups = BTreeMap::<String, Group>::new();
+        for pod in pods {
+            if let Some(owner) = restarter(pod) {
+                let group = groups.entry(owner.uid.clone()).or_default();
+                group.namespace.clone_from(&pod.metadata.namespace);
+                group.old.insert(pod.metadata.uid.clone());
+                group.drains = self.drains;
+            }
         }
-        if context.time_left() < MARGIN {
-            return Err(Problem::new(Code::DrainBlocked, format!("the pods on {} were not restarted in time", order.node))
-                .because(waits.join("; "))
-                .next("look at these pods and at `kubectl get pdb -A`; a pod that you delete yourself counts as restarted"));
+        loop {
+            let waits = round(context, api, &mut groups, self.before).await?;
+            if waits.is_empty() {
+                return Ok(());
+            }
+            if Instant::now() >= self.deadline {
+                let what = format!("the pods on {} were not restarted in time", self.node);
+                return Err(Problem::new(Code::DrainBlocked, what)
+                    .because(waits.join("; "))
+                    .next("look at these pods and at `kubectl get pdb -A`; a budget that allows no eviction needs more replicas, or has to be relaxed"));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -68,10 +122,7 @@ async fn round(
 ) -> Result<Vec<String>, Problem> {
     let mut pods: Vec<Pod> = Vec::new();
     for namespace in BTreeSet::from_iter(groups.values().map(|it| &it.namespace)) {
-        pods.extend(
-            api.list(&format!("/api/v1/namespaces/{namespace}/pods"))
-                .await?,
-        );
+        pods.extend(evicted::pods_in(api, namespace).await?);
     }
     let mut waits = BTreeMap::new();
     for (owner, group) in groups.iter_mut() {
@@ -118,6 +169,10 @@ fn next<'a>(group: &Group, pods: &[&'a Pod], before: i64) -> Next<'a> {
     let starting = pods
         .iter()
         .find(|it| !is_old(it, before) && !it.is_ready() && !it.metadata.is_terminating());
+    // If no other node takes a successor, the remaining replicas keep serving until this one is uncordoned.
+    if group.drains && (old.is_empty() || starting.is_some_and(|pod| is_unschedulable(pod))) {
+        return Next::Done;
+    }
     // A pod on a node that has just died still counts as ready for a while, so the earlier number may not be reached again.
     let serving = BTreeSet::from_iter(
         pods.iter()
@@ -151,33 +206,9 @@ async fn evict(api: &mut Api, pod: &Pod) -> Result<(), Problem> {
         .map(drop)
 }
 
-/// The controller that would replace a running pod. A Job would lose its work, and a static pod belongs to its Node.
-pub fn restarter(pod: &Pod) -> Option<&OwnerReference> {
-    let owner = pod
-        .metadata
-        .owner_references
-        .iter()
-        .find(|it| it.controller);
-    owner.filter(|it| !pod.has_finished() && !["Job", "Node"].contains(&it.kind.as_str()))
-}
-
-pub fn has_token(pod: &Pod) -> bool {
-    let mut sources = pod
-        .spec
-        .volumes
-        .iter()
-        .flat_map(|it| array(&it.projected["sources"]));
-    sources.any(|it| it["serviceAccountToken"].is_object())
-}
-
-fn is_old(pod: &Pod, before: i64) -> bool {
-    pod.metadata
-        .creation_timestamp
-        .is_none_or(|it| it.as_second() <= before)
-}
-
-fn serves(pod: &Pod) -> bool {
-    pod.is_ready() && !pod.metadata.is_terminating()
+fn is_unschedulable(pod: &Pod) -> bool {
+    let scheduled = pod.status.conditions.get(ConditionType::PodScheduled);
+    scheduled.is_some_and(|condition| condition.status == ConditionStatus::False)
 }
 
 #[cfg(test)]
@@ -197,6 +228,21 @@ pub mod tests {
         }))
     }
 
+    #[test]
+    fn a_drain_leaves_the_replicas_that_no_other_node_takes() {
+        let (old, starting, mut pending) = (pod("old", true), pod("new", false), pod("new", false));
+        pending.status =
+            json!({"conditions": [{"type": "PodScheduled", "status": "False"}]}).into();
+        let group = Group {
+            old: ["old".to_owned()].into(),
+            drains: true,
+            ..Group::default()
+        };
+        assert!(matches!(next(&group, &[&old, &starting], 5), Next::Wait(_)));
+        assert_eq!(next(&group, &[&old, &pending], 5), Next::Done);
+        assert_eq!(next(&group, &[&starting], 5), Next::Done);
+    }
+
     pub fn a_controller_loses_one_ready_pod_at_a_time() {
         let (a, b, broken) = (pod("old-a", true), pod("old-b", true), pod("old-c", false));
         let (starting, started) = (pod("new", false), pod("new", true));
@@ -208,6 +254,7 @@ pub mod tests {
                     namespace: "n".into(),
                     old,
                     ready,
+                    drains: false,
                 },
                 pods,
                 5,

@@ -1,0 +1,68 @@
+//! Reads the containers' grace periods from the runtime, where the kubelet has noted them.
+
+use super::cri::Cri;
+use crate::paths::Paths;
+use prost::Message;
+use std::collections::HashMap;
+use std::time::Duration;
+
+const LIST: &str = "/runtime.v1.RuntimeService/ListContainers";
+const ANNOTATION: &str = "io.kubernetes.pod.terminationGracePeriod";
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The default of a pod.
+const DEFAULT_SECONDS: u64 = 30;
+/// The kubelet never gives less.
+const MIN_SECONDS: u64 = 2;
+/// What systemd gives a container when the machine shuts down.
+const MAX_SECONDS: u64 = 90;
+
+/// The CRI's `ListContainersResponse`.
+#[derive(Clone, PartialEq, Message)]
+pub struct GracePeriods {
+    #[prost(message, repeated, tag = "1")]
+    containers: Vec<Container>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Container {
+    #[prost(string, tag = "1")]
+    id: String,
+    #[prost(map = "string, string", tag = "9")]
+    annotations: HashMap<String, String>,
+}
+
+impl GracePeriods {
+    /// If the runtime does not answer, every container has the default.
+    pub async fn read(paths: &Paths) -> Self {
+        let answer = Cri::new(paths).call(LIST, (), CALL_TIMEOUT).await;
+        answer.unwrap_or_default()
+    }
+
+    pub fn of(&self, id: &str) -> Duration {
+        let container = self.containers.iter().find(|container| container.id == id);
+        let seconds = container.and_then(|found| found.annotations.get(ANNOTATION)?.parse().ok());
+        Duration::from_secs(
+            seconds
+                .unwrap_or(DEFAULT_SECONDS)
+                .clamp(MIN_SECONDS, MAX_SECONDS),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_container_gets_the_grace_period_of_its_pod_within_bounds() {
+        let noted = ["0", "6", "3600", "odd"];
+        let containers = noted.map(|seconds| Container {
+            id: seconds.to_owned(),
+            annotations: [(ANNOTATION.to_owned(), seconds.to_owned())].into(),
+        });
+        let periods = GracePeriods {
+            containers: containers.into(),
+        };
+        assert_eq!(noted.map(|id| periods.of(id).as_secs()), [2, 6, 90, 30]);
+    }
+}

@@ -1,0 +1,176 @@
+//! Remembers which controllers lose pods in a rollout's drain, so that the next drain can wait until they have them back. The record is a
+//! ConfigMap with a key for each node, because another control plane may run that drain.
+
+use super::cordon;
+use crate::context::Context;
+use crate::kube::api::Api;
+use crate::kube::evictions::{is_daemon, restarter, serves};
+use crate::kube::objects::nodes::{node_path, pods_path};
+use crate::kube::types::{ConfigMap, Pod};
+use quorate_proto::problem::WARNING;
+use quorate_proto::v1::Problem;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
+const NAME: &str = "quorate-evicted";
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Keeps the order from timing out in the wait.
+const MARGIN_SECONDS: u64 = 30;
+
+/// The number of ready pods before the drain, by namespace and by the UID of their controller.
+type Ready = BTreeMap<String, BTreeMap<String, usize>>;
+
+fn path() -> String {
+    format!("{CONFIG_MAPS}/{NAME}")
+}
+
+pub async fn pods_in(api: &mut Api, namespace: &str) -> Result<Vec<Pod>, Problem> {
+    api.list(&format!("/api/v1/namespaces/{namespace}/pods"))
+        .await
+}
+
+/// A repeated drain keeps the numbers of the first.
+pub async fn record(api: &mut Api, node: &str) -> Result<(), Problem> {
+    let local: Vec<Pod> = api.list(&pods_path(node)).await?;
+    let owners = local.iter().filter(|pod| serves(pod));
+    let owners = owners.filter_map(|pod| Some((&pod.metadata.namespace, &restarter(pod)?.uid)));
+    let owners = BTreeSet::from_iter(owners);
+    let (mut ready, mut pods) = (Ready::new(), Vec::new());
+    for (namespace, owner) in owners {
+        if !ready.contains_key(namespace) {
+            pods = pods_in(api, namespace).await?;
+        }
+        let count = replicas(&pods, owner, node)
+            .filter(|pod| serves(pod))
+            .count();
+        ready
+            .entry(namespace.clone())
+            .or_default()
+            .insert(owner.clone(), count);
+    }
+    if !api.exists(&path()).await? {
+        let empty = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": NAME}});
+        api.create(CONFIG_MAPS, &empty).await?;
+    }
+    let patch = json!({"data": {node: json!(ready).to_string()}});
+    let add = |map: &ConfigMap| Ok(map.data.get(node).is_none().then(|| patch.clone()));
+    api.update(&path(), add).await.map(drop)
+}
+
+/// Waits for the pods of the nodes that are back in service. A pod that never starts must not stop all maintenance, so this cannot fail.
+pub async fn wait(context: &Context, api: &mut Api, seconds: u32) {
+    let seconds =
+        u64::from(seconds).min(context.time_left().as_secs().saturating_sub(MARGIN_SECONDS));
+    let deadline = Instant::now() + Duration::from_secs(seconds);
+    let mut said = String::new();
+    loop {
+        let is_last = Instant::now() >= deadline;
+        let reason = match first_starting(api, is_last).await {
+            Ok(None) => return,
+            Ok(Some(pod)) => format!("pod {pod} is not ready"),
+            Err(problem) => problem.what,
+        };
+        if is_last {
+            context.say(format!(
+                "{WARNING}no longer waiting for the evicted pods after {seconds} s: {reason}"
+            ));
+            return;
+        }
+        if reason != said {
+            context.say(format!("waiting for the evicted pods: {reason}"));
+            said = reason;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Also forgets the nodes that need no more waiting.
+async fn first_starting(api: &mut Api, gives_up: bool) -> Result<Option<String>, Problem> {
+    let map: ConfigMap = api.get_or_empty(&path()).await?;
+    let mut first = None;
+    for (node, text) in &map.data.0 {
+        if cordon::is_temporary(&api.get_or_empty(&node_path(node)).await?) {
+            continue;
+        }
+        for (namespace, owners) in serde_json::from_str::<Ready>(text).unwrap_or_default() {
+            let pods = pods_in(api, &namespace).await?;
+            let found = owners
+                .iter()
+                .find_map(|(owner, ready)| starting(&pods, owner, node, *ready));
+            first = first.or(found.map(|pod| pod.metadata.qualified_name()));
+            if first.is_some() && !gives_up {
+                return Ok(first);
+            }
+        }
+        api.merge(&path(), &json!({"data": {node: null}})).await?;
+    }
+    Ok(first)
+}
+
+/// A pod that the controller needs to be as ready as before. It has none if it was scaled down or deleted meanwhile.
+fn starting<'a>(pods: &'a [Pod], owner: &str, node: &str, before: usize) -> Option<&'a Pod> {
+    let (ready, others): (Vec<_>, Vec<_>) =
+        replicas(pods, owner, node).partition(|pod| serves(pod));
+    others.first().copied().filter(|_| ready.len() < before)
+}
+
+/// Of a DaemonSet, only the node's own pod counts.
+fn replicas<'a>(pods: &'a [Pod], owner: &str, node: &str) -> impl Iterator<Item = &'a Pod> {
+    pods.iter().filter(move |pod| {
+        restarter(pod).is_some_and(|controller| controller.uid == owner)
+            && (!is_daemon(pod) || pod.spec.node_name == node)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kube::key_users::tests::pod;
+    use crate::kube::testing::FakeApi;
+    use cordon::{Change, Purpose};
+
+    #[tokio::test]
+    async fn the_next_drain_waits_until_a_controller_is_as_ready_as_before() {
+        let fake = FakeApi::start().await;
+        let api = &mut Api::new(&fake.paths).unwrap();
+        let set = |names: &[&str]| {
+            let pods = Vec::from_iter(names.iter().map(|name| pod(name, "ReplicaSet")));
+            fake.put(&pods_path("w1"), json!({"items": pods[..1]}));
+            fake.put("/api/v1/namespaces/n/pods", json!({"items": pods}));
+        };
+        fake.put(&node_path("w1"), json!({"metadata": {}}));
+        for (after, gives_up, waits) in [
+            (&["web-b", "web-starting"][..], false, true),
+            (&["web-b", "web-starting"], true, true),
+            (&["web-b", "web-c", "web-starting"], false, false),
+            (&["web-b", "other-starting"], false, false),
+        ] {
+            cordon::apply(api, "w1", Change::Cordon(Purpose::Temporary))
+                .await
+                .unwrap();
+            for pods in [&["web-a", "web-b"], after] {
+                set(pods);
+                record(api, "w1").await.unwrap();
+            }
+            assert_eq!(
+                first_starting(api, gives_up).await,
+                Ok(None),
+                "w1 is still out"
+            );
+            cordon::apply(api, "w1", Change::Uncordon).await.unwrap();
+            let found = first_starting(api, gives_up).await.unwrap();
+            assert_eq!(
+                found.as_deref(),
+                waits.then_some("n/web-starting"),
+                "{after:?}"
+            );
+            assert_eq!(
+                fake.get(&path())["data"]["w1"].is_string(),
+                waits && !gives_up
+            );
+        }
+    }
+}
