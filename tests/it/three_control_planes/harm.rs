@@ -2,6 +2,7 @@
 
 mod coordinators;
 mod fencing;
+mod rollouts;
 mod window;
 mod withdrawal;
 
@@ -24,5 +25,7 @@ fn quorate_does_no_harm() -> Result<()> {
         withdrawal::traffic_leaves_and_returns_without_a_coordinator,
         coordinators::a_reboot_keeps_their_quorum,
         window::waits_while_a_node_is_down,
+        rollouts::all_nodes_reboot_unnoticed,
+        rollouts::a_key_rotation_drains_and_spares_a_workflow,
     ]
 }
