@@ -2,7 +2,6 @@
 
 use super::volume;
 use crate::engine::execute::{orders, query};
-use crate::engine::mutex::lock;
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::ensure_none;
@@ -13,6 +12,7 @@ use quorate_planner::model::{
     WaitReason,
 };
 use quorate_planner::operations::drill;
+use quorate_planner::safety::availability::layout::Group;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::ops::RangeInclusive;
@@ -89,7 +89,7 @@ fn evaluate(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
         true => Some(volume::node(
             request,
             &desired,
-            lock(&admission.shared.coordinators).group.as_ref(),
+            Some(&Group::of_coordinators(&facts.coordinators)),
         )?),
         false => subject(request, part, record, &desired, &facts)?,
     };
