@@ -164,10 +164,7 @@ fn reexec_as_root(command: &Command, root: &Path) -> Result<(), Problem> {
 fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
     match command {
         Command::Run => in_runtime(daemon::run(paths))?,
-        Command::Fence => in_runtime(async {
-            isolation::service::run(paths).await;
-            Ok(())
-        })?,
+        Command::Fence => in_runtime(isolation::service::run(paths))?,
         Command::Execute { id } => in_runtime(daemon::execute(paths, &id))?,
         Command::CompletePairs => key_pair::complete_all(&paths)?,
         Command::Enroll { token, name, force } => {

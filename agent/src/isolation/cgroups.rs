@@ -38,6 +38,11 @@ pub fn of_pods(paths: &Paths) -> Option<BTreeMap<String, Cgroup>> {
     Some(pods)
 }
 
+pub fn are_turned_off(paths: &Paths) -> bool {
+    let config = fs::read_to_string(paths.at("/var/lib/kubelet/config.yaml")).unwrap_or_default();
+    crate::json::from_yaml::<serde_json::Value>(&config)["cgroupsPerQOS"] == false
+}
+
 /// There are two after a change of the cgroup driver.
 fn kubepods(root: PathBuf) -> Option<Vec<PathBuf>> {
     let mut level = vec![root];

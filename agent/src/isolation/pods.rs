@@ -73,6 +73,7 @@ pub fn must_not_run_twice(pod: &Pod) -> bool {
 
 fn is_writable_elsewhere(volume: &Volume) -> bool {
     let inline = [
+        &volume.csi,
         &volume.nfs,
         &volume.iscsi,
         &volume.fc,
@@ -180,6 +181,12 @@ impl Pods {
 
     pub fn has(&self, state: PodState) -> bool {
         self.0.values().any(|entry| entry.state == state)
+    }
+
+    pub fn is_exclusive(&self, uid: &str) -> bool {
+        self.0
+            .get(uid)
+            .is_some_and(|entry| entry.class == Class::Exclusive)
     }
 
     pub fn is_pinned(&self, uid: &str) -> bool {

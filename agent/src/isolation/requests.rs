@@ -4,7 +4,7 @@ use super::pods::{Listing, must_not_run_twice};
 use crate::kube::api::{Api, cached, conflict};
 use crate::kube::kubeconfig::Kubeconfig;
 use crate::kube::objects::nodes;
-use crate::kube::types::{Lease, PersistentVolume, Pod, VolumeClaim};
+use crate::kube::types::{Lease, Node, PersistentVolume, Pod, VolumeClaim};
 use crate::net::http::Target;
 use crate::paths::Paths;
 use jiff::Timestamp;
@@ -72,13 +72,26 @@ pub async fn renew(kubelet: &Target, others: &[Endpoint], node: &str) -> Result<
 ///
 /// It writes to the Node first. A taint that was decided before the renewal is then either seen here, or fails with a conflict.
 pub async fn reclaim(api: &mut Api, node: &str) -> Result<(Vec<Pod>, bool), Problem> {
-    let path = nodes::node_path(node);
-    let patch = json!({"metadata": {"annotations": {RECLAIMED: Timestamp::now().to_string()}}});
-    let is_tainted = api.exists(&path).await? && {
-        let written = api.merge(&path, &patch).await?;
-        nodes::is_tainted(&written.ok_or_else(|| conflict(&path))?.into())
-    };
+    let written = annotate(api, node, RECLAIMED, Some(Timestamp::now())).await?;
+    let is_tainted = nodes::is_tainted(&written);
     Ok((api.list(&nodes::pods_path(node)).await?, is_tainted))
+}
+
+/// Sets or removes an annotation, and returns the Node. It writes to the status, as the kubelet does, because a webhook for Nodes may be
+/// among the frozen pods.
+pub async fn annotate(
+    api: &mut Api,
+    node: &str,
+    key: &str,
+    time: Option<Timestamp>,
+) -> Result<Node, Problem> {
+    let path = nodes::node_path(node);
+    if !api.exists(&path).await? {
+        return Ok(Node::default());
+    }
+    let patch = json!({"metadata": {"annotations": {key: time}}});
+    let written = api.merge(&format!("{path}/status"), &patch).await?;
+    Ok(written.ok_or_else(|| conflict(&path))?.into())
 }
 
 /// Lists the node's pods from the API server's cache. `is_pinned` spares the requests for pods that are known to be.

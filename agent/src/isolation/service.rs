@@ -8,15 +8,18 @@ use super::{cgroups, requests, witness};
 use crate::host::{boot_clock, clock};
 use crate::kube::api::Api;
 use crate::kube::kubelet_probe::kubelet_health;
+use crate::kube::objects::nodes::FENCING_STOPPED;
 use crate::paths::Paths;
 use crate::state::identity::{AgentIdentity, not_enrolled};
 use anyhow::{Context, Result};
+use jiff::Timestamp;
 use quorate_proto::limits::FENCED_PODS_NAMED;
 use quorate_proto::ports::WITNESS;
-use quorate_proto::v1::Fencing;
+use quorate_proto::v1::{Code, Fencing, Problem};
 use sd_notify::NotifyState;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 
 /// A small fraction of the time within which the pods must stop.
@@ -30,18 +33,31 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(8);
 /// A new pod is read at once. This interval is for changed annotations.
 const LIST_INTERVAL: Duration = Duration::from_secs(30);
 
-pub async fn run(paths: Paths) {
+/// Runs until SIGINT, which stops the unit, or until the machine shuts down.
+pub async fn run(paths: Paths) -> Result<(), Problem> {
+    let listen =
+        |kind| signal(kind).map_err(|error| Problem::new(Code::Isolation, error.to_string()));
+    let (mut stop, mut shutdown) = (
+        listen(SignalKind::interrupt())?,
+        listen(SignalKind::terminate())?,
+    );
     tokio::spawn(witness::serve(paths.clone()));
     let service = Service::new(paths);
     // The permit may have expired only because this process did not run.
-    if let Some(policy) = service.policy() {
+    if let Some(policy) = service
+        .policy()
+        .filter(|_| cgroups::of_pods(&service.paths).is_some())
+    {
         let _ = timeout(CONTACT_TIMEOUT, service.make_contact(&policy)).await;
     }
-    tokio::join!(
-        service.enforce(),
-        service.keep_contact(),
-        service.watch_pods()
-    );
+    tokio::select! {
+        () = service.enforce() => {}
+        () = service.keep_contact() => {}
+        () = service.watch_pods() => {}
+        () = async { shutdown.recv().await; service.outlive_pods().await } => {}
+        () = async { stop.recv().await; Errors::default().note(service.announce(Some(Timestamp::now())).await) } => {}
+    }
+    Ok(())
 }
 
 struct Service {
@@ -115,7 +131,9 @@ impl Service {
         let (policy, state) = (self.policy(), &mut *self.state.borrow_mut());
         let is_needed = policy.is_some() || !state.pods.0.is_empty();
         let found = is_needed.then(|| cgroups::of_pods(&self.paths)).flatten();
-        let enforceable = policy.as_ref().filter(|_| found.is_some());
+        let enforceable = policy
+            .as_ref()
+            .filter(|_| found.is_some() || !cgroups::are_turned_off(&self.paths));
         state.enforced = enforceable.map(|policy| Enforced {
             fence_ms: policy.fence_ms,
             generation: policy.generation,
@@ -244,7 +262,41 @@ impl Service {
         Ok(())
     }
 
+    /// Waits until no pod is left that must not run twice. A frozen one would hold up the shutdown.
+    async fn outlive_pods(&self) {
+        loop {
+            let mut left = cgroups::of_pods(&self.paths).unwrap_or_default();
+            left.retain(|uid, cgroup| {
+                self.state.borrow().pods.is_exclusive(uid) && !cgroup.processes().is_empty()
+            });
+            if left.is_empty() {
+                return;
+            }
+            if self.state.borrow().permit.has_expired() {
+                left.values().for_each(|cgroup| drop(cgroup.kill()));
+            }
+            sleep(TICK).await;
+        }
+    }
+
+    /// Tells the coordinator, through the Node, whether this service is stopped. The agent may be stopped too.
+    async fn announce(&self, stopped: Option<Timestamp>) -> Result<()> {
+        if self.policy().is_some() {
+            let (node, mut api) = (
+                self.node()?,
+                Api::at(requests::kubelet_target(&self.paths)?),
+            );
+            timeout(
+                CONTACT_TIMEOUT,
+                requests::annotate(&mut api, &node, FENCING_STOPPED, stopped),
+            )
+            .await??;
+        }
+        Ok(())
+    }
+
     async fn watch_pods(&self) {
+        let mut has_announced = false;
         let (mut errors, mut due) = (Errors::default(), Instant::now());
         loop {
             let is_due = Instant::now() >= due || self.state.borrow().pods.has_unknown();
@@ -254,7 +306,8 @@ impl Service {
                         .await
                         .context("cannot list this node's pods"),
                 );
-                due = Instant::now() + LIST_INTERVAL;
+                has_announced = has_announced || self.announce(None).await.is_ok();
+                due = Instant::now() + if has_announced { LIST_INTERVAL } else { IDLE };
             }
             self.pause().await;
         }

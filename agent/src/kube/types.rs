@@ -85,6 +85,8 @@ lenient_structs! {
         host_path: Option<HostPath>,
         persistent_volume_claim: Option<ClaimSource>,
         projected: Value,
+        ephemeral: Option<Value>,
+        csi: Option<RemoteSource>,
         nfs: Option<RemoteSource>,
         iscsi: Option<RemoteSource>,
         fc: Option<RemoteSource>,

@@ -17,6 +17,8 @@ const VALUE: &str = "nodeshutdown";
 pub const TAINT_ANNOTATION: &str = "quorate.dev/out-of-service";
 /// A Node annotation with the boot in which the node had volumes attached when it was tainted.
 const BOOT_ANNOTATION: &str = "quorate.dev/detached-in-boot";
+/// A Node annotation with the time at which its fencing service was stopped.
+pub const FENCING_STOPPED: &str = "quorate.dev/fencing-stopped";
 
 pub const NODES: &str = "/api/v1/nodes";
 
@@ -63,6 +65,7 @@ pub async fn read(api: &mut Api, name: &str) -> Result<Option<NodeLife>, Problem
         to_free,
         detached_in_boot: node.metadata.annotations.text(BOOT_ANNOTATION).to_owned(),
         unheard_ms: None,
+        fencing_stopped: node.metadata.annotations.get(FENCING_STOPPED).is_some(),
     }))
 }
 

@@ -164,6 +164,8 @@ pub struct NodeObject {
     pub to_force_delete: u32,
     /// It had volumes attached when it was tainted, and has not booted since.
     pub needs_reboot: bool,
+    /// Its fencing service has been stopped, whatever its agent has last confirmed.
+    pub fencing_stopped: bool,
 }
 
 /// The record of an out-of-service node. It is persisted from before the taint is added until after it is removed.

@@ -140,7 +140,7 @@ pub enum WaitReason {
     FencingNotArmed(NodeName),
     /// The node is silent, and its pods may still run.
     #[error(
-        "{0} is silent and never confirmed that it fences itself (deadNodes.policy), so its pods are not moved; once you are sure that it is powered off: quorate node remove {0} --dead"
+        "{0} is silent and has not confirmed that it fences itself (deadNodes.policy), so its pods are not moved; once you are sure that it is powered off: quorate node remove {0} --dead"
     )]
     NotFenced(NodeName),
     #[error("{node} counts as dead in {:.0} s unless it shows a sign of life", seconds(*.remaining_ms).ceil())]

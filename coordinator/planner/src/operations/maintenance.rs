@@ -207,8 +207,9 @@ impl Rollout for NodeMaintenance {
             && !is_downloading(self, node)
     }
 
-    fn checks_storage(&self, _: Inputs<'_>, _: &DesiredNode) -> bool {
-        !self.without_storage
+    /// The storage pods of a node that is out of service are down, and return only after its reboot.
+    fn checks_storage(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
+        !self.without_storage && !cx.facts.out_of_service.contains_key(&node.name)
     }
 
     fn etcd_restarts(&self, _: Inputs<'_>, _: &DesiredNode) -> BTreeSet<NodeName> {

@@ -70,6 +70,7 @@ fn window_blocker(cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
 pub fn is_down(cx: Inputs<'_>, node: &DesiredNode) -> bool {
     let (Inputs { facts, desired, .. }, known) = (cx, cx.facts.node(&node.name));
     (!known.connected && !facts.runs_without_agent(&node.name))
+        || facts.out_of_service.contains_key(&node.name)
         || (desired.has_kubelet(node) && !known.node_ready.is(&true))
         || (node.is_server() && health::serves(facts, desired, node) == Some(false))
 }
@@ -82,13 +83,15 @@ pub fn schedulable_workers(cx: Inputs<'_>) -> impl Iterator<Item = &DesiredNode>
             && (known.connected || cx.facts.runs_without_agent(name))
             && !known.node_ready.is(&false)
             && !cx.facts.cordoned.contains(name)
+            && !cx.facts.out_of_service.contains_key(name)
     })
 }
 
 /// What the node is the last of. Only an operator may reboot such a node, because it may not come back.
 pub fn last_of_anything(cx: Inputs<'_>, node: &DesiredNode) -> Option<WaitReason> {
-    let is_last_worker =
-        node.worker && schedulable_workers(cx).all(|other| other.name == node.name);
+    let is_last_worker = node.worker
+        && !cx.facts.out_of_service.contains_key(&node.name)
+        && schedulable_workers(cx).all(|other| other.name == node.name);
     downtime(cx.facts, cx.desired, node)
         .or_else(|| last_coordinator(cx.facts, &node.name))
         .or(is_last_worker.then(|| WaitReason::LastWorker(node.name.clone())))

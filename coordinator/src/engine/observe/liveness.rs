@@ -163,6 +163,7 @@ impl SilenceTimers {
                 tainted: reported.tainted,
                 terminating: reported.terminating,
                 to_force_delete: reported.to_free,
+                fencing_stopped: reported.fencing_stopped,
                 needs_reboot: !reported.detached_in_boot.is_empty()
                     && host.is_none_or(|host| host.boot_id == reported.detached_in_boot),
             }),

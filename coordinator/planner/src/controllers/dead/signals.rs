@@ -30,10 +30,15 @@ pub fn doubts(
             }
         }
     }
+    let is_stopped = known
+        .liveness
+        .object
+        .known()
+        .is_some_and(|object| object.fencing_stopped);
     match fence_ms(desired) {
         // Without fencing its pods may still run, so wait until its agent has had time to reconnect.
         None => remaining_ms = known.reconnect_grace_ms(now).max(remaining_ms),
-        Some(_) if facts.fencing_armed.contains(&node.name) => {}
+        Some(_) if facts.fencing_armed.contains(&node.name) && !is_stopped => {}
         Some(_) => reasons.push(WaitReason::NotFenced(node.name.clone())),
     }
     if reasons.is_empty() && remaining_ms > 0 {

@@ -367,7 +367,10 @@ fn each_rule_blocks_a_purge() {
     for change in free {
         assert_eq!(purged(change), Some(name("n5")));
     }
-    let rows: [(&str, Edit); 12] = [
+    let rows: [(&str, Edit); 13] = [
+        ("its fencing was stopped", |f, _| {
+            object(f, "n5").fencing_stopped = true
+        }),
         ("the storage check has not run", |_, i| i.storage = true),
         ("another policy", |_, i| {
             i.dead_nodes.policy = DeadNodePolicy::Fence
