@@ -160,6 +160,7 @@ pub enum Code {
     DpkgInterrupted,
     DpkgLock,
     DrainBlocked,
+    DrainPostponed,
     DrillChanged,
     DrillFailed,
     DrillLost,

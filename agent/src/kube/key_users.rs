@@ -16,11 +16,28 @@ pub struct KeyUsers<'a> {
     pub kept_plugins: Vec<&'a Pod>,
 }
 
+/// The pods whose volumes keep the node's storage plugins from restarting.
+#[derive(Clone, Copy)]
+pub enum Spare {
+    /// Those that nothing would bring back.
+    Unmanaged,
+    /// Also those of DaemonSets, which no drain moves.
+    Immovable,
+    All,
+}
+
 /// Pods that were created after `before` have the current keys.
-pub fn of_node(pods: &[Pod], before: i64) -> KeyUsers<'_> {
+pub fn of_node(pods: &[Pod], before: i64, spare: Spare) -> KeyUsers<'_> {
     let running = || pods.iter().filter(|pod| !pod.has_finished());
-    let keeps_plugins = running()
-        .any(|pod| has_claim(pod) && restarter(pod).is_none() && !pod.metadata.is_terminating());
+    let is_spared = |pod: &Pod| match spare {
+        Spare::Unmanaged => restarter(pod).is_none() && !pod.metadata.is_terminating(),
+        Spare::Immovable => {
+            (restarter(pod).is_none() || is_daemon(pod)) && !pod.metadata.is_terminating()
+        }
+        Spare::All => true,
+    };
+    let keeps_plugins =
+        running().any(|pod| has_claim(pod) && !is_storage_plugin(pod) && is_spared(pod));
     let plugins = Vec::from_iter(
         running().filter(|pod| !keeps_plugins && is_storage_plugin(pod) && has_token(pod)),
     );
@@ -59,7 +76,11 @@ fn has_token(pod: &Pod) -> bool {
 
 fn has_claim(pod: &Pod) -> bool {
     let mut volumes = pod.spec.volumes.iter();
-    volumes.any(|volume| volume.persistent_volume_claim.is_some())
+    volumes.any(|volume| {
+        volume.persistent_volume_claim.is_some()
+            || volume.ephemeral.is_some()
+            || volume.csi.is_some()
+    })
 }
 
 /// Whether it can mount into the kubelet's directories. Network plugins propagate mounts too, but elsewhere.
@@ -85,6 +106,8 @@ pub mod tests {
     pub fn pod(name: &str, controller: &str) -> Value {
         let has = |word| name.split('-').any(|part| part == word);
         let volumes = [
+            ("ephemeral", json!({"ephemeral": {}})),
+            ("inline", json!({"csi": {}})),
             (
                 "token",
                 json!({"projected": {"sources": [{"serviceAccountToken": {}}]}}),
@@ -118,8 +141,12 @@ pub mod tests {
     }
 
     fn sorted(pods: &[(&str, &str)]) -> [String; 4] {
+        sparing(Spare::Unmanaged, pods)
+    }
+
+    fn sparing(spare: Spare, pods: &[(&str, &str)]) -> [String; 4] {
         let pods = Vec::from_iter(pods.iter().map(|(name, kind)| Pod::from(pod(name, kind))));
-        let users = of_node(&pods, 5);
+        let users = of_node(&pods, 5, spare);
         [
             users.workloads,
             users.daemons,
@@ -127,6 +154,24 @@ pub mod tests {
             users.kept_plugins,
         ]
         .map(|pods| Vec::from_iter(pods.iter().map(|pod| pod.metadata.name.as_str())).join(" "))
+    }
+
+    #[test]
+    fn a_storage_plugin_stays_under_the_pods_that_no_drain_has_moved() {
+        let (plugin, kept) = (("csi-token", "DaemonSet"), ["", "", "", "csi-token"]);
+        for name in ["db-claim", "db-ephemeral", "db-inline"] {
+            let pods = [plugin, (name, "StatefulSet")];
+            assert_eq!(sparing(Spare::All, &pods), kept);
+            assert_eq!(
+                sparing(Spare::Immovable, &pods),
+                [name, "csi-token", "", ""]
+            );
+            assert_eq!(
+                sparing(Spare::Immovable, &[plugin, (name, "DaemonSet")]),
+                kept
+            );
+        }
+        assert_eq!(sparing(Spare::All, &[plugin]), ["", "csi-token", "", ""]);
     }
 
     #[test]

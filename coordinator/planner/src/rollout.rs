@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Only `act` is required. A node is admitted while [`outage::blockers`] finds nothing against it. A drain begins with a bounded wait
-//! for the pods that the earlier drains have evicted.
+//! for the pods that the earlier drains have evicted. If it had to wait, it ends there, and the node must be admitted again.
 //!
 //! A rollout keeps no position. Each round finds the first unfinished stage from the facts, so a restarted coordinator, a node that
 //! returns and a manual change are all handled alike.

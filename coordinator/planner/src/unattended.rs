@@ -173,6 +173,7 @@ impl<'a> Case<'a> {
             }
             Work::Reboot => self.start(agenda, |node| self.may_reboot(node)),
             Work::NodeUpdate => self.start(agenda, |node| self.may_update(node)),
+            Work::KubeletRenewal if self.is_busy(agenda) => self.renew_kubelet_beside(agenda),
             Work::KubeletRenewal | Work::Defragmentation => {
                 self.start(agenda, |node| self.may_cure(node))
             }
@@ -291,6 +292,33 @@ impl<'a> Case<'a> {
         unless(is_unknown.then(|| WaitReason::StateUnknown(node.clone())))?;
         agenda.steps.push(Step::Renew { node });
         Ok(())
+    }
+
+    /// Renews one kubelet at a time, without an operation. Its pods keep running.
+    fn renew_kubelet_beside(self, agenda: &mut Agenda) -> Result<(), Hold> {
+        let Inputs { facts, desired, .. } = self.cx;
+        self.give_way()?;
+        unless((agenda.operation.is_some() || !agenda.steps.is_empty()).then_some(Hold::Busy))?;
+        let running = facts
+            .running
+            .iter()
+            .find(|run| run.kind == StepKind::Repair);
+        unless(running.map(|run| WaitReason::StepRunning(run.on.clone())))?;
+        let mut first_hold: Option<Hold> = None;
+        for node in self.nodes() {
+            let name = node.name.clone();
+            let is_leaving = matches!(&desired.operation, Some(ActiveOperation::Removal(removal)) if removal.node == name && removal.is_irreversible() && !removal.rebuilds_member());
+            let is_taken = is_leaving || facts.busy(&name);
+            match unless(is_taken.then_some(Hold::Busy)).and_then(|()| self.may_cure(node)) {
+                Ok(()) => {
+                    let signer = signer(self.cx, node);
+                    agenda.steps.push(Step::Repair { node: name, signer });
+                    break;
+                }
+                Err(hold) => first_hold = first_hold.or(Some(hold)),
+            }
+        }
+        unless(first_hold)
     }
 
     /// The node is out of service and has no pods to lose, but it may be a server.

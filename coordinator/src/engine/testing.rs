@@ -29,7 +29,7 @@ pub struct Agent {
     /// Its last report.
     pub report: Option<Arc<NodeReport>>,
     heard_ms: u64,
-    results: BTreeMap<String, OrderResult>,
+    pub results: BTreeMap<String, OrderResult>,
     /// The last pace that it was sent, and the intervals of reports and heartbeats in it.
     pace: Pace,
     pub paced_ms: u32,
@@ -94,7 +94,7 @@ pub struct State {
     pub deliveries: Vec<(Order, Vec<u8>)>,
     /// The node and the kind of each order that was applied to the model.
     pub done: Vec<(String, String)>,
-    cancelled: BTreeSet<String>,
+    pub cancelled: BTreeSet<String>,
     /// The highest number of members that were learners or unstarted at the same time.
     pub worst_in_flight: usize,
     added_ms: u64,

@@ -177,6 +177,28 @@ async fn a_joiner_that_dies_leaves_nothing_and_joins_when_it_is_back() {
     assert_eq!(resets.count(), 1, "reset before it joined again");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_failed_join_keeps_the_node_object_whose_pods_may_run() {
+    let (world, _, engine) = bootstrap(World::new(&THREE), kubeadm_file(0, "")).await;
+    {
+        let mut state = world.state();
+        let object = state.kubernetes.nodes.entry("n2".to_owned()).or_default();
+        (object.node.name, object.pods) = ("n2".to_owned(), 1);
+    }
+    edit_node(&world, "n2", |node| node.dies_at = Some("start-member"));
+    begin_apply(
+        &engine,
+        kubeadm_file(2, "").replace("[worker]", "[control-plane]"),
+    )
+    .await;
+    until("the join is abandoned", || {
+        count_orders(&world, "remove-member") > 0
+    })
+    .await;
+    sleep_secs(60).await;
+    assert_eq!(count_orders(&world, "delete-node"), 0);
+}
+
 /// The engine is killed after each order in turn, and restarted on the same store.
 #[tokio::test(start_paused = true)]
 async fn a_killed_engine_resumes_from_the_store() {

@@ -100,6 +100,7 @@ pub enum Effect<'a> {
     Reboot(&'a str),
     EvictPods(&'a str),
     ForgetEvicted,
+    PostponeDrain,
     Taint(&'a TaintNode),
     ForceDeletePods(&'a str),
     Untaint(&'a str),
@@ -425,6 +426,9 @@ impl<X> Model<X> {
                 if let Some(node) = self.nodes.get_mut(target) {
                     node.kubeadm.runs_pods = false;
                 }
+            }
+            Effect::PostponeDrain => {
+                return Err(Problem::new(Code::DrainPostponed, "the drain has waited"));
             }
             Effect::ForgetEvicted => api.evicted.clear(),
             Effect::Taint(order) => api.taint(order)?,

@@ -68,6 +68,11 @@ impl<X> Model<X> {
     ) -> (OrderResult, Option<JoinMaterial>) {
         let mut run = Execution::new(name, order, material);
         let mut outcome = require(order.action.is_some(), "order-malformed", "no action");
+        // Evicted pods also start in no time.
+        if matches!(&order.action, Some(quorate_proto::v1::order::Action::DrainNode(drain)) if drain.ready_seconds > 0)
+        {
+            self.kubernetes.evicted.clear();
+        }
         self.settle_now();
         while outcome.is_ok()
             && let Some(step) = run.next()

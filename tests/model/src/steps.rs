@@ -169,7 +169,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
 
         // Removal
         Action::DrainNode(it) => api(steps![
-            If(AwaitsEvicted(it.ready_seconds), steps![Work(100, 10_000), ForgetEvicted]),
+            If(AwaitsEvicted(it.ready_seconds), steps![Work(100, 10_000), ForgetEvicted, PostponeDrain]),
             Cordon(&it.name), Work(100, 5_000), Await(PodsCanEnd(&it.name)), EvictPods(&it.name),
         ]),
         Action::TransferLeadership(it) => steps![

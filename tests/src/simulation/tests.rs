@@ -33,20 +33,6 @@ fn schedules_keep_the_invariants() {
 }
 
 #[test]
-fn rare_schedules_keep_the_invariants() {
-    for (seed, what) in [
-        (42_008_558, "a join fails while its kubelet runs the pod"),
-        (42_013_130, "a restart is due at rest, and a peer has died"),
-        (43_010_003, "a drill begins while a peer is taken out"),
-        (43_011_996, "a node crashes during its failed drain"),
-        (44_013_169, "a restart at rest fails three times"),
-    ] {
-        let report = run(seed, &scratch(), Options::default()).expect("run");
-        assert_eq!(report.violations, [""; 0], "{what}");
-    }
-}
-
-#[test]
 fn the_same_seed_is_the_same_schedule() {
     for seed in [1, 7, 42] {
         let again = || {

@@ -122,6 +122,7 @@ pub fn drain_node() -> Case {
 
 pub fn uncordon_node() -> Case {
     let order = UncordonNode {
+        after_removal: true,
         name: NODE.into(),
         only_temporary: false,
     };

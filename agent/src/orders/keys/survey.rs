@@ -52,7 +52,9 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
         let mut all: Vec<Pod> = api.list("/api/v1/pods").await?;
         all.sort_by(|a, b| a.spec.node_name.cmp(&b.spec.node_name));
         let nodes = all.chunk_by(|a, b| a.spec.node_name == b.spec.node_name);
-        let nodes = Vec::from_iter(nodes.map(|pods| key_users::of_node(pods, i64::MAX)));
+        let nodes = Vec::from_iter(
+            nodes.map(|pods| key_users::of_node(pods, i64::MAX, key_users::Spare::Immovable)),
+        );
         let name = |pod: &&Pod| pod.metadata.qualified_name();
         warn(
             nodes.iter().flat_map(|node| &node.kept).map(name).collect(),

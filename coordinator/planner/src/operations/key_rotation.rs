@@ -82,11 +82,19 @@ pub fn following(rotation: &KeyRotation, desired: &DesiredState, now: Time) -> K
 /// Whether the node has yet to be drained before its DaemonSets restart. Its pods restart in place if they have nowhere to go, or if it
 /// catches up: they may not be able to stop until its network and storage plugins have the new keys.
 pub fn needs_drain(rotation: &KeyRotation, cx: Inputs<'_>, node: &NodeName) -> bool {
-    let mut others = rotation.nodes.iter().filter(|other| *other != node);
+    // The reports may still show the cordon of the last drain. It was the rotation's own, because a cordoned node is not drained.
+    let last = rotation
+        .drained
+        .as_ref()
+        .and_then(|last| cx.desired.node(last));
+    let mut workers =
+        outage::schedulable_workers(cx).chain(last.filter(|last| outage::is_live_worker(cx, last)));
+    let has_begun = cx.facts.failure(StepKind::Drain, node).is_some();
     rotation.part == Some(KeyPart::Pods)
         && rotation.stage != KeyStage::CatchUp
         && rotation.drained.as_ref() != Some(node)
-        && others.any(|other| cx.desired.node(other).is_some_and(|other| other.worker))
+        && (has_begun || !cx.facts.cordoned.contains(node))
+        && workers.any(|other| other.name != *node && rotation.nodes.contains(&other.name))
         && can_drain(cx)
 }
 

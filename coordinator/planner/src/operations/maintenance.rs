@@ -16,15 +16,12 @@ use crate::model::MaintenanceStage::{
 use crate::model::{
     Advance, Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs, MaintainedNode,
     Maintenance, MaintenanceStage, NodeMaintenance, NodeName, Outcome, PendingPatch, Step,
-    StepKind, StoragePurpose, StorageVerdict, WaitReason,
+    StepKind, StoragePurpose, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Backend, Batch, NodeState, Rollout, attempt};
 use crate::safety::{self, outage::Outage};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// How long a drained node waits for the storage check. The storage may need the evicted pods to recover.
-const DRAINED_STORAGE_WAIT_MS: u64 = 300_000;
 
 impl Operation for NodeMaintenance {
     fn next(&self, cx: Inputs<'_>) -> Decision {
@@ -140,19 +137,11 @@ pub fn refused_after_drain<'a>(
     maintenance: &NodeMaintenance,
     facts: &'a Facts,
 ) -> Option<(&'a NodeName, &'a str)> {
-    let check = facts
-        .storage
-        .as_ref()
-        .filter(|_| !maintenance.without_storage)?;
-    let (StorageVerdict::Refused(reason) | StorageVerdict::Unanswered(reason)) = &check.verdict
-    else {
-        return None;
-    };
-    let waits = maintenance.is_away(&check.node)
-        && maintenance.node(&check.node)?.stage < Rebooting
-        && !facts.busy(&check.node);
-    (waits && check.at.since(check.since) >= DRAINED_STORAGE_WAIT_MS)
-        .then_some((&check.node, reason))
+    let (node, reason) = safety::storage::lasting_refusal(facts)?;
+    let waits = !maintenance.without_storage
+        && maintenance.is_away(node)
+        && maintenance.node(node)?.stage < Rebooting;
+    waits.then_some((node, reason))
 }
 
 /// Whether the node has pods to move, and a control plane besides itself to move them.

@@ -77,14 +77,19 @@ pub fn is_down(cx: Inputs<'_>, node: &DesiredNode) -> bool {
 
 /// The workers that can take the pods of a drained node.
 pub fn schedulable_workers(cx: Inputs<'_>) -> impl Iterator<Item = &DesiredNode> {
-    cx.desired.nodes.iter().filter(move |node| {
-        let (name, known) = (&node.name, cx.facts.node(&node.name));
-        node.worker
-            && (known.connected || cx.facts.runs_without_agent(name))
-            && !known.node_ready.is(&false)
-            && !cx.facts.cordoned.contains(name)
-            && !cx.facts.out_of_service.contains_key(name)
-    })
+    cx.desired
+        .nodes
+        .iter()
+        .filter(move |node| is_live_worker(cx, node) && !cx.facts.cordoned.contains(&node.name))
+}
+
+/// Whether the node takes pods unless it is cordoned.
+pub fn is_live_worker(cx: Inputs<'_>, node: &DesiredNode) -> bool {
+    let (name, known) = (&node.name, cx.facts.node(&node.name));
+    node.worker
+        && (known.connected || cx.facts.runs_without_agent(name))
+        && !known.node_ready.is(&false)
+        && !cx.facts.out_of_service.contains_key(name)
 }
 
 /// What the node is the last of. Only an operator may reboot such a node, because it may not come back.

@@ -13,6 +13,8 @@ use crate::model::{
 const APPROVAL_VALID_MS: u64 = 30_000;
 /// The delay before a failed check is repeated. Storage takes minutes to heal.
 const RECHECK_AFTER_MS: u64 = 10_000;
+/// How long a drained node waits for the check. The storage may need the evicted pods to recover.
+const DRAINED_WAIT_MS: u64 = 300_000;
 
 /// What must happen before `node` may be taken down: running the check, or waiting for it. `None` if it may be taken down now.
 pub fn check(cx: Inputs<'_>, node: &NodeName, purpose: StoragePurpose) -> Option<Decision> {
@@ -66,6 +68,17 @@ pub fn check(cx: Inputs<'_>, node: &NodeName, purpose: StoragePurpose) -> Option
         None => decision.waits = vec![WaitReason::NoHealthyMember],
     }
     Some(decision)
+}
+
+/// The idle node that the check has held up for longer than a drained one may wait, and the check's reason.
+pub fn lasting_refusal(facts: &Facts) -> Option<(&NodeName, &str)> {
+    let check = facts.storage.as_ref()?;
+    let (StorageVerdict::Refused(reason) | StorageVerdict::Unanswered(reason)) = &check.verdict
+    else {
+        return None;
+    };
+    (!facts.busy(&check.node) && check.at.since(check.since) >= DRAINED_WAIT_MS)
+        .then_some((&check.node, reason.as_str()))
 }
 
 /// The step that cleans up after checks.

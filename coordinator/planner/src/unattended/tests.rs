@@ -95,3 +95,17 @@ fn a_patch_needs_a_whole_cluster_and_spares_the_only_coordinator() {
     due.failed_patch = names(&["n1"]);
     assert_eq!(agenda(&facts, &due), held(Hold::FailedPatch(name("n1"))));
 }
+
+#[test]
+fn an_operation_only_delays_a_kubelets_renewal() {
+    let after = |ms| {
+        let mut due = backlog(&[Work::KubeletRenewal], ms);
+        due.operation_runs = true;
+        choose(inputs(&healthy(3), &kubeadm(3), LATER), &due)
+    };
+    assert_eq!(
+        after(PATIENCE_MS - 1).postponed[&Work::KubeletRenewal],
+        Hold::GivesWay(1)
+    );
+    assert_eq!(kinds(&after(PATIENCE_MS).steps), [StepKind::Repair]);
+}

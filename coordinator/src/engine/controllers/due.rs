@@ -13,10 +13,7 @@ use quorate_proto::cure::NOSPACE;
 use quorate_proto::v1::Cure;
 use std::collections::BTreeMap;
 
-const CURES: [(Work, Cure); 2] = [
-    (Work::KubeletRenewal, Cure::RenewKubeletCertificates),
-    (Work::Defragmentation, Cure::Defragment),
-];
+const CURES: [Cure; 2] = [Cure::RenewKubeletCertificates, Cure::Defragment];
 
 /// With the earlier attempts on each.
 type Nodes = BTreeMap<NodeName, Vec<Time>>;
@@ -30,6 +27,12 @@ pub fn work(shared: &Shared, view: &View, round: &Round) -> BTreeMap<Work, Nodes
         (Work::CephCleanup, facts.untidy_ceph.is_some()),
     ];
     let mut due = BTreeMap::from([(Work::Renewal, to_renew(view))]);
+    if record.formation.is_formed() {
+        due.insert(
+            Work::KubeletRenewal,
+            to_cure(view, Cure::RenewKubeletCertificates),
+        );
+    }
     if view.operation.is_none() {
         of_cluster.extend([
             (
@@ -51,7 +54,7 @@ pub fn work(shared: &Shared, view: &View, round: &Round) -> BTreeMap<Work, Nodes
             due.insert(Work::Reboot, untried(round.dead.to_reboot()));
         }
         if record.formation.is_formed() {
-            due.extend(CURES.map(|(work, cure)| (work, to_cure(view, cure))));
+            due.insert(Work::Defragmentation, to_cure(view, Cure::Defragment));
             due.insert(Work::Patch, to_patch(view));
         }
     }
@@ -167,7 +170,7 @@ fn to_cure(view: &View, cure: Cure) -> Nodes {
 pub fn without_cured(view: &View) -> UpkeepRecord {
     let mut upkeep = view.record.upkeep.clone();
     upkeep.attempts.retain(|node, attempts| {
-        for (_, cure) in CURES {
+        for cure in CURES {
             if has_symptom(view, &NodeName(node.clone()), cure) == Some(false) {
                 attempts.remove(&cure.to_string());
             }

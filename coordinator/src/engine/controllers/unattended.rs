@@ -81,6 +81,18 @@ impl Unattended {
                 self.seen.remove(&Work::CephCleanup);
             }
             dispatch::start(cx, view, &Vec::from_iter(&agenda.steps)).await?;
+            if let Some(step) = agenda
+                .steps
+                .iter()
+                .find(|step| step.kind() == StepKind::Repair)
+            {
+                let (cure, node) = (Cure::RenewKubeletCertificates, &step.subject().0);
+                let mut record = ClusterRecord::clone(&view.record);
+                count_attempt(&mut record, cure, node, view.now);
+                let detail = format!("{}: {cure} on {node}", record.name);
+                cx.commit(view.update(&record).audit(COORDINATOR, "cure", detail))
+                    .await?;
+            }
             return Ok(true);
         }
         let upkeep = (!view.is_busy()).then(|| due::without_cured(view));
@@ -209,6 +221,11 @@ impl Unattended {
     }
 }
 
+fn count_attempt(record: &mut ClusterRecord, cure: Cure, node: &str, now: Time) {
+    let attempts = record.upkeep.attempts.entry(node.to_owned()).or_default();
+    attempts.entry(cure.to_string()).or_default().push(now.0);
+}
+
 async fn cure(
     admission: &Admission<'_>,
     view: &View,
@@ -220,11 +237,7 @@ async fn cure(
         repair::admit::Cures::new(),
     );
     for NodeName(node) in nodes {
-        let attempts = record.upkeep.attempts.entry(node.clone()).or_default();
-        attempts
-            .entry(cure.to_string())
-            .or_default()
-            .push(view.now.0);
+        count_attempt(&mut record, cure, &node, view.now);
         cures.insert((cure, node), Vec::new());
     }
     let seen = (&view.facts, &*view.desired);

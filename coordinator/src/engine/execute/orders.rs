@@ -296,6 +296,7 @@ impl<'a> OrderBuilder<'a> {
             Step::Uncordon { node, .. } => Action::UncordonNode(UncordonNode {
                 name: name(node),
                 only_temporary: !self.maintains(Maintenance::Uncordon),
+                after_removal: self.record.update.unremoved.contains(&node.0),
             }),
             Step::Reboot { node } => {
                 let maintained = self.record.active.maintenance()?.node(node)?;
@@ -308,11 +309,20 @@ impl<'a> OrderBuilder<'a> {
             Step::InstallPatches { .. } => Action::PatchNode(PatchNode {
                 download_only: false,
             }),
-            Step::Repair { node, .. } => {
-                let part = self.record.active.repair()?.parts.first()?;
+            Step::Repair { node, signer } => {
+                let part = self
+                    .record
+                    .active
+                    .repair()
+                    .and_then(|repair| repair.parts.first());
+                // Only a kubelet's renewal has a signer. It also runs beside other operations, and needs no findings.
+                let (cure, checks) = match signer {
+                    Some(_) => (Cure::RenewKubeletCertificates, Vec::new()),
+                    None => (cures::wire(part?.cure), part?.nodes.get(node)?.clone()),
+                };
                 Action::Repair(Repair {
-                    cure: cures::wire(part.cure).to_string(),
-                    checks: part.nodes.get(node)?.clone(),
+                    cure: cure.to_string(),
+                    checks,
                 })
             }
             Step::DiscardMember { node } => Action::DiscardMember(DiscardMember {

@@ -246,11 +246,12 @@ fn fetch(
     let (cluster, operation) = (cx.cluster.clone(), cx.operation.clone());
     cx.shared.spawn(async move {
         let acquired = tokio::time::timeout(PERMIT_TIMEOUT, semaphore.acquire_many(permits)).await;
-        let answers =
-            match acquired.is_ok() && running_operation(&shared, &cluster) == Some(operation) {
-                true => ask.await,
-                false => Vec::new(),
-            };
+        let is_wanted = steps.iter().all(needs_no_operation)
+            || running_operation(&shared, &cluster) == Some(operation);
+        let answers = match acquired.is_ok() && is_wanted {
+            true => ask.await,
+            false => Vec::new(),
+        };
         let mut answers = answers.into_iter();
         let fetched = steps.into_iter().map(|it| (it, answers.next())).collect();
         let _ = inbox.send(LoopEvent::Fetched(fetched)).await;
@@ -266,9 +267,10 @@ pub async fn send_orders(cx: &mut LoopState, mut fetched: Vec<Fetched>) -> Resul
     let nodes: BTreeSet<&NodeName> = fetched.iter().map(|(step, _)| step.nodes().1).collect();
     cx.fetching.retain(|run| !nodes.contains(&run.subject));
     // Start nothing if the operation was cancelled meanwhile.
-    let Some(view) = cx.observe()?.filter(|view| view.may_start_steps()) else {
+    let Some(view) = cx.observe()?.filter(|view| view.cancelled_by().is_none()) else {
         return Ok(());
     };
+    fetched.retain(|(step, _)| view.may_start_steps() || needs_no_operation(step));
     let duplicates = DuplicateMachines::among(&view.agents);
     for batch in fetched.chunks_mut(ORDER_BATCH) {
         send_batch(cx, &view, &duplicates, batch).await?;
@@ -314,6 +316,17 @@ async fn send_batch(
         delivery::send(cx, &record.on, &record.order, sealed);
     }
     Ok(())
+}
+
+/// A kubelet's renewal also runs while a failed operation waits to be resumed.
+fn needs_no_operation(step: &Step) -> bool {
+    matches!(
+        step,
+        Step::Repair {
+            signer: Some(_),
+            ..
+        }
+    )
 }
 
 /// The running operation, unless it was cancelled.

@@ -97,3 +97,14 @@ pub async fn check_before_stop(
         }
     }
 }
+
+/// The error of an operation that gives up on a drained node.
+pub fn refused_after_drain(node: &NodeName, reason: &str) -> Problem {
+    let what = format!(
+        "the storage check has not passed since {node} was drained, so the node returns to service"
+    );
+    Problem::new(Code::OperationFailed, what)
+                .at(&node.0)
+                .because(reason)
+                .next("repair the storage and run the command again; if the drain itself fails the check, add --without-storage-check")
+}

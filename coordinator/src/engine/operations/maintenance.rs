@@ -8,7 +8,7 @@ mod tests;
 
 use super::operation::{Effect, OnFailure, Operation, finish_if_complete};
 use super::refusals::busy;
-use crate::engine::execute::{LoopState, completion};
+use crate::engine::execute::{LoopState, completion, storage};
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{
@@ -16,7 +16,7 @@ use quorate_planner::model::{
     StepKind,
 };
 use quorate_planner::operations::maintenance::refused_after_drain;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::Problem;
 
 #[tonic::async_trait]
 impl Operation for NodeMaintenance {
@@ -66,13 +66,7 @@ impl Operation for NodeMaintenance {
         {
             let mut record = view.record.idle();
             record.update.cordoned.insert(node.0.clone());
-            let what = format!(
-                "the storage check has not passed since {node} was drained, so the node returns to service"
-            );
-            let problem = Problem::new(Code::OperationFailed, what)
-                .at(&node.0)
-                .because(reason)
-                .next("repair the storage and run the command again; if the drain itself fails the check, add --without-storage-check");
+            let problem = storage::refused_after_drain(node, reason);
             completion::end(cx, view, record, Some(problem)).await?;
             return Ok(Effect::Changed);
         }

@@ -12,10 +12,11 @@ mod tests;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use super::refusals::busy;
-use crate::engine::execute::LoopState;
+use crate::engine::execute::{LoopState, completion, storage};
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
 use quorate_planner::model::{ActiveOperation, Decision, Removal, StepKind};
+use quorate_planner::safety::storage::lasting_refusal;
 use quorate_proto::v1::Problem;
 
 #[tonic::async_trait]
@@ -64,6 +65,21 @@ impl Operation for Removal {
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {
+        let waits = self.drained && !self.dead && !self.without_storage;
+        if waits
+            && view.operation.is_some()
+            && view.membership_lock.is_none()
+            && advance::can_stay(view, self)
+            && let Some((node, reason)) = lasting_refusal(&view.facts)
+            && *node == self.node
+        {
+            let mut record = view.record.idle();
+            record.update.cordoned.insert(node.0.clone());
+            record.update.unremoved.insert(node.0.clone());
+            let problem = storage::refused_after_drain(node, reason);
+            completion::end(cx, view, record, Some(problem)).await?;
+            return Ok(Effect::Changed);
+        }
         advance::advance(cx, view, self, decision).await
     }
 

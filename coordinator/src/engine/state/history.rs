@@ -321,7 +321,8 @@ fn shorten(text: &mut String, bytes: usize) {
 
 /// Whether a failure only means that the step is to be repeated.
 pub fn is_not_ready(step: StepKind, problem: &Problem) -> bool {
-    step == StepKind::PromoteMember && NOT_READY_CODES.iter().any(|it| problem.code == *it)
+    (step == StepKind::PromoteMember && NOT_READY_CODES.iter().any(|it| problem.code == *it))
+        || (step == StepKind::Drain && problem.code == Code::DrainPostponed)
 }
 
 /// Adds the deletion of the oldest finished operations to `transaction`, if there are too many.

@@ -45,6 +45,9 @@ pub struct UpdateRecord {
     pub drains: BTreeSet<String>,
     /// The nodes that a drain was ordered for, until they are uncordoned. Other operations that fail leave theirs here too.
     pub cordoned: BTreeSet<String>,
+    /// Those of them whose cordon is from a removal that has given up.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unremoved: BTreeSet<String>,
     /// Those of them whose drain has succeeded.
     pub drained: BTreeSet<String>,
     /// The nodes that may run either state, from the order of an update until it has succeeded or was rolled back.

@@ -223,6 +223,7 @@ pub fn after_step(record: &mut ClusterRecord, done: &OrderRecord) {
         (StepKind::Drain, _) => drop(update.drained.insert(node.clone())),
         (StepKind::Uncordon, _) => {
             update.cordoned.remove(node);
+            update.unremoved.remove(node);
             update.drained.remove(node);
         }
         (StepKind::UpdateCluster, _) => {

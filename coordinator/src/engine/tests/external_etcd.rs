@@ -1,7 +1,7 @@
 //! A kubeadm cluster whose etcd runs on nodes of its own.
 
 use super::*;
-use quorate_planner::model::Formation;
+use quorate_planner::model::{DesiredState, Facts, Formation, NodeName, Time};
 use quorate_proto::v1::{CreateSnapshotRequest, RecoveryRequest, RotateEndpointRequest};
 
 const HOSTS: [&str; 8] = ["n1", "n2", "n3", "n4", "n5", "n6", "n7", "lb"];
@@ -249,4 +249,49 @@ async fn topologies_that_make_no_sense_are_refused() {
             refusal,
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_that_keeps_failing_is_tried_again_between_operations() {
+    let (world, _, engine) = formed().await;
+    power_off(&world, &["n1"]).await;
+    for node in CONTROL_PLANES {
+        edit_node(&world, node, |node| node.refuses = Some("set-etcd-servers"));
+    }
+    end(&engine, &begin_removal(&engine, dead(removal("n1"))).await).await;
+    sleep_secs(120).await;
+    let received = world.state().received.clone();
+    assert!(
+        received
+            .iter()
+            .filter(|(_, kind)| kind == "set-etcd-servers")
+            .count()
+            >= 3
+    );
+    for node in CONTROL_PLANES {
+        edit_node(&world, node, |node| node.refuses = None);
+    }
+    world.state().done.clear();
+    sleep_secs(420).await;
+    assert_eq!(count_orders(&world, "set-etcd-servers"), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_restart_between_operations_counts_on_a_silent_peer() {
+    let (world, store) = (World::new(&HOSTS), Arc::new(Store::in_memory()));
+    let (sender, is_ready) = tokio::sync::watch::channel(false);
+    let decide = move |facts: &Facts, desired: &DesiredState, now: Time| {
+        sender.send_replace(facts.node(&NodeName("n5".into())).api_ready.is(&true));
+        quorate_planner::round::next(facts, desired, now)
+    };
+    let engine = start_with(&world, &store, Arc::new(decide));
+    converge(&engine, file_with(&THREE, &CONTROL_PLANES)).await;
+    sleep_secs(60).await;
+    assert!(*is_ready.borrow());
+    edit_node(&world, "n5", |node| node.lingers = true);
+    set_alive(&world, &["n5"], false);
+    sleep_secs(8).await;
+    engine.shared.wake("c");
+    sleep_secs(1).await;
+    assert!(!*is_ready.borrow());
 }

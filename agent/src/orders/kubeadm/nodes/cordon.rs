@@ -41,7 +41,11 @@ pub async fn uncordon(context: &Context, order: &UncordonNode) -> Done {
         true => Change::Undo(Purpose::Temporary),
         false => Change::Uncordon,
     };
-    apply(&mut Api::new(&context.paths)?, &order.name, change).await?;
+    let mut api = Api::new(&context.paths)?;
+    apply(&mut api, &order.name, change).await?;
+    if order.after_removal {
+        apply(&mut api, &order.name, Change::Undo(Purpose::Removal)).await?;
+    }
     Ok(Outcome::done())
 }
 

@@ -28,8 +28,10 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
     ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
     let is_rollout = order.ready_seconds > 0;
-    if is_rollout {
-        evicted::wait(context, &mut api, order.ready_seconds).await;
+    // What allowed the drain may no longer hold after a wait.
+    if is_rollout && evicted::wait(context, &mut api, order.ready_seconds).await? {
+        let what = "the drain has waited for evicted pods, and is decided again";
+        return Err(Problem::new(Code::DrainPostponed, what).at(&order.name));
     }
     let Some(node) = api.get::<Node>(&nodes::node_path(&order.name)).await? else {
         context.say(format!("node {} not found", order.name));

@@ -60,8 +60,9 @@ pub async fn record(api: &mut Api, node: &str) -> Result<(), Problem> {
     api.update(&path(), add).await.map(drop)
 }
 
-/// Waits for the pods of the nodes that are back in service. A pod that never starts must not stop all maintenance, so this cannot fail.
-pub async fn wait(context: &Context, api: &mut Api, seconds: u32) {
+/// Waits for the pods of the nodes that are back in service. A pod that never starts must not stop all maintenance, so it is forgotten in the end.
+/// Returns whether it had to wait.
+pub async fn wait(context: &Context, api: &mut Api, seconds: u32) -> Result<bool, Problem> {
     let seconds =
         u64::from(seconds).min(context.time_left().as_secs().saturating_sub(MARGIN_SECONDS));
     let deadline = Instant::now() + Duration::from_secs(seconds);
@@ -69,15 +70,16 @@ pub async fn wait(context: &Context, api: &mut Api, seconds: u32) {
     loop {
         let is_last = Instant::now() >= deadline;
         let reason = match first_starting(api, is_last).await {
-            Ok(None) => return,
+            Ok(None) => return Ok(!said.is_empty()),
             Ok(Some(pod)) => format!("pod {pod} is not ready"),
+            Err(problem) if is_last => return Err(problem),
             Err(problem) => problem.what,
         };
         if is_last {
             context.say(format!(
                 "{WARNING}no longer waiting for the evicted pods after {seconds} s: {reason}"
             ));
-            return;
+            return Ok(true);
         }
         if reason != said {
             context.say(format!("waiting for the evicted pods: {reason}"));

@@ -9,7 +9,7 @@ use super::evicted;
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::evictions::{is_daemon, restarter, serves};
-use crate::kube::key_users::{self, is_old};
+use crate::kube::key_users::{self, Spare, is_old};
 use crate::kube::objects::nodes::pods_path;
 use crate::kube::types::{ConditionStatus, ConditionType, Pod};
 use crate::kubeadm::ownership;
@@ -46,10 +46,14 @@ pub async fn run(context: &Context, order: &RestartPods) -> Done {
     ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
     let pods: Vec<Pod> = api.list(&pods_path(&order.node)).await?;
-    let users = key_users::of_node(&pods, order.before_unix);
+    let spare = match order.keep_mounts {
+        true => Spare::All,
+        false => Spare::Unmanaged,
+    };
+    let users = key_users::of_node(&pods, order.before_unix, spare);
     for plugin in &users.kept_plugins {
         let name = plugin.metadata.qualified_name();
-        context.say(format!("{WARNING}pod {name} is not restarted, because it may serve the volume of a pod that stays"));
+        context.say(format!("{WARNING}pod {name} is not restarted, because it may serve the volume of a running pod; to give it the new keys, stop the pods with volumes on its node, then delete it"));
     }
     let restart = Restart {
         node: &order.node,
@@ -60,7 +64,11 @@ pub async fn run(context: &Context, order: &RestartPods) -> Done {
     let daemons = restart.all(context, &mut api, &users.daemons).await;
     cordon::apply(&mut api, &order.node, Change::Undo(Purpose::Temporary)).await?;
     daemons?;
-    evicted::wait(context, &mut api, order.ready_seconds).await;
+    if let Err(problem) = evicted::wait(context, &mut api, order.ready_seconds).await {
+        context.say(format!(
+            "{WARNING}cannot wait for the evicted pods: {problem}"
+        ));
+    }
     restart.all(context, &mut api, &users.workloads).await?;
     Ok(Outcome::done())
 }
@@ -68,7 +76,7 @@ pub async fn run(context: &Context, order: &RestartPods) -> Done {
 /// Moves the pods off a cordoned node.
 pub async fn drain(context: &Context, api: &mut Api, order: &DrainNode) -> Result<(), Problem> {
     let pods: Vec<Pod> = api.list(&pods_path(&order.name)).await?;
-    let mut workloads = key_users::of_node(&pods, order.before_unix).workloads;
+    let mut workloads = key_users::of_node(&pods, order.before_unix, Spare::Immovable).workloads;
     workloads.retain(|pod| !is_daemon(pod));
     let restart = Restart {
         node: &order.name,

@@ -17,6 +17,7 @@ pub fn action(rotation: &KeyRotation, part: KeyPart, node: &DesiredNode) -> Opti
             node: node.name.0.clone(),
             before_unix: pods_before(rotation)?,
             ready_seconds: EVICTED_READY_SECONDS,
+            keep_mounts: rotation.stage != KeyStage::CatchUp,
         }),
         KeyPart::Tokens => return None,
     })

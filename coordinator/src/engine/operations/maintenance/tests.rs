@@ -230,3 +230,52 @@ async fn no_node_goes_down_outside_the_window() {
         ["n2", "n3", "n4"]
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_removal_also_gives_up_if_the_storage_check_keeps_refusing_after_the_drain() {
+    let file = three_machines() + "storage: {check: {command: [/bin/storage-ok]}}\n";
+    let (world, store, engine) = bootstrap(World::new(&FOUR), file).await;
+    let operation = begin_removal(&engine, removal("n2")).await;
+    until("it is drained", || is_cordoned(&world, "n2")).await;
+    world.state().storage = Some("1 of 3 copies".to_owned());
+    let engine = restart(&world, &store, &engine, &FOUR).await;
+    sleep_secs(280).await;
+    assert!(is_cordoned(&world, "n2"));
+    sleep_secs(90).await;
+    assert_eq!(
+        ends(&engine, &operation, "failed").await.cause,
+        "1 of 3 copies"
+    );
+    assert!(!is_cordoned(&world, "n2") && count_orders(&world, "stop-serving") == 0);
+    assert!(world.state().deliveries.iter().any(|(order, _)| matches!(&order.action, Some(Action::UncordonNode(uncordon)) if uncordon.after_removal)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_crashes_during_its_failed_drain_is_uncordoned() {
+    let (world, _, engine) = bootstrap(World::new(&FOUR), three_machines()).await;
+    for node in FOUR {
+        edit_node(&world, node, |node| node.refuses = Some("drain-node"));
+    }
+    let started = engine
+        .maintain_nodes(WHO, request(MaintenanceAction::Reboot, &["n4"]))
+        .await;
+    until("the drain is ordered", || {
+        world
+            .state()
+            .deliveries
+            .iter()
+            .any(|(order, _)| matches!(order.action, Some(Action::DrainNode(_))))
+    })
+    .await;
+    world
+        .state()
+        .kubernetes
+        .nodes
+        .get_mut("n4")
+        .expect("a Node")
+        .node
+        .unschedulable = true;
+    edit_node(&world, "n4", |node| node.boots += 1);
+    done(&engine, &started.expect("admitted").operation).await;
+    assert!(!is_cordoned(&world, "n4") && count_orders(&world, "reboot") == 0);
+}

@@ -37,6 +37,7 @@ async fn a_node_is_drained_before_its_daemon_sets_restart_if_its_pods_can_move()
                 assert!(drain.temporary && drain.before_unix > 0, "{drain:?}");
                 orders.push(format!("drain {}", drain.name));
             } else if let Some(Action::RestartPods(restart)) = &order.action {
+                assert!(restart.keep_mounts);
                 orders.push(restart.node.clone());
             }
         }
@@ -60,4 +61,21 @@ async fn a_rotation_that_fails_after_a_drain_uncordons_the_node_and_drains_it_ag
     edit_node(&world, "n1", |node| node.refuses = None);
     rotate(&engine, Begin, &[]).await;
     assert_eq!(count_orders(&world, "drain-node"), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_is_not_drained_if_the_only_other_one_is_cordoned() {
+    let (world, _, engine) = formed(stacked(1, 2, "")).await;
+    world
+        .state()
+        .kubernetes
+        .nodes
+        .get_mut("n3")
+        .expect("a Node")
+        .node
+        .unschedulable = true;
+    sleep_secs(60).await;
+    rotate(&engine, Begin, &[]).await;
+    assert_eq!(count_orders(&world, "drain-node"), 1, "only n1");
+    assert_eq!(count_orders(&world, "restart-pods"), 3);
 }
