@@ -14,6 +14,8 @@ spec:
         - name: web
           image: lab.example/busybox:1
           command: [sh, -c, 'hostname > /dev/shm/index.html; exec httpd -f -p 8000 -h /dev/shm']
+          # Without a request, a pod gets no CPU for seconds while the machine is busy.
+          resources: {requests: {cpu: 200m}}
           readinessProbe: {httpGet: {port: 8000}, periodSeconds: 3}
           lifecycle: {preStop: {sleep: {seconds: 4}}}
 ---
@@ -44,6 +46,7 @@ spec:
         - name: writer
           image: lab.example/busybox:1
           env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
+          resources: {requests: {cpu: 100m}}
           volumeMounts: [{name: data, mountPath: /data}]
           command:
             - sh

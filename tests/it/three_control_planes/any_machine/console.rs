@@ -97,7 +97,8 @@ fn add_worker(fleet: &Fleet, browser: &Browser, host: &Host) -> Result<()> {
         ],
     )?;
     browser.click("Nodes")?;
-    browser.shows("[role=status]", "4 connected", SOON)?;
+    // Each coordinator has a second agent for its etcd member.
+    browser.shows("[role=status]", "7 connected", SOON)?;
     browser.fill("name", "W")?;
     browser.shows("[role=status]", "1 connected", SOON)?;
     browser.click(host.name())?;
