@@ -43,7 +43,12 @@ pub fn without_the_api(fleet: &Fleet) -> Result<()> {
     })?;
 
     let output = fleet.quorate_output(
-        &["support-bundle", "-f", "/root/bundle.tar.gz"],
+        &[
+            "support-bundle",
+            "--cluster=prod",
+            "-f",
+            "/root/bundle.tar.gz",
+        ],
         Duration::from_secs(120),
     )?;
     println!("{}{}", output.stdout, output.stderr);
