@@ -297,6 +297,7 @@ fn reset_cluster(mut cluster: ClusterRecord) -> ClusterRecord {
         operation: None,
         update: cluster.update.restarted(),
         dirty: Default::default(),
+        survivors: Default::default(),
         ..cluster
     }
 }

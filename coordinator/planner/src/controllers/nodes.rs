@@ -9,6 +9,9 @@ use crate::model::{
 };
 use std::collections::BTreeSet;
 
+/// Fewer than the step's own limit, at which the node would fail and get no reset.
+const DISCARD_ATTEMPTS: u32 = 2;
+
 pub fn steps(cx: Inputs<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step> {
     let Inputs { facts, desired, .. } = cx;
     let shared = Shared {
@@ -115,7 +118,7 @@ fn node_step(
         return balancer_step().filter(|_| desired.removal().is_some_and(|it| !it.reset));
     }
     if facts.dirty.contains(name) {
-        return (!facts.is_clean(name)).then(|| Step::Reset { node: name.clone() });
+        return (!facts.is_clean(name)).then(|| cleanup_step(facts, desired, node));
     }
     // The node was unreachable when the cluster was started.
     if markers.stopped {
@@ -154,6 +157,23 @@ fn node_step(
         });
     }
     None
+}
+
+/// A reset ends the node's pods, so a control plane that has survived a recovery gives up only its etcd data if it can.
+fn cleanup_step(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Step {
+    let name = node.name.clone();
+    let failure = facts.failure(StepKind::DiscardMember, &name);
+    let keeps_pods = facts.survivors.contains(&name)
+        && desired.runs_static_pods(node)
+        && facts
+            .node(&name)
+            .is_marked(|markers| markers.finished && !markers.stopped)
+        && facts.is_able(&name, Capability::Rejoin)
+        && failure.is_none_or(|failure| failure.attempts < DISCARD_ATTEMPTS);
+    match keeps_pods {
+        true => Step::DiscardMember { node: name },
+        false => Step::Reset { node: name },
+    }
 }
 
 /// Whether the node is in service, although it may not count as joined, for example while its load balancer's backends change. Only an

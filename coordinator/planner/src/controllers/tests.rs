@@ -257,3 +257,29 @@ fn add_ons_move_to_another_control_plane_only_once_the_first_is_unreachable() {
         [Step::ApplyManifests { via }]
     );
 }
+
+#[test]
+fn a_survivor_of_a_recovery_is_reset_only_if_it_cannot_rejoin_as_it_is() {
+    let step = |desired: DesiredState, change: fn(&mut Facts)| {
+        let mut facts = healthy(1);
+        facts.nodes.insert(name("n2"), member_node(false));
+        (facts.dirty, facts.survivors) = (names(&["n2"]), names(&["n2"]));
+        change(&mut facts);
+        let steps = controller_steps(&facts, &desired, NOW);
+        steps
+            .iter()
+            .find(|step| step.subject().0 == "n2")
+            .map(Step::kind)
+    };
+    assert_eq!(step(kubeadm(2), |_| ()), Some(StepKind::DiscardMember));
+    assert_eq!(step(desired(2), |_| ()), Some(StepKind::Reset));
+    let obstacles: [fn(&mut Facts); 4] = [
+        |facts| facts.survivors.clear(),
+        |facts| markers_mut(node_mut(facts, "n2")).finished = false,
+        |facts| node_mut(facts, "n2").missing_capabilities = [Capability::Rejoin].into(),
+        |facts| fail(facts, "n2", StepKind::DiscardMember, MAX_ATTEMPTS - 1),
+    ];
+    for obstacle in obstacles {
+        assert_eq!(step(kubeadm(2), obstacle), Some(StepKind::Reset));
+    }
+}

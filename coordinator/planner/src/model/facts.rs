@@ -25,6 +25,8 @@ pub struct Facts {
     pub membership_lock: Option<MembershipChange>,
     /// Nodes that may hold stale state of this cluster. If they do, they are reset before any other step.
     pub dirty: BTreeSet<NodeName>,
+    /// The dirty nodes of which a recovery has outdated only the etcd data.
+    pub survivors: BTreeSet<NodeName>,
     /// The nodes of an adopted cluster whose agents have yet to record that. They are in service, whatever their markers say.
     pub unadopted: BTreeSet<NodeName>,
     pub running: IndexedVec<RunningStep>,

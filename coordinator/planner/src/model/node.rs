@@ -57,6 +57,8 @@ pub enum Capability {
     Storage,
     /// Drains a node for a key rotation, and leaves the pods alone that nothing would bring back.
     SelectiveDrain,
+    /// Joining recovered data, which may lack the Node object, without a reset.
+    Rejoin,
 }
 
 /// What a cluster runs. Decisions do not compare it, but ask what they mean, such as [`has_kubelet`](super::DesiredState::has_kubelet).

@@ -4,8 +4,8 @@
 //!   every other member is stopped or declared lost ─> the survivor forms a single-member cluster ─> complete
 //! ```
 //!
-//! The recovery holds the membership lock throughout, so that no member is added. Afterwards the other survivors are reset and join as
-//! new nodes.
+//! The recovery holds the membership lock throughout, so that no member is added. Afterwards the other survivors give up their etcd
+//! data and join again.
 
 #[cfg(test)]
 mod tests;

@@ -254,7 +254,6 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
         | Step::InstallPatches { .. }
         | Step::Repair { .. }
         | Step::RotateKeys { .. }
-        | Step::DiscardMember { .. }
         | Step::TaintNode { .. }
         | Step::UntaintNode { .. }
         | Step::StopNode { .. }
@@ -342,6 +341,15 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
         Step::ApproveServing { .. } => {
             if let Observed::Known(objects) = &mut facts.objects {
                 objects.serving_requests.clear();
+            }
+        }
+        Step::DiscardMember { node } => {
+            if facts.survivors.remove(node) {
+                facts.dirty.remove(node);
+                edit(facts, node, |_, markers| {
+                    markers.prepared = true;
+                    (markers.ca, markers.bootstrapped, markers.finished) = (false, false, false);
+                });
             }
         }
         Step::Reset { node } => {

@@ -35,7 +35,7 @@ impl Show for PlanRecoveryResponse {
         if !self.source.is_empty() {
             line("recover from", &[source]);
         }
-        line("reset and rejoin", &self.rejoin);
+        line("discard etcd data and rejoin", &self.rejoin);
         line("remove", &self.lost);
         Outline {
             heading,

@@ -56,7 +56,7 @@ async fn shows_the_age_of_the_snapshot() {
     output
         .err_has("restore snapshot: S1 from 2023-11-14T22:13:20Z, revision 800 (last known: 1000)")
         .err_has("recover from: n3\n")
-        .err_has("reset and rejoin: n1, n2")
+        .err_has("discard etcd data and rejoin: n1, n2")
         .err_has("restores c to its state at 2023-11-14T22:13:20Z. All later writes are lost.");
     assert_eq!(cli.world.state().restored, ["S1"]);
 }

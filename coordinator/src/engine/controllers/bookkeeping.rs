@@ -54,6 +54,7 @@ pub async fn record_nodes(cx: &LoopState, view: &View) -> Result<bool, Problem> 
     }
     let record = ClusterRecord {
         isolation: isolation.unwrap_or_else(|| before.isolation.clone()),
+        survivors: &before.survivors & &dirty,
         dirty,
         may_hold_data: may_hold,
         ..ClusterRecord::clone(before)

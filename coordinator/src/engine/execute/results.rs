@@ -246,7 +246,17 @@ fn succeeded(
             }
         }
         (StepKind::Reset, _) if changes.record(view).dirty.contains(subject) => {
-            changes.record_mut(view).dirty.remove(subject);
+            let record = changes.record_mut(view);
+            record.dirty.remove(subject);
+            record.survivors.remove(subject);
+            cx.failures.retain(|failure| {
+                failure.subject.0 != *subject || failure.kind != StepKind::DiscardMember
+            });
+        }
+        (StepKind::DiscardMember, _) if changes.record(view).survivors.contains(subject) => {
+            let record = changes.record_mut(view);
+            record.dirty.remove(subject);
+            record.survivors.remove(subject);
         }
         (StepKind::UntaintNode, _) => {
             let transaction = std::mem::take(&mut changes.transaction);

@@ -54,6 +54,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         bootstrap_node: sources.record.bootstrap_node.clone().map(NodeName),
         membership_lock: sources.membership_lock.clone(),
         dirty: names(&sources.record.dirty),
+        survivors: names(&sources.record.survivors),
         unadopted: sources.record.unadopted().cloned().map(NodeName).collect(),
         running: sources.running.clone().into(),
         failures: sources.failures.to_vec().into(),
@@ -222,6 +223,7 @@ const SINCE: &[(Capability, u32)] = &[
     (Capability::ClearNoout, 12),
     (Capability::Storage, 11),
     (Capability::SelectiveDrain, 12),
+    (Capability::Rejoin, 12),
 ];
 
 fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {

@@ -37,6 +37,9 @@ pub struct ClusterRecord {
     pub may_hold_data: BTreeSet<String>,
     /// Nodes that may hold leftovers of an abandoned join or of a former cluster. Those that do are reset before they are used again.
     pub dirty: BTreeSet<String>,
+    /// The dirty nodes of which a recovery has outdated only the etcd data. They may join again without a reset.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub survivors: BTreeSet<String>,
     /// The ID of the running [`OperationRecord`].
     pub operation: Option<String>,
     /// The state of the operation in progress. It can outlive its [`OperationRecord`], as that of a stopped cluster does.
@@ -88,6 +91,7 @@ impl ClusterRecord {
             spec,
             bootstrap_node: None,
             dirty: BTreeSet::new(),
+            survivors: BTreeSet::new(),
             operation: None,
             active: ActiveOperations::default(),
             endpoint: EndpointRecord::default(),

@@ -118,7 +118,7 @@ impl Worker {
             self.world.fault("order fails", action.kind());
             return Err(Problem::new(Code::ToolFailed, "a tool had a bad day").into());
         }
-        if let Action::Reset(_) = action {
+        if let Action::Reset(_) | Action::DiscardMember(_) = action {
             let state = &mut *self.world.lock();
             let voter = state.model.voter_on(&state.model.nodes[&self.name]);
             state.checks.reset(&self.name, voter.is_some());

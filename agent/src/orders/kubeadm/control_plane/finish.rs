@@ -58,6 +58,16 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
         false if rejoins => {
             stop::restore_manifests(&context.paths)?;
             wait_api_server(context).await?;
+            // If recovered data lacks the Node, the restarted kubelet registers it without its role.
+            let node = wait::registered(context).await?;
+            if node
+                .metadata
+                .labels
+                .get(control_plane_role::CONTROL_PLANE)
+                .is_none()
+            {
+                mark_control_plane(context, &config).await?;
+            }
         }
         false => join_cluster(context, &config).await?,
     }

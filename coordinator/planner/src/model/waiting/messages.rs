@@ -36,6 +36,7 @@ pub(super) fn ability(skill: Capability) -> &'static str {
         Capability::DualStack => "give a node an address of each IP family",
         Capability::ProbeNetwork => "test the pod network",
         Capability::Repair => "repair or patch a node",
+        Capability::Rejoin => "keep its pods through a recovery",
         Capability::ClearNoout => "clear noout during an operation",
         Capability::Storage => "measure a volume drill",
         Capability::Security => "apply the security section or rotate keys",

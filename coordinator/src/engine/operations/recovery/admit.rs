@@ -241,6 +241,11 @@ fn side_effect_warnings(survey: &Survey<'_>, recovery: &Recovery) -> Vec<String>
     if updates::desired(survey.record).is_halted() {
         warnings.push("the last apply ended early, and the members that join again take its version and settings".to_owned());
     }
+    let spec = &survey.record.spec;
+    let others_rejoin = spec.etcd_members().count() > recovery.lost.len() + 1;
+    if others_rejoin && spec.has_kubernetes() && !spec.has_external_etcd() {
+        warnings.push("a control plane that cannot rejoin as it is, for example during an update or a key rotation, is reset, which ends its pods".to_owned());
+    }
     if let Some(removal) = survey.record.active.removal() {
         warnings.push(format!("the removal of {} is abandoned", removal.node));
     }

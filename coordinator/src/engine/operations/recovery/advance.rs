@@ -1,5 +1,5 @@
 //! Ends the first half of a recovery: deletes the lost nodes from the desired state, and lets the survivors join the
-//! new single-member cluster as new nodes.
+//! new single-member cluster.
 
 use crate::engine::execute::LoopState;
 use crate::engine::observe::View;
@@ -85,6 +85,17 @@ fn recovered_record(mut record: ClusterRecord, recovery: &Recovery) -> ClusterRe
     record
         .removed_at_revision
         .extend(remembered.map(|it| (it.clone(), record.revision)));
+    // Halfway through a rotation or an update, their keys or their etcd release may not match the source's.
+    let match_source =
+        record.keys.rotation.is_none() && !record.update.active && !record.update.halted;
+    let survivors = others.iter().filter(|name| {
+        let was_intact = !record.dirty.contains(*name) || record.survivors.contains(*name);
+        let declared_lost = recovery
+            .lost_when_silent
+            .contains(&NodeName((*name).clone()));
+        match_source && was_intact && !declared_lost
+    });
+    record.survivors = survivors.cloned().collect();
     record.dirty.extend(others);
     record
 }

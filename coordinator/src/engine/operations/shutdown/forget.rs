@@ -64,6 +64,7 @@ pub async fn begin(
     let proposal = evaluate(admission.shared, request)?;
     ensure_none(proposal.refusals)?;
     let mut updated = proposal.entry.value;
+    updated.survivors.clear();
     updated.dirty = proposal.reset.into_iter().collect();
     updated.active.retain(|it| {
         matches!(
