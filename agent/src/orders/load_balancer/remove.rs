@@ -5,11 +5,13 @@ use crate::context::Context;
 use crate::haproxy::Instance::Balancer;
 use crate::haproxy::history;
 use crate::host::{files, service};
+use crate::keepalived::hand_over;
 use crate::state::markers;
 use quorate_proto::v1::Problem;
 
 pub async fn run(context: &Context) -> Result<(), Problem> {
     let paths = &context.paths;
+    hand_over::run(context).await;
     virtual_ip::remove(context).await?;
     if markers::load(paths)?.load_balancer.is_empty() {
         return Ok(()); // quorate does not manage HAProxy on this node.
