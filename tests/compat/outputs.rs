@@ -11,6 +11,15 @@ use std::time::Duration;
 
 pub const STARTUP: Duration = Duration::from_secs(10);
 
+/// The coordinator of 0.3.0 ran on a node and had the directory of the backups. That of the test has neither.
+const OF_THE_MACHINE: [(&str, &str); 5] = [
+    ("/clusters/0/availability", "losses"),
+    ("/clusters/0/availability", "other_machines"),
+    ("/clusters/0/availability", "single_points_of_failure"),
+    ("/clusters/0/backups", "newest"),
+    ("/clusters/0/backups", "problem"),
+];
+
 /// Like [`crate::release::contains`], but messages may be reworded and lists may have more entries. Fields that `changing` names
 /// as `PATH` or `PATH=OLD` only have to keep their type.
 fn resembles(old: &Value, new: &Value, path: &str, changing: &[&str]) -> Result<()> {
@@ -57,6 +66,13 @@ fn replay(coordinator: &Coordinator, folder: &str, changing: &[&str]) -> Result<
                     Some("Snapshots" | "Backups")
                 )
             });
+        }
+        if coordinator.release.commit == V0_3 {
+            for (object, field) in OF_THE_MACHINE {
+                if let Some(Value::Object(fields)) = old.pointer_mut(object) {
+                    fields.remove(field);
+                }
+            }
         }
         eventually(STARTUP, command, || {
             let (exit, new) = coordinator.json(command)?;

@@ -23,8 +23,8 @@ use std::time::Instant;
 
 const GUIDE: &str = include_str!("../../../docs/quick-start.md");
 const ENDED: &str = "2026-06-28";
-/// Lab hosts have no time service, and their Kubernetes is out of support.
-const WARNINGS: [&str; 2] = ["ClockSync", "ReleaseSupport"];
+/// Lab hosts have no time service and share the machine's disk, and their Kubernetes is out of support.
+const WARNINGS: [&str; 3] = ["ClockSync", "DiskSpace", "ReleaseSupport"];
 const FILE: &str = "/root/cluster.yaml";
 
 #[test]
