@@ -12,7 +12,10 @@ use std::time::Duration;
 pub const STARTUP: Duration = Duration::from_secs(10);
 
 /// The coordinator of 0.3.0 ran on a node and had the directory of the backups. That of the test has neither.
-const OF_THE_MACHINE: [(&str, &str); 5] = [
+const OF_THE_MACHINE: [(&str, &str); 8] = [
+    ("/availability", "losses"),
+    ("/availability", "other_machines"),
+    ("/availability", "single_points_of_failure"),
     ("/clusters/0/availability", "losses"),
     ("/clusters/0/availability", "other_machines"),
     ("/clusters/0/availability", "single_points_of_failure"),
@@ -111,7 +114,19 @@ fn a_restored_backup_gives_the_same_outputs() -> Result<()> {
         let changing = [".epoch", ".version", ".tokens.state"];
         // The restore ends the operation that was running.
         let ended = [".operations.finished", ".operations.finished_unix_ms"];
-        replay(&coordinator, "restored", &[&changing[..], &ended].concat()).context(commit)?;
+        // With the backup of 0.3.0, the restored coordinator starts an operation.
+        let begun = [
+            ".operations.id",
+            ".operations.started",
+            ".operations.started_unix_ms",
+        ];
+        let begun = if commit == V0_3 { &begun[..] } else { &[] };
+        replay(
+            &coordinator,
+            "restored",
+            &[&changing[..], &ended, begun].concat(),
+        )
+        .context(commit)?;
 
         let (_, expiring) = coordinator.json("certificates --state ends-soon")?;
         let ca = serde_json::json!({"certificates": [
