@@ -22,6 +22,7 @@ mod coordinator;
 mod coverage;
 mod failover;
 mod faults;
+mod fence;
 mod fencing;
 mod goals;
 mod host;

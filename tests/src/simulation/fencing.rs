@@ -4,68 +4,10 @@ use super::State;
 use super::host::Machine;
 use super::kubelets::microseconds;
 use quorate_agent::isolation::decide::{Action, Permit};
-use quorate_proto::v1::Isolation;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// Pods may stop for this long after their node was out of touch, because orders can be slow.
 const AFTERMATH_MS: u64 = 30_000;
-
-/// Unlike a session, this outlives the agent's process.
-#[derive(Default)]
-pub struct Fence {
-    /// The coordinator's settings.
-    pub terms: Option<Isolation>,
-    /// By how many millionths this machine's clock is slower than the coordinator's.
-    pub drift: u64,
-    permit: Permit,
-    acknowledged_ms: Option<u64>,
-    /// When each node last called this witness.
-    heard_ms: BTreeMap<String, u64>,
-    booted_ms: u64,
-    out_of_touch_ms: u64,
-    had_stopped: bool,
-}
-
-impl Fence {
-    fn clock(&self, now: u64) -> u64 {
-        now - now * self.drift / 1_000_000
-    }
-
-    fn policy(&self) -> Option<&Isolation> {
-        self.terms.as_ref().filter(|terms| terms.fence_ms > 0)
-    }
-
-    /// The coordinator has acknowledged the heartbeat that was sent at this time.
-    pub fn acknowledged(&mut self, sent_ms: u64) {
-        self.acknowledged_ms = Some(self.clock(sent_ms));
-    }
-
-    pub fn view(&self) -> Option<Isolation> {
-        let has_old_pods = self.is_frozen();
-        Some(Isolation {
-            has_old_pods,
-            ..self.policy()?.clone()
-        })
-    }
-
-    pub fn unheard_ms(&self, node: &str, now: u64) -> u64 {
-        self.clock(now.saturating_sub(*self.heard_ms.get(node).unwrap_or(&self.booted_ms)))
-    }
-
-    pub fn is_frozen(&self) -> bool {
-        self.policy().is_some() && self.permit.has_expired()
-    }
-
-    pub fn boot(&mut self, now: u64) {
-        *self = Fence {
-            terms: self.terms.take(),
-            drift: self.drift,
-            booted_ms: now,
-            out_of_touch_ms: now,
-            ..Fence::default()
-        };
-    }
-}
 
 fn answers(witness: &Machine, caller: &Machine) -> bool {
     let policies = witness.fence.policy().zip(caller.fence.policy());

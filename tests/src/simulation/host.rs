@@ -1,7 +1,7 @@
 //! The part of a node that only the simulation knows: its agent, its boots and its link to the coordinators. Also the faults of a node.
 
 use super::World;
-use super::fencing::Fence;
+use super::fence::Fence;
 use super::site::SITES;
 use quorate_agent::link::outbox::Outbox;
 use quorate_model::{Node, RESTART_MS};
