@@ -19,16 +19,17 @@ pub const API: &str = "api";
 const ETCD_HEALTH_PORT: u16 = 2381;
 const MAX_NAME: usize = 63;
 /// The timing of checks without TLS. HAProxy uses the interval as the connect timeout, which is enough since the kernel answers at once.
-const PLAIN_CHECK_TIMING: &str = "inter 500ms fall 2";
+const PLAIN_CHECK_TIMING: &str = "inter 500ms fall 2 rise 2";
 /// A node port passes each check on to any of its Service's pods, so the checks of healthy nodes also fail now and then while a machine is
 /// lost. That must not end their connections. A closed port is marked down within 1 s, and an unresponsive machine within 4 s.
-const NODE_PORT_CHECK_TIMING: &str = "inter 500ms fastinter 100ms fall 6";
+/// One answer brings a node back, because most checks fail while most pods are lost together with the API.
+const NODE_PORT_CHECK_TIMING: &str = "inter 500ms fastinter 100ms fall 6 rise 1";
 /// Until then, a connection that meets a lost node or pod soon tries another node. All attempts together get eight seconds.
 const NODE_PORT_RETRIES: &[&str] = &["timeout connect 500ms", "retries 15", "option redispatch 1"];
 /// The connect timeout includes the handshake, which takes a busy API server 0.5 s. Marking it down would disconnect all its clients, whose
 /// handshakes would then overload the next server. The API server also caches its etcd check for a second, which three checks must outlast.
 /// A server that refuses connections is marked down within 2.2 s, and an unresponsive machine within 5.2 s.
-const TLS_CHECK_TIMING: &str = "inter 1s fastinter 600ms downinter 500ms fall 3";
+const TLS_CHECK_TIMING: &str = "inter 1s fastinter 600ms downinter 500ms fall 3 rise 2";
 
 /// Idle timeouts are long, because Kubernetes and etcd clients watch for hours. A process that a reload replaced exits after 30 minutes,
 /// even with open connections, so that old processes do not accumulate. HAProxy runs one thread, which handles several Gbit/s. With more,
@@ -214,7 +215,7 @@ fn server(frontend: &str, backend: &Backend, options: &str) -> Result<String, Pr
         Name::Dns(host) => (format!("{host}:{port}"), " init-addr last,libc,none"),
     };
     Ok(format!(
-        "server {name} {location} check{options} rise 2 on-marked-down shutdown-sessions{resolve}"
+        "server {name} {location} check{options} on-marked-down shutdown-sessions{resolve}"
     ))
 }
 

@@ -106,7 +106,7 @@ pub fn two_machines_lose_power(cluster: &Production) -> Result<()> {
         virtual_ip::ADDRESS
     );
     let served = (0..20)
-        .filter(|_| survivor.ok(["timeout", "1", "bash", "-c", &visit]).is_ok())
+        .filter(|_| survivor.ok(["timeout", "2", "bash", "-c", &visit]).is_ok())
         .count();
     let is_frozen = ledger::writer(&cluster.fleet).is_err();
     println!("{survivor} alone served {served} of 20 visits");

@@ -44,6 +44,7 @@ async fn a_window_waits_for_a_node_that_is_down() {
     sleep_secs(300).await;
     assert_eq!(count_orders(&world, "patch-node"), 0);
     assert_contains(&reason(&engine, "patch").await, "n5 is down");
+    set_alive(&world, &["n5"], true);
     reconnect(&world, &["n5"]).await;
     sleep_secs(120).await;
     assert_eq!(recipients(&world, "reboot"), ["n4", "n5"]);
