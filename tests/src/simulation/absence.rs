@@ -1,10 +1,12 @@
 //! Leaves a cluster that has converged to the coordinator, and checks what that does unattended.
 
-use super::cluster::{Cluster, Policy};
-use super::requests::apply_file;
-use super::{POLL, World};
+use super::cluster::{Cluster, Policy, address_of};
+use super::host::Host;
+use super::requests::{apply_file, running_operation};
+use super::{POLL, World, agent};
 use quorate::engine::Engine;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 const MINUTE_MS: u64 = 60_000;
 /// The manual promises 30 minutes, after which the work itself takes a moment.
@@ -15,9 +17,9 @@ const TEN_MONTHS_SECONDS: i64 = 300 * 86_400;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Absence {
-    /// Every node has updates, a maintenance window opens, and a machine may be lost before or during it.
-    Window,
-    /// An apply waits for a machine that never comes, while a snapshot and a renewal are due.
+    /// Every node has updates, and a maintenance window opens. A machine is lost, either well before that or at any time.
+    Window { after_loss: bool },
+    /// An apply waits for a machine to enroll again, which may take a day, while a snapshot and a renewal are due.
     StuckOperation,
 }
 
@@ -27,27 +29,34 @@ impl Absence {
         match seed % 100 {
             _ if cluster.stopped || cluster.policy == Policy::Purge => None,
             13 => Some(Absence::StuckOperation),
-            rest => (rest % 10 == 4).then_some(Absence::Window),
+            rest => (rest % 10 == 4).then_some(Absence::Window {
+                after_loss: rest < 20,
+            }),
         }
     }
 
     /// Returns the first violation.
     pub async fn run(
         self,
-        world: &World,
+        world: &Arc<World>,
         engine: &Engine,
         cluster: &Cluster,
     ) -> Result<(), String> {
         world.trace(&format!("the operator is away: {self:?}"));
         world.lock().checks.expect_removal(None);
         match self {
-            Absence::Window => window(world, engine, cluster).await,
+            Absence::Window { after_loss } => window(world, engine, cluster, after_loss).await,
             Absence::StuckOperation => stuck_operation(world, engine, cluster.clone()).await,
         }
     }
 }
 
-async fn window(world: &World, engine: &Engine, cluster: &Cluster) -> Result<(), String> {
+async fn window(
+    world: &World,
+    engine: &Engine,
+    cluster: &Cluster,
+    after_loss: bool,
+) -> Result<(), String> {
     let opens = world.now_ms() / MINUTE_MS + 3;
     let at = |minute: u64| format!("{:02}:{:02}", minute / 60 % 24, minute % 60);
     let file = format!(
@@ -64,10 +73,11 @@ async fn window(world: &World, engine: &Engine, cluster: &Cluster) -> Result<(),
     }
     let ends_ms = (opens + 3) * MINUTE_MS;
     let victim = world.lock().random.pick(&cluster.nodes).clone();
+    let latest = if after_loss { opens - 1 } else { opens + 2 };
     let lost_ms = world
         .lock()
         .random
-        .between(opens * MINUTE_MS - 90_000, (opens + 2) * MINUTE_MS);
+        .between(opens * MINUTE_MS - 90_000, latest * MINUTE_MS);
     let (members, mut before) = (cluster.members(), out_of_service(world, cluster));
     let groups = [
         ("etcd members", members.len() / 2 + 1, members),
@@ -119,22 +129,33 @@ fn out_of_service(world: &World, cluster: &Cluster) -> BTreeSet<String> {
 }
 
 async fn stuck_operation(
-    world: &World,
+    world: &Arc<World>,
     engine: &Engine,
     mut cluster: Cluster,
 ) -> Result<(), String> {
     let servers = BTreeSet::from_iter([cluster.members(), cluster.servers()].concat());
-    cluster.nodes.push(
-        if cluster.has_kubernetes() {
-            "w9"
-        } else {
-            "n19"
-        }
-        .to_owned(),
-    );
-    apply_file(engine, cluster.file())
+    let new = if cluster.has_kubernetes() {
+        "w9"
+    } else {
+        "n19"
+    };
+    cluster.nodes.push(new.to_owned());
+    world
+        .lock()
+        .model
+        .add_node(new, &address_of(new), Host::default());
+    agent::start(world, new);
+    world.sleep(10_000, 10_000).await;
+    // The coordinator still takes it for connected, and so admits the apply.
+    world.power_off(new);
+    let apply = apply_file(engine, cluster.file())
         .await
         .map_err(|problem| problem.to_string())?;
+    world.machine(new, |machine| {
+        let disk = machine.disk;
+        machine.revoked.fill(Some(disk));
+        machine.gone = true;
+    });
     world.lock().least_report_ms = 2_500;
     // A snapshot that has begun ends first.
     world.sleep(MINUTE_MS, MINUTE_MS).await;
@@ -147,6 +168,9 @@ async fn stuck_operation(
     world
         .sleep(HELD_BACK_AT_MOST_MS, HELD_BACK_AT_MOST_MS)
         .await;
+    if running_operation(engine).await.ok().flatten() != Some(apply.operation) {
+        return Err(format!("the apply has not waited for {new}"));
+    }
     let machines = &world.lock().model.nodes;
     if servers
         .iter()

@@ -9,6 +9,7 @@ use quorate_planner::model::{
 };
 use quorate_planner::round::{self, Round};
 use quorate_planner::unattended::{self, Agenda, Backlog, Work};
+use std::collections::BTreeSet;
 
 /// The planner does not see joins that are in flight.
 pub fn without_serialization(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
@@ -72,18 +73,24 @@ pub fn without_turns(facts: &Facts, desired: &DesiredState, now: Time) -> Round 
     round
 }
 
-/// All members are repaired at once.
+/// A repair, which has a part for each member, goes on to the next one while a cure is running.
 pub fn without_turns_in_repairs(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     let mut round = round::next(facts, desired, now);
-    if round
-        .steps
-        .iter()
-        .any(|step| step.kind() == StepKind::Repair)
+    if let Some(ActiveOperation::Repair(repair)) = &desired.operation
+        && let Some(node) = repair
+            .parts
+            .first()
+            .and_then(|part| part.nodes.keys().next())
+        && facts.running.iter().any(|run| run.kind == StepKind::Repair)
     {
-        let all = desired.etcd_members().map(|node| node.name.clone());
-        round.steps = all
-            .map(|node| Step::Repair { node, signer: None })
-            .collect();
+        if !facts.is_running(StepKind::Repair, node) {
+            round.steps = vec![Step::Repair {
+                node: node.clone(),
+                signer: None,
+            }];
+        } else if repair.parts.len() > 1 {
+            round.operation = Decision::default().advance_if_idle(Advance::Complete);
+        }
     }
     round
 }
@@ -103,13 +110,17 @@ pub fn without_trust(facts: &Facts, desired: &DesiredState, now: Time) -> Round 
 /// A maintenance window patches every worker that it can reach.
 pub fn without_spares(cx: Inputs<'_>, backlog: &Backlog) -> Agenda {
     let mut agenda = unattended::choose(cx, backlog);
-    if backlog.due.contains_key(&Work::Patch) {
-        let workers = cx
-            .desired
-            .nodes
-            .iter()
-            .filter(|node| node.worker && cx.facts.node(&node.name).connected);
-        agenda.operation = Some((Work::Patch, workers.map(|node| node.name.clone()).collect()));
+    let due = backlog
+        .due
+        .get(&Work::Patch)
+        .into_iter()
+        .flat_map(|due| due.nodes.keys());
+    let workers = due
+        .filter_map(|name| cx.desired.node(name))
+        .filter(|node| !node.is_server() && cx.facts.node(&node.name).connected);
+    let workers = BTreeSet::from_iter(workers.map(|node| node.name.clone()));
+    if !workers.is_empty() {
+        agenda.operation = Some((Work::Patch, workers));
     }
     agenda
 }

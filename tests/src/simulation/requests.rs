@@ -346,7 +346,7 @@ async fn rotate_keys(
 }
 
 /// Finds an operation whose answer was lost.
-async fn running_operation(engine: &Engine) -> Result<Option<String>, Problem> {
+pub async fn running_operation(engine: &Engine) -> Result<Option<String>, Problem> {
     let request = ListOperationsRequest::default();
     let listed = engine.list_operations(WHO, request).await?.operations;
     let running = listed.into_iter().find(|it| it.state == "running");

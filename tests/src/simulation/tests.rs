@@ -22,6 +22,8 @@ const SCHEDULES: u64 = 10;
 const SEEDS: u64 = 200;
 /// These are tried first, because they have caught the planners whose mistakes rarely show.
 const LIKELY: [u64; 3] = [55, 61, 156];
+/// The limit for a mistake that shows in most schedules.
+const FEW_SEEDS: u64 = 5;
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
 
 #[test]
@@ -63,21 +65,27 @@ fn assert_caught(
     scenario: Scenario,
     expected: &str,
 ) {
-    let options = Options {
+    assert_violates(&with_planner(planner, scenario), SEEDS, expected);
+}
+
+fn with_planner(planner: fn(&Facts, &DesiredState, Time) -> Round, scenario: Scenario) -> Options {
+    Options {
         decide: Some(Arc::new(planner)),
         scenario: Some(scenario),
         ..Options::default()
-    };
-    assert_violates(&options, expected);
+    }
 }
 
 #[track_caller]
-fn assert_violates(options: &Options, expected: &str) {
-    let found = LIKELY.into_iter().chain(1..=SEEDS).find(|seed| {
-        let report = run(*seed, &scratch(), options.clone()).expect("run");
-        report.violations.iter().any(|it| it.contains(expected))
+fn assert_violates(options: &Options, seeds: u64, expected: &str) {
+    let is_caught = LIKELY.into_iter().chain(1..=seeds).any(|seed| {
+        let seen = run(seed, &scratch(), options.clone())
+            .expect("run")
+            .violations;
+        println!("seed {seed}: wanted {expected:?}, saw {seen:?}");
+        seen.iter().any(|violation| violation.contains(expected))
     });
-    println!("caught by seed {}", found.expect("it is not caught"));
+    assert!(is_caught, "no violation says {expected:?}");
 }
 
 #[test]
@@ -119,37 +127,33 @@ fn a_rollout_that_takes_a_second_server_down_is_caught() {
 #[test]
 fn members_that_are_defragmented_together_are_caught() {
     let scenario = etcd().then(Operation::Repair, vec![Goal::Repair { full: false }]);
-    assert_caught(
-        broken::without_turns_in_repairs,
-        scenario,
-        "are updated at once",
-    );
+    let options = with_planner(broken::without_turns_in_repairs, scenario);
+    assert_violates(&options, FEW_SEEDS, "are updated at once");
 }
 
 #[test]
 fn a_key_that_signs_too_early_is_caught() {
-    let goal = Goal::Keys(RotationIntent::Unspecified, vec![ClusterKey::EtcdCa]);
-    assert_caught(
-        broken::without_trust,
-        etcd().then(Operation::RotateKeys, vec![goal]),
-        "would refuse",
-    );
+    let goals = [RotationIntent::Unspecified, RotationIntent::Complete]
+        .map(|intent| Goal::Keys(intent, vec![ClusterKey::EtcdCa]));
+    let scenario = etcd().then(Operation::RotateKeys, goals.to_vec());
+    let options = with_planner(broken::without_trust, scenario);
+    assert_violates(&options, FEW_SEEDS, "would refuse");
 }
 
 #[test]
 fn a_window_that_takes_what_cannot_be_spared_is_caught() {
-    for (nodes, expected) in [
-        (&["n1", "w1"][..], "the workers cannot spare"),
-        (&["n1", "w1", "w2"][..], "is down"),
+    for (nodes, after_loss, expected) in [
+        (&["n1", "w1"][..], false, "the workers cannot spare"),
+        (&["n1", "w1", "w2"][..], true, "is down"),
     ] {
         let options = Options {
             decide: Some(Arc::new(broken::without_window)),
             choose: Some(broken::without_spares),
             scenario: Some(Scenario::new(Cluster::new(Topology::Stacked, nodes))),
-            absence: Some(Absence::Window),
+            absence: Some(Absence::Window { after_loss }),
             ..Options::default()
         };
-        assert_violates(&options, expected);
+        assert_violates(&options, FEW_SEEDS, expected);
     }
 }
 
@@ -161,9 +165,9 @@ fn work_that_an_operation_holds_back_for_ever_is_caught() {
         ..Options::default()
     };
     options.choose = Some(|cx, backlog| broken::without_deadline(Work::Snapshot, cx, backlog));
-    assert_violates(&options, "holds back the snapshots");
+    assert_violates(&options, FEW_SEEDS, "holds back the snapshots");
     options.choose = Some(|cx, backlog| broken::without_deadline(Work::Renewal, cx, backlog));
-    assert_violates(&options, "holds back the renewal");
+    assert_violates(&options, FEW_SEEDS, "holds back the renewal");
 }
 
 #[test]
