@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, Policy, address_of};
 use super::host::Host;
-use super::requests::{apply_file, running_operation};
+use super::requests::{WHO, apply_file, running_operation};
 use super::{POLL, World, agent};
 use quorate::engine::Engine;
 use std::collections::BTreeSet;
@@ -87,6 +87,9 @@ async fn window(
     while world.now_ms() < ends_ms {
         tokio::time::sleep(POLL).await;
         let now_ms = world.now_ms();
+        if ((opens + 1) * MINUTE_MS..lost_ms).contains(&now_ms) {
+            patch_has_begun(world, engine, cluster).await?;
+        }
         if now_ms >= lost_ms
             && !world.machine(&victim, |machine| {
                 std::mem::replace(&mut machine.gone, true)
@@ -116,6 +119,22 @@ async fn window(
         before = out;
     }
     Ok(())
+}
+
+/// A healthy cluster with two workers can spare one. Without this check, a window that does nothing would pass.
+async fn patch_has_begun(world: &World, engine: &Engine, cluster: &Cluster) -> Result<(), String> {
+    let is_patched = |name: &String| world.machine(name, |machine| machine.wear.updates.is_none());
+    if cluster.named('w').len() < 2 || cluster.nodes.iter().any(is_patched) {
+        return Ok(());
+    }
+    let status = engine.status(WHO, Default::default()).await;
+    let clusters = status.map_err(|problem| problem.to_string())?.clusters;
+    let waits = Vec::from_iter(
+        clusters
+            .iter()
+            .map(|shown| (&shown.postponed, &shown.waiting_on)),
+    );
+    Err(format!("the window patches nothing: {waits:?}"))
 }
 
 /// The nodes that are off or cordoned.

@@ -35,6 +35,12 @@ fn schedules_keep_the_invariants() {
 }
 
 #[test]
+fn schedules_with_an_absence_keep_the_invariants() {
+    let failed = [13, 24, 113].map(|seed| run_all(seed..=seed, 1, true).expect("run").failed);
+    assert_eq!(failed.concat(), vec![]);
+}
+
+#[test]
 fn the_same_seed_is_the_same_schedule() {
     for seed in [1, 7, 42] {
         let again = || {
