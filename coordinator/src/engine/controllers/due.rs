@@ -5,7 +5,7 @@ use crate::engine::observe::{View, certificates};
 use crate::engine::operations::{key_rotation, repair};
 use crate::engine::shared::Shared;
 use crate::engine::state::records::UpkeepRecord;
-use quorate_planner::model::{DesiredNode, NodeName, StepKind, Time};
+use quorate_planner::model::{DesiredNode, Formation, NodeName, StepKind, Time};
 use quorate_planner::operations::{endpoint_rotation, update};
 use quorate_planner::round::Round;
 use quorate_planner::unattended::Work;
@@ -27,7 +27,9 @@ pub fn work(shared: &Shared, view: &View, round: &Round) -> BTreeMap<Work, Nodes
         (Work::CephCleanup, facts.untidy_ceph.is_some()),
     ];
     let mut due = BTreeMap::from([(Work::Renewal, to_renew(view))]);
-    if record.formation.is_formed() {
+    // A cluster with a single etcd member never gets past this stage.
+    let is_bootstrapped = record.formation >= Formation::Bootstrapped;
+    if is_bootstrapped {
         due.insert(
             Work::KubeletRenewal,
             to_cure(view, Cure::RenewKubeletCertificates),
@@ -53,7 +55,7 @@ pub fn work(shared: &Shared, view: &View, round: &Round) -> BTreeMap<Work, Nodes
         if record.spec.maintenance.auto_repair {
             due.insert(Work::Reboot, untried(round.dead.to_reboot()));
         }
-        if record.formation.is_formed() {
+        if is_bootstrapped {
             due.insert(Work::Defragmentation, to_cure(view, Cure::Defragment));
             due.insert(Work::Patch, to_patch(view));
         }
