@@ -70,9 +70,14 @@ impl Engine {
         let clock: Clock = Arc::new(clock::now_ms);
         let shared = Shared::new(store, agents, artifacts, epoch, version, clock);
         let engine = Engine::start_with(shared, events)?;
-        let schedule = controllers::snapshots::run(Arc::clone(&engine.shared));
-        engine.shared.spawn(schedule);
+        engine.schedule_snapshots();
         Ok(engine)
+    }
+
+    /// Starts the snapshot schedule, which [`Engine::start_with`] leaves out.
+    pub fn schedule_snapshots(&self) {
+        let schedule = controllers::snapshots::run(Arc::clone(&self.shared));
+        self.shared.spawn(schedule);
     }
 
     /// Starts the loops and the router with the caller's dependencies, such as a test clock.

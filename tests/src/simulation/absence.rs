@@ -176,6 +176,7 @@ async fn stuck_operation(
         machine.gone = true;
     });
     world.lock().least_report_ms = 2_500;
+    engine.schedule_snapshots();
     // A snapshot that has begun ends first.
     world.sleep(MINUTE_MS, MINUTE_MS).await;
     let old_unix = (world.now_ms() / 1_000).cast_signed() - TEN_MONTHS_SECONDS;

@@ -25,7 +25,6 @@ impl Operator {
         let (world, mut cluster) = (&self.world, scenario.first);
         for (operation, goals) in &scenario.operations {
             if *operation != Operation::Form {
-                world.lock().has_stateful_set = true;
                 faults::before_operation(world, &self.coordinators, &cluster).await;
             }
             for goal in goals {
@@ -39,6 +38,7 @@ impl Operator {
                 })
                 .await;
             }
+            world.lock().has_stateful_set = true;
             world.lock().completed.push(*operation);
         }
         if world.addresses > 1 && cluster.stopped {

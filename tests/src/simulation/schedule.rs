@@ -28,6 +28,8 @@ const FAULTS_END: Duration = Duration::from_secs(900);
 const REST: Duration = Duration::from_secs(20);
 /// Only one in this many schedules is logged, because logging doubles the time.
 const LOGGED_EVERY: u64 = 16;
+/// Without optimization, the calls of the operator alone take most of the default size.
+const STACK_BYTES: usize = 8 << 20;
 const POLL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Default)]
@@ -60,6 +62,17 @@ pub struct Report {
 
 /// Runs in a temporary folder, on one thread. Virtual time advances only while all tasks wait.
 pub fn run(seed: u64, scratch: &Path, options: Options) -> std::io::Result<Report> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+        let thread =
+            thread.spawn_scoped(scope, move || run_on_this_thread(seed, scratch, options))?;
+        thread
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+fn run_on_this_thread(seed: u64, scratch: &Path, options: Options) -> std::io::Result<Report> {
     let folder = tempfile::Builder::new()
         .prefix("quorate-simulation-")
         .tempdir_in(scratch)?;

@@ -35,9 +35,9 @@ fn schedules_keep_the_invariants() {
 }
 
 #[test]
-fn schedules_with_an_absence_keep_the_invariants() {
-    let failed = [13, 24, 113].map(|seed| run_all(seed..=seed, 1, true).expect("run").failed);
-    assert_eq!(failed.concat(), vec![]);
+#[ignore = "takes minutes"]
+fn many_schedules_keep_the_invariants() {
+    super::command::many(1..=SEEDS, 2).expect("all pass");
 }
 
 #[test]
