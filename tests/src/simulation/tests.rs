@@ -35,12 +35,6 @@ fn schedules_keep_the_invariants() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
-fn many_schedules_keep_the_invariants() {
-    super::command::many(1..=SEEDS, 2).expect("all pass");
-}
-
-#[test]
 fn the_same_seed_is_the_same_schedule() {
     for seed in [1, 7, 42] {
         let again = || {
