@@ -1,7 +1,7 @@
 //! Faults and operations in which quorate must do no harm that plain Kubernetes would not do. Each step can also run alone.
 
 mod coordinators;
-mod fencing;
+pub mod fencing;
 mod rollouts;
 mod window;
 mod withdrawal;

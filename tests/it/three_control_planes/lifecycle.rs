@@ -1,6 +1,7 @@
 //! The production cluster through its life. Each step starts from the cluster that the step before it left.
 
 use super::any_machine::{self, console};
+use super::harm::fencing;
 use crate::support::certificates::{
     certificate_serials, change_certificates, ensure_all_renewed, ensure_san,
 };
@@ -22,6 +23,7 @@ fn a_cluster_through_its_life() -> Result<()> {
         any_machine::partition_of_the_holder,
         any_machine::haproxy_stops,
         any_machine::drill_of_a_follower,
+        fencing::etcd_pauses_on_two_machines,
         console::follows_a_cluster,
         rotate_to_a_name,
         renew,
