@@ -205,8 +205,8 @@ fn install(starter: &Starter<'_>) -> String {
 }
 
 const DEAD_NODES: &str = "
-# Moves the pods and volumes of a dead node to the others. A node that is cut off stops its own pods first, so all pods stop
-# while the coordinator and all control planes are down. \"man quorate-stateful\" has the details.
+# Moves the pods and volumes of a dead node to the others. A node that is cut off first freezes the pods that must not
+# run twice, such as those of StatefulSets. \"man quorate-stateful\" has the details.
 deadNodes:
   policy: fence
 ";
