@@ -277,6 +277,7 @@ pub fn set_etcd_servers() -> Case {
     let setup = |env: &TestEnv<'_>| {
         is_prepared(env);
         env.control_plane();
+        env.write("/etc/kubernetes/pki/ca.crt", "");
         env.write("/etc/kubernetes/manifests/.keep", "");
         env.write(
             "/etc/kubernetes/tmp/kube-apiserver.yaml",
