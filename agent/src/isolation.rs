@@ -15,7 +15,9 @@ mod witness;
 
 use crate::host::boot_clock;
 use crate::paths::Paths;
-use quorate_proto::v1;
+use quorate_proto::check::{ok, warning};
+use quorate_proto::ports::WITNESS;
+use quorate_proto::v1::{self, CheckName, Code, Finding, Problem};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Passes on what the coordinator sends.
@@ -60,4 +62,29 @@ pub fn view(paths: &Paths) -> Option<v1::Isolation> {
         last: state.last.clone(),
         ..v1::Isolation::default()
     })
+}
+
+/// Whether this node would fence itself when it has to, and only then. `None` without fencing.
+pub async fn check(paths: &Paths, node: &str) -> Option<Finding> {
+    let policy = record::load(paths).ok()??;
+    if view(paths).is_none() {
+        let problem = Problem::new(Code::Isolation, "the node cannot fence itself, so its pods are not moved if it is lost")
+            .because("quorate-fence.service is stopped, /sys/fs/cgroup is read-only or has no freezer, or the kubelet's cgroupsPerQOS is off")
+            .next(format!("on {node}: systemctl status quorate-fence"));
+        return Some(warning(CheckName::Fencing, problem));
+    }
+    let closed = witness::unreachable(&policy, &requests::kubelet_target(paths).ok()?.tls).await;
+    if closed.is_empty() {
+        return Some(ok(CheckName::Fencing, "the node can fence itself"));
+    }
+    let what = format!(
+        "port {WITNESS} of {} does not answer, so stateful pods may be frozen while the coordinators and the API are both down",
+        closed.join(", ")
+    );
+    let problem = Problem::new(Code::Isolation, what)
+        .because("a firewall closes the port, or quorate-fence.service does not run there")
+        .next(format!(
+            "allow TCP port {WITNESS} from every node to the control planes"
+        ));
+    Some(warning(CheckName::Fencing, problem))
 }

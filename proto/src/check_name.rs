@@ -80,6 +80,7 @@ pub enum CheckName {
     EtcdQuorum,
     EtcdVersion,
     ExternalEtcdVersion,
+    Fencing,
     FileAvailable,
     FileContent,
     FileExisting,

@@ -83,23 +83,32 @@ impl Cgroup {
         self.set("THAWED", "0")
     }
 
+    /// False if the hierarchy is mounted read-only or has no freezer. The pod may have ended since it was found.
+    pub fn can_freeze(&self) -> bool {
+        fs::File::options().write(true).open(self.freezer()).is_ok() || !self.path.exists()
+    }
+
     fn set(&self, v1: &str, v2: &str) -> io::Result<()> {
+        fs::write(self.freezer(), if self.v1_root.is_some() { v1 } else { v2 })
+    }
+
+    fn freezer(&self) -> PathBuf {
         match self.v1_root {
-            Some(_) => fs::write(self.path.join("freezer.state"), v1),
-            None => fs::write(self.path.join("cgroup.freeze"), v2),
+            Some(_) => self.path.join("freezer.state"),
+            None => self.path.join("cgroup.freeze"),
         }
     }
 
-    /// Kills the processes without letting them run again. The cgroup stays frozen.
+    /// Kills the processes without letting them run again. The cgroup stays frozen. They are killed even if it cannot be frozen.
     pub fn kill(&self) -> io::Result<()> {
-        self.freeze()?;
+        let frozen = self.freeze();
         for process in self.processes() {
             // With cgroup v1, a frozen process dies only once it has left. Both calls fail for one that has exited.
             if let (Ok(()), Some(root)) = (kill(process, Signal::SIGKILL), &self.v1_root) {
                 let _ = fs::write(root.join("cgroup.procs"), process.to_string());
             }
         }
-        Ok(())
+        frozen
     }
 
     pub fn processes(&self) -> Vec<Pid> {

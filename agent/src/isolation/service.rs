@@ -131,14 +131,17 @@ impl Service {
         let (policy, state) = (self.policy(), &mut *self.state.borrow_mut());
         let is_needed = policy.is_some() || !state.pods.0.is_empty();
         let found = is_needed.then(|| cgroups::of_pods(&self.paths)).flatten();
-        let enforceable = policy
-            .as_ref()
-            .filter(|_| found.is_some() || !cgroups::are_turned_off(&self.paths));
-        state.enforced = enforceable.map(|policy| Enforced {
-            fence_ms: policy.fence_ms,
-            generation: policy.generation,
-            at_ms: now_ms,
-        });
+        let can_freeze = || match &found {
+            Some(pods) => pods.values().all(cgroups::Cgroup::can_freeze),
+            None => !cgroups::are_turned_off(&self.paths),
+        };
+        if policy.is_none() || can_freeze() {
+            state.enforced = policy.as_ref().map(|policy| Enforced {
+                fence_ms: policy.fence_ms,
+                generation: policy.generation,
+                at_ms: now_ms,
+            });
+        }
         let cgroups = found.unwrap_or_default();
         match policy {
             Some(policy) => {
@@ -161,6 +164,10 @@ impl Service {
         let mut result = record::save_state(&self.paths, state).map_err(anyhow::Error::from);
         for (uid, pod) in &mut state.pods.0 {
             let done = match (pod.state, cgroups.get(uid)) {
+                // The coordinator may rely on an earlier confirmation.
+                (PodState::Frozen, Some(cgroup)) if state.enforced.is_some() => {
+                    cgroup.freeze().or_else(|_| cgroup.kill())
+                }
                 (PodState::Frozen, Some(cgroup)) => cgroup.freeze(),
                 (PodState::Killed, Some(cgroup)) => cgroup.kill(),
                 (PodState::Leaving, Some(cgroup)) if !cgroup.processes().is_empty() => Ok(()),
@@ -360,5 +367,36 @@ mod tests {
             "only the API knows of a successor"
         );
         assert!(!frozen_at(0, 115_000));
+    }
+
+    #[tokio::test]
+    async fn a_node_that_cannot_freeze_confirms_nothing_and_kills_only_if_it_has_confirmed() {
+        for has_confirmed in [false, true] {
+            let (_root, paths) = record::tests::joined();
+            let cgroup = paths.at("/sys/fs/cgroup/kubepods/poda-b");
+            let freezer = cgroup.join("cgroup.freeze");
+            let mut pod = tokio::process::Command::new("sleep")
+                .arg("2")
+                .spawn()
+                .unwrap();
+            std::fs::create_dir_all(&cgroup).unwrap();
+            std::fs::write(cgroup.join("cgroup.procs"), pod.id().unwrap().to_string()).unwrap();
+            let policy = Isolation {
+                fence_ms: 12_000,
+                ..Isolation::default()
+            };
+            record::apply_policy(&paths, &policy).unwrap();
+            let service = Service::new(paths);
+            if has_confirmed {
+                std::fs::write(&freezer, "0").unwrap();
+                service.tick(100_000).unwrap();
+                std::fs::remove_file(&freezer).unwrap();
+            }
+            std::fs::create_dir(&freezer).unwrap();
+            assert!(service.tick(200_000).is_err());
+            let confirmed_ms = service.state.take().enforced.map(|last| last.at_ms);
+            assert_eq!(confirmed_ms, has_confirmed.then_some(100_000));
+            assert_eq!(pod.wait().await.unwrap().success(), !has_confirmed);
+        }
     }
 }

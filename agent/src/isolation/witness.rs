@@ -40,24 +40,54 @@ pub async fn call(policy: &Policy, tls: &Arc<ClientConfig>, port: u16) -> Result
     ensure!(policy.witnesses > 0, "the coordinator asks no witnesses");
     let mut calls = JoinSet::new();
     for server in &policy.api_servers {
-        let (host, expected) = (server.host.clone(), answer(policy));
-        let connector = TlsConnector::from(tls.clone());
-        calls.spawn(timeout(TIMEOUT, async move {
-            let tcp = TcpStream::connect((host.as_str(), port)).await?;
-            let mut stream = connector.connect(ServerName::try_from(host)?, tcp).await?;
-            let mut answer = vec![0; expected.len()];
-            stream.read_exact(&mut answer).await?;
-            anyhow::Ok(answer == expected.as_bytes())
-        }));
+        calls.spawn(answers(
+            server.host.clone(),
+            port,
+            answer(policy),
+            tls.clone(),
+        ));
     }
     let (mut answers, needed) = (0, policy.witnesses);
     while answers < needed {
         let ended = calls.join_next().await.with_context(|| {
             format!("{answers} control planes answer on port {port}, and {needed} are needed")
         })?;
-        answers += u32::from(matches!(ended, Ok(Ok(Ok(true)))));
+        answers += u32::from(matches!(ended, Ok(true)));
     }
     Ok(())
+}
+
+async fn answers(host: String, port: u16, expected: String, tls: Arc<ClientConfig>) -> bool {
+    let call = async {
+        let tcp = TcpStream::connect((host.as_str(), port)).await?;
+        let mut stream = TlsConnector::from(tls)
+            .connect(ServerName::try_from(host)?, tcp)
+            .await?;
+        let mut answer = vec![0; expected.len()];
+        stream.read_exact(&mut answer).await?;
+        anyhow::Ok(answer == expected.as_bytes())
+    };
+    matches!(timeout(TIMEOUT, call).await, Ok(Ok(true)))
+}
+
+/// The control planes that answer neither of two calls, although their API server's port is open.
+pub async fn unreachable(policy: &Policy, tls: &Arc<ClientConfig>) -> Vec<String> {
+    let mut calls = JoinSet::new();
+    for server in policy.api_servers.iter().filter(|_| policy.witnesses > 0) {
+        let call = || answers(server.host.clone(), WITNESS, answer(policy), tls.clone());
+        let (first, second) = (call(), call());
+        let (host, port) = (server.host.clone(), u16::try_from(server.port).ok());
+        calls.spawn(async move {
+            timeout(TIMEOUT, TcpStream::connect((host.as_str(), port?)))
+                .await
+                .ok()?
+                .ok()?;
+            (!first.await && !second.await).then_some(host)
+        });
+    }
+    let mut hosts = Vec::from_iter(calls.join_all().await.into_iter().flatten());
+    hosts.sort_unstable();
+    hosts
 }
 
 /// Listens whenever this node is a control plane with fencing.

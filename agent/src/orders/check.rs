@@ -119,6 +119,7 @@ async fn check_all(
         findings.extend(host::installed(context, cluster, documents).await);
         findings.extend(kube::local_edits(paths));
         findings.extend(kube::flannel_address(paths).await);
+        findings.extend(crate::isolation::check(paths, &node.name).await);
         crashes::add(&mut findings, causes);
     }
     if local_etcd {
