@@ -52,3 +52,10 @@ fn a_database_on_ceph_survives_the_loss_of_its_node() -> Result<()> {
     steps!(&fleet => holds_back_a_reboot, evacuates_a_node, keeps_the_last_three, replaces_a_dead_node)?;
     steps!(&fleet => purges_a_dead_node, holds_back_an_upgrade, no_row_is_lost)
 }
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn a_portable_osd_is_checked_and_never_purged() -> Result<()> {
+    use upkeep::*;
+    steps!(&cluster_with_ceph()? => reads_a_bare_inf, keeps_a_portable_osd)
+}

@@ -234,3 +234,34 @@ pub fn holds_back_an_upgrade(fleet: &Fleet) -> Result<()> {
     ensure_cordoned(fleet.node("n1")?, &[])?;
     fleet.quorate(&["operation", "cancel", &upgrade]).map(drop)
 }
+
+/// The lab has no Ceph 18 before 18.2.5, so a wrapper adds its `inf` to what the toolbox prints.
+pub fn reads_a_bare_inf(fleet: &Fleet) -> Result<()> {
+    const WRAPPER: &str = r#"#!/bin/bash
+[ -n "$KUBERNETES_PORT" ] || exec ceph.real "$@"
+set -o pipefail; ceph.real "$@" | sed 's/"pg_autoscale_mode"/"score_acting":inf,&/g'"#;
+    let n1 = fleet.node("n1")?;
+    n1.ok(["mv", "/usr/bin/ceph", "/usr/bin/ceph.real"])?;
+    n1.write("/usr/bin/ceph", WRAPPER, 0o755)?;
+    let dump = "exec deployment/rook-ceph-tools -- ceph osd dump -f json";
+    ensure!(rook(fleet, &Vec::from_iter(dump.split(' ')))?.contains(":inf,"));
+    is_shown(fleet)
+}
+
+/// As Rook does for a portable OSD, the CRUSH map names a claim instead of w4.
+pub fn keeps_a_portable_osd(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    let scale = |replicas| rook(fleet, &["scale", "deployment/rook-ceph-osd-2", replicas]);
+    ceph(n1, "osd crush rename-bucket w4 set1-data-0x7k2p")?;
+    scale("--replicas=0")?;
+    eventually(SOON, "the other OSD to be down", || {
+        Ok(ceph(n1, "osd ok-to-stop 3").err())
+    })?;
+    let removal = begin(fleet, &["remove", "w4"])?;
+    wait_refusal(fleet, "Ceph cannot tolerate stopping w4")?;
+    scale("--replicas=1")?;
+    fleet.wait_operation(&removal, FORM)?;
+    wait_tidy(fleet)?;
+    ensure!(osds(fleet, |osd| osd["in"] == 1)? == [0, 1, 2, 3]);
+    rook(fleet, &["get", "deployment/rook-ceph-osd-3"]).map(drop)
+}

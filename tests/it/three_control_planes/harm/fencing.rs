@@ -181,3 +181,51 @@ pub fn a_finalizer_keeps_no_node_out_of_service(cluster: &Production) -> Result<
     let release = r#"--patch={"metadata": {"finalizers": null}}"#;
     cluster.kubectl(&["patch", "pod/held", release]).map(drop)
 }
+
+/// A firewall closes the witness's port on n2, and the cgroups are read-only for the fencing service on n3.
+pub fn check_names_what_hinders_fencing(cluster: &Production) -> Result<()> {
+    let (n2, n3) = (cluster.node("n2")?, cluster.node("n3")?);
+    let firewall = |change| {
+        n2.ok([
+            "iptables", change, "INPUT", "-p", "tcp", "--dport", "7442", "-j", "DROP",
+        ])
+    };
+    let protect = |value: &str| {
+        let drop_in = "/run/systemd/system/quorate-fence.service.d";
+        n3.ok(["mkdir", "-p", drop_in])?;
+        n3.write(
+            &format!("{drop_in}/lab.conf"),
+            format!("[Service]\nProtectControlGroups={value}\n"),
+            0o644,
+        )?;
+        n3.ok([
+            "sh",
+            "-c",
+            "systemctl daemon-reload && systemctl restart quorate-fence",
+        ])
+    };
+    let findings = [
+        &format!("port 7442 of {} does not", n2.ip()),
+        "cannot fence itself",
+    ];
+    let are_named = |expected: bool| {
+        eventually(SOON, "the findings", || {
+            let printed = cluster.quorate_output(&["check"], SOON)?.stdout;
+            ensure!(
+                findings
+                    .iter()
+                    .all(|text| printed.contains(text) == expected),
+                "{printed}"
+            );
+            println!(
+                "{printed}{}",
+                cluster.quorate_output(&["status"], SOON)?.stdout
+            );
+            Ok(Some(()))
+        })
+    };
+    firewall("-I").and(protect("yes"))?;
+    let named = are_named(true);
+    firewall("-D").and(protect("no")).and(named)?;
+    are_named(false)
+}

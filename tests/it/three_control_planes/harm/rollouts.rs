@@ -171,3 +171,22 @@ pub fn a_key_rotation_drains_and_spares_a_workflow(cluster: &Production) -> Resu
         .quorate(&["certificates", "rotate", "--rollback", "--yes"])
         .map(drop)
 }
+
+/// The storage check passes only while the node is not cordoned, and the drain lasts longer than a pass is valid.
+pub fn a_refusal_after_the_drain_ends_the_reboot(cluster: &Production) -> Result<()> {
+    const CHECK: &str = r#"storage: {check: {command: [/bin/sh, -c, 'echo a replica is missing; ! kubectl --kubeconfig /etc/kubernetes/admin.conf get node "$QUORATE_NODE" | grep -q SchedulingDisabled']}}"#;
+    let (fleet, original) = (&cluster.fleet, cluster.fleet.applied()?);
+    cluster.may_restart(&["n3/default/", "coredns", "slow"], "n3 is drained");
+    cluster.apply_manifest(&SLOW.replace("GracePeriodSeconds: 1", "GracePeriodSeconds: 35"))?;
+    fleet.apply(&format!("{original}{CHECK}\n"), FORM)?;
+    cluster.kubectl(&["rollout", "status", "deployment/slow"])?;
+    let reboot =
+        cluster.quorate_output(&["node", "reboot", "n3", "--yes"], Duration::from_secs(420))?;
+    println!("{}", reboot.printed());
+    ensure_says(&reboot, 1, &["a replica is missing"])?;
+    eventually(SOON, "the uncordon", || {
+        ensure_cordoned(cluster.alive()?, &[]).map(Some)
+    })?;
+    cluster.kubectl(&["delete", "deployment", "slow", "--cascade=foreground"])?;
+    fleet.apply(&original, FORM).map(drop)
+}

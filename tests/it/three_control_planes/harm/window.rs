@@ -3,7 +3,7 @@
 use crate::support::fleets::{FORM, SOON};
 use crate::support::production::Production;
 use anyhow::{Result, ensure};
-use quorate_tests::lab::eventually;
+use quorate_tests::lab::{each, eventually};
 
 /// Only the node's agent stops, so that etcd's quorum is not what protects the others.
 pub fn waits_while_a_node_is_down(cluster: &Production) -> Result<()> {
@@ -30,4 +30,38 @@ pub fn waits_while_a_node_is_down(cluster: &Production) -> Result<()> {
     let undo = begin_apply(&original)?;
     n3.ok(["systemctl", "start", "quorate-agent"])?;
     fleet.wait_operation(&undo, FORM).map(drop)
+}
+
+pub fn stops_after_a_failed_patch(cluster: &Production) -> Result<()> {
+    const HOOK: &str = "/etc/apt/apt.conf.d/99fail";
+    let (fleet, original) = (&cluster.fleet, cluster.fleet.applied()?);
+    cluster.may_restart(&["/default/", "coredns"], "the first node is drained");
+    each(&fleet.nodes, |host| {
+        host.write(HOOK, "APT::Update::Pre-Invoke {\"false\";};\n", 0o644)
+    })?;
+    fleet.apply(
+        &format!("{original}maintenance: {{window: '00:00-24:00'}}\n"),
+        FORM,
+    )?;
+    let stopped = eventually(3 * SOON, "the window to stop", || {
+        let postponed = cluster.status()?["postponed"].to_string();
+        ensure!(postponed.contains("did not finish"), "{postponed}");
+        Ok(Some(()))
+    });
+    println!("{}", cluster.quorate_output(&["status"], SOON)?.stdout);
+    let operations = cluster.quorate(&["operation", "list"])?;
+    fleet.apply(&original, FORM)?;
+    for host in &fleet.nodes {
+        host.ok(["rm", HOOK])?;
+        cluster.quorate(&["node", "uncordon", host.name()])?;
+    }
+    ensure!(
+        operations
+            .lines()
+            .filter(|line| line.contains("patch"))
+            .count()
+            == 1,
+        "{operations}"
+    );
+    stopped
 }
