@@ -88,6 +88,9 @@ impl Action {
             Action::Check(_) => Properties { kind: "check", read_only: true, queued: false, ..UNIT },
             Action::Collect(_) => Properties { kind: "collect", read_only: true, queued: false, ..UNIT },
             Action::SurveyNetwork(_) => Properties { kind: "survey-network", read_only: true, queued: false, ..UNIT },
+            // A list of all pods would stay in the daemon's heap.
+            Action::StartTrial(_) => Properties { kind: "start-trial", needs_kubernetes: true, queued: false, ..UNIT },
+            Action::EndTrial(_) => Properties { kind: "end-trial", needs_kubernetes: true, ..CALL },
             // The daemon may not enter a pod's network namespace.
             Action::ProbeNetwork(_) => Properties { kind: "probe-network", read_only: true, queued: false, ..UNIT },
             Action::SetServingNames(_) => Properties { kind: "set-serving-names", ..UNIT },

@@ -57,6 +57,7 @@ pub enum CheckName {
     ClockOffset,
     ClockSync,
     CNIConfig,
+    CNIInterfaces,
     Components,
     ContainerdConfig,
     ContainerRuntimeVersion,
@@ -117,8 +118,13 @@ pub enum CheckName {
     Package,
     Packages,
     PacketFilter,
+    PodAdmission,
+    PodDNS,
+    PodLogs,
     PodNetwork,
     PodSecurity,
+    PodServices,
+    PodStart,
     PodSubnet,
     Port,
     Reach,
@@ -147,6 +153,7 @@ pub enum CheckName {
     UnmanagedPods,
     UnreadSettings,
     VirtualIP,
+    Writes,
 }
 
 /// What `quorate repair` does about a finding. It runs the cures in this order, because the later ones need an etcd that takes writes.
