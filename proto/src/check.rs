@@ -1,7 +1,70 @@
 //! The findings of checks.
 
 pub use crate::check_name::FindingName;
-use crate::v1::{CheckName, Code, Finding, Problem, Severity};
+use crate::v1::{CheckLine, CheckName, Code, Finding, Problem, Severity};
+
+/// Warnings that a condition is false. Any other warning is advice.
+const FALSE: [Code; 4] = [
+    Code::EtcdDegraded,
+    Code::JoinUnfinished,
+    Code::KeepalivedFailed,
+    Code::NodeDead,
+];
+/// Warnings that a condition could not be judged.
+const UNKNOWN: [Code; 3] = [
+    Code::ComponentsUnknown,
+    Code::NodesUnknown,
+    Code::PodNetworkUnknown,
+];
+
+impl CheckLine {
+    /// What `caused_by` refers to.
+    pub fn key(&self) -> String {
+        format!(
+            "{}/{}",
+            self.node,
+            self.finding.as_ref().map_or("", |finding| &finding.name)
+        )
+    }
+
+    pub fn check(&self) -> Option<CheckName> {
+        self.finding.as_ref()?.name.split('-').next()?.parse().ok()
+    }
+
+    pub fn problem(&self) -> Option<&Problem> {
+        self.finding.as_ref()?.problem.as_ref()
+    }
+
+    pub fn severity(&self) -> Severity {
+        self.finding
+            .as_ref()
+            .map_or(Severity::Unspecified, Finding::severity)
+    }
+
+    pub fn has_code(&self, codes: &[Code]) -> bool {
+        self.problem()
+            .is_some_and(|problem| codes.iter().any(|code| problem.code == *code))
+    }
+
+    /// Whether the condition is true, or `None` if that is unknown.
+    pub fn truth(&self) -> Option<bool> {
+        match self.severity() {
+            Severity::Ok | Severity::Ignored => Some(true),
+            Severity::Warning => (!self.has_code(&UNKNOWN)).then(|| !self.has_code(&FALSE)),
+            Severity::Fatal => Some(false),
+            Severity::Unspecified => None,
+        }
+    }
+
+    pub fn holds(&self) -> bool {
+        self.truth() == Some(true)
+    }
+
+    /// Whether it holds without a warning.
+    pub fn passes(&self) -> bool {
+        matches!(self.severity(), Severity::Ok | Severity::Ignored)
+    }
+}
 
 impl Finding {
     pub fn new(name: impl Into<FindingName>, severity: Severity, problem: Option<Problem>) -> Self {

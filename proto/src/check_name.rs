@@ -43,11 +43,12 @@ impl PartialEq<CheckName> for String {
 }
 
 /// Spelled as users write it in `ignorePreflightErrors`. A check that kubeadm also has uses kubeadm's name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, AsRefStr, Display, VariantNames)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, AsRefStr, Display, EnumString, VariantNames)]
 pub enum CheckName {
     Addons,
     Agent,
     ApiServer,
+    ApiWrites,
     AptKey,
     Backends,
     Backups,
@@ -108,6 +109,7 @@ pub enum CheckName {
     LocalProxy,
     Mem,
     NodeAddress,
+    NodePressure,
     NodeReady,
     NumCPU,
     OperatingSystem,

@@ -7,6 +7,7 @@ mod external_etcd;
 mod formation;
 mod formed;
 mod harm;
+mod health;
 mod keys;
 mod lifecycle;
 mod quick_start;

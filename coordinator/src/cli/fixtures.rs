@@ -133,6 +133,7 @@ pub fn status() -> StatusResponse {
     };
     StatusResponse {
         clusters: vec![ClusterStatus {
+            conditions: Vec::new(),
             version_notes: Vec::new(),
             shutdown_unix: 0,
             availability: None,
@@ -211,6 +212,7 @@ pub fn check() -> CheckResponse {
     let line =
         |category: &str, node: &str, name: &str, severity: Severity, problem: Option<Problem>| {
             CheckLine {
+                caused_by: String::new(),
                 category: category.into(),
                 node: node.into(),
                 finding: Some(Finding {

@@ -504,7 +504,16 @@ impl Engine {
     /// Without a name, `check` would ask every cluster.
     async fn checks_of(&self, caller: &str, cluster: &str) -> Result<Vec<CheckLine>, Problem> {
         let cluster = self.shared.cluster_entry(cluster)?.value.name;
-        Ok(self.check(caller, CheckRequest { cluster }).await?.lines)
+        Ok(self
+            .check(
+                caller,
+                CheckRequest {
+                    cluster,
+                    without_pods: true,
+                },
+            )
+            .await?
+            .lines)
     }
 
     pub async fn plan_drill(

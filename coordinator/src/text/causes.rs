@@ -90,6 +90,7 @@ mod tests {
     #[test]
     fn a_fault_of_nodes_comes_before_its_effects() {
         let line = |category: &str, node: &str, name: &str, severity: Severity| CheckLine {
+            caused_by: String::new(),
             category: category.to_owned(),
             node: node.to_owned(),
             finding: Some(Finding {

@@ -43,6 +43,7 @@ pub async fn fetch(
 pub async fn check(session: &Session<'_>, args: CheckArgs) -> Outcome<Exit> {
     let (context, mut client) = session.open().await?;
     let request = CheckRequest {
+        without_pods: false,
         cluster: args.cluster.unwrap_or_default(),
     };
     let response = call(&context, LONG, client.check(request)).await?;

@@ -136,6 +136,7 @@ mod tests {
         ];
         let lines = nodes.into_iter().flat_map(|(node, what)| {
             [ok(CheckName::Agent, "up"), unsynchronized(what)].map(|it| CheckLine {
+                caused_by: String::new(),
                 category: "node".into(),
                 node: node.into(),
                 finding: Some(it),
@@ -153,6 +154,7 @@ mod tests {
     #[test]
     fn terminal_shows_only_failures_of_many_nodes() {
         let line = |number| CheckLine {
+            caused_by: String::new(),
             category: "node".into(),
             node: format!("w{number}"),
             finding: Some(Finding {

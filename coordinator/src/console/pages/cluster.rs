@@ -124,6 +124,8 @@ pub async fn checks(Extension(session): Extension<Session>, Path(cluster): Path<
     let lines = session
         .api()
         .check(CheckRequest {
+            // An open page asks every minute.
+            without_pods: true,
             cluster: cluster.clone(),
         })
         .await?

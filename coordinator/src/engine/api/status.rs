@@ -188,6 +188,7 @@ pub fn cluster_status(
     }
     let stored = storage::view(&record.spec, &agents, now);
     Ok(ClusterStatus {
+        conditions: Vec::new(),
         ceph: storage::ceph(&record.spec, stored),
         fragile_workloads: storage::fragile_workloads(stored, desired),
         id: record.id.clone(),

@@ -13,6 +13,7 @@ pub fn line(category: Category, node: &str, finding: Finding) -> CheckLine {
         category: category.to_string(),
         node: node.to_owned(),
         finding: Some(finding),
+        caused_by: String::new(),
     }
 }
 

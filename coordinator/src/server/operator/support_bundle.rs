@@ -88,7 +88,15 @@ async fn of_coordinator(
     cluster: &str,
 ) -> Result<(Evidence, Files), Problem> {
     let (engine, named) = (&parts.engine, || cluster.to_owned());
-    let checks = engine.check(who, CheckRequest { cluster: named() }).await?;
+    let checks = engine
+        .check(
+            who,
+            CheckRequest {
+                cluster: named(),
+                without_pods: true,
+            },
+        )
+        .await?;
     let request = StatusRequest {
         cluster: named(),
         ..Default::default()

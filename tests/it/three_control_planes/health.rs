@@ -1,0 +1,17 @@
+//! Faults under which no view may call the cluster healthy. Each step can also run alone.
+
+mod at_rest;
+mod views;
+
+use crate::support::production::production_steps;
+use anyhow::Result;
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn healthy_is_true() -> Result<()> {
+    production_steps![
+        at_rest::a_failed_check_degrades_until_the_fault_ends,
+        at_rest::a_worker_starts_no_pods_and_runs_out_of_disk,
+        at_rest::agents_idle_beside_2000_pods,
+    ]
+}
