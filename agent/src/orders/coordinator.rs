@@ -15,7 +15,6 @@ use quorate_proto::v1::{ArtifactKind, Code, PrepareCoordinator, Problem};
 use zeroize::Zeroizing;
 
 const QUORATE: &str = "/usr/bin/quorate";
-const AGENT_UNIT: &str = "quorate-coordinator-agent.service";
 
 /// The orders that the agent of the coordinators' etcd accepts. Any other would act on the machine, or on its cluster.
 pub fn concerns_only_etcd(action: &Action) -> bool {

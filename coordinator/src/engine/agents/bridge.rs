@@ -6,6 +6,7 @@ use crate::engine::clock::ms_of;
 use crate::instruments::INSTRUMENTS;
 use crate::sessions::{Event, NodeView, Sessions};
 use crate::store::{Kind, Prefix, Store};
+use quorate_proto::coordinators::agent_status;
 use quorate_proto::v1::{Code, CoordinatorMessage, OrderDone, Problem};
 use std::sync::Arc;
 use std::time::Instant;
@@ -76,7 +77,7 @@ impl Agents for SessionAgents {
             )
             .at(name)
             .because("the machine is down, its agent is stopped, or the network to it is down")
-            .next(format!("on {name}: systemctl status quorate-agent"))
+            .next(agent_status(name))
         })
     }
 

@@ -12,6 +12,7 @@ use quorate_planner::model::{
 };
 use quorate_planner::operations::endpoint_rotation;
 use quorate_planner::operations::endpoint_rotation::references;
+use quorate_proto::coordinators::agent_status;
 use quorate_proto::v1::*;
 use std::collections::BTreeMap;
 
@@ -161,7 +162,7 @@ fn references(
             None => references.push(EndpointRefStatus {
                 node: node.name.0.clone(),
                 state: ReferenceState::Unknown.to_string(),
-                next: format!("on {}: systemctl status quorate-agent", node.name),
+                next: agent_status(&node.name.0),
                 ..EndpointRefStatus::default()
             }),
             Some(view) => {

@@ -4,6 +4,7 @@
 use crate::engine::agents::AgentState;
 use quorate_planner::model::NodeName;
 use quorate_proto::check::{fatal, warning};
+use quorate_proto::coordinators::machine;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{CheckName, Code, Finding, Order, Problem};
 use std::collections::{BTreeMap, HashMap};
@@ -101,7 +102,7 @@ impl<'a> Identity<'a> {
                 let problem = Problem::new(Code::MachineIdTwice, what)
                     .at("/etc/machine-id")
                     .because("they were copied from one disk; DHCP may give both the same address, and pod networks treat them as one machine")
-                    .next(format!("on {node}: rm /etc/machine-id; systemd-machine-id-setup; reboot"));
+                    .next(format!("on {}: rm /etc/machine-id; systemd-machine-id-setup; reboot", machine(node)));
                 fatal(CheckName::UniqueMachineId, problem)
             }
             Identity::Hostname(name) => {
@@ -109,7 +110,7 @@ impl<'a> Identity<'a> {
                 let problem = Problem::new(Code::HostnameTwice, what)
                     .at("/etc/hostname")
                     .because("they were copied from one disk; Kubernetes requires a unique hostname for each machine")
-                    .next(format!("on {node}: hostnamectl hostname {node}"));
+                    .next(format!("on {0}: hostnamectl hostname {0}", machine(node)));
                 fatal(CheckName::UniqueHostname, problem)
             }
             Identity::ProductUuid(uuid) => {

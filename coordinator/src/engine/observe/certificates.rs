@@ -3,6 +3,7 @@
 use crate::engine::agents::AgentState;
 use crate::engine::state::{COORDINATOR, ClusterRecord};
 use quorate_planner::model::{NodeName, Renewal};
+use quorate_proto::coordinators::machine;
 use quorate_proto::v1::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +28,9 @@ pub fn classify(
     let state = state(&certificate, now);
     let next = match state {
         CertificateState::Ok => String::new(),
-        CertificateState::Unreadable => format!("on {node}: inspect {}", certificate.location),
+        CertificateState::Unreadable => {
+            format!("on {}: inspect {}", machine(node), certificate.location)
+        }
         CertificateState::EndsSoon | CertificateState::Ended => {
             next_step(cluster, node, &certificate)
         }

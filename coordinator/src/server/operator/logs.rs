@@ -3,6 +3,7 @@
 use crate::server::status::to_status;
 use crate::server::{Caller, Components};
 use crate::store::{Key, Transaction};
+use quorate_proto::coordinators::{agent_status, machine};
 use quorate_proto::limits::{LOG_LINES, LOG_READERS};
 use quorate_proto::v1::{Code, LogComponent, LogPage, LogQuery, Problem, ReadLogsRequest};
 use std::sync::Arc;
@@ -139,8 +140,10 @@ pub async fn page(parts: &Components, node: &str, query: LogQuery) -> Result<Log
     });
     if too_old == Some(true) {
         let what = format!("the agent of {node} is too old to send logs");
-        return Err(Problem::new(Code::AgentTooOld, what)
-            .next(format!("upgrade the quorate-agent package on {node}")));
+        return Err(Problem::new(Code::AgentTooOld, what).next(format!(
+            "upgrade the quorate-agent package on {}",
+            machine(node)
+        )));
     }
     let reply = parts
         .sessions
@@ -195,7 +198,8 @@ fn away(node: &str, cause: String) -> Problem {
     Problem::new(Code::AgentAway, format!("cannot reach the agent of {node}"))
         .because(cause)
         .next(format!(
-            "check that the machine is up; then, on {node}: systemctl status quorate-agent"
+            "check that the machine is up; then, {}",
+            agent_status(node)
         ))
 }
 

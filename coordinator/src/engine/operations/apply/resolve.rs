@@ -11,6 +11,7 @@ use crate::spec::{Spec, addons, compare, export};
 use crate::store::Key;
 use quorate_planner::model::{Facts, NodeName, Observed, VirtualIpState};
 use quorate_planner::safety::quorum;
+use quorate_proto::coordinators::agent_status;
 use quorate_proto::helm::Helm;
 use quorate_proto::v1::*;
 use std::cell::LazyCell;
@@ -226,10 +227,7 @@ fn unreachable(facts: &Facts, spec: &Spec, known: &BTreeSet<String>) -> Vec<Prob
             continue;
         }
         let (cause, next) = match seen.enrolled {
-            true => (
-                "its agent is not connected",
-                format!("on {name}: systemctl status quorate-agent"),
-            ),
+            true => ("its agent is not connected", agent_status(name)),
             false => (
                 "it is not enrolled",
                 format!(

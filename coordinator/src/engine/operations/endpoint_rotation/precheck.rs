@@ -8,6 +8,7 @@ use quorate_planner::health::reachable;
 use quorate_planner::model::{DesiredState, EndpointRotation, Facts, NodeName, StepKind};
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
+use quorate_proto::coordinators::agent_status;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Code, ProbeEndpoint, Problem};
 use std::sync::Arc;
@@ -62,7 +63,7 @@ fn unhealthy(record: &ClusterRecord, facts: &Facts, desired: &DesiredState) -> V
                 )
                 .at(node.name.0.clone())
                 .because("its agent is older than the coordinator, or has not reported yet")
-                .next(format!("on {}: systemctl status quorate-agent", node.name)),
+                .next(agent_status(&node.name.0)),
             );
         }
     }
