@@ -135,6 +135,7 @@ pub enum Code {
     DebUnreadable,
     DeniedBackups,
     DeniedConsole,
+    DeniedCoordinator,
     DeniedExport,
     DeniedFiles,
     DeniedForget,

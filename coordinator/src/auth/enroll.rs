@@ -22,8 +22,8 @@ use ulid::Ulid;
 pub const AGENT_VALIDITY: Duration = Duration::from_secs(30 * 24 * 3600);
 const MAX_MACHINE_ID: usize = 64;
 
-/// Fails if a cluster has a node of this name, and a token with this placement does not cover that node.
-pub type NameCheck<'a> = &'a (dyn Fn(&Placement, &str) -> Result<(), Problem> + Sync);
+/// Fails if the token does not cover the node with this name.
+pub type NameCheck<'a> = &'a (dyn Fn(&TokenRecord, &str) -> Result<(), Problem> + Sync);
 
 pub struct Enrolled {
     pub response: EnrollResponse,
@@ -153,7 +153,7 @@ impl Auth {
             }),
             Admission::Enroll => {
                 let placement = token.value.placement.clone();
-                placement.iter().try_for_each(|it| check_name(it, name))?;
+                check_name(&token.value, name)?;
                 let node = new_node(&id, name, &request.machine_id, &certificate, placement);
                 let used = TokenUse {
                     unix: clock::unix(),

@@ -12,7 +12,7 @@ mod support;
 mod users;
 mod watch;
 
-use crate::auth::Placement;
+use crate::auth::{Placement, TokenRecord};
 use crate::engine::agents::{AgentEvent, Agents};
 use crate::engine::execute::snapshots;
 use crate::engine::operations::{
@@ -140,13 +140,22 @@ impl Engine {
     }
 
     /// Where the machines that enroll with the requested token go.
-    pub fn placement(&self, request: &CreateTokenRequest) -> Result<Option<Placement>, Problem> {
-        cluster_file::placement(&self.shared, request)
+    pub fn placement(
+        &self,
+        caller: &str,
+        request: &CreateTokenRequest,
+    ) -> Result<Option<Placement>, Problem> {
+        cluster_file::placement(&self.shared, caller, request)
     }
 
-    /// Fails if a machine that enrolls under this name would get more than its token's placement.
-    pub fn check_name(&self, placement: &Placement, name: &str) -> Result<(), Problem> {
-        cluster_file::check_name(&self.shared, placement, name)
+    /// Fails if a machine that enrolls under this name would get more than its token's placement, or than the token's creator may give.
+    pub fn check_enrollment(
+        &self,
+        token: &TokenRecord,
+        name: &str,
+        machine_id: &str,
+    ) -> Result<(), Problem> {
+        cluster_file::check_enrollment(&self.shared, token, name, machine_id)
     }
 
     pub async fn list_operations(

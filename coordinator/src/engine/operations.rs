@@ -14,6 +14,7 @@ pub mod adoption;
 pub mod apply;
 pub mod drill;
 pub mod endpoint_rotation;
+pub mod key_holders;
 pub mod key_rotation;
 pub mod maintenance;
 pub mod operation;

@@ -3,7 +3,7 @@
 use super::connection::Peer;
 use super::status::to_status;
 use super::{Components, run_to_completion};
-use crate::auth::Placement;
+use crate::auth::TokenRecord;
 use crate::sessions::NodeView;
 use quorate_proto::v1::enrollment_server::Enrollment;
 use quorate_proto::v1::{EnrollRequest, EnrollResponse, Problem};
@@ -20,7 +20,11 @@ async fn admit(
 ) -> Result<EnrollResponse, Problem> {
     let alive = |node: &NodeView| node.is_alive(Instant::now());
     let connected = parts.sessions.with_view(&request.node_name, alive) == Some(true);
-    let check_name = |placement: &Placement, name: &str| parts.engine.check_name(placement, name);
+    let check_name = |token: &TokenRecord, name: &str| {
+        parts
+            .engine
+            .check_enrollment(token, name, &request.machine_id)
+    };
     let enrolled = parts
         .auth
         .enroll(peer.ip(), &request, connected, &check_name)

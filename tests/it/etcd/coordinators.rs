@@ -95,7 +95,7 @@ fn coordinators_are_replaced_and_removed_down_to_one() -> Result<()> {
         0,
         &["two coordinators both stop"],
     )?;
-    add(&fleet, "n4")?;
+    an_operator_cannot_take_a_standby(&fleet)?;
     fleet.node("n3")?.boot()?;
     fleet.quorate(&[
         "certificates",
@@ -173,6 +173,45 @@ fn an_external_etcd_holds_the_state() -> Result<()> {
     // A removed standby that has returned may hold the key of the election until its lease ends.
     ensure!(!keys.contains("/store/"), "{keys}");
     Ok(())
+}
+
+/// Adds n4, which is in no cluster.
+fn an_operator_cannot_take_a_standby(fleet: &Fleet) -> Result<()> {
+    let n1 = &fleet.coordinator;
+    sh(
+        n1,
+        "quorate user create olga --role operator -o /root/olga.yaml",
+    )?;
+    let olga = |words: &str| format!("quorate --context /root/olga.yaml {words}");
+    let early = sh(
+        n1,
+        &olga("token create --node n4 2>&1 | grep -o 'q1[.][^ ]*' | head -1"),
+    )?;
+    add(fleet, "n4")?;
+    let all = hosts(fleet, &["n1", "n2", "n3", "n4"])?;
+    let file = fleet.write_file("more.yaml", &file::etcd(CLUSTER, &all, None))?;
+    for (host, command) in [
+        (n1, olga(&format!("apply -f {file} --yes"))),
+        (n1, olga("node replace n3 n4 --dead --yes")),
+        (n1, olga("token create --node n1")),
+        (
+            n1,
+            olga("token create --node n4 --cluster prod --role etcd"),
+        ),
+        (
+            fleet.node("n4")?,
+            format!("quorate-agent enroll --force {}", early.trim()),
+        ),
+    ] {
+        let printed = sh(host, &format!("! {command} 2>&1"))?;
+        println!("{printed}");
+        ensure!(printed.contains("only an admin may"), "{command}");
+    }
+    let plan = fleet
+        .quorate_output(&["plan", "-f", &file], SOON)?
+        .printed();
+    ensure!(plan.contains("n4 is a coordinator's machine"), "{plan}");
+    settled(fleet, 3)
 }
 
 /// No user gets at the coordinators' etcd, and it holds nothing in clear.

@@ -1,6 +1,7 @@
 //! Exports a cluster's file, and checks where a token places its machines.
 
-use crate::auth::Placement;
+use crate::auth::{Placement, TokenRecord};
+use crate::engine::operations::key_holders::KeyHolders;
 use crate::engine::shared::Shared;
 use crate::engine::state::store_error;
 use crate::spec::file::{self, Role};
@@ -37,8 +38,10 @@ pub fn export(
 
 pub fn placement(
     shared: &Shared,
+    caller: &str,
     request: &CreateTokenRequest,
 ) -> Result<Option<Placement>, Problem> {
+    KeyHolders::load(&shared.store)?.check_token(caller, &request.node, None)?;
     if request.cluster.is_empty() && request.roles.is_empty() {
         return Ok(None);
     }
@@ -90,7 +93,25 @@ pub fn placement(
     Ok(Some(placement))
 }
 
-pub fn check_name(shared: &Shared, placement: &Placement, name: &str) -> Result<(), Problem> {
+pub fn check_enrollment(
+    shared: &Shared,
+    token: &TokenRecord,
+    name: &str,
+    machine_id: &str,
+) -> Result<(), Problem> {
+    let joins = token.placement.is_some() || shared.cluster_of(name).is_some();
+    KeyHolders::load(&shared.store)?.check_token(
+        &token.created_by,
+        name,
+        joins.then_some(machine_id),
+    )?;
+    token
+        .placement
+        .iter()
+        .try_for_each(|placement| check_name(shared, placement, name))
+}
+
+fn check_name(shared: &Shared, placement: &Placement, name: &str) -> Result<(), Problem> {
     let Some(record) = shared.record_of(name)? else {
         return Ok(());
     };

@@ -10,6 +10,7 @@ use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::observe::dual_stack;
 use crate::engine::operations::Admission;
+use crate::engine::operations::key_holders::KeyHolders;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::spec::file::Role;
@@ -133,8 +134,11 @@ async fn admit(
     };
     let mut record = ClusterRecord::clone(&view.record);
     let mut transaction = Transaction::new();
+    let holders = KeyHolders::load(&cx.shared.store)?;
     for (agent, join) in &agents {
-        let state = match new_node(&record, agent, &join.placement) {
+        // The machine may have become a coordinator while it waited.
+        let allowed = holders.check_addition(&join.requested_by, &agent.name);
+        let state = match allowed.and_then(|()| new_node(&record, agent, &join.placement)) {
             Ok(config) => {
                 record.spec.nodes.push(SpecNode { config });
                 JoinState::Admitted

@@ -1,5 +1,6 @@
 //! The refusals that several operations share.
 
+use super::key_holders::KeyHolders;
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
 use crate::spec::Spec;
@@ -41,8 +42,16 @@ pub fn not_bootstrapped(cluster: &str) -> Problem {
         ))
 }
 
-/// Refuses the nodes that belong to another cluster, or whose join tokens do not cover their place in this one.
-pub fn ineligible_nodes(shared: &Shared, spec: &Spec) -> Vec<Problem> {
+/// Refuses the nodes that belong to another cluster, that the caller may not add, or whose join tokens do not cover their place in this one.
+pub fn ineligible_nodes(shared: &Shared, caller: &str, spec: &Spec) -> Vec<Problem> {
+    let holders = match KeyHolders::load(&shared.store) {
+        Ok(holders) => holders,
+        Err(problem) => return vec![problem],
+    };
+    let beyond_token = |name: &str| match shared.token_placement(name) {
+        Ok(placement) => placement?.exceeded_by(spec, name),
+        Err(problem) => Some(problem),
+    };
     let refusal = |name: &String| match shared.cluster_of(name) {
         Some(other) if other != spec.cluster.name => Some(
             Problem::new(
@@ -52,10 +61,8 @@ pub fn ineligible_nodes(shared: &Shared, spec: &Spec) -> Vec<Problem> {
             .at("cluster file, nodes")
             .next("use another machine"),
         ),
-        Some(_) | None => match shared.token_placement(name) {
-            Ok(placement) => placement?.exceeded_by(spec, name),
-            Err(problem) => Some(problem),
-        },
+        Some(_) => beyond_token(name),
+        None => beyond_token(name).or_else(|| holders.check_addition(caller, name).err()),
     };
     spec.nodes
         .iter()

@@ -106,3 +106,36 @@ async fn only_an_admin_chooses_who_can_read_the_backups() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_an_admin_disposes_of_a_coordinators_machine() {
+    const ANN: &str = "operator/ann";
+    const DENIED: &str = "denied-coordinator";
+    let (_world, _, engine) =
+        bootstrap(World::new(&["n1", "n2", "n3", "n4"]), file_of(THREE)).await;
+    let listed = serde_json::json!({"members": [{"node": "n4", "node_id": "4"}], "departed": [], "prefix": ""});
+    let change =
+        crate::store::Transaction::new().put(crate::store::Key::meta("coordinators"), &listed);
+    engine.shared.commit(change).await.expect("stored");
+
+    let token = |node: &str| quorate_proto::v1::CreateTokenRequest {
+        node: node.into(),
+        ..Default::default()
+    };
+    assert_code(engine.placement(ANN, &token("n4")), DENIED);
+    assert_eq!(engine.placement(ANN, &token("n3")), Ok(None));
+    assert_eq!(engine.placement(WHO, &token("n4")), Ok(None));
+    let mut replacement = removal("n3");
+    (replacement.replace, replacement.successor) = (true, "n4".into());
+    assert_code(engine.remove_node(ANN, replacement).await, DENIED);
+    let larger = || plan_request(file_of(THREE) + etcd_nodes(["n4"]).as_str());
+    assert_code(submit(&engine, ANN, larger()).await, DENIED);
+    done(
+        &engine,
+        &submit(&engine, WHO, larger()).await.expect("admitted"),
+    )
+    .await;
+    submit(&engine, ANN, larger())
+        .await
+        .expect("it is a node now");
+}

@@ -20,7 +20,9 @@ pub async fn create(
     let scope = TokenScope {
         node: request.node.clone(),
         count: request.count,
-        placement: parts.engine.placement(request)?,
+        placement: parts
+            .engine
+            .placement(&caller.identity.to_string(), request)?,
     };
     let mut addresses = parts.coordinators.addresses()?;
     addresses.truncate(quorate_proto::token::MAX_ADDRESSES);

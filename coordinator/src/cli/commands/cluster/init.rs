@@ -4,6 +4,7 @@ mod software;
 
 use crate::cli::args::StarterArgs;
 use crate::cli::commands::{Session, list_artifacts, node};
+use crate::cli::connect::{SHORT, call};
 use crate::cli::download::cache::Cache;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
@@ -13,7 +14,7 @@ use crate::clock;
 use crate::files::problem;
 use crate::text::{clean, clean_path};
 use quorate_proto::releases::{Date, Minor, support_ends, support_has_ended};
-use quorate_proto::v1::ListNodesRequest;
+use quorate_proto::v1::{ListCoordinatorsRequest, ListNodesRequest};
 use software::Wanted;
 use std::path::Path;
 
@@ -32,6 +33,24 @@ pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
             "{} is left out, because its agent is not connected",
             clean(&machine.name)
         ));
+    }
+    // An older coordinator does not know the call.
+    let listed = call(
+        &context,
+        SHORT,
+        client.list_coordinators(ListCoordinatorsRequest {}),
+    )
+    .await;
+    for coordinator in listed.unwrap_or_default().coordinators {
+        if machines
+            .iter()
+            .any(|machine| machine.name == coordinator.node)
+        {
+            streams.note(format!(
+                "The file takes {}, a coordinator's machine, which only an admin may add. To keep the coordinator's keys from operators and privileged pods, take it out.",
+                clean(&coordinator.node)
+            ));
+        }
     }
     let artifacts = list_artifacts(&context, &mut client).await?;
     let now = clock::unix().unsigned_abs();

@@ -63,7 +63,7 @@ async fn evaluate(
     let id = shared.new_id().to_string().to_ascii_lowercase();
     let proposal = proposal::make(request, &found, id, shared.now_ms());
     Ok(proposal.and_then(|proposal| {
-        let taken = ineligible_nodes(shared, &proposal.record.spec);
+        let taken = ineligible_nodes(shared, admission.caller, &proposal.record.spec);
         taken.is_empty().then_some(proposal).ok_or(taken)
     }))
 }

@@ -3,6 +3,7 @@
 use super::{adopted, changes, restore, security, update, viewers};
 use crate::engine::observe::{Observation, dual_stack};
 use crate::engine::operations::admission::Admission;
+use crate::engine::operations::key_holders::KeyHolders;
 use crate::engine::operations::refusals::ineligible_nodes;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired, images, pending_settings, updates};
@@ -94,7 +95,13 @@ pub fn evaluate(
         .iter()
         .flat_map(|old| old.spec.nodes.iter().map(|node| node.config.name.clone()))
         .collect();
-    refusals.extend(ineligible_nodes(shared, &spec));
+    refusals.extend(ineligible_nodes(shared, admission.caller, &spec));
+    let holders = KeyHolders::load(&shared.store)?;
+    for name in spec.nodes.iter().map(|node| &node.config.name) {
+        if shared.cluster_of(name).is_none() && holders.contains(name)? {
+            warnings.push(format!("{name} is a coordinator's machine: as a node, it lets operators and privileged pods read the key of the coordinator's CA"));
+        }
+    }
     let switches = formed.is_some_and(|old| old.spec.cluster.node_local != spec.cluster.node_local);
     let mut record = match (existing.clone(), restores) {
         (_, Some(it)) => {

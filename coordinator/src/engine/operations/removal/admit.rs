@@ -112,7 +112,7 @@ fn evaluate_with(
     let node = updated.spec.node(&request.node).cloned();
     let node = node.ok_or_else(|| unknown_node(&request.node))?;
     if entry.value.active.removal().is_none() && removal.rejoin.is_none() {
-        add_replacement(shared, &mut updated, &node, request)?;
+        add_replacement(shared, admission.caller, &mut updated, &node, request)?;
     }
     let desired = desired::desired_state(&updated);
     let now = shared.now();

@@ -122,6 +122,7 @@ pub fn new_address(shared: &Shared, request: &RemovalRequest) -> Result<Option<S
 /// Adds the replacement to the desired state, with the old node's roles and its position in the cluster file.
 pub fn add_replacement(
     shared: &Shared,
+    caller: &str,
     updated: &mut ClusterRecord,
     old: &SpecNode,
     request: &RemovalRequest,
@@ -148,7 +149,7 @@ pub fn add_replacement(
         dual_stack::detect(&updated.spec.cluster, &new.config, agent.as_ref());
     let at = updated.spec.nodes.iter().position(|it| it == old);
     updated.spec.nodes.insert(at.map_or(0, |at| at + 1), new);
-    let taken = ineligible_nodes(shared, &updated.spec);
+    let taken = ineligible_nodes(shared, caller, &updated.spec);
     taken.into_iter().next().map_or(Ok(()), Err)
 }
 
