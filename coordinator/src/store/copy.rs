@@ -4,9 +4,10 @@ use super::lock::Lock;
 use super::record::{Records, Revision};
 use super::recovery::{self, Paths};
 use super::wal::Written;
-use super::{Store, StoreError, json_line, replicated};
+use super::{Key, Store, StoreError, decode, json_line, replicated};
 use crate::etcd::Client;
 use quorate_pki::Cipher;
+use serde::de::DeserializeOwned;
 use std::path::Path;
 
 /// Shares its records with the store, so it needs little extra memory.
@@ -53,6 +54,12 @@ impl Copy {
 
     pub fn revision(&self) -> Revision {
         self.records.revision
+    }
+
+    pub fn read<T: DeserializeOwned>(&self, key: &Key) -> Result<Option<T>, StoreError> {
+        let record = self.records.get(key.as_str());
+        let entry = record.map(|record| decode::<T>(key.as_str(), &record));
+        Ok(entry.transpose()?.map(|entry| entry.value))
     }
 
     pub fn len(&self) -> usize {

@@ -34,6 +34,8 @@ pub struct Schedule {
     failures: u32,
     ended_ms: u64,
     snapshot_ms: u64,
+    /// When a restore was last seen unfinished. A snapshot from then must not become the newest backup.
+    restoring_ms: u64,
 }
 
 impl Schedule {
@@ -46,6 +48,7 @@ impl Schedule {
             failures: 0,
             ended_ms: 0,
             snapshot_ms: 0,
+            restoring_ms: 0,
         }
     }
 
@@ -54,6 +57,10 @@ impl Schedule {
     }
 
     pub fn due(&mut self, target: &Target, now_ms: u64) -> Option<Due> {
+        let is_restoring = target.record.restore.is_some();
+        if is_restoring || self.restoring_ms > now_ms {
+            self.restoring_ms = now_ms;
+        }
         let pause = self
             .failures
             .checked_sub(1)
@@ -64,7 +71,7 @@ impl Schedule {
         if !self.is_listed || self.newest().is_some_and(|it| it.time_ms() > now_ms) {
             return Some(Due::List);
         }
-        if !target.is_ready {
+        if is_restoring || !target.is_ready {
             return None;
         }
         let last = self
@@ -90,7 +97,8 @@ impl Schedule {
             .map(|it| &it.1)
             .find(|it| is_new(it))
             .map(|it| &it.id);
-        if newest.is_some() && newest != before_update {
+        if newest.is_some_and(|id| time_ms(id) > Some(self.restoring_ms)) && newest != before_update
+        {
             let holders = Vec::from_iter(
                 target
                     .snapshots
@@ -205,6 +213,15 @@ mod tests {
         let (mut target, mut schedule) = listed(at(1), Some(START));
         Arc::make_mut(&mut target.record).update.snapshot = Some(("a".into(), snapshot(at(1)).id));
         assert_eq!(schedule.due(&target, at(2)), Some(Due::Snapshot));
+    }
+
+    #[test]
+    fn a_half_restored_cluster_is_never_uploaded() {
+        let (mut target, mut schedule) = listed(at(1), Some(START));
+        Arc::make_mut(&mut target.record).restore = Some(snapshot(START).id);
+        assert_eq!(schedule.due(&target, at(100)), None);
+        Arc::make_mut(&mut target.record).restore = None;
+        assert_eq!(schedule.due(&target, at(101)), Some(Due::Snapshot));
     }
 
     #[test]

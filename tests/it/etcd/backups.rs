@@ -31,6 +31,7 @@ fn a_cluster_and_its_coordinator_return_from_a_bucket() -> Result<()> {
     );
     fleet.apply(&(text + &offsite.section(&fleet, SECRET_KEY)?), FORM)?;
     etcd::put(fleet.node("n1")?, None, "/app/key", "from before the loss")?;
+    fleet.quorate(&["certificates", "rotate", "--yes"])?;
     let id = back_up(&fleet)?;
     ensure_says(
         &offsite.quorate(&fleet, &format!("snapshot list --from {LOCATION}"))?,
@@ -52,6 +53,7 @@ fn a_cluster_and_its_coordinator_return_from_a_bucket() -> Result<()> {
             "attachments.json",
             "keys/ca.crt",
             "keys/ca.key",
+            "keys/quorate-next-keys.json",
             "snapshot.db"
         ]),
         "{names}"
@@ -128,6 +130,12 @@ fn onto_one_machine(fleet: &Fleet, offsite: &Offsite, id: &str) -> Result<()> {
         &[],
     )?;
     ensure!(etcd::get(fleet.node("n2")?, None, "/app/key")?.trim() == "from before the loss");
+    // The backup is from the pause of a rotation, of which the coordinator had no record left.
+    fleet.quorate(&["certificates", "rotate", "--complete", "--yes"])?;
+    let cas = fleet
+        .node("n2")?
+        .read_text("/etc/quorate/etcd/pki/ca.crt")?;
+    ensure!(cas.matches("BEGIN").count() == 1, "{cas}");
     ensure_voters(fleet.node("n2")?, &["n2"])
 }
 

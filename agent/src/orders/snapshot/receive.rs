@@ -6,6 +6,7 @@ use crate::host::files;
 use crate::link::dial;
 use crate::link::failure::LinkFailure;
 use crate::state::identity::{AgentIdentity, not_enrolled};
+use crate::state::markers;
 use crate::state::order_id::is_order_id;
 use crate::state::restored_keys;
 use crate::state::snapshot_store::{SnapshotStore, is_cluster_id};
@@ -64,7 +65,9 @@ async fn receive(context: &Context, order: &ReceiveSnapshot) -> Result<(), Probl
         }
         store.put_from(&part, info.clone())?;
     }
-    match keys.is_empty() {
+    // A repeated restore sends the keys again, and nothing would remove them from a node that has finished.
+    let done = markers::load(paths)?;
+    match keys.is_empty() || (done.cluster_id == *cluster && !done.finished.is_empty()) {
         true => Ok(()),
         false => restored_keys::store(paths, &keys),
     }

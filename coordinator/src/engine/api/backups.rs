@@ -120,10 +120,22 @@ pub fn status(shared: &Shared, record: &ClusterRecord) -> Option<BackupStatus> {
         .backups
         .get(&record.name)
         .filter(|it| it.location == location);
-    Some(BackupStatus {
+    let mut status = BackupStatus {
         location,
         ..known.unwrap_or_default()
-    })
+    };
+    if record.restore.is_some() && record.operation.is_none() {
+        let problem = Problem::new(
+            Code::BackupOverdue,
+            "nothing is uploaded, because the restore has not finished",
+        );
+        status.problem = Some(
+            problem
+                .at(&status.location)
+                .next("run quorate cluster restore again, or apply the cluster file"),
+        );
+    }
+    Some(status)
 }
 
 pub fn finding(record: &ClusterRecord, status: &BackupStatus, now_ms: u64) -> Finding {

@@ -112,6 +112,11 @@ impl ClusterRecord {
         }
     }
 
+    /// Whether an apply has to run to its end, even if the cluster matches its file.
+    pub fn awaits_apply(&self) -> bool {
+        self.endpoint.balancer_unverified || self.restore.is_some()
+    }
+
     /// The nodes that were found in an adopted cluster, and whose agents have yet to record that.
     pub fn unadopted(&self) -> impl Iterator<Item = &String> {
         self.adoption.iter().flat_map(|it| &it.pending)

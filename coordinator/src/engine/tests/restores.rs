@@ -4,6 +4,7 @@ use super::*;
 use quorate_proto::v1::{ApplyRequest, PlanRequest, Restore};
 
 const SNAPSHOT: &str = "01JZZZZZZZZZZZZZZZZZZZZZZZ";
+const PAUSED: &str = r#"{"id": "r", "keys": ["EtcdCa"], "stage": "Trust", "completes": false, "nodes": ["n1"], "todo": [], "resumed": 0}"#;
 
 fn file_of(names: [&str; 3]) -> String {
     format!("name: c\ndistribution: etcd\nnodes:\n{}", etcd_nodes(names))
@@ -27,6 +28,7 @@ async fn a_restore_replaces_only_a_cluster_that_is_lost() {
         restore: Some(Restore {
             cluster_id: cluster_id.into(),
             snapshot: SNAPSHOT.into(),
+            key_rotation: PAUSED.into(),
         }),
         ..plan_request(file_of(NEW))
     };
@@ -52,10 +54,22 @@ async fn a_restore_replaces_only_a_cluster_that_is_lost() {
         recipients(&world, "init").contains(&"n4".to_owned())
     })
     .await;
+    let mut other = request(&lost.id);
+    other.restore.get_or_insert_default().snapshot = SNAPSHOT.replace('Z', "Y");
+    let refused = submit(&engine, WHO, other)
+        .await
+        .expect_err("another backup");
+    assert_contains(&refused.to_string(), "has not finished");
     let again = submit(&engine, WHO, request(&lost.id)).await;
     assert_eq!(again.expect("it continues"), operation);
     done(&engine, &operation).await;
     let record = cluster_record(&engine);
+    assert!(
+        record
+            .keys
+            .rotation
+            .is_some_and(|rotation| rotation.is_paused())
+    );
     assert_eq!((record.id, record.restore), (lost.id, None));
     assert_eq!(status(&engine).await.health, "healthy");
     let state = world.state();

@@ -10,8 +10,10 @@ use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::paging;
 use crate::context_file::ContextFile;
+use crate::engine::state::ClusterRecord;
 use crate::spec::file::{self, ClusterFile, Role};
 use crate::spec::relocate;
+use crate::store::Key;
 use crate::text::clean;
 use crate::text::units::rfc3339;
 use quorate_proto::v1::{ApplyRequest, Code, ListNodesRequest, PlanRequest, Problem, Restore};
@@ -61,6 +63,7 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
     request.restore = Some(Restore {
         cluster_id: source.entry.cluster_id.clone(),
         snapshot: snapshot.id.clone(),
+        key_rotation: key_rotation(&contents.coordinator, &source.entry.cluster)?,
     });
 
     let plan = call(&context, LONG, client.plan(request.clone())).await?;
@@ -102,6 +105,16 @@ fn parse(text: &str) -> Result<ClusterFile, Problem> {
         problem
             .next("correct the file, or install the release of quorate that has written the backup")
     })
+}
+
+/// The coordinator's own record may be newer than the backup, or gone.
+fn key_rotation(coordinator: &[u8], cluster: &str) -> Result<String, Problem> {
+    let records = crate::backup::read(coordinator)?.records;
+    let record = records.read::<ClusterRecord>(&Key::cluster(cluster))?;
+    let rotation = record.and_then(|record| record.keys.rotation);
+    Ok(rotation
+        .map(|rotation| serde_json::json!(rotation).to_string())
+        .unwrap_or_default())
 }
 
 /// The addresses of the connected machines, by name.

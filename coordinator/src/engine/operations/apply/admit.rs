@@ -75,7 +75,7 @@ pub async fn begin(
         }
         let seen = &proposal.observation;
         let outcome = round::next(&seen.facts, &seen.desired, seen.now).outcome;
-        if outcome == Outcome::Settled && !proposal.record.endpoint.balancer_unverified {
+        if outcome == Outcome::Settled && !proposal.record.awaits_apply() {
             let stored = |key| shared.store.read::<String>(&key).map_err(store_error);
             // The comments or the author may be new, or an earlier release has applied the file.
             if stored(Key::source(name))?.as_ref() != Some(&proposal.text)

@@ -11,11 +11,11 @@ pub async fn settled(cx: &mut LoopState, view: &View) -> Result<(), Problem> {
         return Ok(());
     };
     let mut record = ClusterRecord::clone(&view.record);
+    record.restore = None;
     // A replacement and a recovery end here too, once their new members have joined.
     if operation.kind == OperationKind::Apply {
         record.endpoint.balancer_unverified = false;
         record.endpoint.switching_nodes = false;
-        record.restore = None;
         let lines = components::lines(&record, &view.agents, view.now);
         operation.pending_settings = pending_settings::abridged(&record, &view.facts, &lines);
     }

@@ -62,8 +62,7 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
                 .to_owned(),
         );
     }
-    let no_work =
-        proposal.unchanged && outcome == Outcome::Settled && !record.endpoint.balancer_unverified;
+    let no_work = proposal.unchanged && outcome == Outcome::Settled && !record.awaits_apply();
     Ok(PlanResponse {
         cluster: record.name.clone(),
         revision: shared.cluster(&record.name)?.map_or(0, |r| r.revision),

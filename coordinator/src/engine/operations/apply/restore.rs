@@ -4,8 +4,9 @@ use crate::engine::names::named;
 use crate::engine::operations::admission::Admission;
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
-use crate::engine::state::records::IsolationRecord;
+use crate::engine::state::records::{IsolationRecord, KeysRecord};
 use crate::spec::Spec;
+use quorate_planner::model::KeyRotation;
 use quorate_proto::v1::{Code, Problem, Restore};
 use std::collections::BTreeSet;
 use ulid::Ulid;
@@ -92,7 +93,12 @@ pub fn refusals(
         restore,
         lost.map(|it| &it.spec).into_iter().chain([spec]),
     ));
-    if !holders.is_empty() {
+    let unfinished = lost.and_then(|record| record.restore.as_ref());
+    if let Some(backup) = unfinished.filter(|_| !holders.is_empty()) {
+        refusals.push(refusal(format!("the restore of backup {backup} has not finished")).next(format!(
+            "to continue it, add --backup {backup}\nto start over: quorate cluster forget {name} --reset"
+        )));
+    } else if !holders.is_empty() {
         refusals.push(refusal(format!("the cluster still exists on {}", named(&holders))).next(format!(
             "if an etcd member is left: quorate recover --cluster {name}\nto delete what is left and restore the backup: quorate cluster forget {name} --reset"
         )));
@@ -119,7 +125,18 @@ pub fn refusals(
     refusals
 }
 
-pub fn warnings(spec: &Spec, lost: Option<&ClusterRecord>) -> Vec<String> {
+/// The keys in the backup include the new ones, and every server gets them. The request that continues the rotation chooses its nodes.
+fn key_rotation(restore: &Restore) -> Option<KeyRotation> {
+    Some(KeyRotation {
+        nodes: BTreeSet::new(),
+        todo: BTreeSet::new(),
+        drained: None,
+        pods_since: None,
+        ..serde_json::from_str::<KeyRotation>(&restore.key_rotation).ok()?
+    })
+}
+
+pub fn warnings(restore: &Restore, spec: &Spec, lost: Option<&ClusterRecord>) -> Vec<String> {
     let mut warnings = vec!["the lost machines must never start again: they would serve the same cluster beside the restored one".to_owned()];
     let former = lost
         .iter()
@@ -131,6 +148,9 @@ pub fn warnings(spec: &Spec, lost: Option<&ClusterRecord>) -> Vec<String> {
             "{} are not in the file; revoke their agents: quorate node revoke NAME",
             named(&former)
         )
+    }));
+    warnings.extend(key_rotation(restore).map(|_| {
+        "the backup is from an unfinished key rotation; after the restore, quorate status says how to continue it".to_owned()
     }));
     warnings.extend(spec.backups.iter().map(|it| {
         format!(
@@ -160,6 +180,10 @@ pub fn record(
         bootstrap_node,
         operation: lost.and_then(|it| it.operation.clone()),
         restore: Some(restore.snapshot.clone()),
+        keys: KeysRecord {
+            rotation: key_rotation(restore),
+            ..KeysRecord::default()
+        },
         ..ClusterRecord::new(restore.cluster_id.clone(), spec)
     }
 }
