@@ -75,9 +75,13 @@ async fn carry_out(
     let (settings, cluster) = (schedule.settings.clone(), target.record.name.clone());
     let entries = match due {
         Due::List => {
-            blocking(move || Catalog::read(&Storage::open(&settings.location)?, Some(&cluster)))
-                .await?
-                .entries
+            blocking(move || {
+                let storage = Storage::open(&settings.location)?;
+                storage.share(&cluster);
+                Catalog::read(&storage, Some(&cluster))
+            })
+            .await?
+            .entries
         }
         Due::Snapshot => {
             return parts

@@ -1,14 +1,14 @@
 //! Named files in a directory or an S3 bucket. Every call blocks, and must not be made on a thread of the async runtime.
 
 mod bucket;
+mod folder;
 
 use crate::spec::backups::Location;
 use bucket::Bucket;
 use quorate_proto::v1::{Code, Problem};
 use std::fs::{self, File};
-use std::io::{self, BufWriter, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::io::{self, ErrorKind, Read, Write};
+use std::path::PathBuf;
 
 pub struct Storage {
     location: String,
@@ -69,10 +69,17 @@ impl Storage {
 
     pub fn write(&self, name: &str, fill: Fill<'_>) -> Result<(), Problem> {
         let written = match &self.backend {
-            Backend::Folder(root) => write_file(&root.join(name), fill),
+            Backend::Folder(root) => folder::write(root, name, fill),
             Backend::Bucket(bucket) => bucket.put(name, fill),
         };
         written.map_err(|error| self.failed("write", name, error))
+    }
+
+    /// Opens a cluster's earlier backups to the other coordinators, as each write does.
+    pub fn share(&self, cluster: &str) {
+        if let Backend::Folder(root) = &self.backend {
+            folder::share(root, cluster);
+        }
     }
 
     /// A file that does not exist is no error.
@@ -100,10 +107,14 @@ fn problem(verb: &str, url: String, error: io::Error) -> Problem {
         Ok(problem) => return problem,
         Err(error) => error,
     };
-    let next = if url.starts_with("s3://") {
+    let next = if url.starts_with("s3://") && error.kind() == ErrorKind::InvalidData {
+        "check that the endpoint is the address of an S3 API with ListObjectsV2, and not of a web console or a proxy"
+    } else if url.starts_with("s3://") {
         "check the endpoint, the region, the credentials and that the bucket exists: man quorate-backups"
     } else if error.kind() == ErrorKind::ReadOnlyFilesystem {
         "mount it for writing below /mnt, /media, /srv or /var/backups; the service cannot write elsewhere"
+    } else if error.kind() == ErrorKind::PermissionDenied {
+        "let the user quorate write to the directory; if its ID differs between the coordinators, use a common group: man quorate-backups"
     } else if error.kind() == ErrorKind::StorageFull {
         "free up space, or lower backups.keepFor"
     } else {
@@ -113,32 +124,4 @@ fn problem(verb: &str, url: String, error: io::Error) -> Problem {
         .at(url)
         .because(crate::text::error_chain(&error))
         .next(next)
-}
-
-fn write_file(path: &Path, fill: Fill<'_>) -> io::Result<()> {
-    let folder = path.parent().unwrap_or(path);
-    fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(folder)?;
-    // One name, so that interrupted uploads do not accumulate.
-    let part = folder.join(".quorate-part");
-    let file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&part)?;
-    let mut out = BufWriter::new(&file);
-    let written = fill(&mut out)
-        .and_then(|()| out.flush())
-        .and_then(|()| file.sync_all());
-    if written.is_err() {
-        let _ = fs::remove_file(&part);
-        return written;
-    }
-    fs::rename(&part, path)?;
-    // Some network file systems cannot sync a directory.
-    let _ = File::open(folder).and_then(|it| it.sync_all());
-    Ok(())
 }

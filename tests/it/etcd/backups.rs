@@ -140,7 +140,10 @@ fn onto_one_machine(fleet: &Fleet, offsite: &Offsite, id: &str) -> Result<()> {
 }
 
 fn to_a_directory(fleet: &Fleet, offsite: &Offsite, text: &str) -> Result<()> {
-    sh(&fleet.coordinator, "install -d -o quorate /mnt/backups")?;
+    sh(
+        &fleet.coordinator,
+        "install -d -g quorate -m 770 /mnt/backups",
+    )?;
     fleet.apply(
         &format!(
             "{text}backups: {{location: /mnt/backups, recipient: {}}}\n",
@@ -149,6 +152,13 @@ fn to_a_directory(fleet: &Fleet, offsite: &Offsite, text: &str) -> Result<()> {
         FORM,
     )?;
     etcd::put(fleet.node("n1")?, None, "/app/key", "first")?;
+    back_up(fleet)?;
+    // What a leader with another user ID leaves behind.
+    sh(
+        &fleet.coordinator,
+        "cd /mnt/backups; touch prod/.quorate-part; chown -R 4321:4321 prod; systemctl restart quorate-coordinator",
+    )?;
+    fleet.wait_health(CLUSTER, "healthy", SOON)?;
     let id = back_up(fleet)?;
     let verify = format!("snapshot verify --from /mnt/backups --identity {KEY_FILE}");
     ensure_says(

@@ -74,8 +74,8 @@ impl Bucket {
         action.with_delimiter("/");
         let mut next = action.clone();
         for _ in 0..MAX_PAGES {
-            let page = ListObjectsV2::parse_response(&text(self.send(Method::GET, next, None)?)?)
-                .map_err(Error::other)?;
+            let listing = document(self.send(Method::GET, next, None)?, "ListBucketResult")?;
+            let page = ListObjectsV2::parse_response(&listing).map_err(unexpected)?;
             let keys = page
                 .contents
                 .iter()
@@ -87,7 +87,13 @@ impl Bucket {
                 }),
             );
             let Some(token) = page.next_continuation_token.filter(|it| !it.is_empty()) else {
-                return Ok(names);
+                // A part of the list would hide the newest backups, and the artifacts that they need.
+                return match listing.contains("<IsTruncated>true") {
+                    true => Err(unexpected(
+                        "the list is incomplete and has no continuation token",
+                    )),
+                    false => Ok(names),
+                };
             };
             next = action.clone();
             next.with_continuation_token(token);
@@ -156,7 +162,11 @@ impl Bucket {
                 .client
                 .request(method.clone(), action.sign(SIGNATURE_VALIDITY));
             if let Some((body, md5)) = body.zip(md5.as_ref()) {
-                request = request.header("content-md5", md5).body(body.to_vec());
+                // Some stores require the length of an empty body too.
+                request = request
+                    .header(header::CONTENT_LENGTH, body.len())
+                    .header("content-md5", md5)
+                    .body(body.to_vec());
             }
             let (may_pass, error) = match request.send() {
                 Ok(response) if response.status().is_success() => return Ok(response),
@@ -192,8 +202,11 @@ impl Upload<'_> {
                     to.bucket.create_multipart_upload(credentials, &self.key),
                     Some(&[]),
                 )?;
-                let created =
-                    CreateMultipartUpload::parse_response(&text(created)?).map_err(Error::other)?;
+                let created = CreateMultipartUpload::parse_response(&document(
+                    created,
+                    "InitiateMultipartUploadResult",
+                )?)
+                .map_err(unexpected)?;
                 self.id.insert(created.upload_id().to_owned())
             }
         };
@@ -262,6 +275,25 @@ fn text(response: Response) -> io::Result<String> {
     io::read_to_string(response.take(MAX_DOCUMENT_BYTES))
 }
 
+/// The response with the namespace of AWS, which the parser requires. Other stores have another one, or none.
+fn document(response: Response, root: &str) -> io::Result<String> {
+    let text = text(response)?;
+    let (_, content) = text
+        .split_once(&format!("<{root}"))
+        .and_then(|(_, rest)| rest.split_once('>'))
+        .ok_or_else(|| unexpected(format!("it has no {root}")))?;
+    Ok(format!(
+        r#"<{root} xmlns="http://s3.amazonaws.com/doc/2006-03-01/">{content}"#
+    ))
+}
+
+fn unexpected(cause: impl std::fmt::Display) -> Error {
+    Error::new(
+        ErrorKind::InvalidData,
+        format!("unexpected response: {cause}"),
+    )
+}
+
 fn refusal(response: Response) -> Error {
     let status = response.status();
     let kind = if status == StatusCode::NOT_FOUND {
@@ -285,4 +317,55 @@ fn reason(document: &str) -> String {
         .into_iter()
         .filter_map(element)
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::BufRead;
+
+    /// Lists a bucket on a local server that answers with these pages.
+    fn list(pages: Vec<String>) -> io::Result<Vec<String>> {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+        let url = Url::parse(&format!("http://{}", listener.local_addr()?)).unwrap();
+        std::thread::spawn(move || {
+            for page in pages {
+                let (mut stream, _) = listener.accept().unwrap();
+                let request = io::BufReader::new(&stream).lines().map_while(Result::ok);
+                request.take_while(|line| !line.is_empty()).for_each(drop);
+                write!(stream, "HTTP/1.0 200 OK\r\n\r\n{page}").unwrap();
+            }
+        });
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let bucket = Bucket {
+            bucket: rusty_s3::Bucket::new(url, UrlStyle::Path, "b", "auto").unwrap(),
+            prefix: String::new(),
+            credentials: Credentials::new("key", "secret"),
+            client: Client::builder().no_proxy().build().unwrap(),
+        };
+        bucket.list("c/")
+    }
+
+    #[test]
+    fn a_list_is_read_in_any_namespace_and_only_whole() {
+        const FILE: &str = "<IsTruncated>true</IsTruncated><Contents><Key>c/a.json</Key><Generation>1</Generation><LastModified>2026-01-01T00:00:00Z</LastModified><ETag>e</ETag><Size>1</Size></Contents>";
+        for namespace in ["", " xmlns='http://doc.s3.amazonaws.com/2006-03-01'"] {
+            let page = |content: &str| {
+                format!(
+                    "<?xml version='1.0'?><ListBucketResult{namespace}>{content}</ListBucketResult>"
+                )
+            };
+            let first = page(&format!(
+                "{FILE}<NextContinuationToken>t</NextContinuationToken>"
+            ));
+            let last = page("<CommonPrefixes><Prefix>c/artifacts/</Prefix></CommonPrefixes>");
+            assert_eq!(list(vec![first, last]).unwrap(), ["a.json", "artifacts"]);
+            for wrong in [page(FILE), "<html></html>".to_owned()] {
+                assert_eq!(
+                    list(vec![wrong]).unwrap_err().kind(),
+                    ErrorKind::InvalidData
+                );
+            }
+        }
+    }
 }
