@@ -42,6 +42,7 @@ fn follow(cluster: &Production) -> Result<()> {
     sign_in(fleet, browser, &[], "admin")?;
     browser.click(CLUSTER)?;
     browser.shows(".drawing", "etcd leader", SOON)?;
+    browser.shows("#backups", "Newest", SOON)?;
     add_worker(fleet, browser, fleet.node("w1")?).context("adding a node")?;
     downloads(fleet, browser).context("downloads")?;
 
