@@ -68,6 +68,7 @@ pub async fn begin(
 }
 
 pub fn evaluate(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<Proposal, Problem> {
+    crate::engine::operations::refusals::ensure_ordinary(&request.cluster)?;
     let shared = admission.shared;
     let entry = shared.cluster_entry(&request.cluster)?;
     // Read first, so that a concurrent change makes the transaction fail.

@@ -9,6 +9,7 @@ use quorate_planner::model::{DesiredState, Facts, NodeName, Removal};
 use quorate_planner::safety;
 use quorate_planner::safety::quorum;
 use quorate_planner::safety::quorum::Replacement;
+use quorate_proto::coordinators::agent_status;
 use quorate_proto::v1::{Code, Problem};
 
 pub struct Case<'a> {
@@ -91,16 +92,23 @@ fn reachability(case: &Case<'_>) -> Option<Problem> {
     let node = case.desired.node(&case.removal.node)?;
     match (presence(case.facts, node), case.removal.dead) {
         (Presence::Present | Presence::Unknown, true) => Some(
-            Problem::new(Code::RefusedAlive, format!("{name} is not dead: its agent is responding"))
-                .at(name)
-                .next(format!("remove it gracefully, without --dead: {}", command::resume(case.removal))),
+            Problem::new(
+                Code::RefusedAlive,
+                format!("{name} is not dead: its agent is responding"),
+            )
+            .at(name)
+            .next(format!(
+                "remove it gracefully, without --dead: {}",
+                command::resume(case.removal)
+            )),
         ),
         (Presence::Unreachable, false) => Some(
             Problem::new(Code::RefusedAway, format!("{name} cannot be reached"))
                 .at(name)
                 .because("its agent is not connected, so it can be neither drained nor reset")
                 .next(format!(
-                    "on {name}: systemctl status quorate-agent; if the machine will not come back: {} --dead",
+                    "{}; if the machine will not come back: {} --dead",
+                    agent_status(name),
                     command::resume(case.removal)
                 )),
         ),
