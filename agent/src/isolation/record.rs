@@ -12,6 +12,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
+/// Less than it takes from the end of the old API to the start of a pod from a snapshot.
+const RESTORE_PERMIT_MS: u64 = 4_000;
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
     pub cluster: String,
@@ -25,6 +28,18 @@ pub struct Policy {
     /// How many of those control planes rule out a takeover. With 0, the coordinator does not ask them.
     #[serde(default)]
     pub witnesses: u32,
+    /// A snapshot may have this node's pods elsewhere, although the node is alive. So only reclaiming them counts as contact.
+    #[serde(default)]
+    pub restoring: bool,
+}
+
+impl Policy {
+    pub fn permit_ms(&self) -> u64 {
+        match self.restoring {
+            true => self.fence_ms.min(RESTORE_PERMIT_MS),
+            false => self.fence_ms,
+        }
+    }
 }
 
 /// What the service knows.
@@ -93,7 +108,13 @@ pub fn apply_policy(paths: &Paths, policy: &Isolation) -> Result<(), Problem> {
         generation: policy.generation,
         armed: false,
         api_servers: policy.api_servers.clone(),
-        witnesses: policy.witnesses,
+        // A node whose agent has not heard of the restore must find no witness.
+        witnesses: if policy.restoring {
+            0
+        } else {
+            policy.witnesses
+        },
+        restoring: policy.restoring,
     };
     match read(&policy_file(paths)).as_ref() == Some(&terms) {
         true => Ok(()),

@@ -146,10 +146,11 @@ impl Service {
         match policy {
             Some(policy) => {
                 state.pods.discover(cgroups.keys());
-                let acknowledged_ms = record::load_acknowledged(&self.paths);
+                let acknowledged_ms =
+                    record::load_acknowledged(&self.paths).filter(|_| !policy.restoring);
                 if state
                     .permit
-                    .advance(acknowledged_ms, now_ms, policy.fence_ms)
+                    .advance(acknowledged_ms, now_ms, policy.permit_ms())
                     == Action::Reclaim
                 {
                     state.pods.freeze(|uid| cgroups.contains_key(uid));
@@ -226,7 +227,7 @@ impl Service {
     async fn make_contact(&self, policy: &Policy) -> Result<()> {
         let advance = |contact_ms| {
             let permit = &mut self.state.borrow_mut().permit;
-            permit.advance(contact_ms, boot_clock::now_ms(), policy.fence_ms)
+            permit.advance(contact_ms, boot_clock::now_ms(), policy.permit_ms())
         };
         let (begun_ms, action) = (boot_clock::now_ms(), advance(None));
         let has_frozen = self.state.borrow().pods.has(PodState::Frozen);
@@ -239,7 +240,7 @@ impl Service {
             let renewed = timeout(CONTACT_TIMEOUT, renewal).await;
             anyhow::Ok(renewed.context("no API server renews the node's Lease")??)
         };
-        if action == Action::MakeContact {
+        if action == Action::MakeContact && !policy.restoring {
             let called = witness::call(policy, &kubelet.tls, WITNESS);
             // The Lease also tells Kubernetes that the kubelet works.
             let renewed = async {
@@ -397,6 +398,27 @@ mod tests {
             let confirmed_ms = service.state.take().enforced.map(|last| last.at_ms);
             assert_eq!(confirmed_ms, has_confirmed.then_some(100_000));
             assert_eq!(pod.wait().await.unwrap().success(), !has_confirmed);
+        }
+    }
+
+    #[tokio::test]
+    async fn heartbeats_permit_nothing_while_a_snapshot_is_restored() {
+        for restoring in [false, true] {
+            let (_root, paths) = record::tests::joined();
+            std::fs::create_dir_all(paths.at("/sys/fs/cgroup/kubepods/poda-b")).unwrap();
+            Service::new(paths.clone()).tick(100_000).unwrap();
+            let policy = Isolation {
+                fence_ms: 12_000,
+                restoring,
+                ..Isolation::default()
+            };
+            record::apply_policy(&paths, &policy).unwrap();
+            let service = Service::new(paths.clone());
+            for (now_ms, is_frozen) in [(103_000, false), (104_000, restoring)] {
+                record::save_acknowledged(&paths, now_ms).unwrap();
+                service.tick(now_ms).unwrap();
+                assert_eq!(service.state.borrow().pods.has(PodState::Frozen), is_frozen);
+            }
         }
     }
 }

@@ -8,11 +8,11 @@ use crate::support::certificates::{
 use crate::support::expect::{all_ready, ensure_nodes, ensure_serves, ensure_voters};
 use crate::support::fleets::CLUSTER;
 use crate::support::nodes::{ensure_leadership_transfer, make_etcd_leader, node_command};
-use crate::support::production::{LEASE_HOLDERS, Production, production_steps};
-use crate::support::recovery::restore_new_snapshot;
+use crate::support::production::{LEASE_HOLDERS, Production, ledger, production_steps};
+use crate::support::recovery::{recover, restore_new_snapshot, snapshot_on};
 use crate::support::rotation::move_clients;
 use crate::support::traffic::{ensure_undisturbed, start_load, without_failed_requests_at};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::product::load::Target;
 use quorate_tests::product::{Fleet, endpoint, etcd, kubernetes, virtual_ip};
 
@@ -129,4 +129,36 @@ fn restore(cluster: &Production) -> Result<()> {
     ensure_voters(n1, &voters)?;
     all_ready(fleet, &voters)?;
     ensure_serves(fleet, "n1")
+}
+
+/// The restore above has two nodes left, which do not fence.
+#[test]
+#[ignore = "runs in tests/run full"]
+fn a_restore_runs_no_stateful_pod_twice() -> Result<()> {
+    production_steps![restore_after_the_ledger_has_moved]
+}
+
+fn restore_after_the_ledger_has_moved(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    cluster.may_restart(
+        &["/kube-system/"],
+        "the control planes start from the snapshot",
+    );
+    let before = ledger::writer(fleet)?.name();
+    let (id, source) = snapshot_on(fleet, &["n1", "n2", "n3"])?;
+    let other = ["n1", "n2", "n3"]
+        .into_iter()
+        .find(|node| ![before, source.as_str()].contains(node));
+    let other = other.context("there is no other node")?;
+    cluster.move_ledger(other)?;
+    // Only fencing can stop the pod now. The kubelet starts when its node rejoins.
+    fleet.node(other)?.ok(["systemctl", "stop", "kubelet"])?;
+    println!(
+        "{}",
+        recover(fleet, &format!("--snapshot {id} --from-member {source}"))?
+    );
+    cluster.healthy()?;
+    let after = ledger::writer(fleet)?.name();
+    ensure!(after == before, "the ledger is on {after}, not on {before}");
+    Ok(())
 }

@@ -33,6 +33,10 @@ pub fn terms(record: &ClusterRecord, desired: &DesiredState) -> Option<Isolation
     (generation > 0).then(|| Isolation {
         fence_ms,
         generation,
+        restoring: record
+            .active
+            .recovery()
+            .is_some_and(|recovery| recovery.snapshot.is_some()),
         // A frontend that has the witnesses' port keeps it.
         witnesses: match record
             .spec

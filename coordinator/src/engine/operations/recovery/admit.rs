@@ -218,6 +218,10 @@ fn snapshot_warnings(survey: &Survey<'_>, snapshot: &SnapshotInfo) -> Vec<String
         );
     }
     if survey.record.spec.has_kubernetes() {
+        warnings.push(match survey.record.isolation.fence_ms {
+            0 => "fencing is off, so a stateful pod that has moved since the snapshot can run on two nodes for a while: stop such pods first",
+            _ => "the pods that must not run twice are frozen until the restored API serves, and killed if the snapshot does not have them",
+        }.to_owned());
         warnings.push("if the endpoint or loadBalancer.nodeLocal has changed since the snapshot, run quorate endpoint repair afterwards".to_owned());
     }
     warnings
