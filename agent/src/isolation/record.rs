@@ -5,6 +5,7 @@ use super::decide::Permit;
 use super::pods::Pods;
 use crate::host::{boot_clock, files};
 use crate::kube::api::percent_encode;
+use crate::kube::local_api_server::is_rejoining;
 use crate::paths::Paths;
 use crate::state::markers;
 use quorate_proto::v1::{Code, Endpoint, Fencing, Isolation, Problem};
@@ -93,7 +94,7 @@ pub fn load(paths: &Paths) -> Result<Option<Policy>, Problem> {
         .next("remove the file; the coordinator sends the policy again")
     })?;
     let markers = markers::load(paths)?;
-    let joined = !(markers.finished.is_empty() && markers.worker.is_empty());
+    let joined = !markers.finished.is_empty() || !markers.worker.is_empty() || is_rejoining(paths);
     Ok((joined && markers.cluster_id == terms.cluster).then_some(terms))
 }
 
@@ -213,5 +214,16 @@ pub(super) mod tests {
         apply_policy(&paths, &policy(12_000, 1)).unwrap();
         markers::update(&paths, |markers| markers.cluster_id = "other".into()).unwrap();
         assert_eq!(load(&paths).unwrap(), None);
+    }
+
+    #[test]
+    fn the_policy_holds_while_a_control_plane_rejoins() {
+        let (_root, paths) = joined();
+        apply_policy(&paths, &policy(12_000, 1)).unwrap();
+        markers::update(&paths, |markers| markers.worker.clear()).unwrap();
+        assert_eq!(load(&paths).unwrap(), None);
+        let kept = paths.kubernetes().join("tmp/rejoining-etcd.yaml");
+        files::write_atomic(&kept, b"", 0o600).unwrap();
+        assert!(load(&paths).unwrap().is_some());
     }
 }

@@ -6,6 +6,8 @@ use crate::paths::Paths;
 
 const MANIFEST: &str = "manifests/kube-apiserver.yaml";
 const PARKED_MANIFEST: &str = "tmp/kube-apiserver.yaml";
+/// Next to the manifests that are set aside. It stays until a reset, so that each later step can be repeated.
+pub const KEPT_MANIFEST: &str = "rejoining-etcd.yaml";
 const ANNOTATION: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint:";
 
 /// `None` on a node without an API server. The host's addresses are not used, because one of them may be the virtual IP.
@@ -24,6 +26,11 @@ pub fn is_control_plane(paths: &Paths) -> bool {
     [MANIFEST, PARKED_MANIFEST]
         .iter()
         .any(|it| paths.kubernetes().join(it).exists())
+}
+
+/// Whether this control plane has given up an etcd member, and kept its Node and its pods.
+pub fn is_rejoining(paths: &Paths) -> bool {
+    paths.kubernetes().join("tmp").join(KEPT_MANIFEST).exists()
 }
 
 fn advertised(manifest: &str) -> Option<(String, u16)> {

@@ -8,11 +8,12 @@ mod firewall;
 mod kubelet_data;
 
 use super::control_plane::recover;
-use super::control_plane::rejoin::KEPT_MANIFEST;
+use super::control_plane::rejoin::KUBELET_SERVER;
 use crate::containerd::sandboxes;
 use crate::context::Context;
 use crate::etcd::DISCARDED_DATA;
 use crate::host::files;
+use crate::kube::local_api_server::KEPT_MANIFEST;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::{
     BOOTSTRAP_KUBELET, ETCD_DATA, KUBECONFIGS, KUBELET_CONF, Layout, STATIC_PODS, SUPER_ADMIN,
@@ -76,7 +77,7 @@ fn remove_control_plane(context: &Context) -> Result<(), Problem> {
     crate::kubeadm::security::remove_policies(paths)?;
     for folder in [layout.manifests(), layout.kubernetes("tmp")] {
         files::remove_entries(&folder, |name| {
-            STATIC_PODS.contains(&name) || name == KEPT_MANIFEST
+            STATIC_PODS.contains(&name) || [KEPT_MANIFEST, KUBELET_SERVER].contains(&name)
         })?;
     }
     root_kubeconfig::remove(paths)?;

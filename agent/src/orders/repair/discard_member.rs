@@ -8,6 +8,7 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::{etcd_manifest, ownership};
 use crate::orders::kubeadm::control_plane::{rejoin, stop};
 use crate::state::markers;
+use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, DiscardMember, Problem};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -70,6 +71,12 @@ async fn stop_control_plane(context: &Context) -> Result<PathBuf, Problem> {
         )
         .at(wal)
         .next(format!("quorate node replace {}", context.node()?.name)));
+    }
+    // A failure of this order would lead to a reset, which ends the pods for certain.
+    if let Err(problem) = rejoin::divert_kubelet(&context.paths).await {
+        context.say(format!(
+            "{WARNING}the kubelet has no API server until this node has rejoined: {problem}"
+        ));
     }
     Ok(context.paths.at(&etcd_manifest::data_dir(&manifest)?))
 }

@@ -9,6 +9,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::etcd::alarms;
 use crate::host::files;
 use crate::kube::api::Api;
+use crate::kube::local_api_server::is_rejoining;
 use crate::kube::objects::nodes;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
@@ -35,7 +36,7 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
         false => !markers.init.is_empty() && markers.prepared.is_empty(),
     };
     let bootstraps = first && markers.finished.is_empty();
-    let rejoins = rejoin::is_rejoining(&context.paths);
+    let rejoins = is_rejoining(&context.paths);
     let is_new = markers.finished.is_empty() && !rejoins;
     if is_new {
         let role = if bootstraps && !external {
@@ -122,6 +123,7 @@ async fn join_cluster(context: &Context, config: &Config) -> Result<(), Problem>
 async fn wait_api_server(context: &Context) -> Result<(), Problem> {
     // The API server responds some seconds before it is ready, so restarting the kubelet now costs no time.
     wait::api_responding(context).await?;
+    rejoin::return_kubelet(&context.paths).await?;
     kubelet::restart_if_backed_off(context).await?;
     wait::api_ready(context).await?;
     context.say("the API server on this node is ready");

@@ -4,7 +4,7 @@
 //! All static pods stop first, because their caches may be newer than the recovered data. [`super::stop`] sets their manifests aside. A
 //! record holds the progress of each recovery, so a second delivery does not force a new cluster again.
 
-use super::{etcd_member, stop};
+use super::{etcd_member, rejoin, stop};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::image_tool::{EtcdTool, Purpose};
 use crate::etcd::recovery::{ensure_sole_member, validate_id};
@@ -138,7 +138,12 @@ async fn prepare_data(
     );
     context.say(format!("keeping the old data in {}", aside.display()));
     match restoring {
-        None => restore::back_up_once(&data, &aside),
+        None => {
+            if rejoin::take_back_data(paths, &data)? {
+                context.say(format!("{WARNING}this node had not rejoined etcd yet, so the data is that of its previous member"));
+            }
+            restore::back_up_once(&data, &aside)
+        }
         Some((info, tool)) => {
             context.say(format!(
                 "restoring snapshot {} at revision {}",
@@ -178,6 +183,9 @@ pub fn manifest(paths: &Paths) -> Result<String, Problem> {
     let aside_path = stop::parked_path(paths, etcd_manifest::MANIFEST);
     match files::read_optional(&aside_path)? {
         Some(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        None if !layout.etcd_manifest().exists() && rejoin::kept(paths).exists() => {
+            files::read_text(&rejoin::kept(paths))
+        }
         None => files::read_text(&layout.etcd_manifest()),
     }
 }
@@ -258,6 +266,28 @@ mod tests {
             write_file(&aside_path, &text, 0o600);
             write_manifest(&paths, start).unwrap();
             assert!(!aside_path.exists());
+        }
+    }
+
+    #[test]
+    fn a_node_that_has_yet_to_rejoin_recovers_from_its_discarded_data_or_not_at_all() {
+        for has_data in [true, false] {
+            let (_root, paths) = temp_paths();
+            let data = paths.at("/var/lib/etcd");
+            write_file(&rejoin::kept(&paths), etcd_manifest::SAMPLE, 0o600);
+            assert_eq!(manifest(&paths).unwrap(), etcd_manifest::SAMPLE);
+            std::fs::create_dir_all(data.join("member")).unwrap();
+            if has_data {
+                write_file(&data.join("quorate-discarded/snap/db"), "old", 0o600);
+            }
+            for is_taken in [has_data, false] {
+                assert_eq!(rejoin::take_back_data(&paths, &data), Ok(is_taken));
+                assert_eq!(data.join("member/snap/db").exists(), has_data);
+                assert_eq!(
+                    restore::back_up_once(&data, &data.join("before")).is_ok(),
+                    has_data
+                );
+            }
         }
     }
 }

@@ -5,6 +5,7 @@ use super::{etcd_member, rejoin};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::metrics::Metrics;
 use crate::host::files;
+use crate::kube::local_api_server::is_rejoining;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::Layout;
@@ -39,7 +40,7 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
     if crash_loop::kubelet_failure(context).await.is_some() {
         kubelet::start(context, &config).await?;
     }
-    if rejoin::is_rejoining(&context.paths) {
+    if is_rejoining(&context.paths) {
         rejoin::start_etcd(&context.paths, &action.initial_cluster)?;
     } else {
         let of_etcd =
