@@ -10,6 +10,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "ClusterConfig.containerd_version",
     "ClusterConfig.etcd_servers",
     "ClusterConfig.node_local",
+    "ClusterConfig.out_of_service",
     "ClusterConfig.restore",
     "ConfigureLoadBalancer.virtual_ip",
     "Finding.cure",

@@ -59,6 +59,7 @@ pub fn standalone(
 ) -> Order {
     let mut cluster = record.spec.cluster.clone();
     cluster.id = record.id.clone();
+    cluster.out_of_service = record.out_of_service.keys().cloned().collect();
     cluster.restore = record.restore.clone().unwrap_or_default();
     let mut node = record.spec.node(on).map(|node| node.config.clone());
     if let Some(node) = &mut node {

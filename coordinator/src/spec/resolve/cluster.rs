@@ -51,6 +51,7 @@ impl Resolver<'_> {
             token_ttl: "15m".into(),
             etcd_servers: Vec::new(),
             restore: String::new(),
+            out_of_service: Vec::new(),
             node_local: self.node_local(),
             containerd_version: kubernetes.containerd.version.clone().unwrap_or_default(),
         }

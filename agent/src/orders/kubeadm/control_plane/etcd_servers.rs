@@ -58,7 +58,7 @@ pub async fn run(context: &Context) -> Done {
     wait::api_ready(context).await?;
     update_kubeadm_config(context, servers).await?;
     if was_recovered {
-        super::recover::publish_cas(context).await;
+        super::recover::update_objects(context).await;
     }
     markers::update(paths, |markers| markers.etcd_servers.clone_from(servers))?;
     Ok(Outcome::done())

@@ -105,7 +105,7 @@ pub async fn bootstrap_cluster(context: &Context, config: &Config) -> Result<(),
     context.say("the first API server is ready");
     bootstrap::run(context, config).await?;
     if is_restored {
-        recover::publish_cas(context).await;
+        recover::update_objects(context).await;
         start_controllers(context, config).await?;
         bootstrap::wait_for_current_statuses(context).await?;
     }

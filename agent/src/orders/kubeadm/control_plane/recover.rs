@@ -12,6 +12,8 @@ use crate::etcd::restore::{self, Member};
 use crate::etcd::{EtcdAccess, EtcdClient, alarms};
 use crate::host::files;
 use crate::kube::api::Api;
+use crate::kube::objects::nodes;
+use crate::kube::types::Node;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::etcd_manifest::{self, StartMode};
@@ -79,19 +81,23 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
         }
         wait::api_ready(context).await?;
         if !order.snapshot.is_empty() {
-            publish_cas(context).await;
+            update_objects(context).await;
         }
         record(paths, recovery, Stage::Done)?;
     }
     Ok(Outcome::done())
 }
 
-/// A snapshot has the CAs of its time, which a rotation may have retired since. A failure must not stop the recovery.
-pub(super) async fn publish_cas(context: &Context) {
-    let attempt = async || trust::publish(context, &mut Api::new(&context.paths)?).await;
+/// A snapshot has the taints and the CAs of its time, which may have been removed since. A failure must not stop the recovery.
+pub(super) async fn update_objects(context: &Context) {
+    let attempt = async || {
+        let mut api = Api::new(&context.paths)?;
+        let untainted = untaint_all_but(&mut api, &context.cluster()?.out_of_service).await;
+        trust::publish(context, &mut api).await.and(untainted)
+    };
     if let Err(problem) = wait::until(
         context,
-        "the objects that name the CAs",
+        "the out-of-service taints and the objects that name the CAs",
         PUBLISH_TIMEOUT,
         attempt,
     )
@@ -99,6 +105,17 @@ pub(super) async fn publish_cas(context: &Context) {
     {
         context.say(format!("{WARNING}{problem}"));
     }
+}
+
+async fn untaint_all_but(api: &mut Api, out_of_service: &[String]) -> Result<(), Problem> {
+    let all: Vec<Node> = api.list(nodes::NODES).await?;
+    for node in all {
+        if nodes::untaint(&node).is_some() && !out_of_service.contains(&node.metadata.name) {
+            let path = nodes::node_path(&node.metadata.name);
+            api.update(&path, |node| Ok(nodes::untaint(node))).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Waits for etcd, and clears the alarms that would fail its health check.
@@ -232,8 +249,10 @@ fn record(paths: &Paths, recovery: &str, stage: Stage) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kube::testing::FakeApi;
     use crate::orders::testing::write_file;
     use crate::testing::temp_root::temp_paths;
+    use serde_json::json;
 
     #[test]
     fn progress_is_recorded_per_recovery() {
@@ -288,6 +307,27 @@ mod tests {
                     has_data
                 );
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_restored_taint_stays_only_if_it_is_current_or_someone_elses() {
+        let fake = FakeApi::start().await;
+        let api = &mut Api::new(&fake.paths).unwrap();
+        for (name, annotation, stays) in [
+            ("back", nodes::TAINT_ANNOTATION, false),
+            ("dead", nodes::TAINT_ANNOTATION, true),
+            ("manual", "other", true),
+        ] {
+            let node = json!({"metadata": {"name": name, "annotations": {annotation: "true"}}, "spec": {"taints": [nodes::out_of_service()]}});
+            fake.put(nodes::NODES, json!({"items": [node]}));
+            fake.put(&nodes::node_path(name), node);
+            untaint_all_but(api, &["dead".to_owned()]).await.unwrap();
+            assert_eq!(
+                nodes::is_tainted(&fake.get(&nodes::node_path(name)).into()),
+                stays,
+                "{name}"
+            );
         }
     }
 }
