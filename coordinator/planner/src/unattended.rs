@@ -20,6 +20,8 @@ const MINUTE_MS: u64 = 60_000;
 pub const PATIENCE_MS: u64 = 30 * MINUTE_MS;
 /// The steps of a failed operation were already tried three times. The pause also leaves the cluster to the operator.
 const AFTER_FAILURE_MS: u64 = 60 * MINUTE_MS;
+/// Each node whose renewal fails holds back the others for this long, so that an operator can keep the fault from spreading.
+const FAILED_RENEWAL_MS: u64 = 24 * 60 * MINUTE_MS;
 /// The pauses before the second and the third attempt of a cure. After that, it waits until its symptom has gone.
 const CURE_PAUSES_MS: [u64; 2] = [5 * MINUTE_MS, 60 * MINUTE_MS];
 
@@ -254,18 +256,28 @@ impl<'a> Case<'a> {
         let mut blockers = self
             .nodes()
             .flat_map(|node| outage::blockers(self.cx, node, Outage::Restart, is_urgent));
+        let failure = |node: &DesiredNode| facts.failure(StepKind::Renew, &node.name);
+        let failed = self.nodes().filter(|node| failure(node).is_some()).count() as u64;
+        let passes_failed = (failed > 0 || self.backlog.setbacks.contains_key(&self.work))
+            && self.cx.now.since(self.due.since) >= FAILED_RENEWAL_MS * failed.max(1);
         match (self.is_busy(agenda), blockers.next()) {
+            // An operation would end at the same node again.
+            _ if passes_failed => {}
             (false, None) => return self.start(agenda, |_| Ok(())),
             _ if is_urgent => {}
             (false, Some(blocker)) => self.give_way().map_err(|_| blocker)?,
             (true, _) => self.give_way()?,
         }
-        // A node whose renewal has failed goes first, so that a fault does not spread.
-        let failure = |node: &DesiredNode| facts.failure(StepKind::Renew, &node.name);
         let is_fit =
             |node: &&DesiredNode| has_expired(node) || health::is_usable(facts, desired, node);
-        let node = self.nodes().find(|node| failure(node).is_some());
-        let node = node
+        let retries = self
+            .nodes()
+            .filter_map(|node| Some((failure(node)?.retry_at, node)));
+        let retried = retries.min_by_key(|(at, _)| *at).map(|(_, node)| node);
+        let node = self
+            .nodes()
+            .find(|node| passes_failed && failure(node).is_none() && is_fit(node))
+            .or(retried)
             .or_else(|| self.nodes().find(is_fit))
             .or_else(|| self.nodes().next());
         let Some(node) = node else {

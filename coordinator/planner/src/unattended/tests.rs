@@ -109,3 +109,20 @@ fn an_operation_only_delays_a_kubelets_renewal() {
     );
     assert_eq!(kinds(&after(PATIENCE_MS).steps), [StepKind::Repair]);
 }
+
+#[test]
+fn a_renewal_that_keeps_failing_holds_back_the_others_for_a_day() {
+    let (mut facts, mut due) = (healthy(3), backlog(&[Work::Renewal], 0));
+    fail(&mut facts, "n1", StepKind::Renew, 1);
+    let renewal = due.due.get_mut(&Work::Renewal).unwrap();
+    renewal.nodes.insert(name("n1"), Vec::new());
+    for (operation_runs, ms, node) in [
+        (true, FAILED_RENEWAL_MS - 1, "n1"),
+        (true, FAILED_RENEWAL_MS, "n2"),
+        (false, FAILED_RENEWAL_MS, "n2"),
+    ] {
+        due.operation_runs = operation_runs;
+        let chosen = choose(inputs(&facts, &desired(3), LATER.plus(ms)), &due);
+        assert_eq!(chosen.steps, [Step::Renew { node: name(node) }]);
+    }
+}
