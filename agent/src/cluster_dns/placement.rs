@@ -71,17 +71,14 @@ pub fn view(snapshot: &Snapshot, now: Timestamp) -> DnsView {
 /// Returns `None` if there is nothing to do.
 pub fn next(snapshot: &Snapshot, now: Timestamp) -> Option<Step> {
     let Some(record) = &snapshot.record else {
-        let record = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata(RECORD)});
+        let record =
+            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": Metadata::own(RECORD)});
         return Some(Step::CreateRecord(record));
     };
     deployment_patch(&snapshot.deployment)
         .map(Step::PatchDeployment)
         .or_else(|| budget_step(snapshot))
         .or_else(|| move_step(snapshot, record, now))
-}
-
-fn metadata(name: &str) -> Value {
-    json!({"name": name, "labels": {"app.kubernetes.io/managed-by": "quorate"}})
 }
 
 /// A merge patch that adds the constraints and tolerations for which the Deployment has none of its own.
@@ -127,7 +124,7 @@ fn budget_step(snapshot: &Snapshot) -> Option<Step> {
     let limit = if alone { json!(UNLIMITED) } else { json!(1) };
     let Some(ours) = ours else {
         return Some(Step::CreateBudget(json!({
-            "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": metadata(BUDGET),
+            "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": Metadata::own(BUDGET),
             "spec": {
                 "selector": snapshot.deployment.spec.selector,
                 "maxUnavailable": limit, "unhealthyPodEvictionPolicy": "AlwaysAllow",

@@ -262,6 +262,15 @@ impl Conditions {
 }
 
 impl Metadata {
+    /// For an object that quorate creates.
+    pub fn own(name: &str) -> Value {
+        json!({"name": name, "labels": {"app.kubernetes.io/managed-by": "quorate"}})
+    }
+
+    pub fn is_own(&self) -> bool {
+        self.labels.text("app.kubernetes.io/managed-by") == "quorate"
+    }
+
     /// `NAMESPACE/NAME`.
     pub fn qualified_name(&self) -> String {
         format!("{}/{}", self.namespace, self.name)

@@ -8,10 +8,10 @@ use crate::cluster_dns::snapshot::{CONFIG_MAPS, record_path};
 use crate::kube::api::{Api, cached, conflict, percent_encode, target};
 use crate::kube::health::dns;
 use crate::kube::objects::nodes::node_path;
-use crate::kube::types::{ConfigMap, EndpointSlice, Lease, Node, Pod};
+use crate::kube::types::{ConfigMap, EndpointSlice, Lease, Metadata, Node, Pod};
 use crate::paths::Paths;
 use jiff::Timestamp;
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,8 +35,18 @@ pub async fn votes(api: &mut Api) -> Result<Votes, Problem> {
 pub async fn cast(api: &mut Api, voter: &str, vote: &Vote) -> Result<(), Problem> {
     let path = format!("{CONFIG_MAPS}/{VOTES}");
     let text = (!vote.nodes.is_empty()).then(|| json!(vote).to_string());
-    let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": VOTES}, "data": {voter: text}});
-    if !api.exists(&cached(&path)).await? && api.create(CONFIG_MAPS, &object).await?.is_some() {
+    let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": Metadata::own(VOTES), "data": {voter: text}});
+    let found = api.get::<ConfigMap>(&cached(&path)).await?;
+    if found.as_ref().is_some_and(|map| !map.metadata.is_own()) {
+        let problem = Problem::new(
+            Code::ApiRefused,
+            "cannot vote in a ConfigMap that quorate did not create",
+        );
+        return Err(problem
+            .at(&path)
+            .next("move its data to another ConfigMap, and delete it"));
+    }
+    if found.is_none() && api.create(CONFIG_MAPS, &object).await?.is_some() {
         return Ok(());
     }
     api.merge(&path, &object)

@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::kube::api::Api;
 use crate::kube::evictions::{is_daemon, restarter, serves};
 use crate::kube::objects::nodes::{node_path, pods_path};
-use crate::kube::types::{ConfigMap, Pod};
+use crate::kube::types::{ConfigMap, Metadata, Pod};
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::Problem;
 use serde_json::json;
@@ -52,11 +52,14 @@ pub async fn record(api: &mut Api, node: &str) -> Result<(), Problem> {
             .insert(owner.clone(), count);
     }
     if !api.exists(&path()).await? {
-        let empty = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": NAME}});
+        let empty =
+            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": Metadata::own(NAME)});
         api.create(CONFIG_MAPS, &empty).await?;
     }
     let patch = json!({"data": {node: json!(ready).to_string()}});
-    let add = |map: &ConfigMap| Ok(map.data.get(node).is_none().then(|| patch.clone()));
+    let add = |map: &ConfigMap| {
+        Ok((map.metadata.is_own() && map.data.get(node).is_none()).then(|| patch.clone()))
+    };
     api.update(&path(), add).await.map(drop)
 }
 
@@ -92,6 +95,9 @@ pub async fn wait(context: &Context, api: &mut Api, seconds: u32) -> Result<bool
 /// Also forgets the nodes that need no more waiting.
 async fn first_starting(api: &mut Api, gives_up: bool) -> Result<Option<String>, Problem> {
     let map: ConfigMap = api.get_or_empty(&path()).await?;
+    if !map.metadata.is_own() {
+        return Ok(None);
+    }
     let mut first = None;
     for (node, text) in &map.data.0 {
         if cordon::is_temporary(&api.get_or_empty(&node_path(node)).await?) {
@@ -174,5 +180,16 @@ mod tests {
                 waits && !gives_up
             );
         }
+    }
+
+    #[tokio::test]
+    async fn someone_elses_config_map_stays_as_it_is() {
+        let fake = FakeApi::start().await;
+        let api = &mut Api::new(&fake.paths).unwrap();
+        fake.put(&pods_path("w1"), json!({"items": []}));
+        fake.put(&path(), json!({"metadata": {}, "data": {"a": "b"}}));
+        record(api, "w1").await.unwrap();
+        assert_eq!(first_starting(api, true).await, Ok(None));
+        assert_eq!(fake.get(&path())["data"], json!({"a": "b"}));
     }
 }
