@@ -77,7 +77,9 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::Install(order) => install::run(context, order).await,
         Action::Check(order) => check::run(context, order).await,
         Action::Collect(_) => Ok(collect::run(&context.paths).await),
-        Action::SurveyNetwork(_) => pod_network::survey::run(context).await,
+        Action::SurveyNetwork(_) => Ok(Outcome::done()),
+        Action::StartTrial(order) => pod_network::start::run(context, order).await,
+        Action::EndTrial(order) => pod_network::jobs::end(context, order).await,
         Action::ProbeNetwork(order) => pod_network::probe::run(context, order).await,
         Action::ConfigureLoadBalancer(order) => {
             load_balancer::run(context, haproxy::Instance::Balancer, order).await

@@ -95,6 +95,20 @@ pub fn fatal(name: impl Into<FindingName>, problem: Problem) -> Finding {
     Finding::new(name, Severity::Fatal, Some(problem))
 }
 
+/// What the trial could not try is unknown, and does not pass. `node` is empty for the whole cluster.
+pub fn untried(name: CheckName, node: &str, cause: impl Into<String>) -> Finding {
+    let problem = Problem::new(
+        Code::Untried,
+        "unknown: it could not be tried with a new pod",
+    )
+    .at(node)
+    .because(cause)
+    .next(format!(
+        "remove the cause and check again; if it is intended, add {name} to ignorePreflightErrors"
+    ));
+    warning(name, problem)
+}
+
 /// Whether `ignorePreflightErrors` covers the finding with this name.
 pub fn is_ignored(ignored: &[String], name: impl AsRef<str>) -> bool {
     ignored

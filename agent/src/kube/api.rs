@@ -23,6 +23,7 @@ const FROM_CACHE: &str = "resourceVersion=0";
 pub struct Api {
     target: Target,
     connection: Option<Connection>,
+    timeout: Duration,
 }
 
 /// The address of this node's API server. The controller manager always connects to it, regardless of the cluster endpoint.
@@ -72,7 +73,12 @@ impl Api {
         Api {
             target,
             connection: None,
+            timeout: CALL_TIMEOUT,
         }
+    }
+
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Api { timeout, ..self }
     }
 
     /// Connects through a cluster endpoint instead of the local address.
@@ -91,7 +97,7 @@ impl Api {
             crate::host::fault_injection::effect(format!("{} {}", call.method, call.path))?;
         }
         if let Some(connection) = self.connection.as_mut() {
-            match connection.call(call.clone(), CALL_TIMEOUT).await {
+            match connection.call(call.clone(), self.timeout).await {
                 Err(problem) if problem.code == Code::ConnectionClosed => {}
                 Err(problem) => {
                     self.connection = None;
@@ -101,8 +107,8 @@ impl Api {
             }
         }
         self.connection = None;
-        let mut fresh = Connection::open(&self.target, CALL_TIMEOUT).await?;
-        let answer = fresh.call(call, CALL_TIMEOUT).await?;
+        let mut fresh = Connection::open(&self.target, self.timeout).await?;
+        let answer = fresh.call(call, self.timeout).await?;
         self.connection = Some(fresh);
         Ok(answer)
     }
@@ -207,6 +213,23 @@ impl Api {
             .send(Method::PATCH, path, ContentType::MergePatch, patch)
             .await?;
         object_unless(&[409], path, answer)
+    }
+
+    /// The object as it would be stored, or the message with which admission refuses it.
+    pub async fn dry_run_create(
+        &mut self,
+        path: &str,
+        body: &Value,
+    ) -> Result<Result<Value, String>, Problem> {
+        let path = with_parameter(path, "dryRun=All");
+        let answer = self
+            .send(Method::POST, &path, ContentType::Json, body)
+            .await?;
+        let is_refusal = (400..500).contains(&answer.status);
+        match object_unless(&[], &path, answer) {
+            Err(problem) if is_refusal => Ok(Err(problem.what)),
+            other => other.map(|object| Ok(object.unwrap_or_default())),
+        }
     }
 
     /// What the API server would warn of if it applied this merge patch.

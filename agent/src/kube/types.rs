@@ -40,7 +40,7 @@ lenient_structs! {
     struct Node { metadata: Metadata, spec: NodeSpec, status: NodeStatus }
     struct NodeSpec { unschedulable: bool, taints: Vec<Verbatim<Taint>> }
     struct Taint { key: String, value: String, effect: String }
-    struct NodeStatus { conditions: Conditions, addresses: Vec<NodeAddress>, node_info: NodeInfo, images: Vec<NodeImage>, volumes_in_use: Vec<String> }
+    struct NodeStatus { allocatable: StringMap, conditions: Conditions, addresses: Vec<NodeAddress>, node_info: NodeInfo, images: Vec<NodeImage>, volumes_in_use: Vec<String> }
     struct NodeImage { names: Vec<String> }
     struct NodeAddress { r#type: String, address: String }
     struct NodeInfo {
@@ -57,6 +57,7 @@ lenient_structs! {
     struct PodSpec {
         node_name: String,
         host_network: bool,
+        priority: i32,
         restart_policy: RestartPolicy,
         runtime_class_name: Option<String>,
         init_containers: Vec<Container>,
@@ -103,6 +104,8 @@ lenient_structs! {
     struct SpreadConstraint { topology_key: String }
     struct PodStatus {
         phase: Phase,
+        reason: String,
+        message: String,
         conditions: Conditions,
         #[serde(rename = "podIP")]
         pod_ip: String,
@@ -290,6 +293,18 @@ impl Metadata {
 impl Node {
     pub fn is_ready(&self) -> bool {
         self.status.conditions.is_ready()
+    }
+
+    /// An image that the node has, also at an air-gapped site. A Node lists only its largest images, so `usual` is also the fallback.
+    pub fn sandbox_image<'a>(&'a self, usual: Option<&'a str>) -> Option<&'a str> {
+        let listed = self
+            .status
+            .images
+            .iter()
+            .flat_map(|image| &image.names)
+            .map(String::as_str);
+        let pauses = listed.filter(|name| Some(*name) == usual || name.contains("/pause:"));
+        pauses.min_by_key(|name| Some(*name) != usual).or(usual)
     }
 
     pub fn internal_ip(&self) -> Option<&str> {

@@ -1,4 +1,8 @@
-//! Tests the pod network for `quorate check`. It borrows the network namespaces of running pods, so it needs no image and creates nothing.
+//! The trial of `quorate check`: starts a pod on each node, and uses the network from inside it.
 
+pub mod jobs;
+mod namespace;
 pub mod probe;
-pub mod survey;
+pub mod start;
+#[cfg(test)]
+pub mod tests;

@@ -13,6 +13,7 @@ mod reachability;
 mod role;
 mod service_route;
 mod software;
+mod stale_interfaces;
 mod subnets;
 mod system;
 mod tools;
@@ -107,6 +108,7 @@ async fn check_all(context: &Context, action: &Preflight) -> Result<Vec<Finding>
     findings.extend(system::check(context, role, cluster, &documents));
     findings.extend(ports::check(context, role, cluster, &action.own_ports));
     findings.extend(leftovers);
+    findings.extend(stale_interfaces::check(&context.paths, role));
     findings.extend(network);
     findings.extend(subnets::check(context, role, cluster, node));
     findings.extend(service_route::check(

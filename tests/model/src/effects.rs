@@ -105,6 +105,8 @@ pub enum Effect<'a> {
     ForceDeletePods(&'a str),
     Untaint(&'a str),
     Check,
+    StartPods(&'a [String]),
+    ProbeFromPod,
     MendFindings(&'a Repair),
     Defragment,
     RequestKubeletCertificate,
@@ -387,6 +389,16 @@ impl<X> Model<X> {
                 api.objects.serving_requests.retain(is_pending);
             }
             Effect::Check => run.result.findings = node.wear.findings(),
+            Effect::StartPods(nodes) => {
+                let pod = |name: &String| NetworkNode {
+                    name: name.clone(),
+                    ..NetworkNode::default()
+                };
+                run.result.network_nodes = nodes.iter().map(pod).collect();
+            }
+            Effect::ProbeFromPod => {
+                run.result.network_probed.get_or_insert_default().from_pod = true
+            }
             Effect::MendFindings(order) => node.wear.findings.retain(|it| it.cure != order.cure),
             Effect::Defragment => (node.wear.fragmented, node.wear.full) = (false, false),
             Effect::RequestKubeletCertificate => run.result.csr_pem = "simulated".to_owned(),

@@ -196,9 +196,8 @@ async fn measure(
 
 /// Every node has this image, also at an air-gapped site.
 fn sandbox_image(context: &Context, node: &Node) -> Result<String, Problem> {
-    let mut listed = node.status.images.iter().flat_map(|it| &it.names);
-    let image = listed.find(|it| it.contains("/pause:")).cloned();
-    let image = image.or_else(|| containerd::host_config::current(&context.paths).sandbox_image());
+    let usual = containerd::host_config::current(&context.paths).sandbox_image();
+    let image = node.sandbox_image(usual.as_deref()).map(str::to_owned);
     image.ok_or_else(|| {
         Problem::new(Code::DrillNothing, "cannot find the node's sandbox image")
             .next("set sandbox_image in containerd's configuration")

@@ -1,17 +1,24 @@
-//! Connects to the `kubernetes` Service and to pods of other nodes, from the network namespace of one of this node's pods. A node without a
-//! suitable pod connects from the host.
+//! Uses the network from inside this node's trial pod, whose image has no program for that.
 
 use crate::context::{Context, Done, Outcome};
+use crate::kube::health::dns;
 use crate::net::interfaces;
+use crate::orders::preflight::environment::packet_filter;
+use crate::paths::Paths;
 use nix::sched::{CloneFlags, setns};
 use quorate_proto::kubeadm::first_service;
 use quorate_proto::v1::{Code, NetworkProbed, ProbeNetwork, Problem};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
-use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
 
 /// Where containerd mounts its pods' network namespaces: by default, and with `netns_mounts_under_state_dir`.
 const NAMESPACES: [&str; 2] = [
@@ -19,96 +26,201 @@ const NAMESPACES: [&str; 2] = [
     "/run/containerd/io.containerd.grpc.v1.cri/netns",
 ];
 const SERVICE_PORT: u16 = 443;
-/// The discard port. A pod's kernel refuses the connection, which proves the path in both directions and disturbs no application.
-const POD_PORT: u16 = 9;
+const DNS_PORT: u16 = 53;
+/// The pod has to answer here, because a firewall that rejects looks like a closed port.
+const POD_PORT: u16 = 7449;
+/// Fills a jumbo frame, so that a wrong MTU shows.
+const MESSAGE_BYTES: usize = 10_000;
 /// Long enough for one retransmission of the SYN.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1200);
-/// Each connection to the Service may go to another API server.
-const ATTEMPTS: usize = 3;
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1200);
+/// For how long the pod listens and retries. The agents do not begin at the same instant.
+const WINDOW: Duration = Duration::from_millis(3500);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 pub async fn run(context: &Context, order: &ProbeNetwork) -> Done {
-    let service = first_service(&context.cluster()?.service_subnet)
-        .map(|it| SocketAddr::new(it, SERVICE_PORT));
-    let (folders, order) = (NAMESPACES.map(|it| context.paths.at(it)), order.clone());
-    let probed = tokio::task::spawn_blocking(move || probe(&folders, &order, service)).await;
-    let probed = probed.unwrap_or_else(|error| Err(io::Error::other(error)));
+    let subnet = match context.cluster()?.service_subnet.as_str() {
+        "" => crate::kubeadm::user_settings::DEFAULT_SERVICE_SUBNET,
+        named => named,
+    };
+    let service = first_service(subnet).map(|address| SocketAddr::new(address, SERVICE_PORT));
+    let (paths, order) = (context.paths.clone(), order.clone());
+    let probed = tokio::task::spawn_blocking(move || probe(&paths, &order, service)).await;
+    let mut probed = probed
+        .unwrap_or_else(|error| Err(io::Error::other(error)))
+        .map_err(|error| {
+            Problem::new(
+                Code::ProbeFailed,
+                format!("cannot test the pod network: {error}"),
+            )
+        })?;
+    if !probed.unreached.is_empty() {
+        probed.hint = packet_filter::forwarding_obstacle()
+            .await
+            .unwrap_or_default();
+    }
     let mut outcome = Outcome::done();
-    outcome.result.network_probed = Some(probed.map_err(|error| {
-        Problem::new(
-            Code::ProbeFailed,
-            format!("cannot test the pod network: {error}"),
-        )
-    })?);
+    outcome.result.network_probed = Some(probed);
     Ok(outcome)
 }
 
 fn probe(
-    folders: &[PathBuf],
+    paths: &Paths,
     order: &ProbeNetwork,
     service: Option<SocketAddr>,
 ) -> io::Result<NetworkProbed> {
-    let own = order.own.clone().unwrap_or_default();
-    let namespace = own
-        .pod_address
-        .parse()
-        .ok()
-        .and_then(|it| namespace_of(folders, it));
-    let from_pod = namespace.is_some();
-    let (service_error, unreached) = within(namespace.as_ref(), || {
-        // New threads inherit the namespace.
-        thread::scope(|scope| {
-            let peers = Vec::from_iter(order.peers.iter().filter_map(|peer| {
-                let pod = SocketAddr::new(peer.pod_address.parse().ok()?, POD_PORT);
-                Some((peer, scope.spawn(move || answers(pod, from_pod))))
-            }));
-            let service = service.filter(|_| from_pod || own.kube_proxy);
-            // A host without a default route cannot send to a Service's address. Pods have a route of their own.
-            let error = service
-                .and_then(|it| connect(it).err())
-                .filter(|it| from_pod || it.kind() != ErrorKind::NetworkUnreachable);
-            let silent = peers
-                .into_iter()
-                .filter_map(|(peer, it)| (!it.join().ok()?).then(|| peer.name.clone()));
-            (error, silent.collect())
-        })
-    })?;
+    let own = order.own.clone().unwrap_or_default().pod_address;
+    let own: IpAddr = own.parse().map_err(io::Error::other)?;
+    let Some(namespace) = namespace_of(&NAMESPACES.map(|folder| paths.at(folder)), own) else {
+        return Ok(NetworkProbed::default());
+    };
+    let service = service.ok_or_else(|| io::Error::other("the service subnet is invalid"))?;
+    let resolver = resolv_conf(paths, &namespace)?;
+    within(&namespace, || -> io::Result<NetworkProbed> {
+        // All of its tasks run on this thread, and so in the namespace.
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        runtime.block_on(exchange(own, order, service, &resolver))
+    })?
+}
+
+async fn exchange(
+    own: IpAddr,
+    order: &ProbeNetwork,
+    service: SocketAddr,
+    resolver: &str,
+) -> io::Result<NetworkProbed> {
+    let listener = TcpListener::bind(SocketAddr::new(own, POD_PORT)).await?;
+    let mut calls = JoinSet::new();
+    for peer in &order.peers {
+        let pod = SocketAddr::new(
+            peer.pod_address.parse().map_err(io::Error::other)?,
+            POD_PORT,
+        );
+        let name = peer.name.clone();
+        calls.spawn(async move {
+            let error = last_error(move || call(own, pod)).await?;
+            Some((name, format!("the pod at {pod}: {error}")))
+        });
+    }
+    let (_, calls, service_error, dns_error) = tokio::join!(
+        timeout(WINDOW, answer(listener, order.peers.len())),
+        calls.join_all(),
+        last_error(|| connect(service)),
+        last_error(|| resolve(resolver)),
+    );
+    let (unreached, errors): (Vec<String>, Vec<String>) = calls.into_iter().flatten().unzip();
+    let service_error = service_error.map(|error| {
+        format!("a pod cannot connect to the Service kubernetes at {service}: {error}")
+    });
     Ok(NetworkProbed {
-        from_pod,
-        service_error: service
-            .zip(service_error)
-            .map(|(service, error)| format!("{service}: {error}"))
-            .unwrap_or_default(),
+        from_pod: true,
         unreached,
+        peer_error: errors.into_iter().next().unwrap_or_default(),
+        service_error: service_error.unwrap_or_default(),
+        dns_error: dns_error.unwrap_or_default(),
+        hint: String::new(),
     })
 }
 
-/// Some pod networks give the host no route to the pods of other nodes, which is no fault.
-fn answers(pod: SocketAddr, from_pod: bool) -> bool {
-    let error = connect(pod).err().map(|it| it.kind());
-    error.is_none_or(|it| {
-        it == ErrorKind::ConnectionRefused || (!from_pod && it == ErrorKind::NetworkUnreachable)
-    })
+/// `None` as soon as an attempt succeeds.
+async fn last_error<T, F: Future<Output = io::Result<T>>>(
+    attempt: impl Fn() -> F,
+) -> Option<String> {
+    let deadline = Instant::now() + WINDOW;
+    loop {
+        let error = attempt().await.err()?;
+        if Instant::now() >= deadline {
+            return Some(error.to_string());
+        }
+        sleep(RETRY_AFTER).await;
+    }
 }
 
-fn connect(address: SocketAddr) -> io::Result<()> {
-    let attempt = || TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).map(drop);
-    (1..ATTEMPTS).fold(attempt(), |result, _| result.or_else(|_| attempt()))
+async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+    timeout(ATTEMPT_TIMEOUT, TcpStream::connect(address)).await?
+}
+
+/// The message names the caller, whose address may be translated on the way.
+async fn call(own: IpAddr, pod: SocketAddr) -> io::Result<u8> {
+    let mut stream = connect(pod).await?;
+    let mut message = own.to_string().into_bytes();
+    message.resize(MESSAGE_BYTES, 0);
+    let confirmed = async {
+        stream.write_all(&message).await?;
+        stream.read_u8().await
+    };
+    let lost = |_| io::Error::other("it connects, but large packets are lost, as with a wrong MTU");
+    timeout(ATTEMPT_TIMEOUT, confirmed).await.map_err(lost)?
+}
+
+/// Returns once this many different pods have been answered.
+async fn answer(listener: TcpListener, callers: usize) {
+    let (mut open, mut answered) = (JoinSet::<io::Result<Vec<u8>>>::new(), BTreeSet::new());
+    while answered.len() < callers {
+        tokio::select! {
+            // Each caller has one connection at a time, and may have given up on three.
+            Ok((mut stream, _)) = listener.accept(), if open.len() < 4 * callers => {
+                open.spawn(async move {
+                    let mut message = vec![0; MESSAGE_BYTES];
+                    stream.read_exact(&mut message).await?;
+                    stream.write_u8(0).await.map(|()| message)
+                });
+            }
+            Some(done) = open.join_next() => answered.extend(done.ok().and_then(Result::ok)),
+            else => return,
+        }
+    }
+}
+
+/// Asks the servers of a `resolv.conf` in turn.
+async fn resolve(resolver: &str) -> io::Result<()> {
+    let values = |key: &'static str| {
+        resolver
+            .lines()
+            .filter_map(move |line| line.strip_prefix(key))
+            .flat_map(str::split_whitespace)
+    };
+    let domain = values("search").find(|domain| domain.starts_with("svc."));
+    let name = format!(
+        "kubernetes.default.{}",
+        domain.unwrap_or("svc.cluster.local")
+    );
+    let mut failure = "the pod has no name server".to_owned();
+    for server in values("nameserver").flat_map(str::parse::<IpAddr>) {
+        match dns::query(SocketAddr::new(server, DNS_PORT), &name).await {
+            Ok(()) => return Ok(()),
+            Err(error) => failure = format!("a pod asked {server} for {name}: {error}"),
+        }
+    }
+    Err(io::Error::other(failure))
+}
+
+/// What the kubelet has given the pod, such as the address of a node-local cache. containerd also mounts it in the sandbox.
+fn resolv_conf(paths: &Paths, namespace: &File) -> io::Result<String> {
+    let wanted = namespace.metadata()?.ino();
+    let processes = fs::read_dir(paths.at("/proc"))?
+        .flatten()
+        .map(|entry| entry.path());
+    processes
+        .filter(|process| {
+            fs::metadata(process.join("ns/net")).is_ok_and(|found| found.ino() == wanted)
+        })
+        .find_map(|process| fs::read_to_string(process.join("root/etc/resolv.conf")).ok())
+        .ok_or_else(|| io::Error::other("the trial pod has no process with a resolv.conf"))
 }
 
 fn namespace_of(folders: &[PathBuf], address: IpAddr) -> Option<File> {
     let entries = folders.iter().flat_map(fs::read_dir).flatten().flatten();
     let mut namespaces = entries.filter_map(|it| File::open(it.path()).ok());
-    namespaces.find(|it| {
-        within(Some(it), || interfaces::with_address(address).is_some()).unwrap_or(false)
-    })
+    namespaces
+        .find(|it| within(it, || interfaces::with_address(address).is_some()).unwrap_or(false))
 }
 
 /// Runs `work` on a thread of its own, which ends with it, so that nothing else ever runs in the namespace.
-fn within<T: Send>(namespace: Option<&File>, work: impl FnOnce() -> T + Send) -> io::Result<T> {
+fn within<T: Send>(namespace: &File, work: impl FnOnce() -> T + Send) -> io::Result<T> {
     let entered = || {
-        if let Some(namespace) = namespace {
-            setns(namespace, CloneFlags::CLONE_NEWNET)?;
-        }
+        setns(namespace, CloneFlags::CLONE_NEWNET)?;
         Ok(work())
     };
     thread::scope(|scope| scope.spawn(entered).join())
@@ -119,65 +231,31 @@ fn within<T: Send>(namespace: Option<&File>, work: impl FnOnce() -> T + Send) ->
 mod tests {
     use super::*;
     use quorate_proto::v1::NetworkNode;
-    use std::io::Read;
-    use std::net::TcpListener;
-    use std::process::{Command, Stdio};
 
-    /// The pod is a namespace that is connected to nothing. It has the address .2, and the address .3 stands for a pod that answers.
-    #[test]
-    #[ignore = "needs root"]
-    fn connections_come_from_the_pod_that_has_the_address() {
-        let script = "ip link set lo up && ip link add v0 type veth peer name v1 && ip link set v0 up && ip link set v1 up \
-                      && ip address add 192.0.2.2/24 dev v0 && ip address add 192.0.2.3/24 dev v0 && echo && exec cat";
-        let mut pod = Command::new("unshare")
-            .args(["--net", "sh", "-c", script])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        pod.stdout
-            .take()
-            .unwrap()
-            .read_exact(&mut [0])
-            .expect("this test needs root");
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("stale"), "").unwrap();
-        std::os::unix::fs::symlink(
-            format!("/proc/{}/ns/net", pod.id()),
-            folder.path().join("cni-1"),
-        )
-        .unwrap();
-        let folders = [folder.path().to_owned()];
-        let node = |name: &str, last| NetworkNode {
-            name: name.into(),
-            pod_address: format!("192.0.2.{last}"),
-            kube_proxy: true,
-        };
-        let namespace = namespace_of(&folders, "192.0.2.2".parse().unwrap()).expect("the pod");
-        assert!(namespace_of(&folders, "192.0.2.4".parse().unwrap()).is_none());
-        let listener = within(Some(&namespace), || TcpListener::bind("192.0.2.3:0"))
-            .unwrap()
-            .unwrap();
-        let service = listener.local_addr().ok();
-
-        let mut order = ProbeNetwork {
-            own: Some(node("n1", 2)),
-            peers: vec![node("n2", 3), node("n3", 4)],
-        };
-        let expected = NetworkProbed {
-            from_pod: true,
-            service_error: String::new(),
-            unreached: vec!["n3".into()],
-        };
-        assert_eq!(probe(&folders, &order, service).unwrap(), expected);
-        drop(listener);
-        order.peers.clear();
-        assert!(
-            probe(&folders, &order, service)
+    /// Loopback addresses stand for the pods. Nothing listens at the third, as if a firewall rejected the connection.
+    #[tokio::test]
+    async fn a_peer_has_to_answer_but_may_begin_late() {
+        let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let service = service.local_addr().unwrap();
+        let pod = async |own: u8, peers: &[u8]| {
+            sleep(RETRY_AFTER * 3 * u32::from(own)).await;
+            let peers = peers.iter().map(|last| NetworkNode {
+                name: format!("n{last}"),
+                pod_address: format!("127.52.0.{last}"),
+                kube_proxy: false,
+            });
+            let order = ProbeNetwork {
+                own: None,
+                peers: peers.collect(),
+            };
+            exchange(IpAddr::from([127, 52, 0, own]), &order, service, "")
+                .await
                 .unwrap()
-                .service_error
-                .contains("refused")
-        );
-        pod.wait().unwrap();
+        };
+        let (first, second) = tokio::join!(pod(1, &[2, 3]), pod(2, &[1]));
+        assert_eq!(first.unreached, ["n3"]);
+        assert!(first.peer_error.contains("refused"), "{first:?}");
+        assert!(second.unreached.is_empty() && second.service_error.is_empty());
+        assert_eq!(second.dns_error, "the pod has no name server");
     }
 }

@@ -1,6 +1,6 @@
 //! Checks for firewalls, proxies that would intercept cluster traffic, and name servers that pods cannot use.
 
-mod packet_filter;
+pub mod packet_filter;
 mod resolver;
 
 use super::role::Role;

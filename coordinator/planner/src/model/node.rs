@@ -23,7 +23,7 @@ pub enum Capability {
     TransferLeadership,
     /// Gives the kubelet an address of each IP family.
     DualStack,
-    /// Tests the pod network for `quorate check`.
+    /// Starts trial pods and tests their network, for `quorate check`.
     ProbeNetwork,
     /// Removes a member, or a Node object, only if it never started.
     RemoveUnstarted,

@@ -215,7 +215,7 @@ const SINCE: &[(Capability, u32)] = &[
     (Capability::StagedAddons, 6),
     (Capability::Adoption, ADOPTION_PROTOCOL),
     (Capability::DualStack, 8),
-    (Capability::ProbeNetwork, 8),
+    (Capability::ProbeNetwork, 12),
     (Capability::WithheldParts, 8),
     (Capability::UpdateEtcd, 8),
     (Capability::Repair, 9),

@@ -22,9 +22,18 @@ pub struct Watch {
 impl Watch {
     pub fn start(fleet: &Fleet) -> Result<Self> {
         let mut guarded = running(fleet)?;
-        // An earlier step may have deleted pods that are still ending.
+        // An earlier step may have deleted pods that are still ending, and a check's trial pods are meant to end.
         let lasting = r#"-o=go-template={{range .items}}{{if not .metadata.deletionTimestamp}}/{{.metadata.namespace}}/{{.metadata.name}}/ {{end}}{{end}}"#;
-        let lasting = kubernetes::kubectl(&fleet.coordinator, &["get", "pods", "-A", lasting])?;
+        let lasting = kubernetes::kubectl(
+            &fleet.coordinator,
+            &[
+                "get",
+                "pods",
+                "-A",
+                "--selector=!quorate.dev/check",
+                lasting,
+            ],
+        )?;
         guarded.retain(|_, name| lasting.split_whitespace().any(|pod| name.contains(pod)));
         ensure!(
             guarded.values().any(|name| name.contains("/shop-")),

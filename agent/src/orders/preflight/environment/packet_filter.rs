@@ -1,4 +1,4 @@
-//! Checks the firewall rules for incoming packets. To other nodes, a rule that rejects looks like a closed port.
+//! Checks the firewall rules for incoming and forwarded packets. To other nodes, a rule that rejects looks like a closed port.
 
 use crate::findings::{ok, warning};
 use crate::host::tool::Tool;
@@ -19,7 +19,9 @@ pub async fn rules() -> Option<Value> {
 
 pub fn evaluate(rules: Option<&Value>) -> Finding {
     const NAME: CheckName = CheckName::PacketFilter;
-    let default_deny_chains: Vec<String> = rules.map(default_deny_chains).unwrap_or_default();
+    let default_deny_chains: Vec<String> = rules
+        .map(|rules| default_deny_chains(rules, "input"))
+        .unwrap_or_default();
     if default_deny_chains.is_empty() {
         return ok(NAME, "incoming packets are accepted by default");
     }
@@ -36,12 +38,32 @@ pub fn evaluate(rules: Option<&Value>) -> Finding {
     )
 }
 
-/// Returns the input chains that drop or reject packets by default.
-fn default_deny_chains(rules: &Value) -> Vec<String> {
+/// What may keep this host from forwarding its pods' packets. Some pod networks add rules that accept them, so it is no fault in itself.
+pub async fn forwarding_obstacle() -> Option<String> {
+    let chains = rules()
+        .await
+        .map(|rules| default_deny_chains(&rules, "forward"));
+    let mut chains = chains.unwrap_or_default().join(", ");
+    // nft may be missing, and does not show the rules of iptables-legacy.
+    if chains.is_empty() {
+        let list = Tool::new("iptables").args(["-S", "FORWARD"]);
+        let listed = list.timeout(LIST_TIMEOUT).ok().await.ok()?.stdout;
+        chains = listed
+            .lines()
+            .find(|line| *line == "-P FORWARD DROP")?
+            .to_owned();
+    }
+    Some(format!(
+        "the firewall denies forwarded packets by default, as Docker's and ufw's do ({chains})"
+    ))
+}
+
+/// Returns the chains of this hook that drop or reject packets by default.
+fn default_deny_chains(rules: &Value, hook: &str) -> Vec<String> {
     let items = || array(&rules["nftables"]).iter();
-    let input = items()
+    let chains = items()
         .map(|item| &item["chain"])
-        .filter(|chain| chain["hook"] == "input");
+        .filter(|chain| chain["hook"] == hook);
     let denies = |chain: &&Value| {
         let of_chain = |rule: &&Value| {
             let same = |field: &str, name: &str| rule[field] == chain[name];
@@ -54,7 +76,7 @@ fn default_deny_chains(rules: &Value) -> Vec<String> {
         let part = |field: &str| chain[field].as_str().unwrap_or_default().to_owned();
         [part("family"), part("table"), part("name")].join(" ")
     };
-    input.filter(denies).map(name).collect()
+    chains.filter(denies).map(name).collect()
 }
 
 /// Whether the rule drops or rejects unconditionally.

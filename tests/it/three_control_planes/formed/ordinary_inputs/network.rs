@@ -5,8 +5,8 @@ use crate::support::fleets::{CLUSTER, SOON, edit};
 use crate::support::steps::steps;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::eventually;
+use quorate_tests::product::Fleet;
 use quorate_tests::product::kubernetes::kubectl;
-use quorate_tests::product::{Fleet, budget};
 
 pub fn all(fleet: &Fleet) -> Result<()> {
     steps!(fleet => a_node_has_both_families, a_foreign_dns_address_is_a_warning, a_node_without_services_is_named, the_kubelets_fatal_line_comes_first)
@@ -37,15 +37,13 @@ fn a_foreign_dns_address_is_a_warning(fleet: &Fleet) -> Result<()> {
 
 /// A stopped kube-proxy and an empty table stand for a kernel that cannot load the rules.
 fn a_node_without_services_is_named(fleet: &Fleet) -> Result<()> {
-    let (n1, w1) = (fleet.node("n1")?, fleet.node("w1")?);
-    budget::deploy(n1, "w1", 1)?;
+    let w1 = fleet.node("w1")?;
     let before = fleet.quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?;
     ensure!(before.stdout.contains("no fault on 5 nodes"), "{before:?}");
     w1.ok(["pkill", "-STOP", "-x", "kube-proxy"])?;
     w1.ok(["iptables", "-t", "nat", "-F", "KUBE-SERVICES"])?;
     let checked = fleet.quorate_output(&["check", CLUSTER], SOON);
     w1.ok(["pkill", "-KILL", "-x", "kube-proxy"])?;
-    budget::remove(n1)?;
     fleet.wait_health(CLUSTER, "healthy", SOON)?;
     ensure_says(&checked?, 3, &["Services do not work on w1"])
 }

@@ -1,0 +1,84 @@
+//! The objects of a trial. Each pod belongs to a Job, so that a drain may evict it, and Kubernetes deletes it if quorate never does.
+
+use crate::context::{Context, Done, Outcome};
+use crate::kube::api::{Api, percent_encode};
+use quorate_proto::v1::EndTrial;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// Every cluster has these. A namespace of the trial's own would outlive a crash, because nothing makes it expire.
+pub const NAMESPACES: [&str; 3] = ["default", "kube-public", "kube-system"];
+pub const POLL: Duration = Duration::from_millis(250);
+const LABEL: &str = "quorate.dev/check";
+/// Longer than the orders of a trial together.
+const LIFETIME_SECONDS: u32 = 150;
+/// Long enough to read why a pod has failed.
+const FINISHED_SECONDS: u32 = 30;
+/// The Job controller takes about a second to release a deleted pod.
+const END_POLLS: usize = 12;
+
+pub fn jobs_in(namespace: &str) -> String {
+    format!("/apis/batch/v1/namespaces/{namespace}/jobs")
+}
+
+pub fn pods_in(namespace: &str) -> String {
+    format!("/api/v1/namespaces/{namespace}/pods")
+}
+
+pub fn of_trial(list: &str, id: &str) -> String {
+    format!("{list}?labelSelector={LABEL}={}", percent_encode(id))
+}
+
+/// The pod meets the level `restricted`. It requests nothing, so that it fits on a busy node.
+pub fn job(id: &str, name: &str, node: &str, image: &str) -> Value {
+    let labels = json!({LABEL: id, "app.kubernetes.io/name": "quorate-check"});
+    let term =
+        json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
+    let container = json!({
+        "name": "pause",
+        "image": image,
+        "imagePullPolicy": "IfNotPresent",
+        "resources": {"requests": {"cpu": "0", "memory": "0"}, "limits": {"cpu": "500m", "memory": "64Mi"}},
+        "securityContext": {"allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true, "capabilities": {"drop": ["ALL"]}},
+    });
+    let pod = json!({
+        "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}},
+        "tolerations": [{"operator": "Exists"}],
+        "restartPolicy": "Never",
+        "automountServiceAccountToken": false,
+        "enableServiceLinks": false,
+        // Its deletion then does not wait for a kubelet that is down.
+        "terminationGracePeriodSeconds": 0,
+        "securityContext": {"runAsNonRoot": true, "runAsUser": 65535, "runAsGroup": 65535, "seccompProfile": {"type": "RuntimeDefault"}},
+        "containers": [container],
+    });
+    json!({
+        "metadata": {"name": name, "labels": labels},
+        "spec": {
+            "backoffLimit": 0,
+            "activeDeadlineSeconds": LIFETIME_SECONDS,
+            "ttlSecondsAfterFinished": FINISHED_SECONDS,
+            "template": {"metadata": {"labels": labels}, "spec": pod},
+        },
+    })
+}
+
+pub async fn end(context: &Context, order: &EndTrial) -> Done {
+    let mut api = Api::new(&context.paths)?;
+    // By default, a deleted Job orphans its pods.
+    let options =
+        json!({"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"});
+    for namespace in NAMESPACES {
+        let pods = of_trial(&pods_in(namespace), &order.id);
+        for list in [&of_trial(&jobs_in(namespace), &order.id), &pods] {
+            api.delete_with_options(list, &options).await?;
+        }
+        for _ in 0..END_POLLS {
+            if api.list::<Value>(&pods).await?.is_empty() {
+                break;
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+    Ok(Outcome::done())
+}

@@ -1,0 +1,296 @@
+//! Starts a trial pod on each node, and reads its log. A finding about one node has the node's name as its place.
+
+use super::jobs::{self, POLL, jobs_in, of_trial, pods_in};
+use super::namespace;
+use crate::containerd::host_config;
+use crate::context::{Context, Done, Outcome};
+use crate::json::lenient_structs;
+use crate::kube::api::{Api, cached};
+use crate::kube::objects::nodes::NODES;
+use crate::kube::types::{ConditionStatus, ConditionType, Metadata, Node, Pod};
+use quorate_proto::check::{fatal, ok, untried};
+use quorate_proto::v1::{
+    CheckName, Code, Finding, NetworkNode, OrderResult, Problem, Severity, StartTrial,
+};
+use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+const START: CheckName = CheckName::PodStart;
+/// Allows for the election of a controller manager.
+const START_TIMEOUT: Duration = Duration::from_secs(25);
+/// The Job controller makes 20 calls a second, and several for each Job.
+const PER_NODE: Duration = Duration::from_millis(300);
+/// Longer than a webhook's default timeout, whose error names the webhook.
+const CALL_TIMEOUT: Duration = Duration::from_secs(13);
+const LOG_TIMEOUT: Duration = Duration::from_secs(6);
+/// A node's last place is left to the user's pods.
+const FREE_PLACES: usize = 2;
+
+lenient_structs! {
+    struct Warning { involved_object: Metadata, reason: String, message: String }
+    /// The little that is needed of each of the cluster's pods.
+    struct Tenant { spec: TenantSpec }
+    struct TenantSpec { node_name: String, priority: i32 }
+}
+pub const TENANTS: &str =
+    "/api/v1/pods?fieldSelector=status.phase!%3DSucceeded,status.phase!%3DFailed";
+
+struct Trial<'a> {
+    node: &'a str,
+    name: String,
+    job: Value,
+    had_pod: bool,
+}
+
+pub async fn run(context: &Context, order: &StartTrial) -> Done {
+    let mut api = Api::new(&context.paths)?.with_timeout(CALL_TIMEOUT);
+    let nodes: Vec<Node> = api.list(&cached(NODES)).await?;
+    let tenants: Vec<Tenant> = api.list(&cached(TENANTS)).await?;
+    let own_image = host_config::current(&context.paths).sandbox_image();
+    let any_image = || nodes.iter().find_map(|node| node.sandbox_image(None));
+    let usual_image = own_image.as_deref().or_else(any_image);
+    let (mut outcome, mut trials) = (Outcome::done(), Vec::new());
+    let result = &mut outcome.result;
+    for (at, node) in order.nodes.iter().enumerate() {
+        let object = nodes.iter().find(|object| object.metadata.name == *node);
+        let used = tenants.iter().filter(|pod| pod.spec.node_name == *node);
+        match image_for(object, used.count(), usual_image) {
+            Ok(image) => {
+                let name = format!("quorate-check-{}-{at}", order.id);
+                let job = jobs::job(&order.id, &name, node, image);
+                trials.push(Trial {
+                    node,
+                    name,
+                    job,
+                    had_pod: false,
+                });
+            }
+            Err(cause) => result.findings.push(untried(START, node, cause)),
+        }
+    }
+    let Some(first) = trials.first() else {
+        return Ok(outcome);
+    };
+    let (admission, place) = namespace::choose(&mut api, &first.job).await?;
+    result.findings.push(admission);
+    let Some(place) = place else {
+        return Ok(outcome);
+    };
+    result.network_restricted = place.is_restricted;
+    for trial in &mut trials {
+        // A pod cannot renounce preemption without a PriorityClass. Where it could have a victim, it bypasses the scheduler.
+        let is_victim =
+            |pod: &Tenant| pod.spec.node_name == trial.node && pod.spec.priority < place.priority;
+        if tenants.iter().any(is_victim) {
+            trial.job["spec"]["template"]["spec"]["nodeName"] = json!(trial.node);
+        }
+        if let Err(error) = api.create(&jobs_in(place.namespace), &trial.job).await {
+            let problem = Problem::new(Code::ApiRefused, "the cluster does not take writes")
+                .because(error.what)
+                .next(format!("quorate logs {} etcd", context.node()?.name));
+            result.findings.push(fatal(CheckName::Writes, problem));
+            return Ok(outcome);
+        }
+    }
+    result
+        .findings
+        .push(ok(CheckName::Writes, "a new Job was stored"));
+    watch(
+        context,
+        &mut api,
+        &order.id,
+        place.namespace,
+        trials,
+        result,
+    )
+    .await?;
+    Ok(outcome)
+}
+
+/// The error says why the node gets no pod.
+fn image_for<'a>(
+    node: Option<&'a Node>,
+    used: usize,
+    usual: Option<&'a str>,
+) -> Result<&'a str, &'static str> {
+    let node = node
+        .filter(|node| node.is_ready())
+        .ok_or("its Node is missing or not Ready")?;
+    let places = node.status.allocatable.text("pods").parse::<usize>();
+    if places.is_ok_and(|places| used + FREE_PLACES > places) {
+        return Err("the node has no room to spare under the kubelet's maxPods");
+    }
+    node.sandbox_image(usual)
+        .ok_or("no sandbox image is known, and kubernetes.containerd.sandboxImage names none")
+}
+
+async fn watch(
+    context: &Context,
+    api: &mut Api,
+    id: &str,
+    namespace: &str,
+    mut trials: Vec<Trial<'_>>,
+    result: &mut OrderResult,
+) -> Result<(), Problem> {
+    let limit = trials.iter().fold(START_TIMEOUT, |sum, _| sum + PER_NODE);
+    let deadline = Instant::now() + limit.min(context.time_left().saturating_sub(2 * LOG_TIMEOUT));
+    let events = format!("/api/v1/namespaces/{namespace}/events?fieldSelector=type%3DWarning");
+    let mut logs = JoinSet::new();
+    while !trials.is_empty() {
+        sleep(POLL).await;
+        let is_late = Instant::now() >= deadline;
+        let pods: Vec<Pod> = api.list(&of_trial(&pods_in(namespace), id)).await?;
+        let warnings: Vec<Warning> = api.list(&events).await?;
+        for mut trial in std::mem::take(&mut trials) {
+            let prefix = format!("{}-", trial.name);
+            let is_own =
+                |object: &Metadata| object.name == trial.name || object.name.starts_with(&prefix);
+            let pod = pods.iter().find(|pod| is_own(&pod.metadata));
+            // A host with more than three name servers gives every pod this harmless warning.
+            let warning = warnings.iter().rfind(|event| {
+                is_own(&event.involved_object) && event.reason != "DNSConfigForming"
+            });
+            trial.had_pod |= pod.is_some();
+            let Some(finding) = verdict(&trial, pod, warning, is_late) else {
+                trials.push(trial);
+                continue;
+            };
+            if let Some(pod) = pod.filter(|_| finding.severity() == Severity::Ok) {
+                logs.spawn(read_log(
+                    Api::new(&context.paths)?,
+                    pod.path(),
+                    trial.node.to_owned(),
+                ));
+            }
+            // A pod whose image cannot be pulled still has its network.
+            let connected = pod.filter(|pod| !pod.status.pod_ip.is_empty() && !pod.has_finished());
+            result
+                .network_nodes
+                .extend(connected.map(|pod| NetworkNode {
+                    name: trial.node.to_owned(),
+                    pod_address: pod.status.pod_ip.clone(),
+                    kube_proxy: false,
+                }));
+            if !result.findings.contains(&finding) {
+                result.findings.push(finding);
+            }
+        }
+    }
+    result.findings.extend(logs.join_all().await);
+    Ok(())
+}
+
+/// `None` while the pod may still start.
+fn verdict(
+    trial: &Trial<'_>,
+    pod: Option<&Pod>,
+    warning: Option<&Warning>,
+    is_late: bool,
+) -> Option<Finding> {
+    let node = trial.node;
+    let quote = warning.map(|event| format!("{}: {}", event.reason, event.message));
+    let of_cluster = |what: &str, component: &str| {
+        Problem::new(Code::PodCannotStart, what)
+            .because(format!("{component} has not acted on the trial"))
+            .next(format!(
+                "kubectl -n kube-system logs -l component={component}"
+            ))
+    };
+    let Some(pod) = pod.filter(|pod| !pod.metadata.is_terminating()) else {
+        if trial.had_pod {
+            return Some(untried(
+                START,
+                node,
+                "its trial pod was deleted, as by a drain",
+            ));
+        }
+        let problem = of_cluster("a new Job gets no pod", "kube-controller-manager");
+        return match quote {
+            Some(quote) => Some(fatal(
+                START,
+                problem.because(quote.replace(&trial.name, "quorate-check")),
+            )),
+            None => is_late.then(|| fatal(START, problem)),
+        };
+    };
+    if pod.spec.node_name.is_empty() {
+        let scheduled = pod.status.conditions.get(ConditionType::PodScheduled);
+        return match scheduled.filter(|condition| condition.status == ConditionStatus::False) {
+            Some(refusal) => Some(untried(START, node, &refusal.message)),
+            None => is_late.then(|| {
+                fatal(
+                    START,
+                    of_cluster("new pods are not scheduled", "kube-scheduler"),
+                )
+            }),
+        };
+    }
+    let container = pod.status.container_statuses.first();
+    let state = container
+        .map(|status| status.state.clone())
+        .unwrap_or_default();
+    if state.running.is_some() && !pod.status.pod_ip.is_empty() {
+        return Some(passed(START, node, "a new pod has started"));
+    }
+    let waiting = state.waiting.unwrap_or_default();
+    let cause = if waiting.reason.contains("Pull") {
+        // AlwaysPullImages asks a registry, which may have the user's images and lack this one.
+        return Some(untried(
+            START,
+            node,
+            format!("{}: {}", waiting.reason, waiting.message),
+        ));
+    } else if pod.status.reason.starts_with("OutOf") {
+        return Some(untried(START, node, &pod.status.message));
+    } else if !pod.status.message.is_empty() {
+        format!("{}: {}", pod.status.reason, pod.status.message)
+    } else if let Some(exit) = state.terminated {
+        format!("{}: {}", exit.reason, exit.message)
+    } else if waiting.reason.ends_with("Error") {
+        format!("{}: {}", waiting.reason, waiting.message)
+    } else if is_late || warning.is_some_and(|event| event.reason.starts_with("FailedCreatePod")) {
+        quote.unwrap_or_else(|| {
+            "the kubelet has neither started it in time nor reported an error".to_owned()
+        })
+    } else {
+        return None;
+    };
+    let problem = Problem::new(
+        Code::PodCannotStart,
+        format!("a new pod does not start on {node}"),
+    )
+    .at(node)
+    .because(cause)
+    .next(format!("quorate logs {node} kubelet"));
+    Some(fatal(START, problem))
+}
+
+fn passed(name: CheckName, node: &str, what: &str) -> Finding {
+    Finding::new(
+        name,
+        Severity::Ok,
+        Some(Problem::new(Code::Ok, what).at(node)),
+    )
+}
+
+async fn read_log(api: Api, pod: String, node: String) -> Finding {
+    const NAME: CheckName = CheckName::PodLogs;
+    let mut api = api.with_timeout(LOG_TIMEOUT);
+    match api.exists(&format!("{pod}/log?limitBytes=1")).await {
+        Ok(true) => passed(NAME, &node, "a new pod's log was read"),
+        Ok(false) => untried(
+            NAME,
+            &node,
+            "the kubelet at the Node's address does not have the trial pod",
+        ),
+        Err(error) => {
+            let problem = Problem::new(Code::PodLogsUnreadable, format!("the logs of pods on {node} cannot be read"))
+                .at(&node)
+                .because(error.what)
+                .next(format!("let the control planes reach port 10250 of {node}, and read: quorate logs {node} kubelet"));
+            fatal(NAME, problem)
+        }
+    }
+}
