@@ -1,11 +1,10 @@
 //! Several coordinators, as the leader sees them. A single coordinator has no [`record`], and then nothing here acts.
 //!
-//! `change` stores which machines an admin wants, `decide` chooses the next steps, and `controller` runs them. `standbys` answers the
-//! others, and `status` describes them. [`local`] is what each machine needs to find the shared store.
+//! `change` stores which machines an admin wants. The planner chooses the steps, and the engine runs their `effects`. `standbys` answers
+//! the others, and `status` describes them. [`local`] is what each machine needs to find the shared store.
 
 mod change;
-mod controller;
-mod decide;
+mod effects;
 pub mod local;
 pub mod record;
 mod standbys;
@@ -20,15 +19,14 @@ use crate::etcd::Leadership;
 use crate::files::hostname;
 use crate::sessions::Sessions;
 use crate::store::{Kind, Store};
-use decide::{Facts, Machine, Step};
 use quorate_pki::Name;
-use quorate_proto::token::{Address, parse_endpoint};
+use quorate_planner::coordinators::{Etcd, Facts, Machine};
+use quorate_proto::token::Address;
 use quorate_proto::v1::{Problem, StandbyReport};
 use record::{Member, Record};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -55,21 +53,13 @@ pub struct State {
     leading: Arc<Mutex<Option<Leading>>>,
     /// By node ID.
     reports: Mutex<BTreeMap<String, (Instant, StandbyReport)>>,
-    failures: Mutex<BTreeMap<Step, Failure>>,
     /// The node of this machine, and the count of enrollments at which it was looked up.
     own_node: Mutex<Option<(u64, Option<String>)>>,
     writing: tokio::sync::Mutex<()>,
-    changed: Notify,
     started: Instant,
 }
 
 pub type Leading = (String, Arc<Leadership>);
-
-struct Failure {
-    problem: Problem,
-    count: u32,
-    at: Instant,
-}
 
 impl State {
     pub fn new(leading: Option<Leading>) -> Self {
@@ -77,10 +67,8 @@ impl State {
             deposed: CancellationToken::new(),
             leading: Arc::default(),
             reports: Mutex::default(),
-            failures: Mutex::default(),
             own_node: Mutex::default(),
             writing: tokio::sync::Mutex::default(),
-            changed: Notify::new(),
             started: Instant::now(),
         };
         leading.into_iter().for_each(|it| state.lead(it));
@@ -170,6 +158,8 @@ impl Coordinators {
             .map(|_| self.artifacts.list())
             .transpose()?
             .unwrap_or_default();
+        let cluster = self.engine.etcd_cluster()?;
+        let cluster = cluster.as_ref();
         let machine = |member: &Member| {
             let agent = self
                 .engine
@@ -180,7 +170,12 @@ impl Coordinators {
                 .user
                 .as_ref()
                 .and_then(|it| self.store.revision_of(&crate::store::Key::user(it)));
-            let machine = Machine {
+            Machine {
+                node: member.node.clone(),
+                node_id: member.node_id.clone(),
+                stage: member.stage,
+                in_etcd: cluster.and_then(|etcd| etcd.nodes.get(&member.etcd_node()).copied()),
+                votes: cluster.is_none_or(|etcd| etcd.healthy.contains(&member.etcd_node())),
                 enrolled: agent.is_some(),
                 connected: agent.is_some_and(|it| it.connected && it.host().is_some()),
                 has_user: user.is_some(),
@@ -193,31 +188,32 @@ impl Coordinators {
                         .filter(|one| !it.artifacts.contains(&one.digest))
                         .count()
                 }),
-            };
-            (member.node_id.clone(), machine)
+            }
         };
-        Ok(Facts {
+        self.engine.with_operation(Facts {
             own: self.own_node(record).unwrap_or_default(),
             is_shared: self.state.leadership().is_some(),
             has_settled: self.state.started.elapsed() > SETTLING,
-            cluster: self.engine.etcd_cluster()?,
-            machines: all().map(machine).collect(),
+            is_external: record.external.is_some(),
+            etcd: cluster.map(|etcd| Etcd {
+                voters: etcd.voters,
+                is_busy: etcd.is_busy,
+            }),
+            members: record.members.iter().map(machine).collect(),
+            departed: record.departed.iter().map(machine).collect(),
+            ..Facts::default()
         })
     }
 }
 
 /// The SANs of the serving certificate. A standby passes connections on to the leader, so they include every coordinator's.
-pub fn names(config: &Config, record: &Record) -> Result<Vec<Name>, Problem> {
+pub fn names(config: &Config, store: &Store) -> Result<Vec<Name>, Problem> {
     let mut hosts = config.hosts()?;
-    for member in &record.members {
+    for member in &Record::load(store)?.members {
         hosts.push(member.ip.to_string());
-        hosts.extend(
-            member
-                .addresses
-                .iter()
-                .filter_map(|it| Some(parse_endpoint(&it.session).ok()?.host)),
-        );
+        hosts.extend(member.hosts());
     }
+    hosts.extend(Record::dns_names(store)?);
     server_names(&hosts, &hostname())
 }
 

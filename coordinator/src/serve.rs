@@ -8,7 +8,7 @@ pub mod standby;
 use crate::artifacts::Artifacts;
 use crate::auth::Auth;
 use crate::config::Config;
-use crate::coordinators::{self, Coordinators, Leading, State, local::Local, record::Record};
+use crate::coordinators::{self, Coordinators, Leading, State, local::Local};
 use crate::engine::Engine;
 use crate::engine::agents::bridge;
 use crate::engine::state::artifacts::ArtifactChooser;
@@ -119,7 +119,7 @@ impl Daemon {
             Some(_) => machine::release(&store).await?,
             None => machine::claim(&store).await?,
         }
-        let names = coordinators::names(config, &Record::load(&store)?)?;
+        let names = coordinators::names(config, &store)?;
         let auth = Arc::new(Auth::open(state, names, Arc::clone(&store))?);
         // Advance the epoch before any order is sent, so that orders of different runs are distinguishable.
         let epoch = Epoch::begin(Arc::clone(&store), Arc::clone(&auth)).await?;
@@ -258,12 +258,11 @@ fn metrics_listener(address: SocketAddr, store: &Store) -> Option<TcpListener> {
 /// Manages the coordinators until agents follow a newer one. Then it stops the engine, and disconnects the remaining agents so that they
 /// move too.
 async fn lead(parts: Components) {
-    let coordinators = || Arc::clone(&parts.coordinators);
     let mut tasks = tokio::task::JoinSet::new();
-    if parts.epoch.newer().is_none() {
-        tasks.spawn(coordinators().run());
-        tasks.spawn(coordinators().pulse());
-    }
+    let _operating = parts.epoch.newer().is_none().then(|| {
+        tasks.spawn(Arc::clone(&parts.coordinators).pulse());
+        parts.engine.operate(parts.coordinators.clone())
+    });
     parts.epoch.superseded().await;
     parts.engine.stop();
     parts.sessions.end_all(SUPERSEDED);

@@ -6,6 +6,7 @@
 //! - Nodes: the `World` holds the model, and `state` has its basic methods. `host` adds power and partitions, `kubelets` adds Leases, a pod
 //!   and fencing, and `storage` the answers to storage checks. `agent` runs the agent, and its orders step by step.
 //! - Coordinators: `coordinator` is the process, `site` its disk, `failover` restores a second one, and `network` connects the agents.
+//!   `standbys` has schedules of its own for the operations on them.
 //! - Scenarios: a `scenario` has a `cluster` and `goals`. The `operator` pursues them with `requests` and manual `interventions`, in spite
 //!   of `faults`. Some end with an `absence` of the operator.
 //! - Verdict: `checks` holds the invariants, `outcome` the result of the goals, `broken` the coordinators that must violate them, and
@@ -36,6 +37,8 @@ mod requests;
 mod scenario;
 mod schedule;
 mod site;
+#[cfg(test)]
+mod standbys;
 mod state;
 mod storage;
 mod trace;

@@ -23,6 +23,8 @@
 //! | [`health`]      | which nodes have joined, serve and can be reached                                |
 //! | [`model`]       | facts, desired state, steps and the table of their properties                    |
 //!
+//! [`coordinators`] stands beside these layers, and decides the operations on the coordinators themselves.
+//!
 //! These rules hold throughout:
 //! - Decisions follow from observations, so a restarted coordinator resumes without a log of past steps. Unknown counts as unsafe.
 //! - A membership change holds the cluster's membership lock, and proceeds only if [`safety`] finds no blocker.
@@ -31,6 +33,7 @@
 //! - [`safety::quorum`] contains all arithmetic on voters.
 
 pub mod controllers;
+pub mod coordinators;
 pub mod etcd_servers;
 pub mod health;
 pub mod membership;

@@ -197,6 +197,11 @@ impl Watcher<'_> {
 fn next_commands(operation: &OperationInfo) -> String {
     let node = operation.problem_nodes.first().map(String::as_str);
     let (id, cluster) = (clean(&operation.id), clean(&operation.cluster));
+    if operation.cluster == quorate_proto::coordinators::CLUSTER {
+        return format!(
+            "Steps and failed attempts: quorate operation show {id}\nCoordinators:              quorate coordinator list"
+        );
+    }
     format!(
         "Steps and failed attempts: quorate operation show {id}\n\
          Node logs:                 quorate logs {} [COMPONENT]\n\

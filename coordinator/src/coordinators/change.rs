@@ -1,10 +1,11 @@
 //! Checks an admin's request to add or remove coordinators, and stores it.
 
-use super::decide::Facts;
 use super::record::{Member, Record, Stage};
-use super::{Coordinators, local, lock};
+use super::{Coordinators, local};
+use crate::engine::state::OperationKind;
 use crate::spec::address::nearest;
 use crate::store::{Key, Transaction};
+use quorate_planner::coordinators::{Facts, Request};
 use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::coordinators::PROTOCOL;
 use quorate_proto::token::{Address, parse_endpoint};
@@ -52,17 +53,20 @@ impl Coordinators {
         })?;
         if !request.dry_run {
             if !response.changes.is_empty() {
-                self.store
-                    .commit(transaction.audit(
+                let transaction =
+                    transaction.audit(who, "change-coordinators", response.changes.join(" "));
+                response.operation = self
+                    .engine
+                    .begin_for_coordinators(
                         who,
-                        "change-coordinators",
-                        response.changes.join(" "),
-                    ))
+                        OperationKind::CoordinatorChange,
+                        Request::Change,
+                        transaction,
+                    )
                     .await?;
             }
             // Repeating a request retries at once.
-            lock(&self.state.failures).clear();
-            self.state.changed.notify_one();
+            self.engine.retry_for_coordinators();
         }
         Ok(response)
     }
@@ -92,9 +96,20 @@ impl Coordinators {
         facts: &Facts,
         request: &ChangeCoordinatorsRequest,
     ) -> Result<Vec<String>, Problem> {
+        if !request.add.is_empty()
+            && facts
+                .request
+                .as_ref()
+                .is_some_and(|running| *running != Request::Change)
+        {
+            return Err(
+                refused("another operation on the coordinators is in progress")
+                    .next("try again when it has ended: quorate operation list"),
+            );
+        }
         let mut changes = Vec::new();
         if record.members.is_empty() && request.add.iter().any(|it| *it != facts.own) {
-            if facts.cluster.is_some() {
+            if facts.etcd.is_some() {
                 return Err(
                     refused("the etcd of the earlier coordinators is still being removed")
                         .next("try again in a moment"),
@@ -133,7 +148,7 @@ impl Coordinators {
             let is_lost = |it: &&Member| {
                 it.stage == Stage::Running
                     && record.external.is_none()
-                    && !facts.of(it).etcd_agent_reports
+                    && !facts.of(&it.node).etcd_agent_reports
             };
             if let Some(it) = record
                 .members
@@ -164,6 +179,9 @@ impl Coordinators {
                 "{node} ({}) becomes a standby, and gets the private key of the coordinator's CA.",
                 member.ip
             ));
+            if let Some(placement) = self.engine.node_placements().get(node) {
+                changes.push(format!("Whoever is root on {node} can read that key, and so can whoever controls its cluster {}.", placement.cluster));
+            }
             record.members.push(member);
         }
         match record.members.len() > MAX_COORDINATORS {
@@ -265,19 +283,15 @@ fn remove(record: &mut Record, facts: &Facts, nodes: &[String]) -> Result<Vec<St
     );
     if !staying
         .iter()
-        .any(|it| it.node == facts.own || facts.is_ready(it))
+        .any(|it| it.node == facts.own || facts.is_ready(&facts.of(&it.node)))
     {
         return Err(
             refused("no coordinator that is ready would remain").next("quorate coordinator list")
         );
     }
     let works = |it: &&&Member| {
-        let reports = it.node == facts.own || facts.of(it).lacks_artifacts.is_some();
-        reports
-            && facts
-                .cluster
-                .as_ref()
-                .is_none_or(|all| all.healthy.contains(&it.etcd_node()))
+        let reports = it.node == facts.own || facts.of(&it.node).lacks_artifacts.is_some();
+        reports && facts.of(&it.node).votes
     };
     let voters = staying
         .iter()

@@ -1,12 +1,17 @@
 //! The stored list of coordinators.
 
 use crate::store::{Key, Store, StoreError, Transaction};
+pub use quorate_planner::coordinators::Stage;
 use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::ports::EtcdPorts;
-use quorate_proto::token::Address;
+use quorate_proto::token::{Address, parse_endpoint};
 use quorate_proto::v1::ExternalEtcd;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
+
+/// A key of its own, because release 0.3.0 drops unknown fields when it rewrites the list.
+const DNS_NAMES: &str = "coordinators-dns-names";
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Record {
@@ -33,16 +38,13 @@ pub struct Member {
     pub user: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Stage {
-    Added,
-    /// It has the software, and joins etcd.
-    Prepared,
-    Running,
-    Leaving,
-}
-
 impl Member {
+    pub fn hosts(&self) -> impl Iterator<Item = String> {
+        self.addresses
+            .iter()
+            .filter_map(|address| Some(parse_endpoint(&address.session).ok()?.host))
+    }
+
     pub fn etcd_node(&self) -> String {
         format!("{}{NODE_SUFFIX}", self.node)
     }
@@ -57,16 +59,32 @@ impl Record {
         Ok(store.read(&Record::key())?.unwrap_or_default())
     }
 
+    /// The DNS names that members have advertised. They outlive the member, because contexts hold them and they may point to another.
+    pub fn dns_names(store: &Store) -> Result<BTreeSet<String>, StoreError> {
+        Ok(store.read(&Key::meta(DNS_NAMES))?.unwrap_or_default())
+    }
+
     /// Adds a change of the stored record to a transaction, which fails if another change comes first.
     pub fn update<E: From<StoreError>>(
         store: &Store,
         transaction: Transaction,
         change: impl FnOnce(&mut Record) -> Result<(), E>,
     ) -> Result<Transaction, E> {
-        let (mut record, transaction) = match store.entry(&Record::key())? {
+        let (mut record, mut transaction) = match store.entry(&Record::key())? {
             Some(it) => (it.value, transaction.unchanged(Record::key(), it.revision)),
             None => (Record::default(), transaction.absent(Record::key())),
         };
+        let mut names = Record::dns_names(store)?;
+        let known = names.len();
+        let hosts = record
+            .members
+            .iter()
+            .chain(&record.departed)
+            .flat_map(Member::hosts);
+        names.extend(hosts.filter(|host| host.parse::<IpAddr>().is_err()));
+        if names.len() > known {
+            transaction = transaction.put(Key::meta(DNS_NAMES), &names);
+        }
         change(&mut record)?;
         Ok(match record == Record::default() {
             true => transaction.delete(Record::key()),
@@ -94,5 +112,44 @@ impl Record {
         self.external
             .as_ref()
             .map_or(own.collect(), |it| it.endpoints.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+    use quorate_pki::Name;
+
+    #[tokio::test]
+    async fn the_certificate_keeps_a_removed_members_dns_name_but_not_its_address() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(folder.path()).unwrap();
+        let at = |host: &str| Address {
+            session: format!("{host}:7443"),
+            enroll: format!("{host}:7444"),
+        };
+        let first = Member {
+            node: "n1".into(),
+            node_id: "1".into(),
+            ip: [10, 0, 0, 1].into(),
+            addresses: vec![at("quorate.example"), at("10.0.0.1")],
+            stage: Stage::Running,
+            user: None,
+        };
+        for members in [vec![first], Vec::new()] {
+            let change = Record::update(&store, Transaction::new(), |record| {
+                record.members = members;
+                Ok::<_, StoreError>(())
+            });
+            store.commit(change.unwrap()).await.unwrap();
+        }
+        let config: Config = serde_saphyr::from_str(
+            "advertise: 10.0.0.2:7443\nlisten: 0.0.0.0:7443\nstate_dir: /var/lib/quorate\n",
+        )
+        .unwrap();
+        let names = crate::coordinators::names(&config, &store).unwrap();
+        assert!(names.contains(&Name::parse("quorate.example").unwrap()));
+        assert!(!names.contains(&Name::parse("10.0.0.1").unwrap()));
     }
 }

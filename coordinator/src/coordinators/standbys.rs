@@ -62,10 +62,10 @@ impl Coordinators {
         loop {
             let record = Record::load(&self.store)?;
             let facts = self.facts(&record)?;
-            let Some(behind) = record
+            let Some(behind) = facts
                 .members
                 .iter()
-                .find(|it| it.stage == Stage::Running && facts.of(it).lacks_artifacts > Some(0))
+                .find(|it| it.stage == Stage::Running && it.lacks_artifacts > Some(0))
             else {
                 return Ok(());
             };

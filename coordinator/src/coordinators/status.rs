@@ -1,10 +1,10 @@
 //! Describes the coordinators for `quorate coordinator list`, and for the status of clusters.
 
-use super::decide::{self, Facts, Step};
+use super::Coordinators;
 use super::record::{Member, Record, Stage};
-use super::{Coordinators, lock};
 use crate::VERSION;
 use crate::engine::shared::CoordinatorsStatus;
+use quorate_planner::coordinators::{self as planner, Facts, Machine, Request};
 use quorate_planner::model::{CoordinatorFacts, NodeName};
 use quorate_planner::safety::availability::layout::Group;
 use quorate_proto::v1::*;
@@ -24,14 +24,14 @@ impl Coordinators {
         CoordinatorsStatus {
             facts: match facts.own.is_empty() {
                 true => CoordinatorFacts::default(),
-                false => machines(record, facts),
+                false => machines(facts),
             },
             notices: self.describe(record, facts).warnings,
         }
     }
 
     fn describe(&self, record: &Record, facts: &Facts) -> ListCoordinatorsResponse {
-        let steps = decide::next(record, facts);
+        let steps = planner::next(facts).steps;
         let is_cleaned = |member: &&Member| {
             steps.iter().any(|it| it.node() == Some(&member.node))
                 && record.member(&member.node).is_none()
@@ -67,17 +67,20 @@ impl Coordinators {
                 .iter_mut()
                 .find(|it| it.node == step.node().unwrap_or(&facts.own))
             {
-                it.detail = activity(step).to_owned();
+                it.detail = step.description().to_owned();
                 // A first failure is retried within seconds.
-                it.problem = lock(&self.state.failures)
-                    .get(step)
-                    .filter(|it| it.count > 1)
-                    .map(|it| it.problem.clone());
+                it.problem = self
+                    .engine
+                    .failure_of(step)
+                    .filter(|failure| failure.attempts > 1)
+                    .map(|failure| failure.problem);
             }
         }
         let is_changing =
-            |it: &Member| it.stage != Stage::Running || facts.of(it).lacks_artifacts > Some(0);
-        let changing = !steps.is_empty() || record.members.iter().any(is_changing);
+            |member: &Machine| member.stage != Stage::Running || member.lacks_artifacts > Some(0);
+        let changing = !steps.is_empty()
+            || facts.request == Some(Request::Change)
+            || facts.members.iter().any(is_changing);
         let warnings = coordinators.iter().filter_map(|it| warning(it, facts));
         ListCoordinatorsResponse {
             warnings: warnings
@@ -89,7 +92,7 @@ impl Coordinators {
                 (true, Some(_)) => "external-etcd",
             }
             .to_owned(),
-            tolerates: Group::of_coordinators(&machines(record, facts))
+            tolerates: Group::of_coordinators(&machines(facts))
                 .spare()
                 .unwrap_or(0) as u32,
             changing,
@@ -98,7 +101,7 @@ impl Coordinators {
     }
 
     fn standby(&self, member: &Member, facts: &Facts) -> CoordinatorInfo {
-        let machine = facts.of(member);
+        let machine = facts.of(&member.node);
         let (state, detail) = match (member.stage, machine.lacks_artifacts) {
             (Stage::Leaving, _) => (CoordinatorState::Leaving, String::new()),
             (Stage::Added | Stage::Prepared, _) if !machine.connected => (
@@ -128,19 +131,15 @@ impl Coordinators {
     }
 }
 
-fn machines(record: &Record, facts: &Facts) -> CoordinatorFacts {
-    let standbys = record
+fn machines(facts: &Facts) -> CoordinatorFacts {
+    let standbys = facts
         .members
         .iter()
-        .filter(|it| facts.is_ready(it))
-        .map(|it| &it.node);
-    let cluster = facts.cluster.as_ref().filter(|_| facts.is_shared);
-    let votes = |node: &&String| {
-        cluster
-            .zip(record.member(node))
-            .is_none_or(|(all, it)| all.healthy.contains(&it.etcd_node()))
-    };
-    let started = record
+        .filter(|member| facts.is_ready(member))
+        .map(|member| &member.node);
+    let cluster = facts.etcd.filter(|_| facts.is_shared);
+    let votes = |node: &&String| cluster.is_none() || facts.of(node).votes;
+    let started = facts
         .members
         .iter()
         .filter(|member| facts.is_shared && member.stage != Stage::Added);
@@ -185,17 +184,4 @@ pub(super) fn size_warning(record: &Record, count: usize) -> Option<String> {
         "two coordinators both stop when one is lost. Add a third: quorate coordinator add NODE"
             .to_owned()
     })
-}
-
-fn activity(step: &Step) -> &'static str {
-    match step {
-        Step::Prepare(_) => "installing the software",
-        Step::FormEtcd => "forming etcd",
-        Step::MoveToEtcd => "moving the state to etcd",
-        Step::Start(_) => "starting",
-        Step::Resign => "handing over to a standby",
-        Step::Expel(_) | Step::RemoveFromEtcd(_) | Step::Depart(_) => "leaving etcd",
-        Step::MoveToDisk | Step::Dissolve => "moving the state to its disk",
-        Step::ForgetEtcd | Step::Revoke(_) | Step::CleanUp(_) => "cleaning up",
-    }
 }

@@ -12,6 +12,7 @@
 pub mod admission;
 pub mod adoption;
 pub mod apply;
+pub mod coordinators;
 pub mod drill;
 pub mod endpoint_rotation;
 pub mod key_holders;

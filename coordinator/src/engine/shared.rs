@@ -1,6 +1,7 @@
 //! The handle that the clusters' loops and the operators' requests share: the store, the agents, the clock and the caches.
 
 pub mod inbox;
+pub mod machines;
 mod per_cluster;
 pub mod timers;
 
@@ -78,6 +79,7 @@ pub struct Shared {
     /// The unattended work that the last round chose or postponed.
     pub agendas: PerCluster<Agenda>,
     pub coordinators: Mutex<CoordinatorsStatus>,
+    pub leader: machines::Leader,
 }
 
 /// What the clusters know about the coordinators.
@@ -138,6 +140,7 @@ impl Shared {
             backups: PerCluster::default(),
             agendas: PerCluster::default(),
             coordinators: Mutex::default(),
+            leader: machines::Leader::default(),
         }
     }
 
@@ -319,12 +322,18 @@ impl Shared {
     /// up, so under the lock either this loop stays or the lookup finds none.
     pub fn retire(&self, cluster: &str) -> bool {
         let mut loops = lock(&self.loops);
-        let gone = self.store.revision_of(&Key::cluster(cluster)).is_none();
+        let gone = self.store.revision_of(&Key::cluster(cluster)).is_none()
+            && self.machines_of(cluster).is_none();
         if gone {
             loops.remove(cluster);
             self.status_events.forget(cluster);
         }
         gone
+    }
+
+    /// The loop of the coordinators' etcd also runs the operations on their machines, even while there is no such etcd.
+    pub fn machines_of(&self, cluster: &str) -> Option<Arc<dyn machines::Machines>> {
+        (cluster == quorate_proto::coordinators::CLUSTER).then(|| self.leader.machines())?
     }
 
     pub fn inbox(&self, cluster: &str) -> Option<mpsc::Sender<LoopEvent>> {

@@ -3,7 +3,7 @@
 use crate::support::coordinators::{add, add_package, coordinator, leader, lose_leader, settled};
 use crate::support::expect::{ensure_says, ensure_voters};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, hosts, sh};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::{Fleet, etcd, file};
 
@@ -30,6 +30,7 @@ fn standbys_take_over_and_one_survivor_recovers() -> Result<()> {
         1,
         &["quorate artifacts add quorate-coordinator_"],
     )?;
+    the_failing_addition_is_cancelled(&fleet)?;
     add_package(&fleet)?;
     let process = || {
         fleet
@@ -39,6 +40,9 @@ fn standbys_take_over_and_one_survivor_recovers() -> Result<()> {
     let before = process()?;
     add(&fleet, "n2 n3")?;
     ensure!(process()? == before, "the coordinator has restarted");
+    let shown = fleet.quorate_output(&["operation", "show", &last_change(&fleet)?], SOON)?;
+    println!("{}", shown.printed());
+    ensure_says(&shown, 0, &["done", "moving the state to etcd"])?;
     let status = fleet.quorate(&["status"])?;
     println!("{status}");
     ensure!(!status.contains("takes down the coordinator"));
@@ -212,6 +216,26 @@ fn an_operator_cannot_take_a_standby(fleet: &Fleet) -> Result<()> {
         .printed();
     ensure!(plan.contains("n4 is a coordinator's machine"), "{plan}");
     settled(fleet, 3)
+}
+
+fn last_change(fleet: &Fleet) -> Result<String> {
+    let listed = fleet.json(&["operation", "list"])?;
+    let mut all = listed["operations"].as_array().into_iter().flatten();
+    let change = all.find(|operation| operation["kind"] == "coordinator-change");
+    Ok(change
+        .and_then(|operation| operation["id"].as_str())
+        .context("no change")?
+        .to_owned())
+}
+
+fn the_failing_addition_is_cancelled(fleet: &Fleet) -> Result<()> {
+    let id = last_change(fleet)?;
+    println!("{}", fleet.quorate(&["operation", "cancel", &id])?);
+    let watched = fleet
+        .quorate_output(&["operation", "watch", &id], SOON)?
+        .printed();
+    ensure!(watched.contains("cancelled by admin/root"), "{watched}");
+    settled(fleet, 1)
 }
 
 /// No user gets at the coordinators' etcd, and it holds nothing in clear.

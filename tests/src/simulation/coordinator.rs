@@ -67,7 +67,7 @@ impl Coordinators {
     }
 }
 
-struct NoArtifacts;
+pub struct NoArtifacts;
 
 impl ArtifactChoice for NoArtifacts {
     fn choose(&self, _: &ArtifactNeeds) -> Vec<ArtifactRef> {

@@ -122,9 +122,22 @@ async fn change(
         streams.note(text.trim_end());
         confirm::yes(streams, "Change the coordinators?", args.yes)?;
     }
-    call(&context, SHORT, client.change_coordinators(request)).await?;
+    let begun = call(&context, SHORT, client.change_coordinators(request)).await?;
+    if !begun.operation.is_empty() {
+        streams.note(format!("operation {}", clean(&begun.operation)));
+    }
     let listed = settled(session, &context, &client, args.timeout).await?;
     output::show(streams, Format::Table, &listed)?;
+    if !begun.operation.is_empty() {
+        let shown = client.show_operation(ShowOperationRequest {
+            id: begun.operation,
+        });
+        // The removal of this machine may have revoked its context.
+        let shown = call(&context, SHORT, shown).await.unwrap_or_default();
+        if let Some(cancelled) = shown.operation.and_then(|operation| operation.problem) {
+            return Err(cancelled.into());
+        }
+    }
     Ok(Exit::of_health(is_settled(&listed)))
 }
 
@@ -164,7 +177,7 @@ pub async fn settled(
                     .iter()
                     .find_map(|it| Some((it, it.problem.clone()?)))
                 {
-                    streams.alert("The coordinator keeps trying. To try again at once, repeat this command; to give up adding a machine, remove it.");
+                    streams.alert("The coordinator keeps trying. To try again at once, repeat this command; to give up adding a machine, remove it or cancel the operation.");
                     return Err(problem.at(&it.node).into());
                 }
                 if listed.changing {

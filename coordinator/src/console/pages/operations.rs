@@ -48,7 +48,10 @@ pub async fn one(Extension(session): Extension<Session>, Path(id): Path<String>)
     let operation = shown.operation.clone().unwrap_or_default();
     let (mut progress, mut waits) = (Vec::new(), Vec::new());
     if operation.finished_unix_ms == 0 {
-        waits = session.cluster(&operation.cluster).await?.0.waiting_on;
+        // An operation on the coordinators may have no cluster.
+        if let Ok(cluster) = session.cluster(&operation.cluster).await {
+            waits = cluster.0.waiting_on;
+        }
         let events = session
             .api()
             .watch_operation(WatchOperationRequest { id, changes: true })

@@ -24,6 +24,12 @@ pub async fn cancel(
     caller: &str,
     id: &str,
 ) -> Result<CancelOperationResponse, Problem> {
+    if let Some(operation) = operations::coordinators::cancel(shared, caller, id).await? {
+        return Ok(CancelOperationResponse {
+            finishing: Vec::new(),
+            operation: Some(operation.info()),
+        });
+    }
     let mut attempts = 0;
     loop {
         attempts += 1;

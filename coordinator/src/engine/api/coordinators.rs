@@ -5,9 +5,15 @@ use crate::engine::agents::AgentState;
 use crate::engine::execute::query;
 use crate::engine::mutex::lock;
 use crate::engine::observe::Observation;
+use crate::engine::operations::coordinators;
+use crate::engine::reconcile::cluster;
 use crate::engine::shared::CoordinatorsStatus;
+use crate::engine::shared::machines::{Failure, Leader, Machines};
+use crate::engine::state::OperationKind;
 use crate::engine::state::records::COORDINATOR;
+use crate::store::Transaction;
 use prost::Message;
+use quorate_planner::coordinators::{Facts, Request, Step};
 use quorate_planner::health;
 use quorate_proto::coordinators::CLUSTER;
 use quorate_proto::ports::EtcdPorts;
@@ -15,6 +21,7 @@ use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use serde_json::json;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Allows for installing a package over a slow link.
 const ORDER_SECONDS: u32 = 600;
@@ -29,7 +36,52 @@ pub struct EtcdCluster {
     pub is_busy: bool,
 }
 
+/// The engine operates the coordinators' machines until this is dropped.
+#[must_use]
+pub struct Operating<'a>(&'a Leader);
+
+impl Drop for Operating<'_> {
+    fn drop(&mut self) {
+        *lock(&self.0.machines) = None;
+    }
+}
+
 impl Engine {
+    pub fn operate(&self, machines: Arc<dyn Machines>) -> Operating<'_> {
+        *lock(&self.shared.leader.machines) = Some(machines);
+        cluster::start(&self.shared, CLUSTER);
+        Operating(&self.shared.leader)
+    }
+
+    /// Commits the transaction, and returns the ID of the operation that carries the request out.
+    pub async fn begin_for_coordinators(
+        &self,
+        caller: &str,
+        kind: OperationKind,
+        request: Request,
+        transaction: Transaction,
+    ) -> Result<String, Problem> {
+        let _turn = self.shared.leader.turn.lock().await;
+        let id = coordinators::begin(&self.shared, caller, kind, request, transaction).await?;
+        self.retry_for_coordinators();
+        Ok(id)
+    }
+
+    pub fn retry_for_coordinators(&self) {
+        lock(&self.shared.leader.failures).clear();
+        self.shared.wake(CLUSTER);
+    }
+
+    /// Adds the running operation on the coordinators to the facts.
+    pub fn with_operation(&self, mut facts: Facts) -> Result<Facts, Problem> {
+        coordinators::observe(&self.shared, &mut facts)?;
+        Ok(facts)
+    }
+
+    pub fn failure_of(&self, step: &Step) -> Option<Failure> {
+        self.shared.leader.failure(step)
+    }
+
     pub fn agent(&self, name: &str) -> Option<AgentState> {
         self.shared.agents.get(name)
     }

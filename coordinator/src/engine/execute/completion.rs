@@ -1,10 +1,12 @@
 //! Ends an operation: stores its outcome and sends its last event.
 
 use super::loop_state::LoopState;
+use crate::engine::events::operation::Nodes;
 use crate::engine::events::progress::ProgressReporter;
 use crate::engine::observe::View;
+use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationRecord, OperationState, history};
-use crate::store::Key;
+use crate::store::{Key, Transaction};
 use quorate_planner::model::{Maintenance, MaintenanceStage, NodeName, StepKind};
 use quorate_planner::round;
 use quorate_proto::v1::Problem;
@@ -93,11 +95,7 @@ pub async fn store(
     record.operation = None;
     end_rollout(&mut record, view, operation.state);
     end_patch(&mut record, view, operation.state);
-    let detail = format!("{}: {}", operation.id, operation.state);
-    let transaction = view
-        .update(&record)
-        .put(Key::operation(&operation.id), &operation)
-        .audit(&operation.ordered_by, "operation-end", detail);
+    let transaction = record_end(view.update(&record), &operation);
     cx.commit(history::prune_operations(&cx.shared.store, transaction)?)
         .await?;
     report_end(cx, &operation);
@@ -110,7 +108,14 @@ pub async fn store(
     Ok(())
 }
 
-pub fn report_end(cx: &mut LoopState, operation: &OperationRecord) {
+pub fn record_end(transaction: Transaction, operation: &OperationRecord) -> Transaction {
+    let detail = format!("{}: {}", operation.id, operation.state);
+    transaction
+        .put(Key::operation(&operation.id), operation)
+        .audit(&operation.ordered_by, "operation-end", detail)
+}
+
+pub fn publish_end(shared: &Shared, operation: &OperationRecord, nodes: Arc<Nodes>) {
     tracing::info!(
         operation = %operation.id,
         cluster = %operation.cluster,
@@ -120,14 +125,17 @@ pub fn report_end(cx: &mut LoopState, operation: &OperationRecord) {
         reason = operation.problem.as_ref().map(Problem::reason),
         "operation finished"
     );
+    shared.operation_events.state(&operation.info(), nodes);
+    shared.operation_events.end(&operation.id);
+}
+
+pub fn report_end(cx: &mut LoopState, operation: &OperationRecord) {
     let mut nodes = Arc::default();
     if let Ok(Some(view)) = cx.observe() {
         let round = round::next(&view.facts, &view.desired, view.now);
         nodes = Arc::new(round.progress);
     }
-    cx.shared.operation_events.state(&operation.info(), nodes);
-    for ended in [&operation.id, &cx.reporter.operation] {
-        cx.shared.operation_events.end(ended);
-    }
+    publish_end(&cx.shared, operation, nodes);
+    cx.shared.operation_events.end(&cx.reporter.operation);
     cx.reporter = ProgressReporter::default();
 }

@@ -92,7 +92,7 @@ impl Admission<'_> {
         }
         let shared = self.shared;
         let key = Key::cluster(&record.name);
-        let operation = new(shared, self.caller, kind, &record);
+        let operation = new(shared, self.caller, kind, &record.name);
         let mut transaction = match expected {
             None => transaction.absent(key.clone()),
             Some(revision) => transaction.unchanged(key.clone(), revision),
@@ -175,15 +175,10 @@ async fn after_commit(
     Ok(())
 }
 
-fn new(
-    shared: &Shared,
-    caller: &str,
-    kind: OperationKind,
-    record: &ClusterRecord,
-) -> OperationRecord {
+pub fn new(shared: &Shared, caller: &str, kind: OperationKind, cluster: &str) -> OperationRecord {
     OperationRecord {
         id: shared.new_id().to_string().to_ascii_lowercase(),
-        cluster: record.name.clone(),
+        cluster: cluster.to_owned(),
         kind,
         state: OperationState::Running,
         ordered_by: caller.to_owned(),

@@ -1,5 +1,6 @@
 //! The task that runs one cluster's loop: it collects events, and decides when the next round runs.
 
+use super::coordinators::CoordinatorSteps;
 use super::panics;
 use super::round::Reconciler;
 use crate::engine::agents::AgentState;
@@ -44,6 +45,7 @@ struct NextRound {
 
 struct ClusterLoop {
     reconciler: Reconciler,
+    coordinators: Option<CoordinatorSteps>,
     /// The results that have arrived and are not recorded yet.
     results: Vec<ReceivedResult>,
     /// The prerequisites that have arrived, for orders that are not sent yet.
@@ -58,6 +60,7 @@ pub fn start(shared: &Arc<Shared>, cluster: &str) {
     }
     let cluster_loop = ClusterLoop {
         reconciler: Reconciler::new(shared, cluster, inbox),
+        coordinators: None,
         results: Vec::new(),
         fetched: Vec::new(),
     };
@@ -88,8 +91,17 @@ impl ClusterLoop {
                 tracing::error!(cluster = %self.reconciler.cx.cluster, "round failed: {problem}");
             }
             INSTRUMENTS.round(started.elapsed());
-            let cx = &self.reconciler.cx;
+            let cx = &mut self.reconciler.cx;
             cx.shared.status_events.notify_changed(&cx.cluster);
+            match cx.shared.machines_of(&cx.cluster) {
+                Some(machines) => {
+                    let steps = self.coordinators.get_or_insert_default();
+                    if let Err(problem) = Box::pin(steps.round(&cx.shared, machines)).await {
+                        tracing::warn!(%problem, "cannot advance the operation on the coordinators");
+                    }
+                }
+                None => self.coordinators = None,
+            }
             if cx.shared.retire(&cx.cluster) {
                 return;
             }
@@ -117,6 +129,9 @@ impl ClusterLoop {
         events: &mut mpsc::Receiver<LoopEvent>,
         from: Instant,
     ) -> Result<Option<LoopEvent>, Elapsed> {
+        if let Some(pause) = self.coordinators.as_ref().map(CoordinatorSteps::pause) {
+            return tokio::time::timeout_at(from + pause, events.recv()).await;
+        }
         let durable = self.reconciler.cx.read_records().ok().flatten();
         let at_work = durable.is_some_and(|it| it.is_busy());
         let pause = if at_work {

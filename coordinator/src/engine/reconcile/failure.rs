@@ -170,7 +170,7 @@ fn conflict_after(record: &ClusterRecord) -> Option<Problem> {
 }
 
 /// Joins the first [`MAX_NAMED`] causes, and counts the rest.
-fn causes(all: impl ExactSizeIterator<Item = String>) -> String {
+pub fn causes(all: impl ExactSizeIterator<Item = String>) -> String {
     let more = all.len().saturating_sub(MAX_NAMED);
     let more = (more > 0).then(|| format!("and {more} more: quorate status"));
     let lines: Vec<String> = all.take(MAX_NAMED).chain(more).collect();

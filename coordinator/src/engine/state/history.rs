@@ -31,12 +31,26 @@ const NOT_READY_CODES: [Code; 3] = [
     Code::OrderTimeout,
 ];
 
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Work {
+    Cluster(StepKind),
+    /// The description of a step on the coordinators.
+    Coordinators(String),
+}
+
+impl Work {
+    fn changes_membership(&self) -> bool {
+        matches!(self, Work::Cluster(kind) if kind.properties().changes_membership)
+    }
+}
+
 /// One attempt of a step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StepEntry {
     #[serde(skip)]
-    operation: String,
-    step: StepKind,
+    pub operation: String,
+    step: Work,
     /// The order's ID and kind. Both are empty if the step failed outside of an order.
     order: String,
     kind: String,
@@ -63,7 +77,7 @@ impl StepEntry {
         let action = pending.order.action.as_ref();
         StepEntry {
             operation: pending.order.operation.clone(),
-            step: pending.step,
+            step: Work::Cluster(pending.step),
             order: pending.order.id.clone(),
             kind: action.map_or("", |action| action.kind()).to_owned(),
             node: pending.subject.clone(),
@@ -117,7 +131,7 @@ impl StepEntry {
     ) -> Self {
         StepEntry {
             operation: operation.map(|it| it.id.clone()).unwrap_or_default(),
-            step,
+            step: Work::Cluster(step),
             order: String::new(),
             kind: String::new(),
             node: node.to_owned(),
@@ -127,6 +141,32 @@ impl StepEntry {
             outcome: StepOutcome::Failed,
             attempt: 1,
             problem: Some(bounded(problem)),
+        }
+    }
+
+    pub fn of_coordinator(
+        operation: String,
+        description: &str,
+        node: String,
+        ran: std::ops::Range<Time>,
+        problem: Option<Problem>,
+    ) -> Self {
+        StepEntry {
+            operation,
+            step: Work::Coordinators(description.to_owned()),
+            order: String::new(),
+            kind: String::new(),
+            on: node.clone(),
+            node,
+            started_ms: ran.start.0,
+            finished_ms: ran.end.0,
+            outcome: if problem.is_some() {
+                StepOutcome::Failed
+            } else {
+                StepOutcome::Succeeded
+            },
+            attempt: 1,
+            problem: problem.map(bounded),
         }
     }
 
@@ -152,14 +192,17 @@ impl StepEntry {
             node: self.node,
             ran_on: self.on,
             action: self.kind,
-            description: self.step.properties().description.to_owned(),
+            description: match &self.step {
+                Work::Cluster(kind) => kind.properties().description.to_owned(),
+                Work::Coordinators(description) => description.clone(),
+            },
             outcome: self.outcome.to_string(),
             attempt: self.attempt,
             started_unix_ms: self.started_ms as i64,
             finished_unix_ms: self.finished_ms as i64,
             problem: self.problem,
             order: self.order,
-            membership_change: self.step.properties().changes_membership,
+            membership_change: self.step.changes_membership(),
         }
     }
 }
@@ -196,7 +239,7 @@ impl History {
             positions(true).nth(FAILURES_KEPT / 2)
         } else if self.steps.len() > STEPS_KEPT {
             // The few membership changes say more than the many steps of workers.
-            positions(false).min_by_key(|at| self.steps[*at].step.properties().changes_membership)
+            positions(false).min_by_key(|at| self.steps[*at].step.changes_membership())
         } else {
             None
         };

@@ -15,6 +15,7 @@ pub enum OperationKind {
     ClusterForget,
     ClusterStart,
     ClusterStop,
+    CoordinatorChange,
     Drill,
     EndpointDrop,
     EndpointRepair,

@@ -1,78 +1,39 @@
-//! Runs the steps that `decide` chooses. Each is safe to repeat, so the next leader simply continues.
+//! What each step of an operation on the coordinators does. Each is safe to repeat, so the next leader simply continues.
 
-use super::decide::{self, Step};
 use super::local::{self, Local, StandbySetUp};
 use super::record::{Member, Record, Stage};
-use super::{Coordinators, Failure, lock, names};
+use super::{Coordinators, lock, names};
 use crate::VERSION;
 use crate::artifacts::compare_versions;
 use crate::auth::Files;
 use crate::engine::COORDINATOR;
+use crate::engine::shared::machines::Machines;
 use crate::etcd::Leadership;
 use crate::files;
 use crate::store::Transaction;
 use quorate_pki::KeyRequest;
+use quorate_planner::coordinators::{Facts, Step};
 use quorate_proto::coordinators::*;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::{AbortHandle, JoinSet, block_in_place};
-use tokio::time::{Instant, timeout};
+use tokio::task::block_in_place;
+use tokio::time::timeout;
 
-const ROUND: Duration = Duration::from_millis(500);
-/// The wait after a step's first failure. It doubles eight times, to 13 minutes.
-const RETRY: Duration = Duration::from_secs(3);
 /// The lease of an earlier attempt ends well within it.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 const YEAR_SECONDS: u32 = 365 * 24 * 3_600;
 
-impl Coordinators {
-    pub async fn run(self: Arc<Self>) {
-        let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<Step, AbortHandle>::new());
-        loop {
-            while tasks.try_join_next().is_some() {}
-            running.retain(|_, task| !task.is_finished());
-            let steps = self
-                .observe()
-                .inspect_err(|problem| tracing::warn!(%problem, "cannot observe the coordinators"))
-                .unwrap_or_default();
-            running
-                .iter()
-                .filter(|it| !steps.contains(it.0))
-                .for_each(|it| it.1.abort());
-            lock(&self.state.failures).retain(|step, _| steps.contains(step));
-            for step in steps {
-                let backs_off =
-                    |it: &Failure| it.at.elapsed() < RETRY * (1 << (it.count - 1).min(8));
-                if running.contains_key(&step)
-                    || lock(&self.state.failures).get(&step).is_some_and(backs_off)
-                {
-                    continue;
-                }
-                let attempt = Arc::clone(&self).attempt(step.clone());
-                match step.waits() {
-                    true => drop(running.insert(step, tasks.spawn(attempt))),
-                    false => attempt.await,
-                }
-            }
-            let is_single = Record::load(&self.store).is_ok_and(|it| it == Record::default());
-            let _ = timeout(
-                if is_single { 10 * ROUND } else { ROUND },
-                self.state.changed.notified(),
-            )
-            .await;
-        }
-    }
-
+#[tonic::async_trait]
+impl Machines for Coordinators {
     /// Also brings what depends on the list of coordinators up to date.
-    fn observe(&self) -> Result<Vec<Step>, Problem> {
+    fn observe(&self) -> Result<Facts, Problem> {
         let record = Record::load(&self.store)?;
         let facts = self.facts(&record)?;
         self.engine
             .report_coordinators(self.for_clusters(&record, &facts));
-        self.auth.set_names(names(&self.config, &record)?)?;
+        self.auth.set_names(names(&self.config, &self.store)?)?;
         if let Some((leadership, own)) = self.state.leadership().zip(record.member(&facts.own)) {
             let local = Local::of(&record, own);
             leadership.client.set_members(&local.endpoints);
@@ -80,25 +41,7 @@ impl Coordinators {
                 local.save(&self.config.state_dir)?;
             }
         }
-        Ok(decide::next(&record, &facts))
-    }
-
-    async fn attempt(self: Arc<Self>, step: Step) {
-        tracing::info!(?step, "changing the coordinators");
-        let result = self.execute(&step).await;
-        let mut failures = lock(&self.state.failures);
-        let count = failures.remove(&step).map_or(1, |it| it.count + 1);
-        if let Err(problem) = result {
-            tracing::warn!(?step, %problem, "cannot change the coordinators");
-            failures.insert(
-                step,
-                Failure {
-                    problem,
-                    count,
-                    at: Instant::now(),
-                },
-            );
-        }
+        Ok(facts)
     }
 
     async fn execute(&self, step: &Step) -> Result<(), Problem> {
@@ -170,7 +113,9 @@ impl Coordinators {
             }
         }
     }
+}
 
+impl Coordinators {
     async fn prepare(
         &self,
         record: &Record,

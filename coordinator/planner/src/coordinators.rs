@@ -1,0 +1,29 @@
+//! The operations on the coordinators themselves. They belong to no cluster, so they have their own facts and steps.
+
+mod change;
+mod model;
+
+pub use model::*;
+
+/// The only place that dispatches on the kind of operation.
+fn active(facts: &Facts) -> &dyn Operation {
+    match &facts.request {
+        None | Some(Request::Change) => &change::Change,
+    }
+}
+
+/// A change of the members goes before any other operation, because a machine may be revoked at any time.
+pub fn next(facts: &Facts) -> Decision {
+    let (change, requested) = (change::Change.next(facts), active(facts).next(facts));
+    let mut decision = if change.is_done || requested.is_done {
+        requested
+    } else {
+        change
+    };
+    decision.steps.extend(change::clean_ups(facts));
+    decision
+}
+
+pub fn cancel_refusal(facts: &Facts) -> Option<&'static str> {
+    active(facts).cancel_refusal(facts)
+}

@@ -1,0 +1,165 @@
+//! The facts, steps and decisions of operations on the coordinators.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+pub trait Operation {
+    /// A cancelled operation undoes what must not stay, and is then done.
+    fn next(&self, facts: &Facts) -> Decision;
+
+    /// Why it cannot be cancelled now.
+    fn cancel_refusal(&self, _facts: &Facts) -> Option<&'static str> {
+        None
+    }
+}
+
+/// What the running operation is to achieve. It is stored, so the next leader continues it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    /// The stages of the members say what changes.
+    Change,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Decision {
+    pub steps: Vec<Step>,
+    /// What the operation waits for, by node.
+    pub waits: BTreeMap<String, String>,
+    pub is_done: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    /// The node of the leader. Empty if its machine is not enrolled.
+    pub own: String,
+    /// The store is in etcd.
+    pub is_shared: bool,
+    /// The agents have had the time to find this leader.
+    pub has_settled: bool,
+    /// The coordinators use an etcd of the user's.
+    pub is_external: bool,
+    pub etcd: Option<Etcd>,
+    /// Empty for a single coordinator.
+    pub members: Vec<Machine>,
+    /// The former members whose machines have yet to be cleaned up.
+    pub departed: Vec<Machine>,
+    pub request: Option<Request>,
+    pub is_cancelled: bool,
+}
+
+/// The coordinators' own etcd.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Etcd {
+    /// 0 if the member list is unknown.
+    pub voters: usize,
+    pub is_busy: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Machine {
+    pub node: String,
+    pub node_id: String,
+    pub stage: Stage,
+    pub enrolled: bool,
+    pub connected: bool,
+    pub has_user: bool,
+    pub etcd_agent_enrolled: bool,
+    pub etcd_agent_reports: bool,
+    /// Whether its etcd member has joined. `None` if the coordinators' etcd does not have its node.
+    pub in_etcd: Option<bool>,
+    /// Its etcd member is a healthy voter, or the coordinators have no etcd of their own.
+    pub votes: bool,
+    /// How many artifacts its standby lacks. `None` if that does not report.
+    pub lacks_artifacts: Option<usize>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stage {
+    #[default]
+    Added,
+    /// It has the software, and joins etcd.
+    Prepared,
+    Running,
+    Leaving,
+}
+
+impl Facts {
+    /// Nothing is known to work on a machine that is no member.
+    pub fn of(&self, node: &str) -> Machine {
+        self.members
+            .iter()
+            .find(|member| member.node == node)
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    /// Whether it is a standby that can take over.
+    pub fn is_ready(&self, member: &Machine) -> bool {
+        member.node != self.own
+            && member.stage == Stage::Running
+            && member.lacks_artifacts == Some(0)
+    }
+}
+
+/// Each text is the name of a node. Every step is safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Step {
+    Prepare(String),
+    FormEtcd,
+    MoveToEtcd,
+    Start(String),
+    /// Its certificate was revoked, or its addition was cancelled.
+    Expel(String),
+    Resign,
+    RemoveFromEtcd(String),
+    Depart(String),
+    MoveToDisk,
+    Dissolve,
+    ForgetEtcd,
+    Revoke(String),
+    CleanUp(String),
+}
+
+impl Step {
+    /// `None` stands for the leader.
+    pub fn node(&self) -> Option<&str> {
+        use Step::*;
+        match self {
+            Prepare(node) | Start(node) | Expel(node) | RemoveFromEtcd(node) | Depart(node)
+            | Revoke(node) | CleanUp(node) => Some(node),
+            FormEtcd | MoveToEtcd | Resign | MoveToDisk | Dissolve | ForgetEtcd => None,
+        }
+    }
+
+    /// It only waits for an agent or for the engine, so others run beside it, and the wait may be given up.
+    pub fn waits(&self) -> bool {
+        use Step::*;
+        matches!(
+            self,
+            Prepare(_) | FormEtcd | Start(_) | RemoveFromEtcd(_) | ForgetEtcd | CleanUp(_)
+        )
+    }
+
+    /// It belongs to no operation, because its machine may be away for ever.
+    pub fn is_background(&self) -> bool {
+        matches!(self, Step::CleanUp(_))
+    }
+
+    pub fn description(&self) -> &'static str {
+        match self {
+            Step::Prepare(_) => "installing the software",
+            Step::FormEtcd => "forming etcd",
+            Step::MoveToEtcd => "moving the state to etcd",
+            Step::Start(_) => "starting",
+            Step::Resign => "handing over to a standby",
+            Step::Expel(_) | Step::RemoveFromEtcd(_) | Step::Depart(_) => "leaving etcd",
+            Step::MoveToDisk | Step::Dissolve => "moving the state to its disk",
+            Step::ForgetEtcd | Step::Revoke(_) | Step::CleanUp(_) => "cleaning up",
+        }
+    }
+}
+
+/// The wait after a step has failed this often. It doubles from 3 seconds to 13 minutes.
+pub fn backoff_ms(attempts: u32) -> u64 {
+    3_000 << attempts.saturating_sub(1).min(8)
+}

@@ -1,0 +1,47 @@
+//! The engine's interface to the coordinators' machines. It is a trait so that a simulation can replace them.
+
+use crate::engine::mutex::lock;
+use quorate_planner::coordinators::{self, Decision, Facts, Step};
+use quorate_planner::model::Time;
+use quorate_proto::v1::Problem;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+#[tonic::async_trait]
+pub trait Machines: Send + Sync + 'static {
+    /// The engine adds the facts about the running operation.
+    fn observe(&self) -> Result<Facts, Problem>;
+
+    async fn execute(&self, step: &Step) -> Result<(), Problem>;
+
+    /// A simulation substitutes a faulty planner.
+    fn decide(&self, facts: &Facts) -> Decision {
+        coordinators::next(facts)
+    }
+}
+
+#[derive(Default)]
+pub struct Leader {
+    /// `None` until the daemon is assembled, and once it stops.
+    pub machines: Mutex<Option<Arc<dyn Machines>>>,
+    pub failures: Mutex<BTreeMap<Step, Failure>>,
+    /// Held to begin, cancel or end an operation, from reading the facts to the commit.
+    pub turn: tokio::sync::Mutex<()>,
+}
+
+#[derive(Clone)]
+pub struct Failure {
+    pub problem: Problem,
+    pub attempts: u32,
+    pub at: Time,
+}
+
+impl Leader {
+    pub fn machines(&self) -> Option<Arc<dyn Machines>> {
+        lock(&self.machines).clone()
+    }
+
+    pub fn failure(&self, step: &Step) -> Option<Failure> {
+        lock(&self.failures).get(step).cloned()
+    }
+}
