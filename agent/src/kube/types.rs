@@ -75,12 +75,9 @@ lenient_structs! {
         env: Vec<Verbatim<EnvVar>>,
         env_from: Vec<Value>,
         volume_mounts: Vec<VolumeMount>,
-        security_context: SecurityContext,
     }
     struct EnvVar { name: String, value: String }
     struct VolumeMount { name: String, mount_path: Option<String>, sub_path: String, mount_propagation: Propagation }
-    struct SecurityContext { privileged: bool, capabilities: Capabilities }
-    struct Capabilities { add: Vec<String> }
     struct Volume {
         name: String,
         host_path: Option<HostPath>,

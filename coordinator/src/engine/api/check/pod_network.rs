@@ -226,3 +226,32 @@ impl Trial {
         result.problem.clone().map_or(Ok(result), Err)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::engine::testing::World;
+    use crate::engine::tests::{
+        apply_and_wait, check_problems, edit_node, kubeadm_file, start_empty,
+    };
+    use quorate_proto::v1::Code;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_does_not_probe_is_unknown_and_its_peers_pass() {
+        let world = World::new(&["n1", "n2", "n3"]);
+        let engine = start_empty(&world);
+        apply_and_wait(&engine, kubeadm_file(2, "")).await;
+        edit_node(&world, "n2", |node| node.refuses = Some("probe-network"));
+        let mut problems = check_problems(&engine).await;
+        assert!(
+            problems
+                .iter()
+                .any(|problem| problem.what == "no fault on 2 nodes"),
+            "{problems:?}"
+        );
+        problems.retain(|problem| problem.code == Code::PodNetworkUnknown);
+        assert!(
+            matches!(&problems[..], [only] if only.r#where == "n2"),
+            "{problems:?}"
+        );
+    }
+}
