@@ -8,6 +8,7 @@ pub mod endpoint;
 pub mod etcd;
 pub mod host;
 pub mod kube;
+mod listings;
 pub mod load_balancer;
 mod silent_nodes;
 mod storage;
@@ -46,6 +47,7 @@ struct Caches {
     certificates: certificates::CertificateCache,
     components: components::Components,
     dns: kube::dns::DnsCache,
+    listings: listings::Listings,
     storage: storage::StorageCache,
     api_startup: api_startup::StartupProbe,
     peer_traffic: silent_nodes::PeerTraffic,
@@ -101,6 +103,7 @@ impl Observer {
             .storage
             .fill(paths, pace.storage.as_ref(), kube.as_mut())
             .await;
+        memory.listings.fill(paths, &known, kube.as_mut()).await;
         probe_suspects(
             paths,
             &pace.suspects,

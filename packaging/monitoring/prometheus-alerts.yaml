@@ -9,6 +9,13 @@ groups:
         annotations:
           summary: No quorate coordinator can be scraped. Clusters keep running, but nothing is repaired or renewed.
           next: "on the coordinator: systemctl status quorate-coordinator"
+      - alert: QuorateClusterUnhealthy
+        expr: quorate_cluster_healthy == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster {{ $labels.cluster }} has not been healthy for half an hour."
+          next: "quorate check {{ $labels.cluster }}"
       - alert: QuorateStandbyLost
         expr: quorate_coordinators_lost > 0
         for: 10m

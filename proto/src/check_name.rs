@@ -48,7 +48,6 @@ pub enum CheckName {
     Addons,
     Agent,
     ApiServer,
-    ApiWrites,
     AptKey,
     Backends,
     Backups,

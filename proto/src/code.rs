@@ -430,7 +430,6 @@ pub enum Code {
     PodNetworkUnknown,
     PodRefused,
     PodSecurity,
-    PodsRefused,
     PodsUnreachable,
     PortInUse,
     ProbeFailed,

@@ -6,6 +6,10 @@ use crate::v1::{
 };
 
 impl ClusterStatus {
+    pub fn is_as_desired(&self) -> bool {
+        matches!(self.health(), Some(Health::Healthy | Health::Stopped))
+    }
+
     pub fn health(&self) -> Option<Health> {
         self.health.parse().ok()
     }

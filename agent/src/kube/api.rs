@@ -153,6 +153,36 @@ impl Api {
         Err(Problem::new(Code::AnswerTooLarge, what).at(path))
     }
 
+    /// Reads a long list in pages. It skips the fields that `T` lacks instead of building them, but a field of the wrong type is an error.
+    pub async fn skim<T: serde::de::DeserializeOwned>(
+        &mut self,
+        path: &str,
+    ) -> Result<Vec<T>, Problem> {
+        #[derive(serde::Deserialize)]
+        struct Page<T> {
+            metadata: Value,
+            items: Option<Vec<T>>,
+        }
+        let first = with_parameter(path, &format!("limit={PAGE_SIZE}"));
+        let (mut next, mut items) = (first.clone(), Vec::new());
+        for _ in 0..MAX_PAGES {
+            let answer = self.call(Call::get(&next)).await?;
+            let Some(page) = serde_json::from_slice::<Page<T>>(&answer.body)
+                .ok()
+                .filter(|_| answer.success())
+            else {
+                object_unless(&[], path, answer)?;
+                break;
+            };
+            items.extend(page.items.into_iter().flatten());
+            match page.metadata["continue"].as_str().unwrap_or_default() {
+                "" => return Ok(items),
+                token => next = format!("{first}&continue={}", percent_encode(token)),
+            }
+        }
+        Err(Problem::new(Code::ApiRefused, "the list cannot be read to its end").at(path))
+    }
+
     /// The items of one response, and the token for the next page, which is empty after the last one.
     pub async fn page<T: From<Value>>(&mut self, path: &str) -> Result<(Vec<T>, String), Problem> {
         let mut page: Value = self.get_or_empty(path).await?;

@@ -2,13 +2,14 @@
 //!
 //! - [`pod`]: the state of one pod (pure); [`workload`]: Deployments, DaemonSets and StatefulSets with their pods;
 //! - [`dns`]: queries the cluster DNS; [`findings`]: turns these states into findings for reports and checks;
-//! - [`fragile`]: the workloads that would not survive the loss of a node.
+//! - [`fragile`]: the workloads that would not survive the loss of a node; [`nodes`]: the nodes that cannot start pods.
 
 pub mod dns;
 pub mod findings;
 #[cfg(test)]
 pub mod fixtures;
 pub mod fragile;
+pub mod nodes;
 pub mod pod;
 pub mod workload;
 

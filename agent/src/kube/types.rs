@@ -192,6 +192,9 @@ lenient_structs! {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub enum ConditionType {
     Ready,
+    DiskPressure,
+    MemoryPressure,
+    PIDPressure,
     PodScheduled,
     DisruptionTarget,
     ReplicaFailure,

@@ -1,4 +1,4 @@
-//! Ceph and the fragile workloads, on the one control plane that the coordinator asks. They take seconds to read, so that happens in the
+//! Ceph, on the one control plane that the coordinator asks. It takes seconds to read, so that happens in the
 //! background, and a report carries the last result.
 
 use crate::ceph::state::State;
@@ -6,26 +6,21 @@ use crate::ceph::toolbox::Rook;
 use crate::ceph::view;
 use crate::host::clock::now_ms;
 use crate::kube::api::Api;
-use crate::kube::health::fragile;
 use crate::kube::objects::nodes;
 use crate::paths::Paths;
 use quorate_proto::v1::{CephView, KubeNode, KubeView, Problem, StorageView, StorageWatch};
 use std::time::{Duration, Instant};
-use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const INTERVAL_WHILE_CALM: Duration = Duration::from_secs(30);
 const INTERVAL_WHILE_CHANGING: Duration = Duration::from_secs(10);
 
-/// In a large cluster, the pods are listed for at most this fraction of the time.
-const REST_FACTOR: u32 = 20;
-
 #[derive(Default)]
 pub struct StorageCache {
     watch: StorageWatch,
     last: Option<StorageView>,
-    task: Option<AbortOnDropHandle<(StorageView, Duration)>>,
+    task: Option<AbortOnDropHandle<StorageView>>,
     due: Option<Instant>,
 }
 
@@ -47,15 +42,11 @@ impl StorageCache {
             };
         }
         if let Some(task) = self.task.take_if(|it| it.is_finished()) {
-            let (last, listing) = task.await.ok().unzip();
-            self.last = last;
-            let rest = self
-                .interval(&view.nodes)
-                .max(listing.unwrap_or_default() * REST_FACTOR);
-            self.due = Some(Instant::now() + rest);
+            self.last = task.await.ok();
+            self.due = Some(Instant::now() + self.interval(&view.nodes));
         }
         if self.task.is_none() && self.due.is_none_or(|it| it <= Instant::now()) {
-            let reading = read(paths.clone(), watch.clone(), view.nodes.clone());
+            let reading = read(paths.clone(), watch.clone());
             self.task = Some(AbortOnDropHandle::new(tokio::spawn(reading)));
         }
         view.storage.clone_from(&self.last);
@@ -88,25 +79,15 @@ impl StorageCache {
     }
 }
 
-/// Also returns how long it took to list the pods, if that succeeded.
-async fn read(paths: Paths, watch: StorageWatch, nodes: Vec<KubeNode>) -> (StorageView, Duration) {
-    let begun = Instant::now();
-    let workloads = async {
-        Ok::<_, Problem>((
-            fragile::read(&mut Api::new(&paths)?, &nodes).await?,
-            begun.elapsed(),
-        ))
-    };
-    let (fragile, listing) = timeout(READ_TIMEOUT, workloads)
-        .await
-        .ok()
-        .and_then(Result::ok)
-        .unwrap_or_default();
+async fn read(paths: Paths, watch: StorageWatch) -> StorageView {
     let ceph = match watch.rook_namespace.as_str() {
         "" => None,
         namespace => Some(ceph(&paths, namespace).await.unwrap_or_else(view::unknown)),
     };
-    (StorageView { ceph, fragile }, listing)
+    StorageView {
+        ceph,
+        fragile: Vec::new(),
+    }
 }
 
 async fn ceph(paths: &Paths, namespace: &str) -> Result<CephView, Problem> {

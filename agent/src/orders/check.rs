@@ -2,6 +2,7 @@
 
 mod certificates;
 mod crashes;
+mod disk_usage;
 mod drift;
 mod etcd;
 mod host;
@@ -111,11 +112,7 @@ async fn check_all(
         findings.push(drift::static_pods(paths));
     }
     if roles.containers {
-        findings.extend(kube::evaluate(
-            &kube.unwrap_or_default(),
-            &node.name,
-            roles.etcd,
-        ));
+        findings.extend(kube::evaluate(&kube.unwrap_or_default(), roles.etcd));
         findings.extend(host::installed(context, cluster, documents).await);
         findings.extend(kube::local_edits(paths));
         findings.extend(kube::flannel_address(paths).await);
@@ -133,6 +130,7 @@ async fn check_all(
     }
     findings.extend(certificates::check(paths, SystemTime::now()));
     findings.extend(disks);
+    disk_usage::explain(paths, action.disk_pressure.as_ref(), &mut findings).await;
     findings.push(clock);
     findings
 }

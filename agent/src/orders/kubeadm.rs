@@ -3,7 +3,7 @@
 pub mod addons;
 pub mod adoption;
 pub mod approve_csrs;
-mod cleanup;
+pub mod cleanup;
 pub mod control_plane;
 pub mod endpoint;
 pub mod join_material;

@@ -2,6 +2,7 @@
 //! step on behalf of another.
 
 pub mod balancers;
+pub mod conditions;
 pub mod reachable;
 pub mod sans;
 

@@ -223,9 +223,9 @@ impl Engine {
         self.shared.node_placements()
     }
 
-    /// How many failures each cluster tolerates.
-    pub fn failure_tolerances(&self) -> Vec<(String, u32)> {
-        status::tolerances(&self.shared)
+    /// The status of each cluster without its nodes, for the metrics.
+    pub fn summaries(&self) -> Vec<ClusterStatus> {
+        status::summaries(&self.shared, &self.statuses)
     }
 
     pub fn gauges(&self) -> EngineGauges {
@@ -241,8 +241,10 @@ impl Engine {
         caller: &str,
         request: CheckRequest,
     ) -> Result<CheckResponse, Problem> {
-        let mut response = check::check(&self.shared, &request.cluster).await?;
-        if apply::viewers::is_viewer(caller) {
+        let is_viewer = apply::viewers::is_viewer(caller);
+        let mut response = check::check(&self.shared, &request, is_viewer).await?;
+        self.statuses.clear();
+        if is_viewer {
             apply::viewers::hide_local_edits(&mut response);
         }
         Ok(response)

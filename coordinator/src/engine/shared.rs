@@ -1,5 +1,6 @@
 //! The handle that the clusters' loops and the operators' requests share: the store, the agents, the clock and the caches.
 
+pub mod checked;
 pub mod inbox;
 pub mod machines;
 mod per_cluster;
@@ -70,6 +71,8 @@ pub struct Shared {
     queries: Mutex<BTreeMap<String, PendingQuery>>,
     node_placements: Mutex<NodeIndex>,
     pub cache: ClusterCache,
+    /// The failed checks, by the cluster's ID.
+    pub checked: PerCluster<checked::Checked>,
     pub timers: PerCluster<Timers>,
     /// The last answer to a storage check.
     pub storage: PerCluster<StorageCheck>,
@@ -134,6 +137,7 @@ impl Shared {
             queries: Mutex::default(),
             node_placements: Mutex::default(),
             cache: ClusterCache::default(),
+            checked: PerCluster::default(),
             timers: PerCluster::default(),
             storage: PerCluster::default(),
             snapshot_failures: PerCluster::default(),

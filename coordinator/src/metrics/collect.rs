@@ -55,11 +55,39 @@ pub fn collect(parts: Option<&Components>) -> Result<Registry, Problem> {
         Info::new(version),
     );
     nodes(parts, &mut registry)?;
-    let tolerances = Family::<Labels, Gauge>::default();
-    for (cluster, tolerates) in parts.engine.failure_tolerances() {
-        let labels = vec![("cluster", cluster)];
+    let [tolerances, healthy, causes] = [(); 3].map(|()| Family::<Labels, Gauge>::default());
+    for status in parts.engine.summaries() {
+        let labels = vec![("cluster", status.name.clone())];
+        let tolerates = status
+            .availability
+            .as_ref()
+            .map_or(0, |availability| availability.tolerates);
         tolerances.get_or_create(&labels).set(i64::from(tolerates));
+        healthy
+            .get_or_create(&labels)
+            .set(i64::from(status.is_as_desired()));
+        let roots = status
+            .conditions
+            .iter()
+            .filter(|line| line.caused_by.is_empty());
+        for check in roots.filter_map(|line| line.check()) {
+            let labels = vec![
+                ("cluster", status.name.clone()),
+                ("check", check.to_string()),
+            ];
+            causes.get_or_create(&labels).inc();
+        }
     }
+    registry.register(
+        "quorate_cluster_healthy",
+        "1 if the cluster is healthy, or was stopped on purpose",
+        healthy,
+    );
+    registry.register(
+        "quorate_cluster_failing_conditions",
+        "Conditions that are false or unknown, without their consequences",
+        causes,
+    );
     registry.register(
         "quorate_cluster_failure_tolerance",
         "Machines that may fail before etcd, the API, the endpoint or DNS goes down; 0 if that is unknown",

@@ -1,16 +1,8 @@
-//! Orders failing checks so that causes come before their effects, for the console and the support bundle.
+//! Groups failing checks by their causes, for the command line, the console and the support bundle.
 
-use quorate_proto::v1::{Category, CheckLine, CheckName, Finding, Problem, Severity};
+use quorate_proto::v1::{CheckLine, Finding, Problem, Severity};
+use std::collections::BTreeMap;
 
-/// These checks also fail when something else has failed, on this node or on another.
-const EFFECTS: [CheckName; 6] = [
-    CheckName::EtcdMember,
-    CheckName::ApiServer,
-    CheckName::NodeReady,
-    CheckName::LoadBalancer,
-    CheckName::LocalProxy,
-    CheckName::Addons,
-];
 const MAX_CAUSES: usize = 30;
 const MAX_PLACES: usize = 4;
 /// A cause can quote a log, whose end matters most.
@@ -22,22 +14,35 @@ pub struct Cause {
     pub problem: Problem,
     /// The name of the finding, if it has a cure.
     pub curable: Option<String>,
+    pub check: String,
+    /// Each as `NODE: what`.
+    pub consequences: Vec<String>,
+}
+
+impl Cause {
+    pub fn place(&self) -> &str {
+        &self.problem.r#where
+    }
+}
+
+/// The lines that have a cause, by its key.
+pub fn consequences(lines: &[CheckLine]) -> BTreeMap<&str, Vec<&CheckLine>> {
+    let mut all = BTreeMap::<&str, Vec<&CheckLine>>::new();
+    for line in lines.iter().filter(|line| !line.caused_by.is_empty()) {
+        all.entry(&line.caused_by).or_default().push(line);
+    }
+    all
 }
 
 /// Returns the most likely causes, and whether there are more.
 pub fn ranked(lines: &[CheckLine]) -> (Vec<Cause>, bool) {
-    let mut failing: Vec<(&CheckLine, &Finding)> = lines
-        .iter()
-        .filter_map(|it| Some((it, it.finding.as_ref().filter(|it| is_failing(it))?)))
-        .collect();
-    failing.sort_by_key(|(line, it)| {
-        (
-            it.severity() != Severity::Fatal,
-            line.category.parse() == Ok(Category::Cluster),
-            EFFECTS.iter().any(|effect| it.name == *effect),
-            it.name != CheckName::Agent,
-        )
-    });
+    let mut effects = consequences(lines);
+    let failing = lines.iter().filter(|line| !line.passes());
+    let mut failing =
+        Vec::from_iter(failing.filter_map(|line| Some((line, line.finding.as_ref()?))));
+    // A cure needs its button.
+    failing.retain(|(line, finding)| line.caused_by.is_empty() || finding.cure().is_some());
+    failing.sort_by_key(|(line, _)| line.holds());
     let (mut groups, mut more) = (Vec::<(&Finding, Vec<&str>)>::new(), false);
     for (line, finding) in failing {
         let same = |other: &Finding| {
@@ -62,17 +67,21 @@ pub fn ranked(lines: &[CheckLine]) -> (Vec<Cause>, bool) {
         if let Some((at, _)) = problem.cause.char_indices().nth_back(MAX_CAUSE_CHARACTERS) {
             problem.cause.replace_range(..at, "...");
         }
+        let own = places
+            .iter()
+            .filter_map(|node| effects.remove(format!("{node}/{}", finding.name).as_str()));
+        let own = own
+            .flatten()
+            .filter_map(|line| Some(format!("{}: {}", line.node, line.problem()?.what)));
         Cause {
+            check: finding.name.clone(),
+            consequences: own.take(MAX_CAUSES).collect(),
             fatal: finding.severity() == Severity::Fatal,
             problem,
             curable: finding.cure().map(|_| finding.name.clone()),
         }
     };
     (groups.into_iter().map(cause).collect(), more)
-}
-
-pub fn is_failing(finding: &Finding) -> bool {
-    !matches!(finding.severity(), Severity::Ok | Severity::Ignored)
 }
 
 /// `a, b, c, d and 5 more`.
@@ -88,41 +97,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_of_nodes_comes_before_its_effects() {
-        let line = |category: &str, node: &str, name: &str, severity: Severity| CheckLine {
-            caused_by: String::new(),
-            category: category.to_owned(),
+    fn nodes_share_a_cause_and_its_consequences() {
+        let line = |node: &str, name: &str, caused_by: &str| CheckLine {
             node: node.to_owned(),
+            caused_by: caused_by.to_owned(),
             finding: Some(Finding {
                 name: name.to_owned(),
-                severity: severity.into(),
                 problem: Some(Problem::unlisted("code", name)),
-                cure: String::new(),
+                ..Finding::default()
             }),
+            ..CheckLine::default()
         };
         let (causes, _) = ranked(&[
-            line("cluster", "prod", "EtcdQuorum", Severity::Fatal),
-            line("node", "n1", "ClockSync", Severity::Warning),
-            line("node", "n1", "Swap", Severity::Ok),
-            line("node", "n1", "ApiServer", Severity::Fatal),
-            line("node", "n1", "Kubelet", Severity::Fatal),
-            line("node", "n2", "Kubelet", Severity::Fatal),
-            line("node", "n3", "Agent", Severity::Fatal),
+            line("n1", "Kubelet", ""),
+            line("n2", "Kubelet", ""),
+            line("n2", "ApiServer", "n2/Kubelet"),
         ]);
-        let shown = Vec::from_iter(
-            causes
-                .iter()
-                .map(|it| format!("{}: {}", it.problem.r#where, it.problem.what)),
-        );
         assert_eq!(
-            shown,
-            [
-                "n3: Agent",
-                "n1, n2: Kubelet",
-                "n1: ApiServer",
-                "prod: EtcdQuorum",
-                "n1: ClockSync"
-            ]
+            (causes.len(), causes[0].problem.r#where.as_str()),
+            (1, "n1, n2")
         );
+        assert_eq!(causes[0].consequences, ["n2: ApiServer"]);
     }
 }

@@ -1,20 +1,51 @@
 //! Finds the workloads that would not survive the loss of one node.
 
 use crate::kube::api::{Api, cached};
-use crate::kube::types::{PersistentVolume, Pod};
+use crate::kube::types::{ClaimSource, Metadata, PersistentVolume};
 use quorate_proto::v1::{FragileWorkloads, Fragility, KubeNode, Problem};
+use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MAX_NAMES: usize = 100;
 
-pub async fn read(api: &mut Api, nodes: &[KubeNode]) -> Result<Vec<FragileWorkloads>, Problem> {
-    let volumes = api.list(&cached("/api/v1/persistentvolumes")).await?;
-    // The cache would send all pods in one answer.
-    let replicas: Vec<Replica> = api.list("/api/v1/pods").await?;
-    Ok(find(&replicas, &volumes, nodes))
+const UNFINISHED: &str =
+    "/api/v1/pods?fieldSelector=status.phase%21%3DSucceeded,status.phase%21%3DFailed";
+
+/// Also returns how many objects it has read.
+pub async fn read(
+    api: &mut Api,
+    nodes: &[KubeNode],
+) -> Result<(Vec<FragileWorkloads>, usize), Problem> {
+    let volumes: Vec<PersistentVolume> = api.list(&cached("/api/v1/persistentvolumes")).await?;
+    let replicas: Vec<Replica> = api.skim(UNFINISHED).await?;
+    Ok((
+        find(&replicas, &volumes, nodes),
+        replicas.len() + volumes.len(),
+    ))
+}
+
+#[derive(Deserialize)]
+struct Pod {
+    metadata: Metadata,
+    spec: Placement,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Placement {
+    node_name: String,
+    volumes: Vec<Volume>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Volume {
+    persistent_volume_claim: Option<ClaimSource>,
 }
 
 /// The little that matters of a pod, because a cluster has thousands.
+#[derive(Deserialize)]
+#[serde(from = "Pod")]
 struct Replica {
     /// `None` if the pod is no replica of anything that should move.
     workload: Option<String>,
@@ -23,9 +54,8 @@ struct Replica {
     claims: Vec<String>,
 }
 
-impl From<serde_json::Value> for Replica {
-    fn from(json: serde_json::Value) -> Self {
-        let pod = Pod::from(json);
+impl From<Pod> for Replica {
+    fn from(pod: Pod) -> Self {
         let claims = pod
             .spec
             .volumes
@@ -51,7 +81,6 @@ fn workload(pod: &Pod) -> Option<String> {
         .iter()
         .find(|it| it.controller)?;
     if is_part
-        || pod.has_finished()
         || pod.spec.node_name.is_empty()
         || ["DaemonSet", "Job", "Node"].contains(&owner.kind.as_str())
     {
@@ -128,7 +157,8 @@ mod tests {
 
     fn pod(kind: &str, owner: &str, node: &str, claim: &str) -> Replica {
         let metadata = json!({"namespace": "a", "labels": {"pod-template-hash": "5f"}, "ownerReferences": [{"kind": kind, "name": owner, "controller": true}]});
-        json!({"metadata": metadata, "spec": {"nodeName": node, "volumes": [{"persistentVolumeClaim": {"claimName": claim}}]}}).into()
+        let pod = json!({"metadata": metadata, "spec": {"nodeName": node, "volumes": [{"persistentVolumeClaim": {"claimName": claim}}]}});
+        serde_json::from_str(&pod.to_string()).unwrap()
     }
 
     fn volume(claim: &str, mut spec: Value) -> PersistentVolume {

@@ -4,7 +4,9 @@ use super::pod::{FailureKind, PodFailure, PodHealth, State, failure_in_events};
 use super::quote;
 use crate::host::logs::redact;
 use crate::kube::api::{Api, cached, percent_encode};
-use crate::kube::types::{ConditionType, ConfigMap, Operator, Pod, Selector, WorkloadObject};
+use crate::kube::types::{
+    ConditionType, ConfigMap, Event, Operator, Pod, Selector, WorkloadObject,
+};
 use jiff::Timestamp;
 use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
@@ -56,6 +58,7 @@ pub struct Rollout {
     pub message: String,
     pub pods: Vec<PodHealth>,
     pub selector: String,
+    pub uid: String,
 }
 
 impl Workload {
@@ -106,6 +109,26 @@ impl Workload {
         Ok(object.map(|object| Rollout::read(self.kind, &object)))
     }
 
+    /// Why the controller cannot create the pods that it lacks. Only a Deployment has that in its status.
+    pub async fn refusal(&self, api: &mut Api, rollout: &Rollout) -> Option<String> {
+        if self.kind == Controller::Deployment {
+            return Some(rollout.message.clone()).filter(|message| !message.is_empty());
+        }
+        if rollout.updated && rollout.pods.len() as u64 >= rollout.desired {
+            return None;
+        }
+        let (namespace, uid) = (percent_encode(&self.namespace), &rollout.uid);
+        let path = format!(
+            "/api/v1/namespaces/{namespace}/events?fieldSelector=involvedObject.uid%3D{uid}"
+        );
+        let mut events: Vec<Event> = api.list(&path).await.ok()?;
+        events.retain(|event| event.reason.ends_with("Create"));
+        let newest = events
+            .into_iter()
+            .max_by_key(|event| (event.last_timestamp, event.r#type == "Normal"))?;
+        (newest.reason == "FailedCreate").then_some(newest.message)
+    }
+
     pub async fn pods(&self, api: &mut Api, rollout: &Rollout) -> Result<Vec<PodHealth>, Problem> {
         let (namespace, selector) = (
             percent_encode(&self.namespace),
@@ -143,6 +166,7 @@ impl Rollout {
                 && (manual || (updated + held_back >= desired && !old_pods_remain)),
             message: failure.map(|it| it.message.clone()).unwrap_or_default(),
             pods: Vec::new(),
+            uid: object.metadata.uid.clone(),
             selector: selector(&spec.selector),
         }
     }
@@ -158,6 +182,20 @@ impl Rollout {
         if let Some((pod, failure)) = failing {
             return explain(pod, failure, &last_lines(api, pod, failure).await);
         }
+        if let Some(message) = workload.refusal(api, self).await {
+            let next = match message.contains("violates PodSecurity") {
+                true => {
+                    "set podSecurity: privileged for the add-on in kubernetes.addons, and apply the cluster file"
+                }
+                false => "correct what refuses them; the controller then tries again",
+            };
+            return Problem::new(
+                Code::PodRefused,
+                format!("the pods of {workload} are refused"),
+            )
+            .because(quote(&[format!("FailedCreate: {}", redact(&message))]))
+            .next(next);
+        }
         let unready = self.pods.iter().find_map(|pod| match &pod.state {
             State::Unschedulable(reason) => {
                 Some(format!("pod {} cannot be scheduled: {reason}", pod.name))
@@ -171,13 +209,9 @@ impl Rollout {
             }
             State::Running { ready: true } | State::Ready | State::Failing(_) => None,
         });
-        let cause = match (unready, self.message.as_str()) {
-            (Some(cause), _) => cause,
-            (None, "") => {
-                "its controller has not created or replaced all of its pods yet".to_owned()
-            }
-            (None, message) => message.to_owned(),
-        };
+        let cause = unready.unwrap_or_else(|| {
+            "its controller has not created or replaced all of its pods yet".to_owned()
+        });
         let (available, desired) = (self.available, self.desired);
         let Workload {
             kind,
@@ -376,6 +410,22 @@ mod tests {
         }
         let unobserved = json!({"metadata": {"generation": 1}, "status": {}});
         assert!(!Rollout::read(DaemonSet, &unobserved.into()).is_complete());
+    }
+
+    #[tokio::test]
+    async fn the_event_of_a_refused_daemon_set_is_quoted() {
+        let fake = crate::kube::testing::FakeApi::start().await;
+        let event = json!({"reason": "FailedCreate", "message": "violates PodSecurity"});
+        fake.put(
+            "/api/v1/namespaces/kube-system/events?fieldSelector=involvedObject.uid%3Du",
+            json!({"items": [event]}),
+        );
+        let object = json!({"metadata": {"uid": "u"}, "status": {"desiredNumberScheduled": 3}});
+        let rollout = Rollout::read(Controller::DaemonSet, &object.into());
+        let problem = rollout
+            .problem(&mut Api::new(&fake.paths).unwrap(), &Workload::kube_proxy())
+            .await;
+        assert_eq!(problem.cause, "FailedCreate: violates PodSecurity");
     }
 
     #[test]

@@ -46,7 +46,10 @@ impl DnsCache {
             .nodes_changed
             .is_none_or(|it| it.elapsed() >= NODES_SETTLE);
         match quiet && self.last.as_ref().is_some_and(|it| it.spread) {
-            true => INTERVAL_WHILE_SPREAD,
+            // A reading lists up to a hundred Nodes.
+            true => {
+                INTERVAL_WHILE_SPREAD.max(Duration::from_secs(self.nodes.len().min(100) as u64))
+            }
             false => INTERVAL_WHILE_CHANGING,
         }
     }

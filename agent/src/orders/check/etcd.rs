@@ -90,6 +90,20 @@ pub async fn offer_rebuild(context: &Context, findings: &mut [Finding]) {
         .iter()
         .rfind(|line| DAMAGE.iter().any(|it| line.contains(it)))
     else {
+        let node = context
+            .order
+            .node
+            .as_ref()
+            .map_or("NODE", |node| &node.name);
+        let failed = findings
+            .iter_mut()
+            .filter(|finding| is_down(finding) || finding.name == CheckName::EtcdContainer);
+        for problem in failed.filter_map(|finding| finding.problem.as_mut()) {
+            let separator = if problem.next.is_empty() { "" } else { "; " };
+            problem.next += &format!(
+                "{separator}if its data is damaged: quorate repair --rebuild-member {node}"
+            );
+        }
         return;
     };
     let problem = Problem::new(

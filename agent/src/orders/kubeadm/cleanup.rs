@@ -5,7 +5,7 @@
 
 mod cni;
 mod firewall;
-mod kubelet_data;
+pub mod kubelet_data;
 
 use super::control_plane::recover;
 use super::control_plane::rejoin::KUBELET_SERVER;

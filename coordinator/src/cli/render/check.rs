@@ -2,9 +2,9 @@
 
 use super::{MAX_ROWS, Show};
 use crate::cli::failure::problem_lines;
-use crate::text::{Style, Tone, clean, group_by};
+use crate::text::{Style, Tone, causes, clean, group_by};
 use prost::Message;
-use quorate_proto::v1::{CheckLine, CheckResponse, Finding, Severity};
+use quorate_proto::v1::{CheckLine, CheckResponse, Severity};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Show for CheckResponse {
@@ -12,8 +12,15 @@ impl Show for CheckResponse {
         if self.lines.is_empty() {
             return "No clusters to check.\n".to_owned();
         }
-        let mut out = String::new();
-        for (category, lines) in group_by(&self.lines, |&line| &line.category) {
+        let mut out = failures(&self.lines, usize::MAX, style);
+        if !out.is_empty() {
+            out = format!("{}\n{out}\n", style.paint(Tone::Strong, "failing"));
+        }
+        let others = self
+            .lines
+            .iter()
+            .filter(|line| line.holds() && line.caused_by.is_empty());
+        for (category, lines) in group_by(others, |&line| &line.category) {
             out.push_str(&style.paint(Tone::Strong, clean(category)));
             out.push('\n');
             out.push_str(&section(&lines, style));
@@ -32,16 +39,60 @@ impl Show for CheckResponse {
 
 /// Whether every check passed or is ignored.
 pub fn all_passed(lines: &[CheckLine]) -> bool {
-    lines.iter().all(|line| match severity(line) {
-        Severity::Ok | Severity::Ignored => true,
-        Severity::Warning | Severity::Fatal | Severity::Unspecified => false,
-    })
+    lines.iter().all(CheckLine::passes)
 }
 
-fn severity(line: &CheckLine) -> Severity {
-    line.finding
-        .as_ref()
-        .map_or(Severity::Unspecified, Finding::severity)
+/// At most `limit` causes, each with its consequences beneath it.
+pub(super) fn failures(lines: &[CheckLine], limit: usize, style: &Style) -> String {
+    let mut effects = causes::consequences(lines);
+    let roots = merged(
+        lines
+            .iter()
+            .filter(|line| !line.holds() && line.caused_by.is_empty()),
+    );
+    let mut out = String::new();
+    for root in roots.iter().take(limit) {
+        out.push_str(&check_line(root, style));
+        let key = |node: &str| {
+            CheckLine {
+                node: node.to_owned(),
+                ..root.clone()
+            }
+            .key()
+        };
+        let own = root
+            .node
+            .split(", ")
+            .filter_map(|node| effects.remove(key(node).as_str()));
+        for mut effect in merged(own.flatten()) {
+            // The next step is that of the cause.
+            if let Some(finding) = effect
+                .finding
+                .as_mut()
+                .filter(|finding| finding.cure.is_empty() && !style.wide)
+                && let Some(problem) = &mut finding.problem
+            {
+                problem.next.clear();
+            }
+            out.extend(
+                check_line(&effect, style)
+                    .lines()
+                    .map(|text| format!("    {text}\n")),
+            );
+        }
+    }
+    match roots.len().saturating_sub(limit) {
+        0 => out.extend(
+            effects
+                .values()
+                .flatten()
+                .map(|line| check_line(line, style)),
+        ),
+        more => out.push_str(&format!(
+            "  ... and {more} more (use -o wide to list all)\n"
+        )),
+    }
+    out
 }
 
 /// On a terminal, the passed checks of a large cluster are only counted, so that they do not hide the failures.
@@ -50,7 +101,7 @@ pub(super) fn section(lines: &[&CheckLine], style: &Style) -> String {
     let short = nodes.len() > MAX_ROWS && style.is_terminal() && !style.wide;
     let visible = lines
         .iter()
-        .filter(|it| !short || severity(it) != Severity::Ok);
+        .filter(|it| !short || it.severity() != Severity::Ok);
     let (symbol, passed) = (
         style.symbol(Tone::Good),
         lines.len() - visible.clone().count(),
@@ -73,7 +124,7 @@ fn merged<'a>(lines: impl Iterator<Item = &'a CheckLine>) -> Vec<CheckLine> {
     let (mut merged, mut failures) = (Vec::<CheckLine>::new(), BTreeMap::new());
     for line in lines {
         let mut at = merged.len();
-        if severity(line) != Severity::Ok {
+        if line.severity() != Severity::Ok {
             at = *failures
                 .entry(line.finding.as_ref().map(Message::encode_to_vec))
                 .or_insert(at);
@@ -88,7 +139,7 @@ fn merged<'a>(lines: impl Iterator<Item = &'a CheckLine>) -> Vec<CheckLine> {
 }
 
 fn check_line(line: &CheckLine, style: &Style) -> String {
-    let symbol = match severity(line) {
+    let symbol = match line.severity() {
         Severity::Ok => style.symbol(Tone::Good),
         Severity::Warning => style.symbol(Tone::Warn),
         Severity::Fatal => style.symbol(Tone::Bad),
@@ -108,7 +159,12 @@ fn check_line(line: &CheckLine, style: &Style) -> String {
 }
 
 fn summary(lines: &[CheckLine]) -> String {
-    let number = |wanted| lines.iter().filter(|line| severity(line) == wanted).count();
+    let number = |wanted| {
+        lines
+            .iter()
+            .filter(|line| line.severity() == wanted)
+            .count()
+    };
     let others = super::counts([
         (number(Severity::Warning), "with warnings"),
         (number(Severity::Fatal), "failed"),
@@ -124,7 +180,7 @@ fn summary(lines: &[CheckLine]) -> String {
 mod tests {
     use super::*;
     use quorate_proto::check::{ok, warning};
-    use quorate_proto::v1::{CheckName, Problem};
+    use quorate_proto::v1::{CheckName, Finding, Problem};
 
     #[test]
     fn nodes_with_the_same_failure_share_a_line() {
@@ -149,6 +205,18 @@ mod tests {
         assert!(table.contains(" n1, n3  ClockSync: no service"), "{table}");
         assert!(table.contains(" n2  ClockSync: no server"), "{table}");
         assert!(table.ends_with("3 passed, 3 with warnings\n"), "{table}");
+    }
+
+    #[test]
+    fn a_consequence_stands_beneath_its_cause() {
+        let mut response = crate::cli::fixtures::check();
+        response.lines[2].caused_by = response.lines[3].key();
+        let table = response.table(&Style::default());
+        assert!(
+            table.contains("where: cp3\n      ‼ cp2  ClockOffset"),
+            "{table}"
+        );
+        assert!(!table.contains("next:"), "{table}");
     }
 
     #[test]
@@ -177,7 +245,7 @@ mod tests {
                 ..Style::default()
             })
         };
-        assert!(visible(false).starts_with("node\n  × w7  Agent\n  ✓ 99 passed"));
+        assert!(visible(false).starts_with("failing\n  × w7  Agent\n\nnode\n  ✓ 99 passed"));
         assert!(visible(true).contains("✓ w99  Agent"));
     }
 }

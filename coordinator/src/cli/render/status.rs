@@ -11,7 +11,7 @@ use crate::text::units::{bytes, ms, relative, rfc3339};
 use crate::text::{Cell, Column, Style, Table, Tone, clean, json, one_line};
 use quorate_proto::v1::{
     Availability, BackendState, BackupStatus, CertificateStatus, ClusterStatus, EtcdRow,
-    EtcdStatus, Health, LoadBalancerStatus, Problem, StatusResponse,
+    EtcdStatus, LoadBalancerStatus, Problem, StatusResponse,
 };
 
 /// The number of certificates to show without `-o wide`.
@@ -53,8 +53,7 @@ impl Show for StatusResponse {
 
 /// Whether every cluster is in its desired state, which is healthy or stopped.
 pub fn all_healthy(status: &StatusResponse) -> bool {
-    let mut clusters = status.clusters.iter();
-    clusters.all(|one| matches!(one.health(), Some(Health::Healthy | Health::Stopped)))
+    status.clusters.iter().all(ClusterStatus::is_as_desired)
 }
 
 fn cluster(status: &ClusterStatus, style: &Style) -> String {
@@ -114,17 +113,23 @@ fn heading(status: &ClusterStatus, etcd: &EtcdStatus, style: &Style) -> String {
             since => stopped_since(ms(since), style),
         },
     );
+    let waits = if style.wide { usize::MAX } else { MAX_WAITS };
+    out.push_str(&super::check::failures(&status.conditions, waits, style));
     if !status.membership.is_empty() {
         out.push_str(&format!("  membership: {}\n", one_line(&status.membership)));
     }
     for note in &status.version_notes {
         out.push_str(&format!("  differs: {}\n", one_line(note)));
     }
-    let waits = if style.wide { usize::MAX } else { MAX_WAITS };
-    for reason in status.waiting_on.iter().take(waits) {
+    // `waiting_on` repeats the components that are down.
+    let names = status.conditions.iter().flat_map(|line| &line.finding);
+    let shown = Vec::from_iter(names.map(|finding| format!("{} to recover", finding.name)));
+    let mut reasons = status.waiting_on.clone();
+    reasons.retain(|reason| !shown.iter().any(|start| reason.starts_with(start)));
+    for reason in reasons.iter().take(waits) {
         out.push_str(&format!("  waiting for: {}\n", one_line(reason)));
     }
-    let more = status.waiting_on.len().saturating_sub(waits);
+    let more = reasons.len().saturating_sub(waits);
     if more > 0 {
         out.push_str(&format!(
             "  ... and {more} more (use -o wide to list all)\n"

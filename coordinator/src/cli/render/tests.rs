@@ -123,6 +123,10 @@ fn check() {
     assert_eq!(
         fixtures::check().table(&STYLE),
         "\
+failing
+  × cp3  Port-6443: port 6443 is taken
+      where: cp3
+
 cluster
   ✓ prod  EtcdQuorum
 
@@ -131,8 +135,6 @@ node
   ‼ cp2  ClockOffset: the clock is 3s ahead
       cause: no time synchronisation runs
       next:  on cp2: timedatectl set-ntp true
-  × cp3  Port-6443: port 6443 is taken
-      where: cp3
   ○ cp3  Swap: swap is on
 
 5 checks: 2 passed, 1 with warnings, 1 failed, 1 ignored

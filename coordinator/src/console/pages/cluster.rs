@@ -53,6 +53,7 @@ struct Cluster {
     /// Each with the nodes that store it.
     snapshots: Vec<(SnapshotInfo, Vec<String>)>,
     drawing: Drawing,
+    causes: Vec<causes::Cause>,
     checks_itself: bool,
     cluster: ClusterStatus,
     session: Session,
@@ -102,6 +103,7 @@ pub async fn one(Extension(session): Extension<Session>, Path(name): Path<String
         certificates: cluster.own_certificates.clone().unwrap_or_default(),
         snapshots,
         drawing: drawing::of(&cluster),
+        causes: causes::ranked(&cluster.conditions).0,
         checks_itself: cluster.nodes.len() <= MAX_NODES_CHECKED,
         cluster,
         session,
@@ -115,8 +117,7 @@ struct Checks {
     cluster: String,
     passing: usize,
     more: bool,
-    /// Each with the name of its finding, if that has a cure.
-    notes: Vec<(Note, Option<String>)>,
+    causes: Vec<causes::Cause>,
     now: i64,
 }
 
@@ -131,26 +132,13 @@ pub async fn checks(Extension(session): Extension<Session>, Path(cluster): Path<
         .await?
         .into_inner()
         .lines;
-    let passing = lines
-        .iter()
-        .flat_map(|it| &it.finding)
-        .filter(|it| !causes::is_failing(it))
-        .count();
+    let passing = lines.iter().filter(|line| line.passes()).count();
     let (causes, more) = causes::ranked(&lines);
-    let notes = causes
-        .iter()
-        .map(|it| {
-            (
-                it.problem.note(if it.fatal { "bad" } else { "warn" }),
-                it.curable.clone(),
-            )
-        })
-        .collect();
     let page = Checks {
         cluster,
         passing,
         more,
-        notes,
+        causes,
         now: crate::clock::unix_ms(),
     };
     Page::new("Checks", &page)

@@ -1,7 +1,9 @@
 //! `quorate status`, built from the same facts that the planner decides on.
 
 pub mod cache;
-pub mod dead_nodes;
+mod causes;
+pub mod conditions;
+mod dead_nodes;
 mod nodes;
 mod orphans;
 #[cfg(test)]
@@ -22,20 +24,21 @@ use crate::store::{Key, Kind, Prefix};
 use cache::{CachedStatus, StatusCache};
 
 use quorate_planner::model::{
-    DesiredState, Facts, Member, MemberList, MembershipDecision, Observed, Phase, Time,
-    VirtualIpState, WaitReason,
+    DesiredState, Facts, Member, MemberList, MembershipDecision, Observed, Time, VirtualIpState,
+    WaitReason,
 };
 use quorate_planner::operations::renewal;
 use quorate_planner::safety::availability::faults::{self, Fault};
 use quorate_planner::safety::availability::layout::{self, Host};
 use quorate_planner::safety::quorum;
-use quorate_planner::{health, round, safety};
+use quorate_planner::{round, safety};
 use quorate_proto::v1::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// How many certificates are shown, soonest expiry first. `quorate certificates` lists all of them.
 const MAX_CERTIFICATES: usize = 20;
+const MAX_CONDITIONS: usize = 100;
 
 /// A page token names the cluster to continue with, and how many of its nodes earlier pages have returned.
 pub async fn status(
@@ -125,19 +128,11 @@ pub fn coordinator(shared: &Shared) -> StatusResponse {
     }
 }
 
-/// How many failures each cluster tolerates, for the metrics. It runs no round of the planner. A cluster that cannot be read is omitted.
-pub fn tolerances(shared: &Shared) -> Vec<(String, u32)> {
-    let tolerance = |name: String| {
-        let cached = shared.cached_cluster(&name).ok()??;
-        let (record, desired, now) = (&cached.record, &cached.desired, shared.now());
-        let mut agents = shared.agents_of(record);
-        pace::disconnect_silent(&mut agents, desired, now);
-        let facts = facts_from(shared, record, desired, &agents, now).ok()?;
-        let around = availability::surroundings(shared, &record.spec, desired, &agents);
-        Some((name, availability::live(&facts, desired, &around).tolerates))
-    };
+/// The status of each cluster that can be read, without its nodes.
+pub fn summaries(shared: &Shared, cache: &StatusCache) -> Vec<ClusterStatus> {
+    let summary = |name: String| Some(cached_or_build(shared, cache, &name).ok()??.0.clone());
     let names = names(shared, "").unwrap_or_default();
-    names.into_iter().filter_map(tolerance).collect()
+    names.into_iter().filter_map(summary).collect()
 }
 
 pub fn cluster_status(
@@ -145,6 +140,15 @@ pub fn cluster_status(
     record: &ClusterRecord,
     desired: &DesiredState,
 ) -> Result<ClusterStatus, Problem> {
+    Ok(assess(shared, record, desired)?.0)
+}
+
+/// Also returns the conditions that the reports show, with the true ones.
+pub fn assess(
+    shared: &Shared,
+    record: &ClusterRecord,
+    desired: &DesiredState,
+) -> Result<(ClusterStatus, Vec<CheckLine>), Problem> {
     let now = shared.now();
     let mut agents = shared.agents_of(record);
     pace::disconnect_silent(&mut agents, desired, now);
@@ -158,9 +162,9 @@ pub fn cluster_status(
         Some(_) => Vec::new(),
         None => components::down(&components::lines(record, &agents, now)),
     };
-    let health = health(record, desired, &facts, &round, &etcd);
+    let (stage, outage) = (stage(record, &etcd), outage(&etcd));
     // A cluster that is forming or stopped is not expected to run its virtual IP and its proxies.
-    let faults = match matches!(health, Health::Healthy | Health::Degraded) {
+    let faults = match stage.or(outage).is_none() {
         true => faults::faults(&facts, desired),
         false => Vec::new(),
     };
@@ -172,13 +176,7 @@ pub fn cluster_status(
     let around = availability::surroundings(shared, &record.spec, desired, &agents);
     let no_endpoint = faults.contains(&Fault::NoHolder)
         && layout::host(desired, &around.resolved) == Host::VirtualIp;
-    let health = if no_endpoint {
-        Health::Unavailable
-    } else if health == Health::Healthy && !down.is_empty() {
-        Health::Degraded
-    } else {
-        health
-    };
+    let outage = outage.or(no_endpoint.then_some(Health::Unavailable));
     let mut nodes = nodes::node_statuses(record, &facts, &round, &agents, now);
     nodes::note_proxies(&mut nodes, &faults);
     let holders = faults::balancers_in(&facts, desired, Some(VirtualIpState::Holder));
@@ -187,8 +185,23 @@ pub fn cluster_status(
         balancer.holds_virtual_ip = holders.iter().any(|it| it.0 == balancer.node);
     }
     let stored = storage::view(&record.spec, &agents, now);
-    Ok(ClusterStatus {
-        conditions: Vec::new(),
+    let reported = conditions::Reported {
+        record,
+        desired,
+        facts: &facts,
+        round: &round,
+        agents: &agents,
+        faults: &faults,
+        now,
+    };
+    let reported = reported.conditions(&etcd, &load_balancers);
+    let checked = shared.checked.get(&record.id).unwrap_or_default();
+    let mut failing = conditions::combine(record, reported.clone(), &checked);
+    let health = stage.or(outage).unwrap_or(conditions::health(&failing));
+    failing.retain(|line| stage.is_none() && !line.holds());
+    failing.truncate(MAX_CONDITIONS);
+    let status = ClusterStatus {
+        conditions: failing,
         ceph: storage::ceph(&record.spec, stored),
         fragile_workloads: storage::fragile_workloads(stored, desired),
         id: record.id.clone(),
@@ -228,7 +241,8 @@ pub fn cluster_status(
             .and_then(|it| i64::try_from(it.since.0 / 1_000).ok())
             .unwrap_or_default(),
         own_certificates: Some(summary(&agents, now.0)),
-    })
+    };
+    Ok((status, reported))
 }
 
 /// Lists what the membership change, the active operation and the dead node policy wait for, and the pending retries. Expired certificates
@@ -285,37 +299,18 @@ fn membership_line(facts: &Facts, membership: &MembershipDecision, in_shutdown: 
     }
 }
 
-fn health(
-    record: &ClusterRecord,
-    desired: &DesiredState,
-    facts: &Facts,
-    round: &round::Round,
-    etcd: &EtcdStatus,
-) -> Health {
-    if let Some(health) = operations::current(record).and_then(|it| it.health(record)) {
-        return health;
-    }
-    if record.bootstrap_node.is_none() || (record.operation.is_some() && etcd.voters == 0) {
-        return Health::Forming;
-    }
-    if !etcd.known {
-        return Health::Unknown;
-    }
-    if etcd.failure_tolerance < 0 {
-        return Health::Unavailable;
-    }
-    let all_ready = round.progress.values().all(|p| p.phase == Phase::Ready);
-    let all_serve = desired
-        .control_planes()
-        .all(|node| health::serves(facts, desired, node) == Some(true));
-    if all_ready
-        && all_serve
-        && record.out_of_service.is_empty()
-        && etcd.healthy_voters == etcd.voters
-    {
-        Health::Healthy
-    } else {
-        Health::Degraded
+/// The health of a cluster that is not expected to work, such as one that is forming or stopped.
+fn stage(record: &ClusterRecord, etcd: &EtcdStatus) -> Option<Health> {
+    let is_forming =
+        record.bootstrap_node.is_none() || (record.operation.is_some() && etcd.voters == 0);
+    let of_operation = operations::current(record).and_then(|operation| operation.health(record));
+    of_operation.or(is_forming.then_some(Health::Forming))
+}
+
+fn outage(etcd: &EtcdStatus) -> Option<Health> {
+    match etcd.known {
+        true => (etcd.failure_tolerance < 0).then_some(Health::Unavailable),
+        false => Some(Health::Unknown),
     }
 }
 

@@ -60,6 +60,17 @@ fn views<'a>(
     fresh.filter_map(|it| Some((it.name.as_str(), it.report.as_ref()?.kube.as_ref()?)))
 }
 
+/// The pressure and the stuck pods of the nodes, from the first control plane that has read them.
+pub fn node_findings<'a>(
+    record: &'a ClusterRecord,
+    agents: &'a BTreeMap<String, AgentState>,
+    now: Time,
+) -> &'a [Finding] {
+    let mut all = views(record, agents, now).map(|(_, view)| view.node_findings.as_slice());
+    all.find(|findings| !findings.is_empty())
+        .unwrap_or_default()
+}
+
 /// The best view of each add-on of the cluster file.
 pub fn addons(
     record: &ClusterRecord,

@@ -227,6 +227,7 @@ impl State {
         } else if let Action::Check(Check { voter: true, .. }) = action {
             result.findings.push(Finding {
                 name: World::VOTER.to_owned(),
+                severity: quorate_proto::v1::Severity::Ok.into(),
                 ..Finding::default()
             });
         } else if let Action::SignClient(it) = action

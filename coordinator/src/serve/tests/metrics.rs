@@ -149,6 +149,8 @@ async fn the_manual_dashboard_and_alerts_match_the_exported_metrics() {
     // These have no series without a cluster.
     exposed.extend([
         "quorate_cures_total",
+        "quorate_cluster_healthy",
+        "quorate_cluster_failing_conditions",
         "quorate_cluster_failure_tolerance",
         "quorate_backup_failing",
         "quorate_backup_timestamp_seconds",

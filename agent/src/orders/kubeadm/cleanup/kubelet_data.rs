@@ -57,7 +57,7 @@ pub fn remove(context: &Context) -> Result<(), Problem> {
 }
 
 /// The kubelet's `--root-dir`, from the drop-ins of its unit or from its environment files, which override them.
-fn custom_root(paths: &Paths) -> Result<Option<PathBuf>, Problem> {
+pub fn custom_root(paths: &Paths) -> Result<Option<PathBuf>, Problem> {
     let folder = paths.at(DROP_INS);
     let mut names = files::entries(&folder)?;
     names.retain(|name| name.ends_with(".conf"));
@@ -125,7 +125,7 @@ fn unmount_below(folder: &Path) -> Result<(), Problem> {
 }
 
 /// The mount points strictly below a directory, deepest first.
-fn mounts_below(table: &[u8], folder: &Path) -> Vec<PathBuf> {
+pub fn mounts_below(table: &[u8], folder: &Path) -> Vec<PathBuf> {
     let mut found: Vec<PathBuf> = table
         .split(|byte| *byte == b'\n')
         .filter_map(|line| line.split(|byte| *byte == b' ').nth(4))

@@ -1,6 +1,6 @@
 //! Tests which nodes are checked as voters, whether or not their join has finished.
 
-use super::voters;
+use super::live::voters;
 use crate::engine::agents::AgentState;
 use crate::engine::testing::World;
 use crate::engine::tests::{WHO, apply, edit_node, file, sleep_ms, sleep_secs, start_empty};

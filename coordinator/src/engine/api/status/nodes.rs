@@ -34,7 +34,7 @@ pub fn node_statuses(
                 silent.is_some() && now.since(Time(last_seen_ms)) < NODE_MONITOR_GRACE_MS;
             let progress = round.progress.get(&name);
             let state = dead_nodes::detail(&round.dead, facts, agents.get(&name.0), &name);
-            let object = kube.get(&node.config.name);
+            let object = kube.as_ref().and_then(|all| all.get(&node.config.name));
             let component = if record.spec.has_kubernetes() && !node.config.etcd {
                 "kubelet"
             } else {
@@ -43,6 +43,8 @@ pub fn node_statuses(
             let host = agents.get(&name.0).and_then(AgentState::host);
             let version = host.and_then(|it| it.versions.get(component).cloned());
             let joined = progress.is_some_and(|p| p.phase == Phase::Ready);
+            let is_expected = joined && record.spec.has_kubelet(&node.config);
+            let is_missing = is_expected && kube.is_some() && object.is_none();
 
             ClusterNodeStatus {
                 name: name.0.clone(),
@@ -54,14 +56,15 @@ pub fn node_statuses(
                     .map(|p| p.phase.as_str().to_owned())
                     .unwrap_or_default(),
                 version: version.unwrap_or_default(),
-                ready: object.map_or(joined, |o| o.ready && !may_be_stale),
-                ready_unknown: joined && record.spec.has_kubelet(&node.config) && kube.is_empty(),
+                ready: object.map_or(joined && !is_missing, |o| o.ready && !may_be_stale),
+                ready_unknown: is_expected && kube.is_none(),
                 detail: match (progress, object) {
                     _ if state.is_some() => state.unwrap_or_default(),
                     (Some(p), _) if !p.detail.is_empty() => p.detail.clone(),
                     (_, Some(object)) if !object.ready => {
                         format!("Node is not Ready: {}", object.reason)
                     }
+                    _ if is_missing => "its Node object does not exist".to_owned(),
                     _ => String::new(),
                 },
                 cordoned: object.is_some_and(|it| it.unschedulable),
@@ -86,13 +89,19 @@ pub fn note_proxies(nodes: &mut [ClusterNodeStatus], faults: &[Fault]) {
 }
 
 /// The newest list of Node objects that any control plane reported.
-fn kube_nodes(agents: &BTreeMap<String, AgentState>) -> BTreeMap<&String, &KubeNode> {
+pub fn kube_nodes(agents: &BTreeMap<String, AgentState>) -> Option<BTreeMap<&String, &KubeNode>> {
     let newest = agents
         .values()
         .filter(|agent| agent.connected)
         .filter_map(|agent| Some((agent.reported_ms, agent.report.as_ref()?.kube.as_ref()?)))
         .filter(|(_, kube)| kube.nodes_known)
         .max_by_key(|(at, _)| *at);
-    let nodes = newest.into_iter().flat_map(|(_, kube)| &kube.nodes);
-    nodes.map(|it| (&it.name, it)).collect()
+    Some(
+        newest?
+            .1
+            .nodes
+            .iter()
+            .map(|node| (&node.name, node))
+            .collect(),
+    )
 }

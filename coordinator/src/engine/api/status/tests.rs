@@ -1,7 +1,8 @@
 //! Tests the reported health when a member is silent or a component is down.
 
 use crate::engine::tests::*;
-use quorate_proto::v1::{CheckRequest, Finding, Problem, Severity};
+use quorate_proto::check::fatal;
+use quorate_proto::v1::{CheckName, CheckRequest, Cure, Finding, Problem, Severity};
 
 /// The machine loses power, but its session stays open for another half minute.
 #[tokio::test(start_paused = true)]
@@ -101,5 +102,58 @@ async fn a_single_point_of_failure_is_named_but_does_not_degrade() {
         (availability.tolerates, availability.other_machines),
         (0, 2)
     );
-    assert_eq!(engine.failure_tolerances(), [(reported.name, 0)]);
+    assert_eq!(engine.summaries()[0].availability, plan.availability);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_check_degrades_until_a_repetition_passes() {
+    let (world, _, engine) = three_members().await;
+    let full = fatal(CheckName::DiskSpace, Problem::unlisted("x", "full"));
+    edit_node(&world, "n2", |node| node.wear.findings.push(full));
+    check_problems(&engine).await;
+    sleep_secs(600).await;
+    let reported = status(&engine).await;
+    assert_eq!(reported.health, "degraded");
+    assert_eq!(reported.conditions[0].key(), "n2/DiskSpace");
+    assert!(count_orders(&world, "check") < 25);
+
+    edit_node(&world, "n2", |node| node.wear.findings.clear());
+    sleep_secs(65).await;
+    assert_eq!(status(&engine).await.health, "healthy");
+    let checks = count_orders(&world, "check");
+    sleep_secs(120).await;
+    assert_eq!(count_orders(&world, "check"), checks);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_node_object_degrades_and_has_a_cure() {
+    let (world, _, engine) = unformed(&THREE);
+    let file = file(3, false).replace(
+        "distribution: etcd",
+        "distribution: kubeadm\nversion: v1.33.13",
+    );
+    converge(
+        &engine,
+        file.replacen("[etcd]", "[control-plane]", 1)
+            .replace("[etcd]", "[worker]"),
+    )
+    .await;
+    world.state().kubernetes.nodes.remove("n3");
+    sleep_secs(10).await;
+    let reported = status(&engine).await;
+    assert_eq!(
+        (reported.health.as_str(), reported.nodes[2].ready),
+        ("degraded", false)
+    );
+    let first = engine
+        .check(WHO, CheckRequest::default())
+        .await
+        .expect("check")
+        .lines
+        .remove(0);
+    assert_eq!(
+        (first.key().as_str(), &first),
+        ("n3/NodeReady", &reported.conditions[0])
+    );
+    assert_eq!(first.finding.unwrap().cure(), Some(Cure::RestartKubelet));
 }

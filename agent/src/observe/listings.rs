@@ -1,0 +1,132 @@
+//! The readings whose cost grows with the cluster. They run in the background, and each rests in proportion to the objects that it has
+//! read, so that the agent's share of a core does not grow.
+
+use crate::findings::warning;
+use crate::kube::api::Api;
+use crate::kube::health::{fragile, nodes};
+use crate::paths::Paths;
+use quorate_proto::v1::{
+    CheckName, Code, Finding, FragileWorkloads, KubeNode, KubeView, Markers, Problem,
+};
+use std::time::Duration;
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+
+const MIN_REST: Duration = Duration::from_secs(9);
+const REST_PER_OBJECT: Duration = Duration::from_millis(300);
+/// A single failure is routine while an API server restarts.
+const FAILURES_TOLERATED: u32 = 1;
+
+type Reading<T> = Result<(T, usize), Problem>;
+
+#[derive(Default)]
+struct Listing<T> {
+    last: T,
+    failures: u32,
+    problem: Option<Problem>,
+    task: Option<AbortOnDropHandle<Reading<T>>>,
+    due: Option<Instant>,
+}
+
+impl<T: Send + 'static> Listing<T> {
+    /// Collects a finished reading, and starts `read` if one is due.
+    async fn advance(&mut self, read: impl Future<Output = Reading<T>> + Send + 'static) {
+        if let Some(task) = self.task.take_if(|task| task.is_finished()) {
+            let mut rest = MIN_REST;
+            match task
+                .await
+                .unwrap_or_else(|error| Err(Problem::new(Code::AgentBug, error.to_string())))
+            {
+                Ok((last, objects)) => {
+                    (self.last, self.failures, self.problem) = (last, 0, None);
+                    rest = rest.max(REST_PER_OBJECT.mul_f64(objects as f64));
+                }
+                Err(problem) => {
+                    self.failures = self.failures.saturating_add(1);
+                    self.problem = (self.failures > FAILURES_TOLERATED).then_some(problem);
+                }
+            }
+            self.due = Some(Instant::now() + rest);
+        }
+        if self.task.is_none() && self.due.is_none_or(|due| due <= Instant::now()) {
+            self.task = Some(AbortOnDropHandle::new(tokio::spawn(read)));
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct Listings {
+    nodes: Vec<KubeNode>,
+    pressures: Listing<Vec<Finding>>,
+    stuck_pods: Listing<Vec<Finding>>,
+    fragile: Listing<Vec<FragileWorkloads>>,
+}
+
+impl Listings {
+    /// Fills in the view of a control plane that has joined, and the fragile workloads if it reports on storage.
+    pub async fn fill(&mut self, paths: &Paths, markers: &Markers, view: Option<&mut KubeView>) {
+        let Some(view) = view.filter(|view| view.nodes_known && !markers.finished.is_empty())
+        else {
+            // These would be out of date when the API server returns.
+            (self.pressures, self.stuck_pods) = (Listing::default(), Listing::default());
+            return;
+        };
+        if self.nodes != view.nodes {
+            self.nodes.clone_from(&view.nodes);
+            (self.pressures.due, self.stuck_pods.due, self.fragile.due) = (None, None, None);
+        }
+        let own = paths.clone();
+        self.pressures
+            .advance(async move { nodes::pressures(&mut Api::new(&own)?).await })
+            .await;
+        let own = paths.clone();
+        self.stuck_pods
+            .advance(async move { nodes::stuck_pods(&mut Api::new(&own)?).await })
+            .await;
+        if let Some(storage) = &mut view.storage {
+            let (own, nodes) = (paths.clone(), self.nodes.clone());
+            self.fragile
+                .advance(async move { fragile::read(&mut Api::new(&own)?, &nodes).await })
+                .await;
+            storage.fragile.clone_from(&self.fragile.last);
+        }
+        match self
+            .pressures
+            .problem
+            .as_ref()
+            .or(self.stuck_pods.problem.as_ref())
+        {
+            None => {
+                view.node_findings = [&self.pressures.last[..], &self.stuck_pods.last[..]].concat()
+            }
+            Some(cause) => {
+                let problem = Problem::new(
+                    Code::ComponentsUnknown,
+                    "it is unknown whether the nodes can start pods",
+                );
+                let problem = problem
+                    .because(&cause.what)
+                    .next("check the API server of this node");
+                view.own_components
+                    .push(warning(CheckName::Components, problem));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn two_thousand_objects_are_read_every_ten_minutes() {
+        let mut listing = Listing::<u32>::default();
+        for _ in 0..3_600 / 5 {
+            listing
+                .advance(std::future::ready(Ok((listing.last + 1, 2_000))))
+                .await;
+            tokio::time::sleep(Duration::from_secs(5)).await;
+        }
+        assert_eq!(listing.last, 6);
+    }
+}

@@ -1,0 +1,122 @@
+//! What must be true of each node, and what each part of a cluster needs in order to work. No step depends on this, so a false condition
+//! never blocks the operation that mends it.
+
+use crate::model::{DesiredNode, DesiredState, Facts, Phase};
+
+/// What the facts show about a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeCondition {
+    AgentConnected,
+    /// It has joined, and no step is running on it or has failed.
+    Settled,
+    KubeletHealthy,
+    EtcdRuns,
+    ApiServerReady,
+}
+
+/// Each condition that applies to the node, and whether it is true. A node that does not report is not settled.
+pub fn of_node(
+    facts: &Facts,
+    desired: &DesiredState,
+    node: &DesiredNode,
+    phase: Option<Phase>,
+) -> Vec<(NodeCondition, bool)> {
+    use NodeCondition::*;
+    let known = facts.node(&node.name);
+    let is_server = known.is_marked(|markers| markers.finished);
+    let has_joined = is_server || known.is_marked(|markers| markers.worker);
+    let all = [
+        (AgentConnected, true, known.connected),
+        (Settled, known.connected, phase == Some(Phase::Ready)),
+        (
+            KubeletHealthy,
+            has_joined && desired.has_kubelet(node),
+            known.kubelet_healthy.is(&true),
+        ),
+        (
+            EtcdRuns,
+            is_server && node.holds_etcd(),
+            known.etcd_running.is(&true),
+        ),
+        (
+            ApiServerReady,
+            is_server && desired.runs_static_pods(node),
+            known.api_ready.is(&true),
+        ),
+    ];
+    all.into_iter()
+        .filter_map(|(condition, applies, holds)| applies.then_some((condition, holds)))
+        .collect()
+}
+
+/// What a condition is about. A part needs only earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    Address,
+    Agent,
+    /// What keeps a kubelet from running: containerd, swap, a certificate.
+    Host,
+    KubeletService,
+    Kubelet,
+    Manifests,
+    EtcdData,
+    EtcdProcess,
+    EtcdMember,
+    /// Every voter is healthy.
+    Voters,
+    Quorum,
+    ApiServer,
+    BalancerService,
+    Balancer,
+    Backends,
+    Node,
+    Pressure,
+    DiskSpace,
+    Controller,
+    /// The objects of the cluster file exist, and pods are admitted.
+    Objects,
+    Kernel,
+    NetworkPlugin,
+    PodStart,
+    Workload,
+    PodNetwork,
+    ServiceProxy,
+    Dns,
+    /// What a pod does with the parts above.
+    PodCalls,
+    Settled,
+    /// It could be judged.
+    Known,
+    Other,
+}
+
+impl Part {
+    /// The parts whose failure explains a failure of this one, unless the two are on different nodes.
+    #[rustfmt::skip]
+    pub fn needs(self) -> &'static [Part] {
+        use Part::*;
+        match self {
+            Address | Host | Manifests | EtcdData | BalancerService | Pressure | Objects | Kernel | Other => &[],
+            Agent => &[Address],
+            KubeletService => &[Host],
+            Kubelet => &[Host, KubeletService],
+            EtcdProcess => &[Address, Host, Kubelet, Manifests, EtcdData],
+            EtcdMember => &[Address, Manifests, EtcdData, EtcdProcess],
+            Voters | Quorum => &[EtcdData, EtcdMember, Agent],
+            ApiServer => &[EtcdMember, Quorum, Host, Kubelet, Manifests],
+            Balancer => &[Agent, BalancerService],
+            Backends => &[ApiServer, Node, Agent],
+            Node => &[Address, Agent, Host, Kubelet, Quorum, ApiServer],
+            DiskSpace => &[Pressure],
+            Controller => &[Host, Kubelet, Manifests, ApiServer, Node],
+            NetworkPlugin => &[Objects],
+            PodStart => &[Host, Kubelet, Quorum, Node, Pressure, NetworkPlugin],
+            Workload | ServiceProxy => &[Quorum, Node, Pressure, NetworkPlugin, PodStart],
+            PodNetwork => &[Node, Objects, Kernel, Workload],
+            Dns => &[Quorum, Node, Objects, NetworkPlugin, PodStart, PodNetwork, ServiceProxy],
+            PodCalls => &[Node, Objects, Kernel, PodNetwork, ServiceProxy, Dns],
+            Settled => &[Agent, EtcdMember, Quorum, BalancerService, Balancer],
+            Known => &[Agent, Host, Kubelet, Quorum, ApiServer, Node, Pressure, Objects, NetworkPlugin, PodStart],
+        }
+    }
+}

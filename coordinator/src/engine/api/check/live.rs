@@ -1,0 +1,262 @@
+//! Runs the nodes' own checks and the trial, remembers what fails, and repeats that until it passes.
+
+use super::{CHECK_SECONDS, pod_network};
+use crate::engine::agents::AgentState;
+use crate::engine::api::status::{self, conditions::passed};
+use crate::engine::execute::orders;
+use crate::engine::observe::components;
+use crate::engine::shared::Shared;
+use crate::engine::shared::checked::Checked;
+use crate::engine::state::ClusterRecord;
+use crate::spec::kubelet_names;
+use quorate_proto::check::fatal;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::*;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+/// High enough that ten thousand nodes finish before the CLI times out, even if each takes its full time.
+const MAX_CONCURRENT_CHECKS: usize = 2_048;
+/// The shortest and the longest pause before a failed check is repeated.
+const NODE_PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+const TRIAL_PAUSE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
+
+/// Without pods, the failures of the last trial stand.
+pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord, with_pods: bool) -> Checked {
+    let checked = run(shared, record, None, with_pods).await;
+    let mut is_new = false;
+    shared.checked.update(&record.id, |known| {
+        is_new = !known.is_followed && known.lines().next().is_some();
+        known.is_followed |= is_new;
+    });
+    if is_new {
+        shared.spawn(follow(
+            Arc::clone(shared),
+            record.name.clone(),
+            record.id.clone(),
+        ));
+    }
+    checked
+}
+
+/// Pauses for half as long as the cluster has been unchanged, so that a mended fault clears soon and a lasting one costs little.
+async fn follow(shared: Arc<Shared>, name: String, id: String) {
+    let [mut changed, mut asked, mut tried] = [Instant::now(); 3];
+    let mut last = None;
+    loop {
+        sleep(NODE_PAUSE.0).await;
+        let cached = shared.cached_cluster(&name).ok().flatten();
+        let Some(cached) = cached
+            .filter(|cached| cached.record.id == id && cached.record.active.shutdown().is_none())
+        else {
+            return shared.checked.remove(&id);
+        };
+        let (record, mut known) = (&cached.record, Checked::default());
+        shared.checked.update(&id, |stored| {
+            stored
+                .nodes
+                .retain(|node, _| record.spec.node(node).is_some());
+            let has_failures = stored.lines().next().is_some();
+            stored.is_followed = has_failures;
+            known = stored.clone();
+        });
+        if !known.is_followed {
+            return;
+        }
+        let failing = status::cluster_status(&shared, record, &cached.desired)
+            .unwrap_or_default()
+            .conditions;
+        let state = Some((
+            record.operation.clone(),
+            BTreeSet::from_iter(failing.iter().map(CheckLine::key)),
+        ));
+        if state != last {
+            (last, changed) = (state, Instant::now());
+        }
+        let is_due = |since: Instant, (least, most): (Duration, Duration)| {
+            since.elapsed() >= (changed.elapsed() / 2).clamp(least, most)
+        };
+        // Pods would get in the way of a drain, and prove nothing while the cause of their failure lasts.
+        let is_explained = |line: &CheckLine| {
+            failing
+                .iter()
+                .any(|other| !other.caused_by.is_empty() && other.key() == line.key())
+        };
+        let with_pods = record.operation.is_none()
+            && is_due(tried, TRIAL_PAUSE)
+            && !known.trial.iter().all(is_explained);
+        if with_pods || is_due(asked, NODE_PAUSE) {
+            run(&shared, record, Some(&known), with_pods).await;
+            asked = Instant::now();
+            tried = if with_pods { asked } else { tried };
+        }
+    }
+}
+
+/// With `only`, asks only the nodes that have failed.
+async fn run(
+    shared: &Arc<Shared>,
+    record: &ClusterRecord,
+    only: Option<&Checked>,
+    with_pods: bool,
+) -> Checked {
+    // A node times its disk and its components, which starting pods would disturb.
+    let nodes = check_nodes(shared, record, only).await;
+    let mut turn = Checked::default().turn;
+    shared
+        .checked
+        .update(&record.id, |known| turn = Arc::clone(&known.turn));
+    let mut trial = None;
+    if with_pods {
+        let _turn = turn.lock().await;
+        trial = Some(pod_network::check(Arc::clone(shared), record.clone()).await);
+    }
+    let agents = shared.agents_of(record);
+    let failed =
+        |lines: &[CheckLine]| Vec::from_iter(lines.iter().filter(|line| !line.holds()).cloned());
+    let mut checked = Checked::default();
+    shared.checked.update(&record.id, |known| {
+        let mut shown = nodes;
+        for (node, lines) in &mut shown {
+            // The reports show that an agent is away, and its return must clear that at once.
+            match agents.get(node).is_some_and(|agent| agent.connected) {
+                true => *known.nodes.entry(node.clone()).or_default() = failed(lines),
+                false => lines.extend(
+                    known
+                        .nodes
+                        .get(node)
+                        .into_iter()
+                        .flatten()
+                        .filter(|line| line.check() != Some(CheckName::Agent))
+                        .cloned(),
+                ),
+            }
+        }
+        known.nodes.retain(|_, lines| !lines.is_empty());
+        if let Some(lines) = &trial {
+            known.trial = failed(lines);
+            known.refuted = refuted(
+                components::node_findings(record, &agents, shared.now()),
+                lines,
+            );
+        }
+        checked = Checked {
+            nodes: shown,
+            trial: trial.unwrap_or_else(|| known.trial.clone()),
+            ..known.clone()
+        };
+    });
+    shared.status_events.notify_changed(&record.name);
+    checked
+}
+
+fn problems(findings: &[Finding], check: CheckName) -> impl Iterator<Item = &Problem> {
+    let failed = findings
+        .iter()
+        .filter(move |finding| finding.name == check && finding.severity() == Severity::Fatal);
+    failed.filter_map(|finding| finding.problem.as_ref())
+}
+
+fn refuted(reported: &[Finding], trial: &[CheckLine]) -> BTreeSet<String> {
+    let starts_pods = |node: &str| {
+        let is_about = |line: &&CheckLine| {
+            line.check() == Some(CheckName::PodStart)
+                && (line.node == node || line.category.parse() == Ok(Category::Cluster))
+        };
+        trial
+            .iter()
+            .filter(is_about)
+            .map(|line| line.severity() == Severity::Ok)
+            .min()
+            == Some(true)
+    };
+    problems(reported, CheckName::PodStart)
+        .filter(|problem| starts_pods(&problem.r#where))
+        .map(|problem| problem.what.clone())
+        .collect()
+}
+
+async fn check_nodes(
+    shared: &Arc<Shared>,
+    record: &ClusterRecord,
+    only: Option<&Checked>,
+) -> BTreeMap<String, Vec<CheckLine>> {
+    let agents = shared.agents_of(record);
+    let (voters, reviewer) = (voters(&agents), serving_control_plane(record, &agents));
+    let pressures = Vec::from_iter(problems(
+        components::node_findings(record, &agents, shared.now()),
+        CheckName::NodePressure,
+    ));
+    let (mut tasks, mut answers) = (
+        JoinSet::<(String, Vec<CheckLine>)>::new(),
+        BTreeMap::<String, Vec<CheckLine>>::new(),
+    );
+    for node in &record.spec.nodes {
+        let name = node.config.name.clone();
+        if only.is_some_and(|known| !known.nodes.contains_key(&name)) {
+            continue;
+        }
+        if tasks.len() >= MAX_CONCURRENT_CHECKS {
+            answers.extend(tasks.join_next().await.and_then(Result::ok));
+        }
+        let check = Action::Check(Check {
+            voter: voters.contains(&node.peer_url()),
+            serving: (reviewer == Some(&name)).then(|| kubelet_names::approval(&record.spec)),
+            disk_pressure: pressures
+                .iter()
+                .copied()
+                .find(|problem| problem.r#where == name && problem.what.contains("DiskPressure"))
+                .cloned(),
+            ..Check::default()
+        });
+        let order = orders::standalone(shared, record, &name, CHECK_SECONDS, check);
+        let lines = check_node(Arc::clone(shared), name.clone(), order);
+        tasks.spawn(async move { (name, lines.await) });
+    }
+    answers.extend(tasks.join_all().await);
+    answers
+}
+
+fn serving_control_plane<'a>(
+    record: &'a ClusterRecord,
+    agents: &BTreeMap<String, AgentState>,
+) -> Option<&'a String> {
+    let serves = |name: &&String| {
+        let agent = agents.get(*name).filter(|it| it.connected);
+        let kube = agent.and_then(|it| it.report.as_ref()?.kube.as_ref());
+        kube.is_some_and(|it| it.api_ready)
+    };
+    record.spec.members().map(|it| &it.config.name).find(serves)
+}
+
+/// The peer URLs of etcd's voters, from the newest member list. The list need not be linearizable, because the check matters most when
+/// quorum is lost.
+pub fn voters(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
+    let agents = agents.values().filter(|agent| agent.connected);
+    let views = agents.filter_map(|agent| agent.report.as_ref()?.etcd.as_ref());
+    let listing = views.filter(|view| !view.members.is_empty());
+    let newest = listing.max_by_key(|view| view.applied_index);
+    let members = newest.into_iter().flat_map(|view| &view.members);
+    members
+        .filter(|member| !member.learner)
+        .flat_map(|member| member.peer_urls.iter().cloned())
+        .collect()
+}
+
+async fn check_node(shared: Arc<Shared>, node: String, order: Order) -> Vec<CheckLine> {
+    let findings = match shared.query(&node, order).await {
+        Err(problem) => vec![fatal(CheckName::Agent, problem)],
+        Ok(done) => {
+            let result = done.result.unwrap_or_default();
+            let mut findings = vec![passed(CheckName::Agent)];
+            findings.extend(result.findings);
+            findings.extend(result.problem.map(|it| fatal(CheckName::Check, it)));
+            findings
+        }
+    };
+    let line = |finding| components::line(Category::Node, &node, finding);
+    findings.into_iter().map(line).collect()
+}
