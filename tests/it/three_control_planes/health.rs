@@ -1,6 +1,7 @@
 //! Faults under which no view may call the cluster healthy. Each step can also run alone.
 
 mod at_rest;
+mod trial;
 mod views;
 
 use crate::support::production::production_steps;
@@ -10,6 +11,7 @@ use anyhow::Result;
 #[ignore = "runs in tests/run full"]
 fn healthy_is_true() -> Result<()> {
     production_steps![
+        trial::faults_of_a_new_worker_are_named,
         at_rest::a_failed_check_degrades_until_the_fault_ends,
         at_rest::a_worker_starts_no_pods_and_runs_out_of_disk,
         at_rest::agents_idle_beside_2000_pods,

@@ -18,9 +18,6 @@ use quorate_proto::v1::*;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// A node's checks time out sooner than this, so a slower answer means that the node is unhealthy.
-const CHECK_SECONDS: u32 = 20;
-
 /// Checks all named clusters concurrently.
 pub async fn check(
     shared: &Arc<Shared>,

@@ -1,6 +1,6 @@
 //! What is noticed without a request, and what that costs.
 
-use super::views::{named, others_show};
+use super::views::{cleared, named, others_show};
 use crate::support::fleets::{FORM, SOON, sh};
 use crate::support::production::Production;
 use anyhow::{Result, ensure};
@@ -19,7 +19,7 @@ pub fn a_failed_check_degrades_until_the_fault_ends(cluster: &Production) -> Res
     n3.ok(["systemctl", "stop", "containerd"])?;
     let outcome = named(cluster, "Service", &["Service-containerd"]);
     n3.ok(["systemctl", "start", "containerd"])?;
-    outcome.and_then(|()| noticed(cluster, None))
+    outcome.and_then(|()| cleared(cluster))
 }
 
 pub fn a_worker_starts_no_pods_and_runs_out_of_disk(cluster: &mut Production) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Runs the nodes' own checks and the trial, remembers what fails, and repeats that until it passes.
 
-use super::{CHECK_SECONDS, pod_network};
+use super::pod_network;
 use crate::engine::agents::AgentState;
 use crate::engine::api::status::{self, conditions::passed};
 use crate::engine::execute::orders;
@@ -18,6 +18,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+/// A node's checks time out sooner than this, so a slower answer means that the node is unhealthy.
+const CHECK_SECONDS: u32 = 20;
 /// High enough that ten thousand nodes finish before the CLI times out, even if each takes its full time.
 const MAX_CONCURRENT_CHECKS: usize = 2_048;
 /// The shortest and the longest pause before a failed check is repeated.

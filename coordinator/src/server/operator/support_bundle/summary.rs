@@ -32,7 +32,13 @@ pub fn text(evidence: &Evidence, now_ms: i64) -> String {
         String::new(),
         "Likely causes".to_owned(),
     ];
-    let (causes, more) = causes::ranked(&evidence.checks);
+    let (mut causes, more) = causes::ranked(&evidence.checks);
+    for cause in causes
+        .iter_mut()
+        .filter(|cause| !cause.consequences.is_empty())
+    {
+        cause.problem.cause += &format!(" (leads to {})", cause.consequences.join("; "));
+    }
     let (fatal, warnings): (Vec<_>, Vec<_>) = causes.into_iter().partition(|it| it.fatal);
     let problems = fatal
         .into_iter()
