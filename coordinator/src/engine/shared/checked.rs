@@ -2,8 +2,6 @@
 
 use quorate_proto::v1::CheckLine;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use tokio::sync::Mutex;
 
 #[derive(Clone, Default)]
 pub struct Checked {
@@ -14,8 +12,6 @@ pub struct Checked {
     pub refuted: BTreeSet<String>,
     /// A task is repeating the failed checks.
     pub is_followed: bool,
-    /// Held during a trial.
-    pub turn: Arc<Mutex<()>>,
 }
 
 impl Checked {

@@ -60,7 +60,8 @@ pub fn without_the_api(fleet: &Fleet) -> Result<()> {
         output.success()
             && causes.contains("1. n3: ")
             && causes.contains("n2: kubelet")
-            && causes.contains("n2: etcd is not running\n     cause: the kubelet is not running")
+            && causes.contains("(leads to n2: ")
+            && causes.contains("n2: etcd is not running")
             && unanswered.contains("  n3: ")
     );
     let names = co.ok(["tar", "-tf", "/root/bundle.tar.gz"])?;

@@ -107,13 +107,8 @@ async fn run(
 ) -> Checked {
     // A node times its disk and its components, which starting pods would disturb.
     let nodes = check_nodes(shared, record, only).await;
-    let mut turn = Checked::default().turn;
-    shared
-        .checked
-        .update(&record.id, |known| turn = Arc::clone(&known.turn));
     let mut trial = None;
     if with_pods {
-        let _turn = turn.lock().await;
         trial = Some(pod_network::check(Arc::clone(shared), record.clone()).await);
     }
     let agents = shared.agents_of(record);
