@@ -16,6 +16,7 @@ mod rotation;
 mod tokens;
 mod users;
 
+pub use authority::install_rotated_ca;
 pub use enroll::{AGENT_VALIDITY, Enrolled};
 pub use files::{Files, server_names};
 pub use rate_limit::source;

@@ -59,6 +59,7 @@ pub async fn serve(config: Config) -> anyhow::Result<()> {
         }
     });
     let _in_use = crate::files::lock(&config.state_dir, FlockArg::LockSharedNonblock);
+    std::sync::LazyLock::force(&coordinators::local::PACKAGE_VERSION);
     let mut elected = None;
     if let Some(local) = Local::load(&config.state_dir)? {
         notify::ready();

@@ -45,12 +45,20 @@ pub(super) struct Authority {
     pub replaced: CancellationToken,
 }
 
+/// Writes the CA of a completed rotation to a standby's state directory, unless it is there.
+pub fn install_rotated_ca(files: &Files, store: &crate::store::Copy) -> Result<(), Problem> {
+    Authority::of(files, store.read(&NextCa::key())?).map(drop)
+}
+
 impl Authority {
     /// Also writes the CA of a completed rotation to the state directory, unless it is there.
     pub fn load(files: &Files, store: &Store) -> Result<Self, Problem> {
+        Authority::of(files, store.read(&NextCa::key())?)
+    }
+
+    fn of(files: &Files, record: Option<NextCa>) -> Result<Self, Problem> {
         let (mut ca, mut next) = (files.load_ca(), None);
         let is_installed = |it: &NextCa| ca.as_ref().is_ok_and(|ca| **ca.key_pem() == it.key_pem);
-        let record: Option<NextCa> = store.read(&NextCa::key())?;
         if let Some(record) = record.filter(|it| !is_installed(it)) {
             let stored = Ca::load(&record.cert_pem, &record.key_pem).map_err(problem)?;
             match record.direction {

@@ -5,15 +5,28 @@ use crate::auth::Files;
 use crate::config::Config;
 use crate::etcd::{Client, Credentials};
 use crate::files::{self, read_text, write_atomic};
-use quorate_pki::{Cipher, TlsMaterial};
-use quorate_proto::coordinators::ETCD_CONFIG;
+use quorate_pki::{Ca, Cipher, TlsMaterial};
+use quorate_proto::coordinators::{ETCD_CONFIG, PACKAGE};
 use quorate_proto::v1::{Code, ExternalEtcd, Problem};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 pub const FILE: &str = "coordinators.json";
+
+/// The version of the package that this process is from. It is read at the start, so that an upgrade shows only once it runs.
+pub static PACKAGE_VERSION: LazyLock<String> = LazyLock::new(|| {
+    let query = std::process::Command::new("dpkg-query")
+        .args(["--show", "--showformat=${Version}", PACKAGE])
+        .output();
+    let version = query
+        .ok()
+        .and_then(|output| String::from_utf8(output.stdout).ok());
+    version
+        .filter(|version| !version.is_empty())
+        .unwrap_or(crate::VERSION.to_owned())
+});
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Local {
@@ -120,13 +133,15 @@ pub fn client(endpoints: &[String], external: Option<ExternalEtcd>, prefix: &str
 
 /// Encrypts the key of the values in etcd. It is derived from the CA's key, which every coordinator has and etcd has not.
 pub fn wrapping(state_dir: &Path) -> Result<Cipher, Problem> {
-    Files::new(state_dir)
-        .load_ca()?
-        .cipher("store")
-        .ok_or(Problem::new(
-            Code::Authority,
-            "cannot derive the store's key",
-        ))
+    let key = read_text(&Files::new(state_dir).ca_key())?;
+    wrapping_of(&zeroize::Zeroizing::new(key))
+}
+
+pub fn wrapping_of(ca_key_pem: &str) -> Result<Cipher, Problem> {
+    Ca::cipher(ca_key_pem, "store").ok_or(Problem::new(
+        Code::Authority,
+        "cannot derive the store's key",
+    ))
 }
 
 pub fn json(value: &impl Serialize) -> Result<Vec<u8>, Problem> {

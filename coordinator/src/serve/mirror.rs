@@ -3,8 +3,9 @@
 use crate::artifacts::Artifacts;
 use crate::auth::{self, Files};
 use crate::config::Config;
-use crate::coordinators::local::{Leader, Local};
+use crate::coordinators::local::{Leader, Local, PACKAGE_VERSION, wrapping};
 use crate::server::problem;
+use crate::store;
 use crate::{VERSION, clock, etcd};
 use hyper_util::rt::TokioIo;
 use quorate_pki::{Identity, Role, TlsMaterial};
@@ -16,13 +17,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_rustls::TlsConnector;
 use tokio_stream::StreamExt;
 use tonic::transport::{self, Channel};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_secs(1);
+/// Looking for a new CA reads the whole store.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// Once the leader refuses the expired certificate, the standby signs another.
 const VALIDITY: Duration = Duration::from_secs(24 * 3_600);
 
@@ -33,6 +36,7 @@ pub async fn until_removed(
     artifacts: &Artifacts,
     mut leader: watch::Receiver<Option<Leader>>,
 ) -> Result<(), Problem> {
+    let mut looked: Option<Instant> = None;
     while !local.removed {
         let address = leader
             .borrow_and_update()
@@ -42,11 +46,21 @@ pub async fn until_removed(
             _ = leader.changed() => {}
             Some(result) = async { Some(follow(config, &mut local, etcd, artifacts, address?).await) } => if let Err(problem) = result {
                 tracing::warn!(%problem, "cannot follow the leader");
+                if looked.is_none_or(|at| at.elapsed() > LOOK_INTERVAL) {
+                    looked = Some(Instant::now());
+                    follow_ca(config, etcd).await.unwrap_or_else(|problem| tracing::warn!(%problem, "cannot read the store"));
+                }
                 sleep(PAUSE).await;
             },
         }
     }
     Ok(())
+}
+
+/// The leader refuses a standby after a rotation of the CA. The old one opens the store until every standby has read the new one there.
+async fn follow_ca(config: &Config, etcd: &etcd::Client) -> Result<(), Problem> {
+    let copy = store::Copy::of_etcd(etcd, &wrapping(&config.state_dir)?).await?;
+    auth::install_rotated_ca(&Files::new(&config.state_dir), &copy)
 }
 
 async fn follow(
@@ -57,9 +71,12 @@ async fn follow(
     leader: SocketAddr,
 ) -> Result<(), Problem> {
     let client = connect(config, &local.node_id, leader)?;
+    let pin = Files::new(&config.state_dir).load_ca()?.spki_pin();
     let report = || async {
         let report = StandbyReport {
             version: VERSION.to_owned(),
+            package_version: PACKAGE_VERSION.clone(),
+            ca_pin: pin.clone(),
             artifacts: artifacts.files()?,
         };
         Ok::<_, Problem>(

@@ -64,10 +64,7 @@ async fn campaign(
     artifacts: &Artifacts,
     leader: &watch::Sender<Option<Leader>>,
 ) -> Result<(Store, Leading), Problem> {
-    let (candidacy, wrapping) = (
-        local.candidacy(config)?,
-        local::wrapping(&config.state_dir)?,
-    );
+    let candidacy = local.candidacy(config)?;
     let announce = |value: Option<&[u8]>| {
         // The key of this machine's earlier process lasts until its lease ends.
         let seen = value
@@ -78,6 +75,8 @@ async fn campaign(
     let mut has_yielded = false;
     loop {
         let leadership = Arc::new(Leadership::campaign(client, &candidacy, &announce).await);
+        // The CA may have been rotated during the wait.
+        let wrapping = local::wrapping(&config.state_dir)?;
         let store = Store::replicated(Arc::clone(&leadership), &wrapping).await;
         if store.is_err() {
             leadership.resign().await;

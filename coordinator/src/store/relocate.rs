@@ -61,6 +61,30 @@ impl Store {
         })
     }
 
+    /// Blocks. Afterwards exactly `wrapping`, which opens the store now, and `next` do. Without `next`, the values get a new key.
+    pub fn rewrap(
+        &self,
+        leadership: Arc<Leadership>,
+        wrapping: &Cipher,
+        next: Option<&Cipher>,
+    ) -> Result<(), Problem> {
+        let ended = leadership.ended.clone();
+        let rewrap = async {
+            let (mut backend, _) = Replicated::open(leadership, wrapping).await?;
+            match next {
+                Some(next) => backend.share_key(wrapping, next).await?,
+                None => backend.replace_key(wrapping).await?,
+            }
+            Ok::<_, Problem>(backend)
+        };
+        // Only a new leader can find out what a failed write has left.
+        self.exchange(|_| {
+            Handle::current()
+                .block_on(rewrap)
+                .inspect_err(|_| ended.cancel())
+        })
+    }
+
     fn exchange<B: Backend>(
         &self,
         make: impl FnOnce(Records) -> Result<B, Problem>,

@@ -1,7 +1,8 @@
 //! The backend in the etcd that several coordinators share. Only the leader opens it.
 //!
 //! ```text
-//! store/key                               <- the key of the values, encrypted
+//! store/key                               <- the key of the values, encrypted; the earlier ones follow while it is being replaced
+//! store/next-key                          <- the same for the next CA, while some coordinators have that and others do not
 //! store/head                              <- the revision of the last commit
 //! store/records/KEY#REVISION#CHUNK        <- a part of a value, encrypted; an empty value is a deletion
 //! ```
@@ -19,7 +20,7 @@ use crate::etcd::{Client, Leadership, Unreachable, delete, put};
 use prost::Message;
 use quorate_pki::Cipher;
 use quorate_proto::etcd::compare::{CompareTarget, TargetUnion};
-use quorate_proto::etcd::{Compare, RequestOp, TxnRequest};
+use quorate_proto::etcd::{Compare, KeyValue, RequestOp, TxnRequest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -32,6 +33,8 @@ const MAX_TRANSACTION_BYTES: usize = 1024 * 1024;
 const STORE: &str = "store";
 const HEAD: &str = "store/head";
 const KEY: &str = "store/key";
+const NEXT_KEY: &str = "store/next-key";
+const KEY_BYTES: usize = 32;
 const RECORDS: &str = "store/records";
 
 pub struct Replicated {
@@ -64,6 +67,46 @@ struct Contents {
     garbage: Vec<RequestOp>,
 }
 
+/// The keys of the values, the newest first.
+struct Keys(Zeroizing<Vec<u8>>);
+
+impl Keys {
+    fn find(client: &Client, all: &[KeyValue], wrapping: &Cipher) -> Result<Self, StoreError> {
+        let names = [KEY, NEXT_KEY].map(|name| client.key(name));
+        let mut wrapped = all.iter().filter(|entry| names.contains(&entry.key));
+        let keys = wrapped.find_map(|entry| wrapping.decrypt(KEY.as_bytes(), &entry.value));
+        keys.map(|keys| Keys(keys.into()))
+            .ok_or(damaged("belongs to coordinators with another CA"))
+    }
+
+    fn generate() -> Result<Self, StoreError> {
+        Cipher::generate_key()
+            .map(Keys)
+            .ok_or(StoreError::encode(KEY, "the system has no randomness"))
+    }
+
+    fn newest(&self) -> Result<Cipher, StoreError> {
+        self.0
+            .get(..KEY_BYTES)
+            .and_then(Cipher::new)
+            .ok_or(damaged("has an unreadable key"))
+    }
+
+    fn decrypt(&self, name: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
+        self.0
+            .chunks(KEY_BYTES)
+            .find_map(|key| Cipher::new(key)?.decrypt(name, sealed))
+    }
+
+    fn put(&self, at: Vec<u8>, wrapping: &Cipher) -> Result<RequestOp, StoreError> {
+        let wrapped = wrapping.encrypt(KEY.as_bytes(), &self.0);
+        Ok(put(
+            at,
+            wrapped.ok_or(StoreError::encode(KEY, "encryption failed"))?,
+        ))
+    }
+}
+
 /// Reads the records without leading.
 pub async fn read(client: &Client, wrapping: &Cipher) -> Result<Records, StoreError> {
     Ok(load(client, wrapping).await?.records)
@@ -71,20 +114,10 @@ pub async fn read(client: &Client, wrapping: &Cipher) -> Result<Records, StoreEr
 
 async fn load(client: &Client, wrapping: &Cipher) -> Result<Contents, StoreError> {
     let all = client.list(STORE).await?;
-    let named = |name| {
-        all.iter()
-            .find(|it| it.key == client.key(name))
-            .ok_or(damaged("holds no state"))
-    };
-    let (head, key) = (
-        named(HEAD)?,
-        wrapping
-            .decrypt(KEY.as_bytes(), &named(KEY)?.value)
-            .map(Zeroizing::new),
-    );
-    let cipher = key
-        .and_then(|it| Cipher::new(&it))
-        .ok_or(damaged("belongs to coordinators with another CA"))?;
+    let head = all.iter().find(|entry| entry.key == client.key(HEAD));
+    let head = head.ok_or(damaged("holds no state"))?;
+    let keys = Keys::find(client, &all, wrapping)?;
+    let cipher = keys.newest()?;
     let committed = std::str::from_utf8(&head.value)
         .ok()
         .and_then(|it| it.parse().ok());
@@ -102,7 +135,7 @@ async fn load(client: &Client, wrapping: &Cipher) -> Result<Contents, StoreError
         let parsed =
             parsed.and_then(|(key, rest)| Some((key, rest.split_once('#')?.0.parse().ok()?)));
         let (key, revision) = parsed.ok_or(damaged("has a foreign key among the records"))?;
-        let value = cipher
+        let value = keys
             .decrypt(name, sealed)
             .ok_or_else(|| damaged(&format!("has an unreadable value for {key}")))?;
         found
@@ -175,10 +208,8 @@ impl Replicated {
         records: &Records,
     ) -> Result<Self, StoreError> {
         let client = leadership.client.clone();
-        let ciphers = Cipher::generate_key()
-            .and_then(|it| Cipher::new(&it).zip(wrapping.encrypt(KEY.as_bytes(), &it)));
-        let (cipher, wrapped) =
-            ciphers.ok_or(StoreError::encode(KEY, "the system has no randomness"))?;
+        let keys = Keys::generate()?;
+        let cipher = keys.newest()?;
         let head_version = client.get(HEAD).await?.map_or(0, |it| it.version);
         let mut backend = Replicated::new(leadership, cipher, Revision::default(), head_version);
         let earlier = delete(
@@ -186,7 +217,10 @@ impl Replicated {
             client.key(&format!("{RECORDS}0")),
         );
         backend
-            .commit(vec![earlier, put(client.key(KEY), wrapped)], backend.head)
+            .commit(
+                vec![earlier, keys.put(client.key(KEY), wrapping)?],
+                backend.head,
+            )
             .await?;
         let mut operations = Vec::new();
         for (name, record) in &records.map {
@@ -194,6 +228,42 @@ impl Replicated {
         }
         backend.commit(operations, records.revision).await?;
         Ok(backend)
+    }
+
+    /// Lets `next` open the store too.
+    pub async fn share_key(&mut self, wrapping: &Cipher, next: &Cipher) -> Result<(), StoreError> {
+        let client = self.leadership.client.clone();
+        let keys = Keys::find(&client, &client.list(STORE).await?, wrapping)?;
+        self.commit(vec![keys.put(client.key(NEXT_KEY), next)?], self.head)
+            .await
+    }
+
+    /// Encrypts every value with a new key, which only `wrapping` opens. The store can be opened after each transaction.
+    pub async fn replace_key(&mut self, wrapping: &Cipher) -> Result<(), StoreError> {
+        let client = self.leadership.client.clone();
+        let all = client.list(STORE).await?;
+        let (old, new) = (Keys::find(&client, &all, wrapping)?, Keys::generate()?);
+        let both = Keys([&new.0[..], &old.0[..]].concat().into());
+        let mut operations = vec![
+            both.put(client.key(KEY), wrapping)?,
+            delete(client.key(NEXT_KEY), Vec::new()),
+        ];
+        self.cipher = new.newest()?;
+        let folder = client.key(&format!("{RECORDS}/"));
+        for entry in &all {
+            if let Some(name) = entry.key.strip_prefix(&folder[..]) {
+                let value = old
+                    .decrypt(name, &entry.value)
+                    .and_then(|value| self.cipher.encrypt(name, &value));
+                operations.push(put(
+                    entry.key.clone(),
+                    value.ok_or(damaged("has an unreadable value"))?,
+                ));
+            }
+        }
+        self.commit(operations, self.head).await?;
+        self.commit(vec![new.put(client.key(KEY), wrapping)?], self.head)
+            .await
     }
 
     fn version(

@@ -100,6 +100,26 @@ async fn the_next_leader_finds_every_record_and_etcd_holds_nothing_else_or_in_cl
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn both_cas_open_the_store_until_its_key_is_replaced() {
+    let etcd = TestEtcd::start(1).await;
+    let ((leadership, store), client) = (lead(&etcd, "a").await, etcd.client());
+    let (old, new) = (wrapping(1), wrapping(2));
+    let leaked = Keys::find(&client, &client.list(STORE).await.unwrap(), &old).unwrap();
+    block_in_place(|| store.rewrap(Arc::clone(&leadership), &old, Some(&new))).unwrap();
+    store.commit(set("between", "")).await.unwrap();
+    assert!(read(&client, &old).await.is_ok() && read(&client, &new).await.is_ok());
+
+    block_in_place(|| store.rewrap(Arc::clone(&leadership), &new, None)).unwrap();
+    store.commit(set("after", "")).await.unwrap();
+    assert!(read(&client, &old).await.is_err());
+    let folder = client.key(RECORDS).len() + 1;
+    for entry in client.list(RECORDS).await.unwrap() {
+        assert!(leaked.decrypt(&entry.key[folder..], &entry.value).is_none());
+    }
+    assert!(all(&Store::replicated(leadership, &new).await.unwrap()) == all(&store));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_has_not_reached_the_head_never_appears() {
     let etcd = TestEtcd::start(1).await;
     let (leadership, store) = lead(&etcd, "a").await;

@@ -2,29 +2,29 @@
 
 use crate::{Ca, Cipher};
 use ring::hmac::{HMAC_SHA256, Key, sign, verify};
-use zeroize::Zeroizing;
 
 impl Ca {
     /// Computes the HMAC of `data`. `purpose` prevents its reuse in another context.
     pub fn seal(&self, purpose: &str, data: &[u8]) -> Vec<u8> {
-        sign(&self.seal_key(), &message(purpose, data))
+        sign(&seal_key(self.key_pem()), &message(purpose, data))
             .as_ref()
             .to_vec()
     }
 
     /// Verifies an HMAC in constant time.
     pub fn is_sealed(&self, purpose: &str, data: &[u8], seal: &[u8]) -> bool {
-        verify(&self.seal_key(), &message(purpose, data), seal).is_ok()
+        verify(&seal_key(self.key_pem()), &message(purpose, data), seal).is_ok()
     }
 
-    /// A cipher that only holders of the CA's key have.
-    pub fn cipher(&self, purpose: &str) -> Option<Cipher> {
-        Cipher::new(&Zeroizing::new(self.seal(purpose, b"cipher")))
+    /// A cipher that only holders of this key of a CA have. It needs no certificate, which a crash may have left unwritten.
+    pub fn cipher(key_pem: &str, purpose: &str) -> Option<Cipher> {
+        let key = sign(&seal_key(key_pem), &message(purpose, b"cipher"));
+        Cipher::new(key.as_ref())
     }
+}
 
-    fn seal_key(&self) -> Key {
-        Key::new(HMAC_SHA256, self.key_pem().trim().as_bytes())
-    }
+fn seal_key(key_pem: &str) -> Key {
+    Key::new(HMAC_SHA256, key_pem.trim().as_bytes())
 }
 
 fn message(purpose: &str, data: &[u8]) -> Vec<u8> {
