@@ -3,12 +3,14 @@
 //! `change` stores which machines an admin wants. The planner chooses the steps, and the engine runs their `effects`. `standbys` answers
 //! the others, and `status` describes them. [`local`] is what each machine needs to find the shared store.
 
+pub mod ca_rotation;
 mod change;
 mod effects;
 pub mod local;
 pub mod record;
 mod standbys;
 mod status;
+pub mod upgrade;
 
 use crate::artifacts::Artifacts;
 use crate::auth::{Auth, server_names};
@@ -190,7 +192,7 @@ impl Coordinators {
                 }),
             }
         };
-        self.engine.with_operation(Facts {
+        let mut facts = self.engine.with_operation(Facts {
             own: self.own_node(record).unwrap_or_default(),
             is_shared: self.state.leadership().is_some(),
             has_settled: self.state.started.elapsed() > SETTLING,
@@ -202,7 +204,10 @@ impl Coordinators {
             members: record.members.iter().map(machine).collect(),
             departed: record.departed.iter().map(machine).collect(),
             ..Facts::default()
-        })
+        })?;
+        facts.ca = self.ca_facts(record, &facts)?;
+        self.add_upgrade_facts(record, &mut facts);
+        Ok(facts)
     }
 }
 

@@ -116,6 +116,7 @@ impl Action {
             Action::VerifySnapshot(_) => Properties { kind: "verify-snapshot", read_only: true, ..UNIT },
             Action::PrepareCoordinator(_) => Properties { kind: "prepare-coordinator", ..UNIT },
             Action::StartCoordinator(_) => Properties { kind: "start-coordinator", ..UNIT },
+            Action::RenewContext(_) => Properties { kind: "renew-context", ..UNIT },
             Action::RemoveCoordinator(_) => Properties { kind: "remove-coordinator", ..UNIT },
             Action::TaintNode(_) => Properties { kind: "taint-node", needs_kubernetes: true, ..CALL },
             Action::UntaintNode(_) => Properties { kind: "untaint-node", needs_kubernetes: true, ..CALL },

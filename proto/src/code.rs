@@ -417,6 +417,7 @@ pub enum Code {
     OutputFailed,
     PackageMalformed,
     PackageMissing,
+    PackageNotRunning,
     PacketFilter,
     PeerRefused,
     PeerUnreachable,

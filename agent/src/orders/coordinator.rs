@@ -173,6 +173,11 @@ pub async fn start(context: &Context) -> Done {
     Ok(Outcome::done())
 }
 
+pub async fn renew_context() -> Done {
+    quorate("renew-context", String::new()).await?;
+    Ok(Outcome::done())
+}
+
 pub async fn remove(context: &Context) -> Done {
     if context
         .paths

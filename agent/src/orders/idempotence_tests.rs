@@ -108,7 +108,7 @@ tests! {
     start_node: StartNode => Run(vec![etcd::start_node()]),
     tidy_ceph: TidyCeph => Test(super::storage::tidy::tests::tidying_stops_at_a_refusal_and_keeps_the_rest_in_the_ledger),
     check_storage: CheckStorage => Run(vec![etcd::check_storage()]),
-    coordinator: PrepareCoordinator | StartCoordinator | RemoveCoordinator => Run(coordinator::cases()),
+    coordinator: PrepareCoordinator | StartCoordinator | RemoveCoordinator | RenewContext => Run(coordinator::cases()),
     take_down: TakeDown => Run(vec![etcd::take_down()]),
 }
 

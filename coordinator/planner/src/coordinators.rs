@@ -1,14 +1,19 @@
 //! The operations on the coordinators themselves. They belong to no cluster, so they have their own facts and steps.
 
+mod ca_rotation;
 mod change;
 mod model;
+mod upgrade;
 
+pub use ca_rotation::{ca_refusal, chores as ca_chores};
 pub use model::*;
 
 /// The only place that dispatches on the kind of operation.
 fn active(facts: &Facts) -> &dyn Operation {
     match &facts.request {
         None | Some(Request::Change) => &change::Change,
+        Some(Request::RotateCa) => &ca_rotation::CaRotation,
+        Some(Request::Upgrade(_)) => &upgrade::Upgrade,
     }
 }
 
@@ -21,6 +26,7 @@ pub fn next(facts: &Facts) -> Decision {
         change
     };
     decision.steps.extend(change::clean_ups(facts));
+    decision.steps.extend(ca_chores(facts));
     decision
 }
 

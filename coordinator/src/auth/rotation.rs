@@ -43,6 +43,14 @@ impl Auth {
         authority.accepted().any(|it| it.info().subject == issuer)
     }
 
+    /// The key of the next CA, while the rotation goes forward.
+    pub fn next_ca_key(&self) -> Option<zeroize::Zeroizing<String>> {
+        self.authority
+            .load()
+            .next_signer()
+            .map(|ca| ca.key_pem().clone())
+    }
+
     /// Cancelled at the next stage of a rotation.
     pub fn next_stage(&self) -> CancellationToken {
         self.authority.load().replaced.child_token()
@@ -71,12 +79,13 @@ impl Auth {
         })
     }
 
-    /// Goes to the next stage toward the intent, if there is one. `issuer` has signed the caller's certificate.
+    /// Goes to the next stage toward the intent, if there is one, and commits `also` with it. `issuer` has signed the caller's certificate.
     pub async fn rotate_ca(
         &self,
         who: &str,
         issuer: &str,
         request: &RotateCaRequest,
+        also: Transaction,
     ) -> Result<(), Problem> {
         use Direction::{Back, Forward};
         use RotationIntent::{Complete, RollBack, Unspecified as Begin};
@@ -84,14 +93,13 @@ impl Auth {
         // An earlier call may have failed after its commit.
         self.reload_authority()?;
         let (authority, intent) = (self.authority.load(), request.intent());
-        let put = |ca, to| Transaction::new().put(NextCa::key(), &NextCa::new(ca, to));
-        let (change, detail) = match (intent, &authority.next) {
+        let put = |ca, to| Some(NextCa::new(ca, to));
+        let (record, detail) = match (intent, &authority.next) {
             (Complete | RollBack, None) | (Begin, Some((_, Forward))) => return Ok(()),
             (Begin, None) => {
                 let next = files::new_ca(&ulid::Ulid::new().to_string(), clock::now())?;
                 let detail = format!("begun, to {}", next.spki_pin());
-                let record = NextCa::new(&next, Some(Forward));
-                (Transaction::new().put(NextCa::key(), &record), detail)
+                (Some(NextCa::new(&next, Some(Forward))), detail)
             }
             (Begin, Some((next, Back))) => (put(next, Some(Forward)), "begun again".to_owned()),
             (RollBack, Some((next, Forward))) => (put(next, Some(Back)), "rolling back".to_owned()),
@@ -105,9 +113,12 @@ impl Auth {
             }
             (RollBack, Some((next, Back))) => {
                 let lost = self.locked_out(issuer != next.info().subject, request)?;
-                let change = Transaction::new().delete(NextCa::key());
-                (change, format!("rolled back{lost}"))
+                (None, format!("rolled back{lost}"))
             }
+        };
+        let change = match record {
+            Some(record) => also.put(NextCa::key(), &record),
+            None => also.delete(NextCa::key()),
         };
         let change = change.audit(who, "rotate-ca", detail);
         self.store.commit(change).await?;

@@ -105,7 +105,7 @@ pub enum Command {
     ///   sudo -E quorate restore --from s3://backups/site-a --identity key.txt
     #[command(verbatim_doc_comment)]
     Restore(RestoreArgs),
-    /// Manage standby coordinators, and rotate the coordinator's CA
+    /// Manage standby coordinators, rotate their CA, and upgrade quorate
     #[command(subcommand)]
     Coordinator(CoordinatorCommand),
     /// Manage join tokens

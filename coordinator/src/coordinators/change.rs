@@ -71,25 +71,6 @@ impl Coordinators {
         Ok(response)
     }
 
-    /// Refuses if there are standbys, whose shared store is encrypted with the CA's key. None is added while the guard lives.
-    pub async fn keep_single(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, Problem> {
-        let turn = self.state.writing.lock().await;
-        let record = Record::load(&self.store)?;
-        if record.members.is_empty() {
-            return Ok(turn);
-        }
-        let own = self.own_node(&record).unwrap_or_default();
-        let names = record.members.iter().map(|it| it.node.as_str());
-        let others = Vec::from_iter(names.filter(|it| *it != own)).join(" ");
-        let next = match others.is_empty() {
-            true => "the last standby is being removed; try again in a moment".to_owned(),
-            false => format!(
-                "quorate coordinator remove {others}; rotate the CA; then: quorate coordinator add {others}"
-            ),
-        };
-        Err(refused("the CA cannot be rotated while there are standbys").next(next))
-    }
-
     fn add(
         &self,
         record: &mut Record,

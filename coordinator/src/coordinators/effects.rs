@@ -14,6 +14,7 @@ use crate::store::Transaction;
 use quorate_pki::KeyRequest;
 use quorate_planner::coordinators::{Facts, Step};
 use quorate_proto::coordinators::*;
+use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -82,6 +83,11 @@ impl Machines for Coordinators {
                 };
                 self.update(format!("{node} has left"), depart).await
             }
+            Step::ShareKey | Step::ReplaceKey => self.rewrap(step).await,
+            Step::RenewContext(_) => self.renew_context(step, &member()?).await,
+            Step::Upgrade(node) => self.install(&record, node, PACKAGE).await,
+            Step::UpgradeAgent(node) => self.install(&record, node, AGENT_PACKAGE).await,
+            Step::HandOver => self.hand_over().await,
             Step::MoveToDisk => self.move_to_disk().await,
             Step::Dissolve => {
                 self.update(format!("{own} is the only one"), |it| it.dissolve(&own))

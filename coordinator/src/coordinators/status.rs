@@ -175,7 +175,7 @@ fn warning(it: &CoordinatorInfo, facts: &Facts) -> Option<String> {
         facts.has_settled.then(|| format!("the standby coordinator on {node} is lost. If it will not return: quorate coordinator remove {node}"))
     } else {
         (!version.is_empty() && version != VERSION)
-            .then(|| format!("the coordinator on {node} has version {version}, and the leader {VERSION}. Install the newer package on both"))
+            .then(|| format!("the coordinator on {node} has version {version}, and the leader {VERSION}. To upgrade all of them: quorate coordinator upgrade ./quorate-*.deb"))
     }
 }
 

@@ -38,7 +38,7 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 const RENEW: &str = "/quorate.v1.Agent/Renew";
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 69] = [
+pub const METHODS: [(&str, Allowed); 70] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
@@ -112,6 +112,7 @@ pub const METHODS: [(&str, Allowed); 69] = [
     ("/quorate.v1.Operator/Backup", Allowed::Admins),
     // So does a standby.
     ("/quorate.v1.Operator/ChangeCoordinators", Allowed::Admins),
+    ("/quorate.v1.Operator/UpgradeQuorate", Allowed::Admins),
     ("/quorate.v1.Operator/RotateCa", Allowed::Admins),
     // A rotation locks out every holder of the old keys, and its plan names Secrets and pods.
     ("/quorate.v1.Operator/PlanKeyRotation", Allowed::Admins),

@@ -127,6 +127,14 @@ impl Operator for OperatorService {
         answer(self.parts.coordinators.change(&who, &request).await)
     }
 
+    async fn upgrade_quorate(
+        &self,
+        request: Request<UpgradeQuorateRequest>,
+    ) -> Answer<ApplyResponse> {
+        let (who, request) = open(request)?;
+        answer(self.parts.coordinators.upgrade(&who, request).await)
+    }
+
     async fn rotate_ca(&self, request: Request<RotateCaRequest>) -> Answer<RotateCaResponse> {
         let (caller, _) = caller(&request).map_err(to_status)?;
         let rotation = ca_rotation::rotate(self.parts.clone(), caller, request.into_inner());

@@ -244,7 +244,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         // Snapshots and recovery
         Action::TakeSnapshot(it) => steps![Work(50, 2_000), Await(EtcdServes), SaveSnapshot(&it.snapshot)],
         Action::SendSnapshot(_) | Action::ReceiveSnapshot(_) | Action::VerifySnapshot(_) => steps![Work(50, 2_000)],
-        Action::PrepareCoordinator(_) | Action::StartCoordinator(_) | Action::RemoveCoordinator(_) => steps![Work(50, 2_000)],
+        Action::PrepareCoordinator(_) | Action::StartCoordinator(_) | Action::RemoveCoordinator(_) | Action::RenewContext(_) => steps![Work(50, 2_000)],
         Action::RecoverMember(it) => steps![
             RequireClaim,
             If(RecoveryIsNew(&it.recovery), steps![

@@ -49,6 +49,7 @@ pub fn cases() -> Vec<Case> {
     let actions = [
         Action::PrepareCoordinator(prepare),
         Action::StartCoordinator(StartCoordinator {}),
+        Action::RenewContext(RenewContext {}),
         Action::RemoveCoordinator(RemoveCoordinator {}),
     ];
     actions

@@ -18,6 +18,18 @@ pub trait Operation {
 pub enum Request {
     /// The stages of the members say what changes.
     Change,
+    /// The stage of the CA's rotation says where it goes.
+    RotateCa,
+    Upgrade(Release),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    pub version: String,
+    /// Of the only artifacts that may be installed.
+    pub digests: Vec<String>,
+    /// The nodes whose agents follow the coordinators.
+    pub agents: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,6 +57,34 @@ pub struct Facts {
     pub departed: Vec<Machine>,
     pub request: Option<Request>,
     pub is_cancelled: bool,
+    pub ca: CaFacts,
+    /// During an upgrade, the coordinators that are not known to run its release.
+    pub old_coordinators: Vec<String>,
+    /// The same for its agents, and whether each reports.
+    pub old_agents: Vec<(String, bool)>,
+}
+
+/// Each text is the name of a node.
+#[derive(Clone, Debug, Default)]
+pub struct CaFacts {
+    pub stage: CaStage,
+    /// The CAs of the current or the last rotation both open the store in etcd.
+    pub both_open_store: bool,
+    /// They are not known to have the leader's CA.
+    pub standbys_behind: Vec<String>,
+    /// Their agents are moving to the CA that will remain.
+    pub renewing: Vec<String>,
+    /// Root's context there is from an earlier stage.
+    pub old_contexts: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CaStage {
+    /// There is no rotation.
+    #[default]
+    One,
+    Forward,
+    Back,
 }
 
 /// The coordinators' own etcd.
@@ -118,6 +158,13 @@ pub enum Step {
     ForgetEtcd,
     Revoke(String),
     CleanUp(String),
+    ShareKey,
+    ReplaceKey,
+    RenewContext(String),
+    Upgrade(String),
+    /// Like `Resign`, but it fails if the leadership keeps coming back.
+    HandOver,
+    UpgradeAgent(String),
 }
 
 impl Step {
@@ -126,8 +173,10 @@ impl Step {
         use Step::*;
         match self {
             Prepare(node) | Start(node) | Expel(node) | RemoveFromEtcd(node) | Depart(node)
-            | Revoke(node) | CleanUp(node) => Some(node),
-            FormEtcd | MoveToEtcd | Resign | MoveToDisk | Dissolve | ForgetEtcd => None,
+            | Revoke(node) | CleanUp(node) | RenewContext(node) | Upgrade(node)
+            | UpgradeAgent(node) => Some(node),
+            FormEtcd | MoveToEtcd | Resign | MoveToDisk | Dissolve | ForgetEtcd | ShareKey
+            | ReplaceKey | HandOver => None,
         }
     }
 
@@ -136,13 +185,25 @@ impl Step {
         use Step::*;
         matches!(
             self,
-            Prepare(_) | FormEtcd | Start(_) | RemoveFromEtcd(_) | ForgetEtcd | CleanUp(_)
+            Prepare(_)
+                | FormEtcd
+                | Start(_)
+                | RemoveFromEtcd(_)
+                | ForgetEtcd
+                | CleanUp(_)
+                | RenewContext(_)
+                | Upgrade(_)
+                | HandOver
+                | UpgradeAgent(_)
         )
     }
 
     /// It belongs to no operation, because its machine may be away for ever.
     pub fn is_background(&self) -> bool {
-        matches!(self, Step::CleanUp(_))
+        matches!(
+            self,
+            Step::CleanUp(_) | Step::ShareKey | Step::ReplaceKey | Step::RenewContext(_)
+        )
     }
 
     pub fn description(&self) -> &'static str {
@@ -151,7 +212,12 @@ impl Step {
             Step::FormEtcd => "forming etcd",
             Step::MoveToEtcd => "moving the state to etcd",
             Step::Start(_) => "starting",
-            Step::Resign => "handing over to a standby",
+            Step::ShareKey => "letting the new CA open the store",
+            Step::ReplaceKey => "replacing the store's key",
+            Step::RenewContext(_) => "renewing root's context",
+            Step::Upgrade(_) => "upgrading the coordinator",
+            Step::UpgradeAgent(_) => "upgrading the agent",
+            Step::Resign | Step::HandOver => "handing over to a standby",
             Step::Expel(_) | Step::RemoveFromEtcd(_) | Step::Depart(_) => "leaving etcd",
             Step::MoveToDisk | Step::Dissolve => "moving the state to its disk",
             Step::ForgetEtcd | Step::Revoke(_) | Step::CleanUp(_) => "cleaning up",

@@ -143,6 +143,18 @@ pub enum CoordinatorCommand {
     ///   quorate coordinator rotate-ca --complete
     #[command(verbatim_doc_comment)]
     RotateCa(RotateCaArgs),
+    /// Upgrade quorate itself: every agent and every coordinator
+    ///
+    /// It stops at the first package that does not come up, and continues when you repeat it. Exits
+    /// with 3 if it has left out an agent. See quorate-upgrade(7).
+    ///
+    /// Examples:
+    ///   quorate coordinator upgrade quorate-agent.deb quorate-coordinator.deb
+    #[command(verbatim_doc_comment)]
+    Upgrade(UpgradeQuorateArgs),
+    /// Renew root's context during a rotation of the CA (used by the agent)
+    #[command(hide = true)]
+    RenewContext,
     /// Set up a standby from standard input (used by the agent)
     #[command(hide = true)]
     SetUp,
@@ -165,6 +177,19 @@ pub struct CoordinatorChangeArgs {
     /// Stop waiting after this long; the change continues
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "30m")]
     pub timeout: Duration,
+}
+
+#[derive(Debug, Args)]
+pub struct UpgradeQuorateArgs {
+    /// The packages quorate-agent and quorate-coordinator of one version, for each architecture in use
+    #[arg(required = true, value_name = "FILE")]
+    pub packages: Vec<PathBuf>,
+    /// Print the plan without changing anything
+    #[arg(long, conflicts_with = "yes")]
+    pub dry_run: bool,
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    pub yes: bool,
 }
 
 #[derive(Debug, Args)]

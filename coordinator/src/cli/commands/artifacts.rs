@@ -1,7 +1,7 @@
 //! `quorate artifacts`.
 
 mod pull;
-mod upload;
+pub mod upload;
 
 use super::{Session, list_artifacts};
 use crate::artifacts::describe;

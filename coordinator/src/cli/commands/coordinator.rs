@@ -2,6 +2,7 @@
 
 mod machine;
 mod rotate_ca;
+mod upgrade;
 
 use super::{Session, explain_version};
 use crate::cli::args::{CoordinatorChangeArgs, CoordinatorCommand, ExternalEtcdArgs, Format};
@@ -51,6 +52,8 @@ pub async fn run(session: &Session<'_>, command: CoordinatorCommand) -> Outcome<
         }
         CoordinatorCommand::Recover { yes } => machine::recover(session.streams, yes).await,
         CoordinatorCommand::RotateCa(args) => rotate_ca::run(session, &args).await,
+        CoordinatorCommand::Upgrade(args) => Box::pin(upgrade::run(session, &args)).await,
+        CoordinatorCommand::RenewContext => rotate_ca::renew_roots_context(session).await,
         CoordinatorCommand::SetUp => machine::set_up().await,
         CoordinatorCommand::Leave => machine::leave().await,
     }

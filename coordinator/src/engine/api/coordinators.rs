@@ -106,7 +106,14 @@ impl Engine {
                 Problem::new(Code::MissingNode, "the machine is no longer enrolled").at(node),
             );
         }
+        // Agents require both settings of an installation, although one of packages uses neither.
+        let installs = matches!(action, Action::Install(_));
         let order = Order {
+            cluster: installs.then(ClusterConfig::default),
+            node: installs.then(|| NodeConfig {
+                name: node.to_owned(),
+                ..NodeConfig::default()
+            }),
             id: self.shared.new_id().to_string(),
             epoch: self.shared.epoch,
             timeout_seconds: ORDER_SECONDS,

@@ -16,6 +16,8 @@ pub enum OperationKind {
     ClusterStart,
     ClusterStop,
     CoordinatorChange,
+    CoordinatorRotateCa,
+    CoordinatorUpgrade,
     Drill,
     EndpointDrop,
     EndpointRepair,

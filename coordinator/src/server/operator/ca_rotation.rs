@@ -2,6 +2,7 @@
 
 use crate::auth::TokenRecord;
 use crate::clock;
+use crate::coordinators::ca_rotation::RENEW_PROTOCOL;
 use crate::server::Components;
 use crate::server::connection::Caller;
 use crate::store::Kind;
@@ -10,9 +11,6 @@ use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// The protocol level from which an agent renews its certificate when the welcome asks for it.
-const PROTOCOL: u32 = 10;
-
 pub async fn rotate(
     parts: Components,
     caller: Arc<Caller>,
@@ -20,11 +18,14 @@ pub async fn rotate(
 ) -> Result<RotateCaResponse, Problem> {
     let intent = RotationIntent::try_from(request.intent)
         .map_err(|_| Problem::new(Code::InvalidRequest, "the intent is unknown"))?;
-    let _single = parts.coordinators.keep_single().await?;
     let (auth, who) = (&parts.auth, caller.identity.to_string());
     if !request.dry_run {
-        auth.rotate_ca(&who, &caller.issuer, &request).await?;
+        parts
+            .coordinators
+            .rotate_ca(&who, &caller.issuer, &request)
+            .await?;
     }
+    let settling = parts.coordinators.is_ca_settling()?;
     let (stage, dependents) = (auth.rotation_stage(), auth.dependents(intent)?);
     let mut outside = Vec::from_iter(dependents.users.iter().filter_map(|it| {
         let (role, name) = it.split_once('/')?;
@@ -43,6 +44,7 @@ pub async fn rotate(
         stage: stage.into(),
         pending: Vec::from_iter(dependents.nodes.into_iter().map(|it| pending(&parts, it))),
         outside,
+        settling,
         ca_bundle_pem: auth.ca_pem(),
     })
 }
@@ -52,7 +54,7 @@ fn pending(parts: &Components, node: String) -> PendingAgent {
         .sessions
         .with_view(&node, |it| (it.is_alive(Instant::now()), it.protocol));
     let reason = match seen {
-        Some((true, PROTOCOL..)) => PendingReason::Unspecified,
+        Some((true, RENEW_PROTOCOL..)) => PendingReason::Unspecified,
         Some((true, _)) => PendingReason::TooOld,
         Some((false, _)) | None => PendingReason::Away,
     };

@@ -1,10 +1,10 @@
 //! `quorate coordinator rotate-ca`. Every step can be repeated, so running the command again continues an interrupted one.
 
 use crate::auth::{MAX_USER_VALIDITY, agents_locked_out};
-use crate::cli::args::RotateCaArgs;
+use crate::cli::args::{CONFIG_DIR, RotateCaArgs};
 use crate::cli::commands::user::make_key;
 use crate::cli::commands::{Session, explain_version};
-use crate::cli::connect::{Client, SHORT, call, connect};
+use crate::cli::connect::{Client, SHORT, call, connect, known};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::files::PrivateFile;
@@ -12,31 +12,27 @@ use crate::cli::render::ca_rotation::{lists, summary};
 use crate::cli::{confirm, context};
 use crate::clock;
 use crate::context_file::ContextFile;
+use crate::coordinators::ca_rotation::RECONNECT;
 use crate::text::{clean_path, units};
 use quorate_proto::v1::*;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const POLL: Duration = Duration::from_millis(500);
-/// An agent that reconnects looks as if it were away for less than this, because its backoff is at most ten seconds.
-const RECONNECT: Duration = Duration::from_secs(12);
 
 struct Rotation<'a> {
     session: &'a Session<'a>,
     args: &'a RotateCaArgs,
-    path: PathBuf,
     context: ContextFile,
     client: Client,
 }
 
 pub async fn run(session: &Session<'_>, args: &RotateCaArgs) -> Outcome<Exit> {
     let (context, client) = session.open().await?;
-    let path = context::find(session.paths)?;
     let mut rotation = Rotation {
         session,
         args,
-        path: path.canonicalize().unwrap_or(path),
         context,
         client,
     };
@@ -46,7 +42,7 @@ pub async fn run(session: &Session<'_>, args: &RotateCaArgs) -> Outcome<Exit> {
         return Ok(Exit::of_health(before.pending.is_empty()));
     }
     // Fail now if the context cannot be replaced later.
-    drop(rotation.context_file()?);
+    drop(context_file(&context_path(session)?)?);
     let after = match (intent, before.stage()) {
         (RotationIntent::Unspecified, stage) => rotation.begin(stage).await?,
         (RotationIntent::Complete | RotationIntent::RollBack, CaRotationStage::Unspecified) => {
@@ -85,7 +81,8 @@ impl Rotation<'_> {
                 "Whatever still depends on the old CA is locked out. This cannot be undone.";
             confirm::typed(streams, warning, "complete", self.args.yes)?;
         }
-        let after = self.advance().await?;
+        self.advance().await?;
+        let after = self.wait_for_agents().await?;
         let done = "The old CA is refused from now on. Take a new backup: quorate backup FILE";
         self.session.streams.note(done);
         Ok(after)
@@ -110,7 +107,8 @@ impl Rotation<'_> {
         if !ready.pending.is_empty() && !self.args.force {
             return Ok(ready);
         }
-        let (after, streams) = (self.advance().await?, self.session.streams);
+        self.advance().await?;
+        let (after, streams) = (self.wait_for_agents().await?, self.session.streams);
         streams.alert(lists(&ready).trim_end());
         streams.note("The new CA is discarded.");
         Ok(after)
@@ -141,54 +139,104 @@ impl Rotation<'_> {
         let begun = Instant::now();
         let mut last_moving = begun;
         loop {
-            let state = self.look().await?;
+            let state = match self.look().await {
+                // A standby may be taking over.
+                Err(failure)
+                    if failure.exit == Exit::Unreachable && begun.elapsed() < self.args.timeout =>
+                {
+                    sleep(POLL).await;
+                    last_moving = Instant::now();
+                    continue;
+                }
+                state => state?,
+            };
             let is_moving = |it: &PendingAgent| it.reason() == PendingReason::Unspecified;
             if state.pending.iter().any(is_moving) {
                 last_moving = Instant::now();
             }
-            if state.pending.is_empty()
-                || last_moving.elapsed() > RECONNECT
-                || begun.elapsed() > self.args.timeout
-            {
+            let has_ended = state.pending.is_empty() || last_moving.elapsed() > RECONNECT;
+            if (has_ended && !state.settling) || begun.elapsed() > self.args.timeout {
                 return Ok(state);
             }
             sleep(POLL).await;
         }
     }
 
-    fn context_file(&self) -> Result<PrivateFile, Problem> {
-        PrivateFile::create(&self.path, true).map_err(|it| {
+    async fn renew_context(&mut self, state: &RotateCaResponse) -> Outcome<()> {
+        renew(self.session, &mut self.context, &mut self.client, state).await
+    }
+}
+
+/// The agent of a coordinator's machine runs it at each stage.
+pub async fn renew_roots_context(session: &Session<'_>) -> Outcome<Exit> {
+    let path = Path::new(CONFIG_DIR).join("context.yaml");
+    if path.exists() {
+        let paths = context::ContextPaths::of_process(Some(path));
+        let session = Session {
+            streams: session.streams,
+            paths: &paths,
+        };
+        let (mut context, mut client) = session.open().await?;
+        let look = RotateCaRequest {
+            dry_run: true,
+            ..RotateCaRequest::default()
+        };
+        let state = call(&context, SHORT, client.rotate_ca(look)).await?;
+        renew(&session, &mut context, &mut client, &state).await?;
+    }
+    Ok(Exit::Ok)
+}
+
+fn context_path(session: &Session<'_>) -> Outcome<PathBuf> {
+    let path = context::find(session.paths)?;
+    Ok(path.canonicalize().unwrap_or(path))
+}
+
+fn context_file(path: &Path) -> Result<PrivateFile, Problem> {
+    PrivateFile::create(path, true).map_err(|it| {
             it.next("the rotation replaces your context; pass a copy in a directory that you can write with --context")
         })
-    }
+}
 
-    /// Replaces a context that has other CAs than a new one would have. Its expiry stays.
-    async fn renew_context(&mut self, state: &RotateCaResponse) -> Outcome<()> {
-        if self.context.ca_pem == state.ca_bundle_pem {
-            return Ok(());
-        }
-        let (mut file, key) = (self.context_file()?, make_key()?);
-        let own = quorate_pki::inspect_pem(&self.context.cert_pem).unwrap_or_default();
-        let left = own
-            .first()
-            .and_then(|it| it.not_after.duration_since(clock::now()).ok());
-        let request = CreateUserRequest {
-            name: self.context.user(),
-            role: quorate_pki::Role::Admin.to_string(),
-            csr_pem: key.csr_pem,
-            validity_seconds: units::seconds(left.unwrap_or_default().min(MAX_USER_VALIDITY))
-                .max(1),
-        };
-        let granted = call(&self.context, SHORT, self.client.create_user(request)).await?;
-        self.context.ca_pem = granted.ca_bundle_pem;
-        self.context.cert_pem = granted.certificate_pem;
-        self.context.key_pem = key.key_pem;
-        file.write(self.context.to_file_text().as_bytes())?;
-        file.commit()?;
-        self.session
-            .streams
-            .note(format!("Renewed the context {}.", clean_path(&self.path)));
-        self.client = connect(&self.context).await?;
-        Ok(())
+/// Replaces a context that has other CAs than a new one would have. Its expiry stays.
+async fn renew(
+    session: &Session<'_>,
+    context: &mut ContextFile,
+    client: &mut Client,
+    state: &RotateCaResponse,
+) -> Outcome<()> {
+    if context.ca_pem == state.ca_bundle_pem {
+        return Ok(());
     }
+    let path = context_path(session)?;
+    let (mut file, key) = (context_file(&path)?, make_key()?);
+    let own = quorate_pki::inspect_pem(&context.cert_pem).unwrap_or_default();
+    let left = own
+        .first()
+        .and_then(|it| it.not_after.duration_since(clock::now()).ok());
+    let request = CreateUserRequest {
+        name: context.user(),
+        role: quorate_pki::Role::Admin.to_string(),
+        csr_pem: key.csr_pem,
+        validity_seconds: units::seconds(left.unwrap_or_default().min(MAX_USER_VALIDITY)).max(1),
+    };
+    let listed = call(
+        context,
+        SHORT,
+        client.list_coordinators(ListCoordinatorsRequest {}),
+    )
+    .await?;
+    let granted = call(context, SHORT, client.create_user(request)).await?;
+    context.ca_pem = granted.ca_bundle_pem;
+    context.cert_pem = granted.certificate_pem;
+    context.key_pem = key.key_pem;
+    file.write(context.to_file_text().as_bytes())?;
+    file.commit()?;
+    session
+        .streams
+        .note(format!("Renewed the context {}.", clean_path(&path)));
+    // The addresses are remembered by CA, and the context's own may be that of a lost coordinator.
+    known::remember(context, &listed);
+    *client = connect(context).await?;
+    Ok(())
 }
