@@ -64,6 +64,8 @@ async fn campaign(
     artifacts: &Artifacts,
     leader: &watch::Sender<Option<Leader>>,
 ) -> Result<(Store, Leading), Problem> {
+    // Without the CA's key, it must not win an election.
+    local::wrapping(&config.state_dir)?;
     let candidacy = local.candidacy(config)?;
     let announce = |value: Option<&[u8]>| {
         // The key of this machine's earlier process lasts until its lease ends.

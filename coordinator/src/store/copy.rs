@@ -52,16 +52,6 @@ impl Copy {
         copy
     }
 
-    pub fn read<T: serde::de::DeserializeOwned>(
-        &self,
-        key: &super::Key,
-    ) -> Result<Option<T>, StoreError> {
-        let record = self.records.get(key.as_str());
-        record
-            .map(|record| super::decode(key.as_str(), &record))
-            .transpose()
-    }
-
     pub fn revision(&self) -> Revision {
         self.records.revision
     }

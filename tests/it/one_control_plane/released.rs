@@ -1,5 +1,6 @@
 //! A cluster that an earlier release has formed goes on with this one. `QUORATE_RELEASED` names the folder of that release's packages.
 
+use crate::support::coordinators;
 use crate::support::expect::{all_ready, ensure_voters, says_nothing_to_do};
 use crate::support::fleets::{CLUSTER, FORM, SOON, released_packages};
 use crate::support::nodes::node_command;
@@ -39,14 +40,9 @@ fn a_cluster_of_an_earlier_release_goes_on() -> Result<()> {
     ensure_voters(n1, &["n1", "n2"])?;
     says_nothing_to_do(&fleet.apply(&grown, FORM)?)?;
 
-    // The coordinator upgrades the agents of the cluster. w2 is in none yet.
-    fleet
-        .coordinator
-        .push(&new.agent, "/var/tmp/agent.deb", 0o644)?;
-    fleet.quorate(&["artifacts", "add", "/var/tmp/agent.deb"])?;
-    let upgraded = node_command(&fleet, &["upgrade-agent"])?;
-    println!("{}{}", upgraded.stdout, upgraded.stderr);
-    fleet.node("w2")?.install_debs(&[&new.agent])?;
+    // w2 is in no cluster yet.
+    coordinators::unpack_new_release(&fleet.coordinator)?;
+    coordinators::upgrade(&fleet.coordinator, 0, "the agent on w2")?;
     let version = |host: &Host| host.ok(["quorate-agent", "--version"]);
     for node in &fleet.nodes {
         ensure!(version(node)? == version(w1)?, "{node} has the old agent");

@@ -5,6 +5,7 @@ use super::fleets::{FORM, SOON};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Output, eventually};
 use quorate_tests::product::Fleet;
+use quorate_tests::product::packages::packages;
 use std::time::{Duration, Instant};
 
 pub fn coordinator(fleet: &Fleet, words: &str) -> Result<Output> {
@@ -22,6 +23,29 @@ pub fn add_package(fleet: &Fleet) -> Result<()> {
         .coordinator
         .push(&fleet.packages.coordinator, path, 0o644)?;
     fleet.quorate(&["artifacts", "add", path]).map(drop)
+}
+
+/// Copies today's packages to /var/tmp/new, and unpacks their command line beside them, as the documentation says.
+pub fn unpack_new_release(host: &Host) -> Result<()> {
+    let new = packages()?;
+    host.ok(["mkdir", "-p", "/var/tmp/new"])?;
+    host.push(&new.agent, "/var/tmp/new/agent.deb", 0o644)?;
+    host.push(&new.coordinator, "/var/tmp/new/coordinator.deb", 0o644)?;
+    host.ok([
+        "dpkg-deb",
+        "--extract",
+        "/var/tmp/new/coordinator.deb",
+        "/var/tmp/cli",
+    ])
+    .map(drop)
+}
+
+/// Upgrades quorate to the packages in /var/tmp/new.
+pub fn upgrade(host: &Host, exit: i32, says: &str) -> Result<()> {
+    let line = "/var/tmp/cli/usr/bin/quorate coordinator upgrade /var/tmp/new/*.deb --yes";
+    let output = host.run_within(FORM, ["sh", "-c", line])?;
+    println!("# {line}\n{}", output.printed());
+    ensure_says(&output, exit, &[says])
 }
 
 /// Adds these machines, which makes three coordinators.

@@ -25,7 +25,8 @@ pub const FIVE_NODES: [&str; 5] = ["n1", "n2", "n3", "w1", "w2"];
 pub fn behind_load_balancers() -> Result<Fleet> {
     const BALANCERS: [&str; 2] = ["lb1", "lb2"];
     const DUAL_STACK: &str = "kubernetes:\n  podSubnet: 10.244.0.0/16,fd00:244::/56\n";
-    saved_cluster("load-balancers", &[], |lab| {
+    let packages = quorate_tests::product::packages::packages()?;
+    saved_cluster("load-balancers", &[], packages, |lab| {
         let fleet = kubernetes::fleet(lab, &[&FIVE_NODES[..], &BALANCERS].concat())?;
         let (at, workers) = (api_on(&fleet, "lb1")?.to_string(), &FIVE_NODES[3..]);
         let text = kubernetes::file_at(&fleet, CLUSTER, Some(&at), &MEMBERS, workers, &BALANCERS)?;
@@ -38,6 +39,7 @@ pub fn behind_load_balancers() -> Result<Fleet> {
 pub fn saved_cluster(
     name: &str,
     sources: &[&str],
+    packages: &Packages,
     form: impl FnOnce(Lab) -> Result<Fleet>,
 ) -> Result<Fleet> {
     let folder = kit::folder()?;
@@ -48,7 +50,7 @@ pub fn saved_cluster(
         &folder.to_string_lossy(),
     ];
     let start = Instant::now();
-    let fleet = saved::fleet(name, &[&key, sources].concat(), |lab| {
+    let fleet = saved::fleet(name, &[&key, sources].concat(), packages, |lab| {
         let fleet = form(lab)?;
         fleet.wait_health(CLUSTER, "healthy", SOON)?;
         println!("{name} has formed after {:.0?}", start.elapsed());

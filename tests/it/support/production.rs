@@ -17,6 +17,7 @@ use super::fleets::{CLUSTER, FORM, SOON, edit, saved_cluster, without_node};
 use super::steps::timed;
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::lab::{Host, Output, eventually, with_margin};
+use quorate_tests::product::packages::{Packages, packages};
 use quorate_tests::product::{Fleet, kubernetes};
 use serde_json::Value;
 use std::io::ErrorKind;
@@ -45,13 +46,20 @@ pub(crate) use production_steps;
 
 /// With `QUORATE_STEPS=a,b`, only the steps whose names contain `a` or `b` run. Harm fails the test only after the last step.
 pub fn run(steps: &[Step]) -> Result<()> {
+    run_on("production", packages()?, steps)
+}
+
+/// The cluster is formed with these packages, and saved under a name that must not begin with that of another.
+pub fn run_on(saved: &str, packages: &Packages, steps: &[Step]) -> Result<()> {
     let wanted = std::env::var("QUORATE_STEPS").unwrap_or_default();
     let is_wanted = |step: &&Step| wanted.split(',').any(|part| step.0.contains(part));
     let steps = Vec::from_iter(steps.iter().filter(is_wanted));
     ensure!(!steps.is_empty(), "QUORATE_STEPS={wanted} selects no step");
     let mut cluster = Production {
         watch: Watch::default(),
-        fleet: saved_cluster("production", &form::SOURCES, form::form)?,
+        fleet: saved_cluster(saved, &form::SOURCES, packages, |lab| {
+            form::form(lab, packages)
+        })?,
     };
     cluster.healthy()?;
     let mut harm = Vec::new();

@@ -1,5 +1,6 @@
 //! Faults and operations in which quorate must do no harm that plain Kubernetes would not do. Each step can also run alone.
 
+mod coordinator_ca;
 mod coordinators;
 pub mod fencing;
 mod rollouts;
@@ -25,6 +26,7 @@ fn quorate_does_no_harm() -> Result<()> {
         withdrawal::one_cut_link_moves_no_traffic,
         withdrawal::traffic_leaves_and_returns_without_a_coordinator,
         coordinators::a_reboot_keeps_their_quorum,
+        coordinator_ca::rotates_with_standbys,
         window::waits_while_a_node_is_down,
         window::stops_after_a_failed_patch,
         rollouts::a_refusal_after_the_drain_ends_the_reboot,

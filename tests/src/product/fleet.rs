@@ -40,7 +40,10 @@ impl Fleet {
 
     /// Like [`Fleet::new`], but the coordinator runs on the first node.
     pub fn on_first_node(lab: Lab, nodes: &[&str]) -> Result<Self> {
-        let packages = packages()?.clone();
+        Self::on_first_node_with(lab, nodes, packages()?.clone())
+    }
+
+    pub fn on_first_node_with(lab: Lab, nodes: &[&str], packages: Packages) -> Result<Self> {
         let hosts = lab.hosts(nodes)?;
         let coordinator = hosts.first().context("no nodes")?.clone();
         Self::install(lab, coordinator, hosts, None, packages)

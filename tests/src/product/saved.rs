@@ -2,7 +2,7 @@
 
 use super::Fleet;
 use super::fleet::COORDINATOR;
-use super::packages::packages;
+use super::packages::{Packages, packages};
 use crate::lab::{Host, Lab, cache};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
@@ -22,11 +22,15 @@ struct Record {
 }
 
 /// A copy of the fleet that `form` makes. It is made again when the packages or `key` have changed.
-pub fn fleet(name: &str, key: &[&str], form: impl FnOnce(Lab) -> Result<Fleet>) -> Result<Fleet> {
+pub fn fleet(
+    name: &str,
+    key: &[&str],
+    packages: &Packages,
+    form: impl FnOnce(Lab) -> Result<Fleet>,
+) -> Result<Fleet> {
     if std::env::var_os("QUORATE_LAB_ATTACH").is_some_and(|value| value == "1") {
         return kept();
     }
-    let packages = packages()?;
     let mut digest = Sha256::new();
     for package in [&packages.agent, &packages.coordinator] {
         digest.update(fs::read(package)?);

@@ -1,5 +1,7 @@
 //! Operations on the coordinators: the real engine, planner and store, on a model of their machines in which a change of etcd is one step.
 
+mod upkeep;
+
 use super::coordinator::NoArtifacts;
 use super::random::Random;
 use quorate::engine::Engine;
@@ -25,6 +27,7 @@ struct Site(Mutex<Model>, Planner);
 
 struct Model {
     facts: Facts,
+    upkeep: upkeep::Upkeep,
     /// The machine that cannot be reached, unless it leads.
     lost: String,
     random: Random,
@@ -44,6 +47,7 @@ impl Model {
             machine.lacks_artifacts =
                 (machine.connected && machine.stage == Stage::Running).then_some(0);
         }
+        self.upkeep.observe(&mut facts);
         facts
     }
 
@@ -77,7 +81,12 @@ impl Model {
                 }
             }
             Step::MoveToEtcd | Step::MoveToDisk => facts.is_shared = *step == Step::MoveToEtcd,
-            Step::Resign => self.elect(),
+            Step::Resign | Step::HandOver => self.elect(),
+            Step::ShareKey
+            | Step::ReplaceKey
+            | Step::RenewContext(_)
+            | Step::Upgrade(_)
+            | Step::UpgradeAgent(_) => self.keep_up(step),
             Step::Depart(_) => {
                 self.violations.extend(member.in_etcd.map(|_| LEFT_IN_ETCD));
                 facts
@@ -175,6 +184,37 @@ impl Agents for Site {
     }
 }
 
+fn new_site(facts: Facts, seed: u64, planner: Planner) -> Arc<Site> {
+    let model = Model {
+        facts,
+        upkeep: Default::default(),
+        lost: String::new(),
+        random: Random::new(seed),
+        failures_per_mille: 100,
+        violations: BTreeSet::new(),
+    };
+    Arc::new(Site(Mutex::new(model), planner))
+}
+
+fn lead(
+    site: &Arc<Site>,
+    store: Store,
+    start: Instant,
+    epoch: u64,
+) -> (Arc<Engine>, tokio::sync::mpsc::Sender<AgentEvent>) {
+    let clock = Arc::new(move || 1 + start.elapsed().as_millis() as u64);
+    let shared = Shared::new(
+        Arc::new(store),
+        site.clone(),
+        Arc::new(NoArtifacts),
+        epoch,
+        "simulated",
+        clock,
+    );
+    let (sender, events) = tokio::sync::mpsc::channel::<AgentEvent>(1);
+    (Engine::start_with(shared, events).unwrap(), sender)
+}
+
 /// Each leader crashes amid its work. The last one has no faults, and must finish everything.
 async fn run(seed: u64, planner: Planner) -> (BTreeSet<&'static str>, Vec<OperationRecord>) {
     let facts = Facts {
@@ -183,29 +223,12 @@ async fn run(seed: u64, planner: Planner) -> (BTreeSet<&'static str>, Vec<Operat
         is_external: seed.is_multiple_of(3),
         ..Facts::default()
     };
-    let model = Model {
-        facts,
-        lost: String::new(),
-        random: Random::new(seed),
-        failures_per_mille: 100,
-        violations: BTreeSet::new(),
-    };
-    let site = Arc::new(Site(Mutex::new(model), planner));
+    let site = new_site(facts, seed, planner);
     let model = || site.0.lock().unwrap();
     let disk = SimulatedDisk::new(Box::new(|_, _| Duration::from_millis(20)));
     let (start, mut random) = (Instant::now(), Random::new(!seed));
     for epoch in 1..=LEADERS {
-        let clock = Arc::new(move || 1 + start.elapsed().as_millis() as u64);
-        let shared = Shared::new(
-            Arc::new(Store::simulated(&disk)),
-            site.clone(),
-            Arc::new(NoArtifacts),
-            epoch,
-            "simulated",
-            clock,
-        );
-        let (_sender, events) = tokio::sync::mpsc::channel::<AgentEvent>(1);
-        let engine = Engine::start_with(shared, events).unwrap();
+        let (engine, _events) = lead(&site, Store::simulated(&disk), start, epoch);
         let _operating = engine.operate(site.clone());
         for _ in 0..3 {
             let is_requested = model().disturb();

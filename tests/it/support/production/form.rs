@@ -6,6 +6,7 @@ use crate::support::steps::steps;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::product::packages::Packages;
 use quorate_tests::product::{Fleet, kubernetes, virtual_ip};
 
 const APPLICATIONS: &str = include_str!("applications.yaml");
@@ -16,8 +17,8 @@ const FRONTEND: &str =
 /// Nobody has its private key. The tests that read backups make their own.
 const RECIPIENT: &str = "age1gda4tfrsnyr8rjkc9f75tu6ncq5lht70kl8vgrn2xal6k2hkzaqqghw7am";
 
-pub fn form(lab: Lab) -> Result<Fleet> {
-    let fleet = Fleet::on_first_node(lab, &MEMBERS)?;
+pub fn form(lab: Lab, packages: &Packages) -> Result<Fleet> {
+    let fleet = Fleet::on_first_node_with(lab, &MEMBERS, packages.clone())?;
     steps!(&fleet => add_artifacts, apply_the_starter, add_standbys, await_applications_and_backup)?;
     Ok(fleet)
 }

@@ -1,5 +1,6 @@
 //! The subcommands that act on this machine's own files and services.
 
+use crate::auth;
 use crate::backup::{self, Installation, RestoreOptions, survivor};
 use crate::cli::args::{CONFIG_DIR, CONFIG_FILE, STATE_DIR};
 use crate::cli::commands::local::{UNIT, suggest_root, systemctl};
@@ -54,10 +55,10 @@ pub async fn recover(streams: &Streams, yes: bool) -> Outcome<Exit> {
         systemctl(&["stop"], unit)?;
     }
     let read = async {
-        Ok((
-            Installation::of(&config)?,
-            survivor::read(state_dir, &local).await?,
-        ))
+        let copy = survivor::read(state_dir, &local).await?;
+        // The survivor may have missed a rotation of the CA.
+        auth::install_rotated_ca(&auth::Files::new(state_dir), &copy)?;
+        Ok((Installation::of(&config)?, copy))
     };
     let (installation, copy) = as_owner(state_dir, read).await.inspect_err(|_| {
         // The others may still return.
