@@ -15,6 +15,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "ConfigureLoadBalancer.virtual_ip",
     "Finding.cure",
     "Manifest.chart",
+    "Manifest.pod_security",
     "Manifest.wait",
     "Markers.patch",
     "NodeConfig.coordinator",
@@ -64,6 +65,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".quorate.v1.CoordinatorMessage.message.delivery")
         .boxed(".quorate.v1.OrderResult.discovered_cluster")
         .boxed(".quorate.v1.OrderResult.discovered_node")
+        .boxed(".quorate.v1.OrderResult.inventory")
         .codec_path("crate::codec::SmallBufferCodec")
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
         // Stored orders and markers may come from an earlier release, which lacked the newest fields.

@@ -4,6 +4,7 @@ pub mod api;
 pub mod endpoint;
 pub mod evictions;
 pub mod health;
+pub mod inventory;
 pub mod key_users;
 pub mod kubeconfig;
 pub mod kubectl;

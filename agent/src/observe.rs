@@ -7,6 +7,7 @@ mod components;
 pub mod endpoint;
 pub mod etcd;
 pub mod host;
+mod inventory;
 pub mod kube;
 mod listings;
 pub mod load_balancer;
@@ -48,6 +49,7 @@ struct Caches {
     components: components::Components,
     dns: kube::dns::DnsCache,
     listings: listings::Listings,
+    inventory: inventory::InventoryCache,
     storage: storage::StorageCache,
     api_startup: api_startup::StartupProbe,
     peer_traffic: silent_nodes::PeerTraffic,
@@ -98,6 +100,10 @@ impl Observer {
         memory.api_startup.record(kube.as_ref());
         memory.components.fill(paths, &known, kube.as_mut()).await;
         let after_order = changed != Changed::Nothing;
+        memory
+            .inventory
+            .fill(paths, &known, after_order, kube.as_mut())
+            .await;
         memory.dns.fill(paths, after_order, kube.as_mut()).await;
         memory
             .storage

@@ -166,7 +166,11 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::Discover(order) => Box::pin(adoption::discover(context, order)).await,
         Action::Adopt(order) => Box::pin(adoption::adopt(context, order)).await,
         Action::JoinWorker(order) => kubeadm::join_worker::run(context, order).await,
-        Action::ApplyManifests(order) => kubeadm::addons::run(context, order).await,
+        Action::ApplyManifests(order) => match &order.put_back {
+            Some(wanted) => Box::pin(kubeadm::put_back::run(context, order, wanted)).await,
+            None => Box::pin(kubeadm::addons::run(context, order)).await,
+        },
+        Action::ListMissing(order) => kubeadm::put_back::list(context, order).await,
         Action::UploadConfig(order) => kubeadm::upload_config::run(context, order).await,
         Action::SetEtcdServers(_) => control_plane::etcd_servers::run(context).await,
         Action::ConfigureNode(order) => nodes::object::configure(context, order).await,

@@ -75,6 +75,7 @@ impl Action {
             Action::Adopt(_) => Properties { kind: "adopt", needs_kubernetes: true, ..UNIT },
             Action::UncordonNode(_) => Properties { kind: "uncordon-node", needs_kubernetes: true, ..CALL },
             Action::Reboot(_) => Properties { kind: "reboot", ..UNIT },
+            Action::ListMissing(_) => Properties { kind: "list-missing", needs_kubernetes: true, read_only: true, ..CALL },
             Action::Repair(_) => Properties { kind: "repair", ..UNIT },
             Action::RequestKubeletCertificate(_) => Properties { kind: "request-kubelet-certificate", needs_kubernetes: true, ..CALL },
             Action::DiscardMember(_) => Properties { kind: "discard-member", ..UNIT },

@@ -391,6 +391,7 @@ pub enum Code {
     NotReady,
     NotRoot,
     NotSigned,
+    ObjectMissing,
     Ok,
     OldKernel,
     OperationCancelled,

@@ -15,6 +15,7 @@ pub struct Tool<'a> {
     arguments: Vec<String>,
     input: Option<Vec<u8>>,
     timeout: Duration,
+    max_stdout: usize,
     environment: Vec<(String, String)>,
     on_line: Option<&'a (dyn Fn(&str) + Send + Sync)>,
 }
@@ -64,6 +65,7 @@ impl<'a> Tool<'a> {
             arguments: Vec::new(),
             input: None,
             timeout: Duration::from_secs(60),
+            max_stdout: MAX_OUTPUT,
             environment: Vec::new(),
             on_line: None,
         }
@@ -87,6 +89,11 @@ impl<'a> Tool<'a> {
 
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
+        self
+    }
+
+    pub fn max_stdout(mut self, bytes: usize) -> Self {
+        self.max_stdout = bytes;
         self
     }
 
@@ -143,8 +150,8 @@ impl<'a> Tool<'a> {
             };
             let (_, out, err, status) = tokio::join!(
                 feed,
-                collect(stdout, self.on_line),
-                collect(stderr, self.on_line),
+                collect(stdout, self.max_stdout, self.on_line),
+                collect(stderr, MAX_OUTPUT, self.on_line),
                 child.wait()
             );
             status.map(|status| Output {
@@ -192,6 +199,7 @@ impl<'a> Tool<'a> {
 
 async fn collect(
     stream: Option<impl AsyncRead + Unpin>,
+    limit: usize,
     on_line: Option<&(dyn Fn(&str) + Send + Sync)>,
 ) -> String {
     let Some(stream) = stream else {
@@ -207,7 +215,7 @@ async fn collect(
         }
         size += line.len() + 1;
         kept.push_back(line);
-        while size > MAX_OUTPUT {
+        while size > limit {
             let Some(dropped) = kept.pop_front() else {
                 break;
             };

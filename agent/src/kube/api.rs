@@ -124,8 +124,21 @@ impl Api {
         Ok(T::from(self.get(path).await?.unwrap_or_default()))
     }
 
+    /// Reads only the metadata, because the object may be large or secret.
     pub async fn exists(&mut self, path: &str) -> Result<bool, Problem> {
-        Ok(self.get::<Value>(path).await?.is_some())
+        let accept =
+            "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
+        let answer = self
+            .call(Call {
+                accept,
+                ..Call::get(path)
+            })
+            .await?;
+        Ok(answer.success() || object_unless(&[404], path, answer)?.is_some())
+    }
+
+    pub async fn is_forbidden(&mut self, path: &str) -> Result<bool, Problem> {
+        Ok(self.call(Call::get(path)).await?.status == 403)
     }
 
     /// Reads a whole list, in pages. A kind that the API server does not know has no objects.

@@ -9,14 +9,12 @@ use crate::json::array;
 use crate::paths::Paths;
 use quorate_proto::kubeadm::documents::{Kind, parse};
 use quorate_proto::kubeadm::security::{
-    self, AUDIT_POLICY, ENCRYPTION_CONFIG, PodSecurity, Profile,
+    self, AUDIT_POLICY, ENCRYPTION_CONFIG, EXEMPT_NAMESPACE, PodSecurity, Profile,
 };
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// Pod Security does not apply to it.
-pub const EXEMPT_NAMESPACE: &str = "kube-system";
 const ETCD_USER: &str = "etcd";
 
 /// Writes the files that the API server's flags will name.

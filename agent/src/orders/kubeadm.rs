@@ -9,6 +9,7 @@ pub mod endpoint;
 pub mod join_material;
 pub mod join_worker;
 pub mod nodes;
+pub mod put_back;
 pub mod reset;
 pub mod spread_dns;
 pub mod upload_config;

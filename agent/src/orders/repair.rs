@@ -37,10 +37,17 @@ pub async fn run(context: &Context, order: &Repair) -> Done {
         Ok(Cure::RestartKubelet) => pending_restarts::restart_kubelet(context).await,
         Ok(Cure::RestoreStaticPods) => Box::pin(update::restore_static_pods(context)).await,
         Ok(Cure::GuardEtcd) => Box::pin(update::guard_etcd(context)).await,
-        // These are operations of their own.
-        Ok(Cure::RenewCertificates | Cure::RebuildMember | Cure::RepairEndpoint) | Err(_) => Err(
-            malformed(format!("this agent has no cure {:?}", order.cure)),
-        ),
+        // These are operations or orders of their own.
+        Ok(
+            Cure::RenewCertificates
+            | Cure::RebuildMember
+            | Cure::RepairEndpoint
+            | Cure::RestoreObjects,
+        )
+        | Err(_) => Err(malformed(format!(
+            "this agent has no cure {:?}",
+            order.cure
+        ))),
     }?;
     Ok(Outcome::done())
 }

@@ -184,6 +184,7 @@ fn addons(starter: &Starter<'_>) -> String {
     # - chart: oci://registry.example.com/charts/app
     #   version: 1.0.0
     #   namespace: app
+    #   podSecurity: privileged  # only if its pods need the host
     #   values: {{replicas: 2}}
 "
     )

@@ -104,7 +104,7 @@ impl Engine {
     }
 
     pub async fn plan(&self, caller: &str, request: PlanRequest) -> Result<PlanResponse, Problem> {
-        apply::describe::plan(&self.admission(caller), &request)
+        apply::describe::plan(&self.admission(caller), &request).await
     }
 
     pub async fn apply(
@@ -496,11 +496,7 @@ impl Engine {
         request: RepairRequest,
     ) -> Result<PlanRepairResponse, Problem> {
         let lines = self.checks_of(caller, &request.cluster).await?;
-        Ok(repair::describe::plan(
-            &self.admission(caller),
-            &request,
-            &lines,
-        ))
+        Ok(repair::describe::plan(&self.admission(caller), &request, &lines).await)
     }
 
     pub async fn repair(

@@ -12,6 +12,7 @@ pub mod facts;
 pub mod isolation;
 pub mod join_tokens;
 pub mod liveness;
+pub mod missing;
 pub mod observer;
 mod orphans;
 pub mod pace;

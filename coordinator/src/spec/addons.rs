@@ -176,6 +176,10 @@ pub fn resolve(
         .unwrap_or(!addon.plain || all.get(at + 1).is_some_and(|it| !it.plain));
     // The agent installs a stage's charts before it applies its manifests, so a manifest's stage ends before a chart.
     let wait = wait || (!source.is_chart && all.get(at + 1).is_some_and(|it| it.chart.is_some()));
+    let pod_security = addon
+        .pod_security
+        .map(|level| level.to_string())
+        .unwrap_or_default();
     if !source.is_chart {
         let name = addon.name.as_deref().or(addon.path.as_deref());
         return Ok(Manifest {
@@ -183,6 +187,7 @@ pub fn resolve(
             yaml: content,
             chart: None,
             wait,
+            pod_security,
         });
     }
     let name = addon
@@ -208,6 +213,7 @@ pub fn resolve(
         yaml: String::new(),
         chart: Some(chart),
         wait,
+        pod_security,
     })
 }
 

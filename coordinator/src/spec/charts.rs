@@ -26,17 +26,27 @@ pub fn documents(text: &str) -> Result<Vec<Value>, serde_saphyr::Error> {
 
 /// The first file whose path below the chart's directory is wanted.
 pub fn file(archive: impl Read, is_wanted: impl Fn(&str) -> bool) -> Option<Vec<u8>> {
+    find(archive, |path, content| {
+        is_wanted(path).then(|| content.to_vec())
+    })
+}
+
+/// The first result for a file's path below the chart's directory, and its content.
+pub fn find<T>(archive: impl Read, examine: impl Fn(&str, &[u8]) -> Option<T>) -> Option<T> {
     let mut archive = tar::Archive::new(GzDecoder::new(archive).take(MAX_UNPACKED_BYTES));
-    let entry = archive.entries().ok()?.map_while(Result::ok).find(|it| {
-        let path = String::from_utf8_lossy(&it.path_bytes()).into_owned();
-        let inner = path.trim_start_matches("./").split_once('/');
-        inner.is_some_and(|(_, it)| is_wanted(it))
-    })?;
-    let mut content = Vec::new();
-    let read = entry
-        .take(MAX_MESSAGE_BYTES as u64)
-        .read_to_end(&mut content);
-    read.ok().map(|_| content)
+    archive
+        .entries()
+        .ok()?
+        .map_while(Result::ok)
+        .find_map(|entry| {
+            let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+            let mut content = Vec::new();
+            entry
+                .take(MAX_MESSAGE_BYTES as u64)
+                .read_to_end(&mut content)
+                .ok()?;
+            examine(path.trim_start_matches("./").split_once('/')?.1, &content)
+        })
 }
 
 /// The values in effect for the chart, and for each of its enabled subcharts with the key that holds them.

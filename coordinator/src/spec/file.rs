@@ -5,7 +5,7 @@ mod forms;
 mod tests;
 
 use quorate_planner::model::Distribution;
-use quorate_proto::kubeadm::security::Security;
+use quorate_proto::kubeadm::security::{PodSecurity, Security};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -100,6 +100,7 @@ pub struct Addon {
     #[serde(deserialize_with = "forms::one_or_list")]
     pub values_files: Vec<String>,
     pub wait: Option<bool>,
+    pub pod_security: Option<PodSecurity>,
     /// It was written as a path alone.
     #[serde(skip)]
     pub plain: bool,

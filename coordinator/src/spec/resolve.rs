@@ -19,10 +19,11 @@ use super::maintenance::{self, Maintenance};
 use super::rollout::{self, Rollout};
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
-use super::{FieldError, addon_subnets, address, dead_nodes, orphans, probes};
+use super::{FieldError, addon_security, addon_subnets, address, dead_nodes, orphans, probes};
 use quorate_planner::model::{DeadNodeSettings, Distribution, IndexedVec, Keyed};
 use quorate_proto::check::is_ignored;
 use quorate_proto::kubeadm::security;
+use quorate_proto::kubeadm::security::PodSecurity;
 use quorate_proto::v1::{
     self, AptSource, CheckName, ClusterConfig, Code, ContainerdConfig, Manifest, NetworkAccess,
     NodeConfig, Problem,
@@ -320,6 +321,13 @@ impl Resolver<'_> {
             let nodes = Vec::from_iter(nodes.iter().map(|it| &it.config));
             let differing = addon_subnets::warnings(&manifests, &cluster.pod_subnet, &nodes);
             self.findings.warnings.extend(differing);
+            let level = self
+                .file
+                .security
+                .map_or(PodSecurity::Privileged, |section| section.pod_security);
+            self.findings
+                .warnings
+                .extend(addon_security::warnings(&manifests, level));
         }
         let prove_within = self.file.load_balancer.prove_within.as_deref();
         Spec {

@@ -1,6 +1,7 @@
 //! Faults under which no view may call the cluster healthy. Each step can also run alone.
 
 mod at_rest;
+mod put_back;
 mod trial;
 mod views;
 

@@ -108,6 +108,8 @@ pub enum Effect<'a> {
     StartPods(&'a [String]),
     ProbeFromPod,
     MendFindings(&'a Repair),
+    ListDeleted,
+    CreateDeleted(&'a PutBack),
     Defragment,
     RequestKubeletCertificate,
     RenewKubeletCertificate,
@@ -398,6 +400,14 @@ impl<X> Model<X> {
             }
             Effect::ProbeFromPod => {
                 run.result.network_probed.get_or_insert_default().from_pod = true
+            }
+            Effect::ListDeleted => run.result.inventory = node.wear.inventory.clone().map(Box::new),
+            Effect::CreateDeleted(order) => {
+                let missing = &mut node.wear.inventory.get_or_insert_default().missing;
+                missing.retain(|object| {
+                    !order.objects.contains(&object.name)
+                        && order.nodes.iter().all(|target| target.name != object.of)
+                });
             }
             Effect::MendFindings(order) => node.wear.findings.retain(|it| it.cure != order.cure),
             Effect::Defragment => (node.wear.fragmented, node.wear.full) = (false, false),

@@ -125,6 +125,7 @@ impl<X> Model<X> {
             kubelet_healthy: node.kubeadm.kubelet.as_ref()?.enabled,
             api_ready,
             nodes_known: api_ready,
+            inventory: node.wear.inventory.clone(),
             secrets_in_clear: crate::rotation::has_secrets_in_clear(node),
             ..KubeView::default()
         };

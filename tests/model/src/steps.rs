@@ -310,6 +310,8 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         ]),
 
         // Other objects in the Kubernetes API
+        Action::ListMissing(_) => api(steps![ListDeleted]),
+        Action::ApplyManifests(v1::ApplyManifests { put_back: Some(wanted), .. }) => api(steps![CreateDeleted(wanted)]),
         Action::ApplyManifests(it) => api(steps![Mark(|m| &mut m.manifests, &it.digest)]),
         Action::UploadConfig(_) => api(steps![UploadConfig]),
         Action::SpreadDns(_) => api(steps![SpreadDns]),

@@ -11,6 +11,8 @@ pub struct Wear {
     pub kubelet_expired: bool,
     /// What its checks find besides.
     pub findings: Vec<Finding>,
+    /// The deleted objects that this control plane knows of. `None`: it keeps no inventory.
+    pub inventory: Option<Inventory>,
     /// The operating system has updates, and whether they need a reboot.
     pub updates: Option<bool>,
     /// The boot that has to end for the installed updates to take effect.

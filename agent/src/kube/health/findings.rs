@@ -169,7 +169,7 @@ async fn check_addons(api: &mut Api, addons: &[Workload]) -> Result<Verdict, Pro
         let verdict = assess(api, addon).await?.unwrap_or_else(|| {
             let problem = Problem::new(Code::AddonMissing, format!("{addon} does not exist"))
                 .because("it was deleted, or its manifest was rejected")
-                .next("apply its manifest with kubectl, or remove it from kubernetes.addons");
+                .next("quorate repair Addons; or remove it from kubernetes.addons");
             (Severity::Fatal, problem)
         });
         if verdict.0 == Severity::Fatal {
@@ -290,6 +290,7 @@ mod tests {
             name: "cni".to_owned(),
             applied: true,
             workloads: vec![addon.clone()],
+            ..Default::default()
         };
         workload::record_addons(&mut client, &[applied])
             .await

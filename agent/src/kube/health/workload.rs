@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -329,12 +330,15 @@ pub fn explain(pod: &PodHealth, failure: &PodFailure, lines: &[String]) -> Probl
         .next(next)
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Addon {
     pub name: String,
     /// The API server has accepted all of it.
     pub applied: bool,
     pub workloads: Vec<Workload>,
+    /// The API paths of its lasting objects by name, once it has rolled out.
+    #[serde(default)]
+    pub objects: BTreeMap<String, String>,
 }
 
 /// Records in the cluster which workloads the add-ons have.
@@ -365,9 +369,9 @@ pub async fn recorded_addons(api: &mut Api) -> Result<Option<Vec<Addon>>, Proble
     let addons = addons.filter(|it| it.iter().flat_map(|it| &it.workloads).eq(&workloads));
     Ok(Some(addons.unwrap_or_else(|| {
         vec![Addon {
-            name: String::new(),
             applied: true,
             workloads,
+            ..Addon::default()
         }]
     })))
 }

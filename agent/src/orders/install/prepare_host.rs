@@ -2,9 +2,11 @@
 //! services and module blacklists override them at boot. This also updates nodes that an earlier release installed.
 
 use crate::context::{Artifacts, Context, Progress};
-use crate::host::{files, kernel, swap};
-use crate::kubeadm::layout::KUBELET_FLAGS;
+use crate::host::{files, flags, kernel, machine, swap};
+use crate::kubeadm::kubelet;
+use crate::kubeadm::layout::{KUBELET_FLAGS, Layout};
 use crate::paths::Paths;
+use crate::state::markers;
 use quorate_proto::v1::{ArtifactRef, Code, Problem};
 use serde_json::Value;
 use std::path::PathBuf;
@@ -17,8 +19,11 @@ const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
 const LIMIT: Duration = Duration::from_secs(90);
 
 pub async fn prepare_host(paths: Paths) -> Result<(), Problem> {
+    let is_member = markers::load(&paths).is_ok_and(|markers| !markers.cluster_id.is_empty());
+    let name = kubelet::node_name(&Layout::of(&paths)).filter(|_| is_member);
+    let named = name.map_or(Ok(()), |name| keep_node_name(&paths, &name));
     if !kernel::was_prepared(&paths) {
-        return Ok(());
+        return named;
     }
     let context = Context {
         paths,
@@ -29,7 +34,30 @@ pub async fn prepare_host(paths: Paths) -> Result<(), Problem> {
         deadline: Instant::now() + LIMIT,
     };
     // A module that cannot be loaded must not keep the sysctls from being set. `quorate check` reports it.
-    prepare(&context, &["all".to_owned()]).await
+    prepare(&context, &["all".to_owned()]).await.and(named)
+}
+
+/// kubeadm gives the kubelet its name only if that differs from the host name at the join. This adds the same flag once the host name has
+/// changed, because the kubelet's certificate is valid for the old one only. systemd reads the file again for the kubelet itself.
+fn keep_node_name(paths: &Paths, name: &str) -> Result<(), Problem> {
+    const FLAG: &str = "--hostname-override";
+    const START: &str = "KUBELET_KUBEADM_ARGS=\"";
+    let texts = KUBELET_FLAGS.map(|file| files::read_text(&paths.at(file)).unwrap_or_default());
+    let is_named = texts
+        .iter()
+        .any(|text| flags::value(text, &[FLAG]).is_some());
+    if is_named || machine::hostname(paths).eq_ignore_ascii_case(name) || !texts[0].contains(START)
+    {
+        return Ok(());
+    }
+    let file = paths.at(KUBELET_FLAGS[0]);
+    files::write_like(
+        &file,
+        &file,
+        texts[0]
+            .replace(START, &format!("{START}{FLAG}={name} "))
+            .as_bytes(),
+    )
 }
 
 /// From then on, this also runs before each start of the kubelet.
@@ -159,6 +187,22 @@ mod tests {
         .unwrap();
         assert_eq!(lost(), "");
         assert!(!swap::starts_at_boot(&paths));
+    }
+
+    #[test]
+    fn the_kubelet_keeps_its_name_when_the_host_is_renamed() {
+        let (_root, paths) = temp_paths();
+        write_at(&paths, KUBELET_FLAGS[0], "KUBELET_KUBEADM_ARGS=\"--v=2\"");
+        for (host, added) in [
+            ("W1", ""),
+            ("new", "--hostname-override=w1 "),
+            ("newer", "--hostname-override=w1 "),
+        ] {
+            write_at(&paths, "/proc/sys/kernel/hostname", host);
+            keep_node_name(&paths, "w1").unwrap();
+            let text = files::read_text(&paths.at(KUBELET_FLAGS[0])).unwrap();
+            assert_eq!(text, format!("KUBELET_KUBEADM_ARGS=\"{added}--v=2\""));
+        }
     }
 
     #[test]

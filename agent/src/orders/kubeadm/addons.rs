@@ -1,25 +1,27 @@
 //! Applies the add-ons, and waits until their workloads have rolled out and the cluster DNS resolves a Service.
 
 mod helm;
+mod objects;
+mod pod_security;
 pub mod rollouts;
 
 use crate::context::{Context, Done, Outcome};
-use crate::json::array;
 use crate::kube::api::{Api, cached};
 use crate::kube::health::dns::{self, Resolution};
 use crate::kube::health::findings::{lacks_network, no_network};
 use crate::kube::health::pod::{PodHealth, State};
 use crate::kube::health::quote;
 use crate::kube::health::workload::{self, Addon, Controller, Workload};
+use crate::kube::inventory;
 use crate::kube::kubectl::kubectl;
 use crate::kube::objects::nodes::NODES;
-use crate::kube::types::{Node, Pod};
+use crate::kube::types::{Node, Object, Pod};
 use crate::kubeadm::{crash_loop, flannel, ownership};
 use crate::state::markers;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{ApplyManifests, Code, Manifest, Problem};
 use rollouts::{Failures, WorkloadStatus};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(500);
@@ -31,6 +33,7 @@ const OPERATOR_GRACE: Duration = Duration::from_secs(45);
 const ROUTING_GRACE: Duration = Duration::from_secs(20);
 /// How long the cluster DNS may fail continuously while its pods run and nothing else is starting.
 const DNS_GRACE: Duration = Duration::from_secs(120);
+const REFUSAL_GRACE: Duration = Duration::from_secs(5);
 /// kubectl errors that go away once another add-on has started.
 const TRANSIENT_ERRORS: [&str; 5] = [
     "no matches for kind",
@@ -74,47 +77,188 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
         let known = earlier.iter().find(|it| it.name == manifest.name).cloned();
         known.unwrap_or(Addon {
             name: manifest.name.clone(),
-            applied: false,
-            workloads: Vec::new(),
+            ..Addon::default()
         })
     };
     let mut records = Vec::from_iter(action.manifests.iter().map(record));
     let pins_flannel = !flannel::runs_without_variable(&mut api).await?;
-    let pinned = action.manifests.iter().cloned().map(|mut it| {
-        if pins_flannel {
-            it.yaml = flannel::in_manifest(&it.yaml);
-        }
-        it
-    });
-    let (manifests, mut done) = (Vec::from_iter(pinned), 0);
-    for stage in manifests.split_inclusive(|it| it.wait) {
+    let (mut manifests, mut done) = (pinned(&action.manifests, pins_flannel), 0);
+    pod_security::label_namespaces(&mut api, &manifests, true).await?;
+    for stage in manifests.split_inclusive_mut(ends_stage) {
         let range = done..done + stage.len();
         done = range.end;
-        for (manifest, record) in stage.iter().zip(&mut records[range.clone()]) {
-            record.workloads = match &manifest.chart {
-                Some(chart) => {
-                    helm::install(context, &mut api, action, &manifest.name, chart).await?
+        let (mut contents, mut workloads) = (Vec::new(), Vec::new());
+        for (manifest, record) in stage.iter_mut().zip(&mut records[range.clone()]) {
+            if let Some(chart) = &manifest.chart {
+                helm::install(context, &mut api, action, &manifest.name, chart).await?;
+            }
+            let all = objects_in(context, action, manifest, pins_flannel, true).await?;
+            record.workloads = all.iter().filter_map(Workload::from_object).collect();
+            if manifest.chart.is_some() {
+                // Helm does not run for a release that is up to date.
+                manifest.yaml =
+                    deleted(context, &mut api, action, manifest, record, pins_flannel).await?;
+                if pins_flannel {
+                    flannel::in_release(&mut api, &record.workloads).await?;
                 }
-                None => parse(std::slice::from_ref(manifest))?.1,
-            };
-            if manifest.chart.is_some() && pins_flannel {
-                flannel::in_release(&mut api, &record.workloads).await?;
+            }
+            if !manifest.pod_security.is_empty() {
+                pod_security::wake(&mut api, &record.workloads, &manifest.pod_security).await?;
             }
             record.applied = true;
+            workloads.extend_from_slice(&record.workloads);
+            contents.push(all);
         }
         workload::record_addons(&mut api, &records).await?;
-        let workloads = records[range]
-            .iter()
-            .flat_map(|it| it.workloads.clone())
-            .collect();
         roll_out(
             context,
             action,
-            &parse(stage)?.0,
+            &parse(stage)?,
             workloads,
             done == records.len(),
         )
         .await?;
+        for (all, record) in contents.iter().zip(&mut records[range]) {
+            record.objects = objects::present(&mut api, all).await?;
+        }
+        workload::record_addons(&mut api, &records).await?;
+    }
+    Ok(())
+}
+
+fn ends_stage(manifest: &Manifest) -> bool {
+    manifest.wait
+}
+
+fn pinned(manifests: &[Manifest], pins_flannel: bool) -> Vec<Manifest> {
+    let mut all = manifests.to_vec();
+    for manifest in all.iter_mut().filter(|_| pins_flannel) {
+        manifest.yaml = flannel::in_manifest(&manifest.yaml);
+    }
+    all
+}
+
+async fn objects_in(
+    context: &Context,
+    action: &ApplyManifests,
+    manifest: &Manifest,
+    pins_flannel: bool,
+    with_crds: bool,
+) -> Result<Vec<Value>, Problem> {
+    let Some(chart) = &manifest.chart else {
+        return Ok(objects::read(&manifest.yaml));
+    };
+    helm::objects(
+        context,
+        action,
+        &manifest.name,
+        chart,
+        pins_flannel,
+        with_crds,
+    )
+    .await
+}
+
+/// A manifest of the add-on's deleted objects. Only the record tells which of a chart's CRDs belong to subcharts that are enabled.
+async fn deleted(
+    context: &Context,
+    api: &mut Api,
+    action: &ApplyManifests,
+    manifest: &Manifest,
+    record: &Addon,
+    pins_flannel: bool,
+) -> Result<String, Problem> {
+    let all = objects_in(
+        context,
+        action,
+        manifest,
+        pins_flannel,
+        !record.objects.is_empty(),
+    )
+    .await?;
+    objects::deleted(api, all, &record.objects).await
+}
+
+/// Applies the deleted objects of the add-ons that have one of these `names`, and waits for the named workloads, also for kubeadm's.
+pub async fn put_back(
+    context: &Context,
+    action: &ApplyManifests,
+    names: &[String],
+) -> Result<(), Problem> {
+    let mut api = Api::new(&context.paths)?;
+    let mut records = workload::recorded_addons(&mut api)
+        .await?
+        .unwrap_or_default();
+    let mut workloads = vec![Workload::kube_proxy(), Workload::coredns()];
+    workloads.extend(records.iter().flat_map(|record| record.workloads.clone()));
+    records.retain(|record| {
+        inventory::objects_of(record)
+            .keys()
+            .any(|name| names.contains(name))
+    });
+    if !records.is_empty() {
+        pod_security::label_namespaces(&mut api, &action.manifests, false).await?;
+    }
+    let pins_flannel = !flannel::runs_without_variable(&mut api).await?;
+    let mut files = Vec::new();
+    for manifest in pinned(&action.manifests, pins_flannel) {
+        let Some(record) = records
+            .iter()
+            .find(|record| record.name == manifest.name || record.name.is_empty())
+        else {
+            continue;
+        };
+        // A release is lost with its namespace.
+        if let Some(chart) = &manifest.chart
+            && helm::revisions(&mut api, &manifest.name, &chart.namespace)
+                .await?
+                .is_empty()
+        {
+            helm::install(context, &mut api, action, &manifest.name, chart).await?;
+            if pins_flannel {
+                flannel::in_release(&mut api, &record.workloads).await?;
+            }
+        }
+        let yaml = deleted(context, &mut api, action, &manifest, record, pins_flannel).await?;
+        files.push(Manifest { yaml, ..manifest });
+    }
+    let (new, old): (Vec<_>, Vec<_>) = workloads
+        .into_iter()
+        .partition(|workload| names.contains(&workload.to_string()));
+    roll_out(context, action, &parse(&files)?, new, false).await?;
+    for workload in &old {
+        renew_tokens(context, &mut api, workload, names).await?;
+    }
+    Ok(())
+}
+
+/// Rolls a workload whose ServiceAccount was put back. Its pods have tokens of the deleted one, which the API server refuses.
+async fn renew_tokens(
+    context: &Context,
+    api: &mut Api,
+    workload: &Workload,
+    names: &[String],
+) -> Result<(), Problem> {
+    let (path, namespace) = (workload.path(), &workload.namespace);
+    let object: Value = api.get_or_empty(&path).await?;
+    let name = object["spec"]["template"]["spec"]["serviceAccountName"]
+        .as_str()
+        .unwrap_or_default();
+    if names.contains(&format!("ServiceAccount {namespace}/{name}")) {
+        let account: Object = api
+            .get_or_empty(&format!(
+                "/api/v1/namespaces/{namespace}/serviceaccounts/{name}"
+            ))
+            .await?;
+        let annotations = json!({"quorate.dev/service-account": account.metadata.uid});
+        api.merge(
+            &path,
+            &json!({"spec": {"template": {"metadata": {"annotations": annotations}}}}),
+        )
+        .await?;
+        context.say(format!(
+            "replacing the pods of {workload}, whose tokens are no longer valid"
+        ));
     }
     Ok(())
 }
@@ -144,6 +288,7 @@ async fn roll_out(
         rolled_out: None,
         pod_responds_since: None,
         dns_failing_since: None,
+        refused_since: None,
     };
     let mut deferred = apply(context, files).await?;
     let seen = rollouts::read_workloads(&mut wait.api, &wait.workloads).await?;
@@ -187,26 +332,21 @@ async fn roll_out(
     }
 }
 
-/// Returns the files that contain objects, and the workloads in them.
-fn parse(manifests: &[Manifest]) -> Result<(Vec<&Manifest>, Vec<Workload>), Problem> {
-    let (mut files, mut workloads) = (Vec::new(), Vec::new());
+/// Returns the files that contain objects.
+fn parse(manifests: &[Manifest]) -> Result<Vec<&Manifest>, Problem> {
+    let mut files = Vec::new();
     for manifest in manifests {
         let documents: Vec<Value> =
             serde_saphyr::from_multiple(&manifest.yaml).map_err(|error| {
                 Problem::new(Code::ManifestsRefused, crate::json::yaml_error(&error))
                     .at(&manifest.name)
             })?;
-        let objects = documents
+        let has_objects = documents
             .iter()
-            .flat_map(|document| match document["items"].is_array() {
-                true => array(&document["items"]),
-                false => std::slice::from_ref(document),
-            });
-        let objects: Vec<&Value> = objects.filter(|it| !it.is_null()).collect();
-        files.extend((!objects.is_empty()).then_some(manifest));
-        workloads.extend(objects.into_iter().filter_map(Workload::from_object));
+            .any(|document| !document.is_null() && document["items"] != json!([]));
+        files.extend(has_objects.then_some(manifest));
     }
-    Ok((files, workloads))
+    Ok(files)
 }
 
 /// The files to apply again, and the reason why the first of them was rejected.
@@ -273,6 +413,8 @@ struct AddonWaiter<'a> {
     pod_responds_since: Option<Instant>,
     /// When DNS started to fail continuously with nothing left to start.
     dns_failing_since: Option<Instant>,
+    /// When Pod Security first refused a pod.
+    refused_since: Option<Instant>,
 }
 
 impl AddonWaiter<'_> {
@@ -302,6 +444,18 @@ impl AddonWaiter<'_> {
             if awaited && !rollout.is_complete() {
                 if self.addons.contains(workload) {
                     self.rolled_out = None;
+                    if rollout.desired > 0
+                        && rollout.pods.iter().all(PodHealth::is_ready)
+                        && let Some(refusal) = pod_security::refusal(&mut self.api, workload).await
+                    {
+                        // The add-on may still label its namespace itself.
+                        let since = self.refused_since.get_or_insert_with(Instant::now);
+                        return if since.elapsed() < REFUSAL_GRACE {
+                            Ok(Some(refusal))
+                        } else {
+                            Err(refusal)
+                        };
+                    }
                 } else if applying {
                     continue;
                 }

@@ -6,6 +6,7 @@ mod evicted;
 pub mod labels;
 pub mod object;
 pub mod out_of_service;
+pub mod recreate;
 pub mod restart;
 #[cfg(test)]
 mod tests;

@@ -20,14 +20,11 @@ const REVISION: &str = "quorate.dev/config-revision";
 
 pub async fn run(context: &Context, action: &UploadConfig) -> Done {
     ownership::require(context)?;
-    let mut cluster = context.cluster()?.clone();
-    let changes = Changes::between(&action.previous_documents, &cluster.kubeadm_documents)?;
-    // After `kubeadm upgrade` the cluster runs a newer version than the cluster file names.
-    let stored = Api::new(&context.paths)?.get(kubeadm_config::PATH).await?;
-    if let Some(version) = stored.as_ref().and_then(running_version) {
-        cluster.version = version;
-    }
-    let config = Config::build(&cluster, context.node()?)?;
+    let changes = Changes::between(
+        &action.previous_documents,
+        &context.cluster()?.kubeadm_documents,
+    )?;
+    let config = running_config(context).await?;
     if changes.cluster {
         phase(context, &["upload-config", "kubeadm"], &config.for_init()).await?;
     }
@@ -41,6 +38,16 @@ pub async fn run(context: &Context, action: &UploadConfig) -> Done {
         update_kube_proxy(context, &config.for_init(), &action.previous_documents).await?;
     }
     Ok(Outcome::done())
+}
+
+/// With the version that the cluster runs, which differs from the cluster file's before an update and after `kubeadm upgrade`.
+pub async fn running_config(context: &Context) -> Result<Config, Problem> {
+    let mut cluster = context.cluster()?.clone();
+    let stored = Api::new(&context.paths)?.get(kubeadm_config::PATH).await?;
+    if let Some(version) = stored.as_ref().and_then(running_version) {
+        cluster.version = version;
+    }
+    Config::build(&cluster, context.node()?)
 }
 
 /// Installs CoreDNS, or changes its image, which is all that the documents decide about it. kubeadm's phase would replace the whole

@@ -6,12 +6,12 @@ use crate::host::files;
 use crate::kube::api::Api;
 use crate::kube::types::Object;
 use crate::kubeadm::layout::Layout;
-use crate::kubeadm::security::EXEMPT_NAMESPACE;
-use quorate_proto::kubeadm::security::{self, PodSecurity};
+use quorate_proto::kubeadm::security::{
+    self, ENFORCE_LABEL as LABEL, EXEMPT_NAMESPACE, PodSecurity,
+};
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use serde_json::json;
 
-const LABEL: &str = "pod-security.kubernetes.io/enforce";
 const NAMESPACES: &str = "/api/v1/namespaces";
 
 pub async fn check(context: &Context, api: &mut Api) -> Result<Option<Finding>, Problem> {

@@ -44,6 +44,8 @@ pub enum Capability {
     NetworkAccess,
     /// Installs charts, and waits between add-ons.
     StagedAddons,
+    /// Label the namespaces of an add-on with its Pod Security level.
+    AddonSecurity,
     Adoption,
     /// Changes only the image of a control plane's etcd.
     UpdateEtcd,

@@ -3,8 +3,8 @@
 use super::{Operation, Planned};
 use crate::health::{self, reachable};
 use crate::model::{
-    Advance, Decision, DesiredNode, Inputs, NodeCure, NodeName, Outcome, Repair, RepairPart, Step,
-    StepKind, WaitReason,
+    Advance, ChangeKind, Decision, DesiredNode, Inputs, NodeCure, NodeName, Outcome, Repair,
+    RepairPart, Step, StepKind, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Backend, Batch, NodeState, Rollout};
@@ -16,6 +16,16 @@ const KUBELETS_AT_ONCE: usize = 10;
 
 impl Operation for Repair {
     fn next(&self, cx: Inputs<'_>) -> Decision {
+        if let Some(put_back) = self.due_put_back() {
+            let node = put_back.via.clone();
+            return if cx.facts.is_running(StepKind::Repair, &node) {
+                Decision::wait([WaitReason::StepRunning(node)])
+            } else if !cx.facts.node(&node).connected {
+                Decision::wait([WaitReason::Offline(node)])
+            } else {
+                rollout::attempt(cx, vec![Step::Repair { node, signer: None }])
+            };
+        }
         match self.parts.first() {
             Some(part) => rollout::next(part, cx),
             None => Decision::default().advance_if_idle(Advance::Complete),
@@ -24,6 +34,15 @@ impl Operation for Repair {
 
     fn is_exclusive(&self) -> bool {
         false
+    }
+
+    /// The rest of an apply may need the objects.
+    fn allows_step(&self, cx: Inputs<'_>, step: &Step) -> bool {
+        !self.before_apply || step.is_allowed_at_rest(cx.desired.distribution)
+    }
+
+    fn change_blocker(&self, kind: ChangeKind) -> Option<WaitReason> {
+        (self.before_apply && kind == ChangeKind::Join).then_some(WaitReason::UpdateInProgress)
     }
 
     fn report(

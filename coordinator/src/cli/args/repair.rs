@@ -11,6 +11,9 @@ pub struct RepairArgs {
     /// Repair only this node; repeat for several
     #[arg(long, value_name = "NAME")]
     pub node: Vec<String>,
+    /// Rebuild this node's etcd member from the others, whatever the checks find
+    #[arg(long, value_name = "NODE", conflicts_with_all = ["checks", "node"])]
+    pub rebuild_member: Option<String>,
     #[command(flatten)]
     pub cluster: ClusterArgs,
     #[command(flatten)]

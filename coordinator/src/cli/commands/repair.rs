@@ -7,7 +7,7 @@ use crate::cli::connect::{LONG, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::text::clean;
-use quorate_proto::v1::{ApplyResponse, RepairRequest};
+use quorate_proto::v1::{ApplyResponse, CheckName, RepairRequest};
 
 /// Exits with 3 if only findings without a cure remain.
 pub async fn run(session: &Session<'_>, args: RepairArgs) -> Outcome<Exit> {
@@ -16,8 +16,14 @@ pub async fn run(session: &Session<'_>, args: RepairArgs) -> Outcome<Exit> {
         cluster: resolve_cluster(&context, &client, args.cluster.cluster).await?,
         checks: args.checks,
         nodes: args.node,
-        confirmed: Vec::new(),
+        ..RepairRequest::default()
     };
+    if let Some(node) = args.rebuild_member {
+        // An older coordinator ignores the field, and must not cure everything instead.
+        (request.checks, request.nodes) =
+            (vec![CheckName::EtcdMember.to_string()], vec![node.clone()]);
+        request.rebuild_member = node;
+    }
     let mut change = Change::new(session.streams, &context, &client, &args.plan.change);
     // The coordinator may be running a cure by itself.
     let plan = loop {

@@ -241,7 +241,7 @@ async fn cure(
         cures.insert((cure, node), Vec::new());
     }
     let seen = (&view.facts, &*view.desired);
-    repair::admit::start(admission, record, view.stored, &cures, seen)
+    repair::admit::start(admission, record, view.stored, &cures, seen, None)
         .await
         .map(drop)
 }

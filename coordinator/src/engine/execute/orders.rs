@@ -163,6 +163,19 @@ impl<'a> OrderBuilder<'a> {
         maintenance.is_some_and(|it| it.action == action)
     }
 
+    fn addons(&self, via: &NodeName, digest: String, put_back: Option<PutBack>) -> Option<Action> {
+        let (spec, nodes) = (&self.record.spec, self.desired.nodes.iter());
+        Some(Action::ApplyManifests(ApplyManifests {
+            digest,
+            manifests: spec.manifests.clone(),
+            helm: self.helm(spec.node(&via.0)?),
+            wait_seconds: MANIFEST_WAIT_SECONDS,
+            withheld: String::new(),
+            nodes: nodes.filter(|node| node.runs_workloads()).count() as u32,
+            put_back,
+        }))
+    }
+
     fn step_action(&self, step: &Step) -> Option<Action> {
         let spec = &self.record.spec;
         let name = |node: &NodeName| node.0.clone();
@@ -227,18 +240,7 @@ impl<'a> OrderBuilder<'a> {
                 digest: digest(node),
             }),
             Step::UpgradeAgent { node } => self.upgrade_agent(spec.node(&node.0)?)?,
-            Step::ApplyManifests { via } => Action::ApplyManifests(ApplyManifests {
-                digest: desired.manifests.clone()?.0,
-                manifests: spec.manifests.clone(),
-                helm: self.helm(spec.node(&via.0)?),
-                wait_seconds: MANIFEST_WAIT_SECONDS,
-                withheld: String::new(),
-                nodes: desired
-                    .nodes
-                    .iter()
-                    .filter(|it| it.runs_workloads())
-                    .count() as u32,
-            }),
+            Step::ApplyManifests { via } => self.addons(via, desired.manifests.clone()?.0, None)?,
             Step::UploadConfig { .. } => Action::UploadConfig(UploadConfig {
                 previous_documents: self.record.uploaded_documents.clone()?,
             }),
@@ -311,11 +313,22 @@ impl<'a> OrderBuilder<'a> {
                 download_only: false,
             }),
             Step::Repair { node, signer } => {
-                let part = self
-                    .record
-                    .active
-                    .repair()
-                    .and_then(|repair| repair.parts.first());
+                let repair = self.record.active.repair();
+                if let Some(due) = repair
+                    .and_then(|repair| repair.due_put_back())
+                    .filter(|_| signer.is_none())
+                {
+                    let nodes = due
+                        .nodes
+                        .iter()
+                        .filter_map(|name| Some(spec.node(&name.0)?.config.clone()));
+                    let put_back = PutBack {
+                        objects: due.objects.clone(),
+                        nodes: nodes.collect(),
+                    };
+                    return self.addons(node, String::new(), Some(put_back));
+                }
+                let part = repair.and_then(|repair| repair.parts.first());
                 // Only a kubelet's renewal has a signer. It also runs beside other operations, and needs no findings.
                 let (cure, checks) = match signer {
                     Some(_) => (Cure::RenewKubeletCertificates, Vec::new()),

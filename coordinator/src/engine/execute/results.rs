@@ -299,7 +299,7 @@ fn succeeded(
             let line = format!("saved the snapshot {} before the update", order.snapshot);
             cx.log(view, subject, &line);
         }
-        (_, Some(Action::ApplyManifests(order))) => {
+        (StepKind::ApplyManifests, Some(Action::ApplyManifests(order))) => {
             changes.record_mut(view).applied_addons = Some(order.digest.clone())
         }
         (_, Some(Action::RestartKubeProxy(order))) => {

@@ -1,11 +1,14 @@
 //! The health of DNS, kube-proxy, the add-ons and the controllers, as the control planes report it. No decision depends
 //! on it, so a component that is down never blocks the operation that would repair it.
 
+use super::missing;
 use super::pace::FRESH_AT_REST_MS;
 use crate::engine::agents::AgentState;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::model::Time;
-use quorate_proto::v1::{Category, CheckLine, CheckName, Finding, KubeView, Manifest, Severity};
+use quorate_proto::v1::{
+    Category, CheckLine, CheckName, Finding, Inventory, KubeView, Manifest, MissingObject, Severity,
+};
 use std::collections::BTreeMap;
 
 pub fn line(category: Category, node: &str, finding: Finding) -> CheckLine {
@@ -42,7 +45,31 @@ pub fn lines(
     let of_cluster = of_cluster
         .into_iter()
         .map(|it| line(Category::Cluster, &record.name, it.clone()));
-    of_cluster.chain(of_nodes).collect()
+    let mut lines = Vec::from_iter(of_cluster.chain(of_nodes));
+    missing::overlay(&record.spec, deleted(record, agents, now), &mut lines);
+    lines
+}
+
+/// By control plane.
+pub fn inventories<'a>(
+    record: &'a ClusterRecord,
+    agents: &'a BTreeMap<String, AgentState>,
+    now: Time,
+) -> impl Iterator<Item = (&'a str, &'a Inventory)> {
+    views(record, agents, now).filter_map(|(node, view)| Some((node, view.inventory.as_ref()?)))
+}
+
+/// The best view counts, because the control plane that has put objects back knows it first.
+fn deleted<'a>(
+    record: &'a ClusterRecord,
+    agents: &'a BTreeMap<String, AgentState>,
+    now: Time,
+) -> &'a [MissingObject] {
+    let known = inventories(record, agents, now).filter(|(_, seen)| seen.known);
+    known
+        .map(|(_, seen)| &seen.missing[..])
+        .min_by_key(|objects| objects.len())
+        .unwrap_or_default()
 }
 
 /// The views of the control planes that have reported recently.
@@ -82,10 +109,15 @@ pub fn addons(
         let best = reported
             .filter(|it| it.name == manifest.name)
             .min_by_key(|it| it.severity());
-        best.cloned().unwrap_or_else(|| Finding {
+        let own = Vec::from_iter(
+            deleted(record, agents, now)
+                .iter()
+                .filter(|object| object.of == manifest.name),
+        );
+        Finding {
             name: manifest.name.clone(),
-            ..Finding::default()
-        })
+            ..missing::finding(&own).or(best.cloned()).unwrap_or_default()
+        }
     };
     record.spec.manifests.iter().map(addon).collect()
 }

@@ -1,6 +1,7 @@
 //! `quorate repair`, and the repairs that the coordinator starts by itself.
 
 pub mod admit;
+pub mod deleted;
 pub mod describe;
 mod select;
 #[cfg(test)]
@@ -29,7 +30,10 @@ impl Operation for Repair {
     }
 
     fn retry_advice(&self) -> Option<&'static str> {
-        Some("fix the cause, then run quorate repair")
+        Some(match self.before_apply {
+            true => "fix the cause, then apply the file again",
+            false => "fix the cause, then run quorate repair",
+        })
     }
 
     async fn advance(
@@ -38,26 +42,31 @@ impl Operation for Repair {
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {
-        if self.parts.len() <= 1 {
+        let is_last = self.parts.len() <= 1 && self.put_back.is_none();
+        if is_last && !self.before_apply {
             return finish_if_complete(cx, view, decision).await;
         }
         if !decision.is_complete() || !view.may_start_steps() {
             return Ok(Effect::Unchanged);
         }
-        let rest = Repair {
-            parts: self.parts[1..].to_vec(),
+        let parts = self.parts.iter().skip(1).cloned().collect();
+        let record = match is_last {
+            true => view.record.idle(),
+            false => view.record.with(ActiveOperation::Repair(Repair {
+                parts,
+                ..self.clone()
+            })),
         };
-        cx.write(
-            view,
-            &view.record.with(ActiveOperation::Repair(rest)),
-            "cure-done",
-        )
-        .await?;
+        cx.write(view, &record, "cure-done").await?;
         Ok(Effect::Changed)
     }
 
     fn after_step(&self, order: &OrderRecord) -> Option<ActiveOperation> {
         let mut updated = self.clone();
+        if let Some(Action::ApplyManifests(applied)) = &order.order.action {
+            updated.put_back.take_if(|_| applied.put_back.is_some())?;
+            return Some(ActiveOperation::Repair(updated));
+        }
         let part = updated.parts.first_mut()?;
         let is_ours = matches!(&order.order.action, Some(Action::Repair(it)) if it.cure.parse() == Ok(cures::wire(part.cure)));
         is_ours.then(|| part.cured.insert(NodeName(order.subject.clone())))?;

@@ -17,7 +17,7 @@ pub fn wire(cure: NodeCure) -> Cure {
     }
 }
 
-/// `None` for a cure that is an operation of its own. `full` says whether etcd has the NOSPACE alarm.
+/// `None` for a cure that is an operation of its own, or that concerns the cluster. `full` says whether etcd has the NOSPACE alarm.
 pub fn on_node(cure: Cure, full: bool) -> Option<NodeCure> {
     Some(match cure {
         Cure::RestoreFiles => NodeCure::RestoreFiles,
@@ -29,6 +29,9 @@ pub fn on_node(cure: Cure, full: bool) -> Option<NodeCure> {
         Cure::RestoreStaticPods => NodeCure::RestoreStaticPods,
         Cure::RestartKubelet => NodeCure::RestartKubelet,
         Cure::GuardEtcd => NodeCure::GuardEtcd,
-        Cure::RenewCertificates | Cure::RebuildMember | Cure::RepairEndpoint => return None,
+        Cure::RenewCertificates
+        | Cure::RebuildMember
+        | Cure::RepairEndpoint
+        | Cure::RestoreObjects => return None,
     })
 }

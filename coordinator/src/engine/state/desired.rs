@@ -198,6 +198,14 @@ pub fn capabilities(spec: &Spec, node: &NodeConfig) -> impl Iterator<Item = Capa
             runs_pods && !node.secondary_address.is_empty(),
         ),
         (Capability::NetworkAccess, has_access),
+        (
+            Capability::AddonSecurity,
+            node.member
+                && spec
+                    .manifests
+                    .iter()
+                    .any(|addon| !addon.pod_security.is_empty()),
+        ),
         (Capability::StagedAddons, stages && node.member),
         (
             Capability::Security,

@@ -4,38 +4,39 @@
 //! revision's own number shows that quorate created it, because Helm copies labels to the revisions of other commands too. Helm refuses
 //! to touch a release with a pending revision, so quorate deletes one of its own that was interrupted.
 
+use super::objects::{namespace, read};
 use crate::context::{Context, malformed};
 use crate::host::files;
 use crate::host::logs::redact;
 use crate::host::tool::Tool;
 use crate::kube::api::{Api, local_endpoint};
-use crate::kube::health::workload::{Controller, Workload};
 use crate::kube::health::{blames_dependency, quote};
 use crate::kube::types::{Metadata, Object};
+use crate::kubeadm::flannel;
 use crate::net::http::authority;
 use crate::orders::install::binaries;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use quorate_proto::helm::Helm;
 use quorate_proto::v1::{ApplyManifests, Chart, Code, Problem};
+use serde_json::{Value, json};
 use std::path::Path;
 
 const DIGEST_LABEL: &str = "quorate.dev/digest";
 const REVISION_LABEL: &str = "quorate.dev/revision";
 /// A label value has at most 63 characters.
 const DIGEST_LENGTH: usize = 32;
+const MAX_MANIFEST_BYTES: usize = 64 * 1024 * 1024;
 const REVISIONS_KEPT: &str = "--history-max=5";
 
-/// Returns the release's workloads.
 pub async fn install(
     context: &Context,
     api: &mut Api,
     action: &ApplyManifests,
     name: &str,
     chart: &Chart,
-) -> Result<Vec<Workload>, Problem> {
-    let mut digest =
-        files::sha256(serde_json::json!(chart).to_string().as_bytes()).unwrap_or_default();
+) -> Result<(), Problem> {
+    let mut digest = files::sha256(json!(chart).to_string().as_bytes()).unwrap_or_default();
     digest.truncate(DIGEST_LENGTH);
     if let Some(revision) = next_revision(context, api, name, &chart.namespace, &digest).await? {
         let labels = format!("{DIGEST_LABEL}={digest},{REVISION_LABEL}={revision}");
@@ -47,7 +48,14 @@ pub async fn install(
         upgraded?;
         context.say(format!("installed the chart {name}"));
     }
-    workloads(api, name, &chart.namespace).await
+    Ok(())
+}
+
+pub async fn revisions(api: &mut Api, name: &str, namespace: &str) -> Result<Vec<Object>, Problem> {
+    api.list(&format!(
+        "/api/v1/namespaces/{namespace}/secrets?labelSelector=owner%3Dhelm%2Cname%3D{name}"
+    ))
+    .await
 }
 
 /// The revision to create, unless the release is up to date. Deletes the newest revision if it is pending and quorate's own.
@@ -59,8 +67,7 @@ async fn next_revision(
     digest: &str,
 ) -> Result<Option<u64>, Problem> {
     let secrets = format!("/api/v1/namespaces/{namespace}/secrets");
-    let path = format!("{secrets}?labelSelector=owner%3Dhelm%2Cname%3D{name}");
-    let list: Vec<Object> = api.list(&path).await?;
+    let list = revisions(api, name, namespace).await?;
     let revision = |it: &&Metadata| it.labels.text("version").parse::<u64>().ok();
     let Some(newest) = list.iter().map(|it| &it.metadata).max_by_key(revision) else {
         return Ok(Some(1));
@@ -90,26 +97,14 @@ async fn upgrade(
     labels: &str,
     folder: &Path,
 ) -> Result<(), Problem> {
-    let artifact = action.helm.as_ref().ok_or_else(|| {
-        Problem::new(Code::ManifestsRefused, "the artifacts have no helm binary")
-            .next("quorate artifacts pull -f FILE")
-    })?;
-    // /run does not allow programs to be executed.
-    let helm = context.paths.state().join("helm");
-    binaries::copy(&context.artifacts.fetch(artifact).await?, &helm)?;
-    let program =
-        || Tool::new(helm.display().to_string()).env("HOME", &folder.display().to_string());
-    let version = Helm::of(&program().args(["version", "--short"]).ok().await?.stdout)?;
+    let program = Program::fetch(context, action, chart, folder).await?;
+    let version = Helm::of(&program.tool(&["version", "--short"]).ok().await?.stdout)?;
     let write = |name: &str, content: &[u8]| {
         let file = folder.join(name);
         files::write_atomic(&file, content, 0o600).map(|()| file.display().to_string())
     };
-    let archive = BASE64_STANDARD
-        .decode(&chart.archive)
-        .map_err(|_| malformed("the chart is not in base64"))?;
-    let (host, port) = local_endpoint(&context.paths)?;
-    let mut tool = program()
-        .args([
+    let mut tool = program
+        .tool(&[
             "upgrade",
             "--install",
             "--create-namespace",
@@ -117,17 +112,8 @@ async fn upgrade(
             REVISIONS_KEPT,
         ])
         .args(version.upgrade_flags().iter().copied())
-        .arg(format!("--namespace={}", chart.namespace))
         .arg(format!("--labels={labels}"))
-        .arg(format!("--timeout={}s", action.wait_seconds))
-        .arg(format!(
-            "--kubeconfig={}",
-            context.paths.kubernetes().join("admin.conf").display()
-        ))
-        .arg(format!(
-            "--kube-apiserver=https://{}",
-            authority(&host, port)
-        ));
+        .arg(format!("--timeout={}s", action.wait_seconds));
     for (at, values) in chart.values.iter().enumerate() {
         tool = tool.arg(format!(
             "--values={}",
@@ -135,7 +121,7 @@ async fn upgrade(
         ));
     }
     let output = tool
-        .args(["--", name, &write("chart.tgz", &archive)?])
+        .args(["--", name, &program.archive])
         .timeout(context.time_left())
         .run()
         .await?;
@@ -159,30 +145,96 @@ async fn upgrade(
     .next("correct the chart or its values, and apply the cluster file again"))
 }
 
-/// Helm labels and annotates every object of a release, in whichever namespace.
-async fn workloads(api: &mut Api, name: &str, namespace: &str) -> Result<Vec<Workload>, Problem> {
-    let mut found = Vec::new();
-    for kind in [
-        Controller::DaemonSet,
-        Controller::Deployment,
-        Controller::StatefulSet,
-    ] {
-        let path = format!(
-            "/apis/apps/v1/{}?labelSelector=app.kubernetes.io%2Fmanaged-by%3DHelm",
-            kind.resource()
-        );
-        for Object { metadata } in api.list(&path).await? {
-            if metadata.annotations.get("meta.helm.sh/release-name") == Some(name)
-                && metadata.annotations.get("meta.helm.sh/release-namespace") == Some(namespace)
-            {
-                let (namespace, name) = (metadata.namespace, metadata.name);
-                found.push(Workload {
-                    kind,
-                    namespace,
-                    name,
-                });
-            }
-        }
+/// The objects of the installed release, with the marks by which Helm knows them as its own.
+pub async fn objects(
+    context: &Context,
+    action: &ApplyManifests,
+    name: &str,
+    chart: &Chart,
+    pins_flannel: bool,
+    with_crds: bool,
+) -> Result<Vec<Value>, Problem> {
+    let program = Program::fetch(
+        context,
+        action,
+        chart,
+        &context.paths.runtime().join("helm"),
+    )
+    .await?;
+    let mut all = match with_crds {
+        true => read(
+            &program
+                .tool(&["show", "crds", &program.archive])
+                .ok()
+                .await?
+                .stdout,
+        ),
+        false => Vec::new(),
+    };
+    let mut yaml = program.tool(&["get", "manifest", name]).ok().await?.stdout;
+    files::remove_tree(Path::new(&program.home))?;
+    if pins_flannel {
+        yaml = flannel::in_manifest(&yaml);
     }
-    Ok(found)
+    for mut object in read(&yaml) {
+        let marks = json!({"metadata": {
+            "namespace": namespace(&object).unwrap_or(&chart.namespace),
+            "labels": {"app.kubernetes.io/managed-by": "Helm"},
+            "annotations": {"meta.helm.sh/release-name": name, "meta.helm.sh/release-namespace": chart.namespace},
+        }});
+        crate::kubeadm::documents::merge(&mut object, &marks);
+        all.push(object);
+    }
+    Ok(all)
+}
+
+/// The helm binary, set up for one chart and this node's API server.
+struct Program {
+    path: String,
+    home: String,
+    archive: String,
+    flags: [String; 3],
+}
+
+impl Program {
+    async fn fetch(
+        context: &Context,
+        action: &ApplyManifests,
+        chart: &Chart,
+        folder: &Path,
+    ) -> Result<Self, Problem> {
+        let artifact = action.helm.as_ref().ok_or_else(|| {
+            Problem::new(Code::ManifestsRefused, "the artifacts have no helm binary")
+                .next("quorate artifacts pull -f FILE")
+        })?;
+        // /run does not allow programs to be executed.
+        let (helm, archive) = (context.paths.state().join("helm"), folder.join("chart.tgz"));
+        binaries::copy(&context.artifacts.fetch(artifact).await?, &helm)?;
+        let content = BASE64_STANDARD
+            .decode(&chart.archive)
+            .map_err(|_| malformed("the chart is not in base64"))?;
+        files::write_atomic(&archive, &content, 0o600)?;
+        let (host, port) = local_endpoint(&context.paths)?;
+        Ok(Program {
+            path: helm.display().to_string(),
+            home: folder.display().to_string(),
+            archive: archive.display().to_string(),
+            flags: [
+                format!("--namespace={}", chart.namespace),
+                format!(
+                    "--kubeconfig={}",
+                    context.paths.kubernetes().join("admin.conf").display()
+                ),
+                format!("--kube-apiserver=https://{}", authority(&host, port)),
+            ],
+        })
+    }
+
+    fn tool<'a>(&self, words: &[&str]) -> Tool<'a> {
+        Tool::new(self.path.clone())
+            .max_stdout(MAX_MANIFEST_BYTES)
+            .env("HOME", &self.home)
+            .args(words.iter().copied())
+            .args(self.flags.clone())
+    }
 }

@@ -73,8 +73,12 @@ items:
 ---
 ";
     let manifests = [file(yaml), file("# nothing yet\n---\n")];
-    let (files, workloads) = parse(&manifests).unwrap();
-    let names: Vec<String> = workloads.iter().map(ToString::to_string).collect();
+    let (files, all) = (parse(&manifests).unwrap(), objects::read(yaml));
+    let names = Vec::from_iter(
+        all.iter()
+            .filter_map(Workload::from_object)
+            .map(|workload| workload.to_string()),
+    );
     assert_eq!(names, ["Deployment default/a", "DaemonSet kube-system/b"]);
     assert_eq!(files.len(), 1);
     assert_eq!(parse(&[file("a: [")]).unwrap_err().r#where, "x.yaml");
@@ -142,6 +146,7 @@ async fn dns_fails_permanently_after_the_grace_period() {
             workloads: vec![Workload::kube_proxy(), Workload::coredns()],
             failures: Failures::default(),
             rolled_out: None,
+            refused_since: None,
             pod_responds_since: None,
             dns_failing_since: Instant::now().checked_sub(failing_for),
         };

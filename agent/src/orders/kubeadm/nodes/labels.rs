@@ -43,6 +43,19 @@ pub fn patch(node: &Node, target: &NodeConfig) -> Option<Value> {
     Some(node.metadata.unless_changed(patch))
 }
 
+/// Whether the Node lacks a label, or a taint that it was never given. Some taints are meant to be removed, as Cilium's is once it runs.
+pub fn are_lacking(node: &Node, target: &NodeConfig) -> bool {
+    let given = last_applied(node).taints;
+    let mut taints = target.taints.iter().map(taint);
+    desired_labels(target)
+        .keys()
+        .any(|key| node.metadata.labels.get(key).is_none())
+        || taints.any(|wanted| {
+            !given.contains(&taint_id(&wanted))
+                && !node.spec.taints.iter().any(|other| other.is_same(&wanted))
+        })
+}
+
 /// The zone of a Node, and the labels and taints that quorate has given it.
 pub fn read(node: &Node) -> NodeConfig {
     let (ours, labels) = (last_applied(node), &node.metadata.labels);

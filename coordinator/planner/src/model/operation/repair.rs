@@ -4,10 +4,34 @@ use crate::model::NodeName;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Repair {
     /// The parts that remain. The first is in progress, and is dropped once its nodes are back in service.
     pub parts: Vec<RepairPart>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub put_back: Option<PutBack>,
+    /// The operation is an apply, which continues when this repair is complete.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub before_apply: bool,
+}
+
+/// The deleted API objects that a control plane has yet to create again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutBack {
+    pub via: NodeName,
+    pub nodes: Vec<NodeName>,
+    pub objects: Vec<String>,
+}
+
+impl Repair {
+    /// Objects return after the cures that the API needs, and before a kubelet restarts and registers a bare Node.
+    pub fn due_put_back(&self) -> Option<&PutBack> {
+        let follows =
+            |part: &RepairPart| matches!(part.cure, NodeCure::RestartKubelet | NodeCure::GuardEtcd);
+        self.put_back
+            .as_ref()
+            .filter(|_| self.parts.iter().all(follows))
+    }
 }
 
 /// One cure. If it interrupts a server, each node has a part of its own.

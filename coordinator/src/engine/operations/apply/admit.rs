@@ -6,7 +6,7 @@ use crate::engine::operations::refusals::{combine_for_file, outdated_plan};
 use crate::engine::state::{ClusterRecord, OperationKind, store_error};
 use crate::spec::storage::{Check, Storage};
 use crate::store::{Key, Kind, Prefix, Transaction};
-use quorate_planner::model::{Balancing, Outcome};
+use quorate_planner::model::{ActiveOperation, Balancing, Outcome};
 use quorate_planner::round;
 use quorate_proto::v1::{ApplyRequest, ApplyResponse, Code, Problem};
 
@@ -68,7 +68,11 @@ pub async fn begin(
                 .audit(admission.caller, "restore-cluster", detail);
     }
     let revision = entry.as_ref().map_or(0, |e| e.value.revision);
-    if proposal.unchanged {
+    let repair = proposal
+        .deleted(admission)
+        .await?
+        .before_apply(&proposal.observation);
+    if proposal.unchanged && repair.is_none() {
         let running = entry.as_ref().map(|e| shared.running_operation(&e.value));
         if let Some(operation) = running.transpose()?.flatten() {
             return Ok(admission::running(operation));
@@ -96,6 +100,9 @@ pub async fn begin(
     let mut record = proposal.record;
     // An operation without a conflict is superseded.
     record.active.clear();
+    if let Some(repair) = repair {
+        record.active.set(ActiveOperation::Repair(repair));
+    }
     let desired = &proposal.observation.desired;
     record.endpoint.balancer_unverified =
         desired.balancing == Balancing::External || desired.virtual_ip.is_some();

@@ -114,8 +114,9 @@ mod tests {
             world.state().nodes.get_mut("n1").expect("n1").report = Some(Arc::new(report));
             let shared = shared_with(&world, &Arc::new(Store::in_memory()), Arc::new(Amd64));
             let request = plan_request(file(1, false) + source);
-            let result =
-                plan(&admission(&Arc::new(shared), "test", |_, _| {}), &request).expect("a plan");
+            let result = plan(&admission(&Arc::new(shared), "test", |_, _| {}), &request)
+                .await
+                .expect("a plan");
             let message = "missing for arm64 (n1): etcd-server; add";
             let warned = result.warnings.iter().any(|it| it.contains(message));
             assert_eq!(warned, expected, "{architecture} {source} {result:?}");

@@ -15,7 +15,10 @@ use quorate_planner::{health, predict, round};
 use quorate_proto::v1::{PlanRequest, PlanResponse, Problem, Severity, ZoneEffect};
 use std::collections::BTreeMap;
 
-pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResponse, Problem> {
+pub async fn plan(
+    admission: &Admission<'_>,
+    request: &PlanRequest,
+) -> Result<PlanResponse, Problem> {
     let shared = admission.shared;
     let proposal = match evaluate(admission, request)? {
         Ok(proposal) => proposal,
@@ -26,6 +29,7 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
             });
         }
     };
+    let deleted = proposal.deleted(admission).await?;
     let record = &proposal.record;
     let Observation { desired, facts, .. } = &proposal.observation;
     let now = proposal.observation.now;
@@ -62,7 +66,12 @@ pub fn plan(admission: &Admission<'_>, request: &PlanRequest) -> Result<PlanResp
                 .to_owned(),
         );
     }
-    let no_work = proposal.unchanged && outcome == Outcome::Settled && !record.awaits_apply();
+    let stages = Vec::from_iter(deleted.stage().into_iter().chain(stages));
+    warnings.extend(deleted.warning);
+    let no_work = deleted.objects.is_empty()
+        && proposal.unchanged
+        && outcome == Outcome::Settled
+        && !record.awaits_apply();
     Ok(PlanResponse {
         cluster: record.name.clone(),
         revision: shared.cluster(&record.name)?.map_or(0, |r| r.revision),

@@ -5,6 +5,7 @@ use crate::engine::observe::{Observation, dual_stack};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::key_holders::KeyHolders;
 use crate::engine::operations::refusals::ineligible_nodes;
+use crate::engine::operations::repair::deleted::Deleted;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired, images, pending_settings, updates};
 use crate::spec::resolve::{self, Examined};
@@ -34,6 +35,23 @@ pub struct Proposal {
     pub warnings: Vec<String>,
     /// The settings that change on a running cluster, and what restarts for them.
     pub changes: Vec<String>,
+}
+
+impl Proposal {
+    /// The objects that the apply first puts back.
+    pub async fn deleted(&self, admission: &Admission<'_>) -> Result<Deleted, Problem> {
+        let stored = admission.shared.cluster(&self.record.name)?;
+        let Some(stored) = stored.filter(|_| !self.restores && self.refusals.is_empty()) else {
+            return Ok(Deleted::default());
+        };
+        // A comparison with a viewer's file would confirm a guess.
+        let next = if viewers::is_viewer(admission.caller) {
+            &stored
+        } else {
+            &self.record
+        };
+        Deleted::find(admission.shared, &stored, &next.spec).await
+    }
 }
 
 pub fn evaluate(

@@ -2,6 +2,7 @@
 
 pub use super::select::{Cures, is_full, suits};
 
+use super::deleted::Deleted;
 use super::select;
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
@@ -9,7 +10,7 @@ use crate::engine::operations::{endpoint_rotation, removal, renewal};
 use crate::engine::state::{COORDINATOR, ClusterRecord, OperationKind, cures};
 use crate::instruments::INSTRUMENTS;
 use crate::store::{Revision, Transaction};
-use quorate_planner::model::{ActiveOperation, DesiredState, Facts};
+use quorate_planner::model::{ActiveOperation, DesiredState, Facts, PutBack, Repair};
 use quorate_proto::v1::{
     ApplyResponse, CheckLine, Cure, Problem, RenewClusterCertificatesRequest, RepairRequest,
     RepairResponse,
@@ -21,13 +22,17 @@ pub async fn begin(
     request: &RepairRequest,
     lines: &[CheckLine],
 ) -> Result<RepairResponse, Problem> {
+    let record = admission.idle(&request.cluster)?.value;
+    let mut deleted = Deleted::find(admission.shared, &record, &record.spec).await?;
+    let lines = &deleted.overlay(&record.spec, lines);
     let entry = admission.idle(&request.cluster)?;
     let seen = Observation::of(admission.shared, &entry.value)?;
     let (mut first, _) = select::select(lines, request, &seen.desired)?;
     let Some((cure, node)) = first.keys().next().cloned() else {
         return Ok(RepairResponse::default());
     };
-    let is_on_node = |cure| cures::on_node(cure, false).is_some();
+    let is_on_node =
+        |cure: Cure| cure == Cure::RestoreObjects || cures::on_node(cure, false).is_some();
     let belongs = |(other, on): &&(Cure, String)| match is_on_node(cure) {
         true => is_on_node(*other),
         false => *other == cure && (cure != Cure::RebuildMember || *on == node),
@@ -36,12 +41,14 @@ pub async fn begin(
     let remaining = later.map(|it| first.split_off(&it)).unwrap_or_default();
 
     let started = if is_on_node(cure) {
+        deleted.limit_to(&first);
         start(
             admission,
             entry.value,
             entry.revision,
             &first,
             (&seen.facts, &seen.desired),
+            deleted.put_back(),
         )
         .await?
     } else {
@@ -62,17 +69,20 @@ pub async fn start(
     expected: Revision,
     cures: &Cures,
     (facts, desired): (&Facts, &DesiredState),
+    put_back: Option<PutBack>,
 ) -> Result<ApplyResponse, Problem> {
     let audit = cures.keys().fold(Transaction::new(), |all, (cure, node)| {
+        let node = if node.is_empty() { &record.name } else { node };
         all.audit(
             admission.caller,
             "cure",
             format!("{}: {cure} on {node}", record.name),
         )
     });
-    let record = record.with(ActiveOperation::Repair(select::repair(
-        cures, facts, desired,
-    )));
+    let record = record.with(ActiveOperation::Repair(Repair {
+        put_back,
+        ..select::repair(cures, facts, desired)
+    }));
     let started = admission
         .begin(OperationKind::Repair, record, Some(expected), audit)
         .await?;

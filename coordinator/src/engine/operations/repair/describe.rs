@@ -1,5 +1,6 @@
 //! The plan of a repair.
 
+use super::deleted::Deleted;
 use super::select::{self, Cures};
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
@@ -8,25 +9,33 @@ use crate::engine::state::cures;
 use quorate_proto::v1::{CheckLine, Cure, PlanRepairResponse, PlanStage, Problem, RepairRequest};
 
 /// `lines` are the cluster's checks.
-pub fn plan(
+pub async fn plan(
     admission: &Admission<'_>,
     request: &RepairRequest,
     lines: &[CheckLine],
 ) -> PlanRepairResponse {
-    try_plan(admission, request, lines).unwrap_or_else(|problem| PlanRepairResponse {
-        refusals: vec![problem],
-        ..PlanRepairResponse::default()
-    })
+    try_plan(admission, request, lines)
+        .await
+        .unwrap_or_else(|problem| PlanRepairResponse {
+            refusals: vec![problem],
+            ..PlanRepairResponse::default()
+        })
 }
 
-fn try_plan(
+async fn try_plan(
     admission: &Admission<'_>,
     request: &RepairRequest,
     lines: &[CheckLine],
 ) -> Result<PlanRepairResponse, Problem> {
     let record = admission.idle(&request.cluster)?.value;
     let seen = Observation::of(admission.shared, &record)?;
-    let (cures, uncured) = select::select(lines, request, &seen.desired)?;
+    let mut deleted = Deleted::find(admission.shared, &record, &record.spec).await?;
+    let (cures, uncured) = select::select(
+        &deleted.overlay(&record.spec, lines),
+        request,
+        &seen.desired,
+    )?;
+    deleted.limit_to(&cures);
     let interrupts = |(cure, _): &(Cure, String)| {
         cures::on_node(*cure, false).is_some_and(|it| it.interrupts_etcd())
     };
@@ -34,10 +43,16 @@ fn try_plan(
         seen.facts.voters() < 3 && !select::is_full(&seen.facts) && cures.keys().any(interrupts);
     let rebuilt = cures.keys().filter(|it| it.0 == Cure::RebuildMember);
     Ok(PlanRepairResponse {
-        stages: stages(&cures, &seen, &record.name),
-        warnings: Vec::from_iter(is_felt.then(|| {
-            "with fewer than three etcd members, clients wait while one is interrupted".to_owned()
-        })),
+        stages: stages(&cures, &deleted, &seen, &record.name),
+        warnings: Vec::from_iter(
+            is_felt
+                .then(|| {
+                    "with fewer than three etcd members, clients wait while one is interrupted"
+                        .to_owned()
+                })
+                .into_iter()
+                .chain(deleted.warning),
+        ),
         refusals: rebuilt
             .flat_map(|it| removal::admit::rebuild_refusals(admission, &it.1))
             .collect(),
@@ -48,7 +63,7 @@ fn try_plan(
     })
 }
 
-fn stages(cures: &Cures, seen: &Observation, cluster: &str) -> Vec<PlanStage> {
+fn stages(cures: &Cures, deleted: &Deleted, seen: &Observation, cluster: &str) -> Vec<PlanStage> {
     let step = |cure: Cure, node: &str, checks: &[String]| {
         let node = if node.is_empty() { cluster } else { node };
         plan::step(
@@ -70,12 +85,17 @@ fn stages(cures: &Cures, seen: &Observation, cluster: &str) -> Vec<PlanStage> {
                     .collect(),
             )
         });
-    let operations = cures
-        .iter()
-        .filter(|((cure, _), _)| cures::on_node(*cure, false).is_none());
+    let operations = cures.iter().filter(|((cure, _), _)| {
+        cures::on_node(*cure, false).is_none() && *cure != Cure::RestoreObjects
+    });
     let operations =
         operations.map(|((cure, node), checks)| (*cure, vec![step(*cure, node, checks)]));
     let mut all = Vec::from_iter(on_nodes.chain(operations));
+    all.extend(
+        deleted
+            .stage()
+            .map(|stage| (Cure::RestoreObjects, stage.steps)),
+    );
     all.sort_by_key(|it| it.0);
     all.into_iter()
         .map(|(_, steps)| PlanStage { steps })
@@ -97,6 +117,7 @@ fn description(cure: Cure) -> &'static str {
         Cure::RestoreStaticPods => {
             "restoring the control plane's manifests, and setting their copies aside"
         }
+        Cure::RestoreObjects => "putting back deleted objects",
         Cure::RestartKubelet => "restarting the kubelet",
         Cure::GuardEtcd => "restarting etcd with its data guard and its hash check",
         Cure::RepairEndpoint => "correcting the references to the endpoint",

@@ -19,6 +19,12 @@ pub fn select(
     desired: &DesiredState,
 ) -> Result<(Cures, Vec<CheckLine>), Problem> {
     validate(request, desired)?;
+    if !request.rebuild_member.is_empty() {
+        return Ok((
+            rebuild(lines, &request.rebuild_member, desired)?,
+            Vec::new(),
+        ));
+    }
     let (mut cures, mut uncured) = (Cures::new(), Vec::new());
     for (line, finding) in lines
         .iter()
@@ -57,6 +63,36 @@ pub fn select(
     Ok((cures, uncured))
 }
 
+/// The operator may know of damage that no check recognizes. The removal's own checks protect the quorum.
+fn rebuild(lines: &[CheckLine], node: &str, desired: &DesiredState) -> Result<Cures, Problem> {
+    let refused = |what: String| Problem::new(Code::RefusedRepair, what).at(node);
+    if !suits(Cure::RebuildMember, node, desired) {
+        return Err(
+            refused(format!("{node} has no etcd member")).next("list the members: quorate status")
+        );
+    }
+    let shows_damage = |finding: &Finding| finding.cure() == Some(Cure::RebuildMember);
+    let damaged = lines
+        .iter()
+        .filter(|line| line.finding.as_ref().is_some_and(shows_damage));
+    let damaged = Vec::from_iter(
+        damaged
+            .map(|line| line.node.as_str())
+            .filter(|name| suits(Cure::RebuildMember, name, desired)),
+    );
+    if let Some(other) = damaged.first().filter(|_| !damaged.contains(&node)) {
+        return Err(refused(format!(
+            "the member of {other} is damaged, and {node} could get its data from there"
+        ))
+        .next(format!("first: quorate repair --rebuild-member {other}")));
+    }
+    Ok([(
+        (Cure::RebuildMember, node.to_owned()),
+        vec![CheckName::EtcdMember.to_string()],
+    )]
+    .into())
+}
+
 fn validate(request: &RepairRequest, desired: &DesiredState) -> Result<(), Problem> {
     if let Some(name) = request.checks.iter().find(|it| !CheckName::exists(it)) {
         return Err(
@@ -91,7 +127,10 @@ fn names(name: &str, finding: &Finding) -> bool {
 /// A node names its own cures, so its roles in the cluster file decide which it may get.
 pub fn suits(cure: Cure, node: &str, desired: &DesiredState) -> bool {
     let Some(node) = desired.node(&NodeName(node.to_owned())) else {
-        return matches!(cure, Cure::RenewCertificates | Cure::RepairEndpoint);
+        return matches!(
+            cure,
+            Cure::RenewCertificates | Cure::RepairEndpoint | Cure::RestoreObjects
+        );
     };
     match cure {
         Cure::RestoreFiles | Cure::StartServices => true,
@@ -101,7 +140,7 @@ pub fn suits(cure: Cure, node: &str, desired: &DesiredState) -> bool {
         Cure::DisarmAlarms | Cure::Defragment | Cure::RebuildMember => node.holds_etcd(),
         Cure::RestoreStaticPods | Cure::GuardEtcd => desired.has_kubernetes() && node.control_plane,
         Cure::RenewCertificates => node.is_server(),
-        Cure::RepairEndpoint => false,
+        Cure::RepairEndpoint | Cure::RestoreObjects => false,
     }
 }
 
@@ -152,5 +191,8 @@ pub fn repair(cures: &Cures, facts: &Facts, desired: &DesiredState) -> Repair {
             }),
         }
     }
-    Repair { parts }
+    Repair {
+        parts,
+        ..Repair::default()
+    }
 }

@@ -191,3 +191,78 @@ async fn a_member_is_rebuilt_without_touching_its_pods_or_its_identity() {
     assert!(world.state().revoked.is_empty());
     assert_eq!(status(&engine).await.health, "healthy");
 }
+
+#[tokio::test(start_paused = true)]
+async fn any_member_is_rebuilt_on_request_while_the_others_are_sound() {
+    let (world, _, engine) = cluster("").await;
+    let rebuild = |node: &str| RepairRequest {
+        rebuild_member: node.to_owned(),
+        ..request(&[])
+    };
+    repair(&engine, rebuild("n2")).await;
+    assert_eq!(recipients(&world, "discard-member"), ["n2"]);
+
+    edit_node(&world, "n3", |node| {
+        node.wear
+            .add_finding(CheckName::EtcdAlarms, Cure::RebuildMember)
+    });
+    for node in ["n2", "n4"] {
+        let refusal = engine.repair(WHO, rebuild(node)).await.unwrap_err();
+        assert_eq!(refusal.code, Code::RefusedRepair);
+    }
+    power_off(&world, &["n3"]).await;
+    sleep_secs(60).await;
+    let refusal = engine.repair(WHO, rebuild("n2")).await.unwrap_err();
+    assert_eq!(refusal.code, Code::RefusedQuorumLoss);
+}
+
+#[tokio::test(start_paused = true)]
+async fn apply_and_repair_put_back_only_what_the_file_asks_for() {
+    let config =
+        "{apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, proxy: {disabled: true}}";
+    let file = kubeadm_file(1, &format!("kubernetes:\n  config: {config}\n"));
+    let (world, _, engine) = bootstrap(World::new(&["n1", "n2"]), file.clone()).await;
+    let missing = [
+        (
+            ObjectOwner::KubeProxy,
+            "DaemonSet kube-system/kube-proxy",
+            "",
+        ),
+        (ObjectOwner::Addon, "Deployment default/old", "removed.yaml"),
+        (ObjectOwner::Dns, "Deployment kube-system/coredns", ""),
+        (ObjectOwner::Node, "Node n2", "n2"),
+    ]
+    .map(|(owner, name, of)| MissingObject {
+        owner: owner.into(),
+        name: name.into(),
+        of: of.into(),
+    });
+    let inventory = |objects: &[MissingObject]| {
+        Some(Inventory {
+            missing: objects.to_vec(),
+            known: true,
+        })
+    };
+    for by_apply in [true, false] {
+        edit_node(&world, "n1", |node| {
+            node.wear.inventory = inventory(&missing)
+        });
+        sleep_secs(30).await;
+        assert_eq!(status(&engine).await.health, "degraded");
+        let plan = plan_file(&engine, file.clone()).await;
+        assert_eq!((plan.nothing_to_do, plan.stages[0].steps.len()), (false, 2));
+        let since = world.state().done.len();
+        match by_apply {
+            true => converge(&engine, file.clone()).await,
+            false => assert_eq!(repair(&engine, request(&[])).await, []),
+        }
+        let mut orders = orders_since(&world, since);
+        orders.retain(|order| order.starts_with("apply-") || order.starts_with("repair"));
+        assert_eq!(orders, ["apply-manifests n1", "repair n2"]);
+        assert_eq!(
+            world.state().nodes["n1"].wear.inventory,
+            inventory(&missing[..2])
+        );
+        assert!(plan_file(&engine, file.clone()).await.nothing_to_do);
+    }
+}

@@ -1,0 +1,153 @@
+//! Finds the objects of kubeadm and of the add-ons that have been deleted. The coordinator decides which of them the cluster file asks for.
+
+pub mod copies;
+
+use super::api::{Api, cached};
+use super::health::workload::{self, Addon};
+use super::objects::nodes::NODES;
+use super::types::ApiGroup;
+use copies::Copies;
+use quorate_proto::v1::ObjectOwner::{self, Dns, KubeProxy, Kubeadm};
+use quorate_proto::v1::{MissingObject, Problem};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// It authorizes `admin.conf`, and so the agent.
+pub const ADMINS: &str = "ClusterRoleBinding kubeadm:cluster-admins";
+/// Each workload comes before the other objects of its owner.
+#[rustfmt::skip]
+const BUILT_IN: &[(ObjectOwner, &[&str], &str)] = &[
+    (Kubeadm, &["ClusterRoleBinding"], "kubeadm:cluster-admins"),
+    (Kubeadm, &["ClusterRole", "ClusterRoleBinding"], "kubeadm:get-nodes"),
+    (Kubeadm, &["ClusterRoleBinding"], "kubeadm:kubelet-bootstrap"),
+    (Kubeadm, &["ClusterRoleBinding"], "kubeadm:node-autoapprove-bootstrap"),
+    (Kubeadm, &["ClusterRoleBinding"], "kubeadm:node-autoapprove-certificate-rotation"),
+    (Kubeadm, &["ConfigMap"], "kube-public/cluster-info"),
+    (Kubeadm, &["Role", "RoleBinding"], "kube-public/kubeadm:bootstrap-signer-clusterinfo"),
+    (Kubeadm, &["ConfigMap"], "kube-system/kubeadm-config"),
+    (Kubeadm, &["Role", "RoleBinding"], "kube-system/kubeadm:nodes-kubeadm-config"),
+    (Kubeadm, &["ConfigMap"], "kube-system/kubelet-config"),
+    (Kubeadm, &["Role", "RoleBinding"], "kube-system/kubeadm:kubelet-config"),
+    (Kubeadm, &["ConfigMap"], "kube-system/quorate-addons"),
+    (KubeProxy, &["DaemonSet", "ConfigMap", "ServiceAccount", "Role", "RoleBinding"], "kube-system/kube-proxy"),
+    (KubeProxy, &["ClusterRoleBinding"], "kubeadm:node-proxier"),
+    (Dns, &["Deployment", "ConfigMap", "ServiceAccount"], "kube-system/coredns"),
+    (Dns, &["Service"], "kube-system/kube-dns"),
+    (Dns, &["ClusterRole", "ClusterRoleBinding"], "system:coredns"),
+];
+
+pub struct BuiltIn {
+    pub owner: ObjectOwner,
+    /// As [`name_of`] returns it.
+    pub name: String,
+    pub collection: String,
+    pub path: String,
+}
+
+pub fn built_in() -> Vec<BuiltIn> {
+    let mut all = Vec::new();
+    for (owner, kinds, qualified) in BUILT_IN {
+        let (scope, name) = match qualified.split_once('/') {
+            Some((namespace, name)) => (format!("/namespaces/{namespace}"), name),
+            None => (String::new(), *qualified),
+        };
+        for kind in *kinds {
+            let group = match *kind {
+                "DaemonSet" | "Deployment" => "/apis/apps/v1",
+                "ConfigMap" | "Service" | "ServiceAccount" => "/api/v1",
+                _ => "/apis/rbac.authorization.k8s.io/v1",
+            };
+            let collection = format!("{group}{scope}/{}s", kind.to_lowercase());
+            let path = format!("{collection}/{name}");
+            all.push(BuiltIn {
+                owner: *owner,
+                name: format!("{kind} {qualified}"),
+                collection,
+                path,
+            });
+        }
+    }
+    all
+}
+
+/// `KIND NAMESPACE/NAME`, or `KIND NAME`.
+pub fn name_of(object: &Value, namespace: Option<&str>) -> String {
+    let [kind, name] = [&object["kind"], &object["metadata"]["name"]]
+        .map(|text| text.as_str().unwrap_or_default());
+    match namespace {
+        Some(namespace) => format!("{kind} {namespace}/{name}"),
+        None => format!("{kind} {name}"),
+    }
+}
+
+pub fn missing_object(owner: ObjectOwner, name: String, of: &str) -> MissingObject {
+    MissingObject {
+        owner: owner.into(),
+        name,
+        of: of.to_owned(),
+    }
+}
+
+/// Also brings the copies up to date.
+pub async fn missing(api: &mut Api, copies: &mut Copies) -> Result<Vec<MissingObject>, Problem> {
+    if api.is_forbidden(&format!("{NODES}?limit=1")).await? {
+        return Ok(vec![missing_object(Kubeadm, ADMINS.to_owned(), "")]);
+    }
+    let (mut found, mut without_workload) = (Vec::new(), BTreeSet::new());
+    for BuiltIn {
+        owner, name, path, ..
+    } in built_in()
+    {
+        if let Some(object) = api.get(&path).await? {
+            copies.keep(name, object);
+            continue;
+        }
+        if path.starts_with("/apis/apps/") {
+            without_workload.insert(owner);
+        }
+        // Other installers leave some objects out, or give them other names.
+        if copies.get(&name).is_some() || without_workload.contains(&owner) {
+            found.push(missing_object(owner, name, ""));
+        }
+    }
+    copies.keep_nodes(api.list(&cached(NODES)).await?);
+    for addon in workload::recorded_addons(api).await?.unwrap_or_default() {
+        for (name, path) in objects_of(&addon) {
+            // A custom resource cannot be read while its conversion webhook is down, which must not hide the webhook's own objects.
+            if exists(api, &path).await == Ok(false) {
+                found.push(missing_object(ObjectOwner::Addon, name, &addon.name));
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The paths by name. Releases before 0.4.0 recorded only the workloads.
+pub fn objects_of(addon: &Addon) -> BTreeMap<String, String> {
+    let workloads = addon
+        .workloads
+        .iter()
+        .map(|workload| (workload.to_string(), workload.path()));
+    workloads.chain(addon.objects.clone()).collect()
+}
+
+/// Also tries the other versions of the object's group, because an upgrade may have removed this one.
+pub async fn exists(api: &mut Api, path: &str) -> Result<bool, Problem> {
+    if api.exists(path).await? {
+        return Ok(true);
+    }
+    let parts = Vec::from_iter(path.splitn(5, '/'));
+    let ["", "apis", group, _, rest] = parts[..] else {
+        return Ok(false);
+    };
+    let group: ApiGroup = api.get_or_empty(&format!("/apis/{group}")).await?;
+    for version in group.versions {
+        if api
+            .exists(&format!("/apis/{}/{rest}", version.group_version))
+            .await?
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

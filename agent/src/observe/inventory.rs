@@ -1,0 +1,82 @@
+//! Reports the objects that have been deleted, and keeps the agent's copies of the others current. That takes one call for each object,
+//! so it runs in the background, and a report carries the last result.
+
+use crate::kube::api::Api;
+use crate::kube::inventory::{self, copies::Copies};
+use crate::paths::Paths;
+use quorate_proto::v1::{Inventory, KubeView, Markers};
+use std::time::{Duration, Instant};
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+const MIN_INTERVAL: Duration = Duration::from_secs(12);
+const MAX_INTERVAL: Duration = Duration::from_secs(60);
+/// With many objects, they are read for at most this fraction of the time.
+const REST_FACTOR: u32 = 50;
+/// How long a report waits for the reading after an order, which may have put the objects back.
+const WAIT_AFTER_ORDER: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub struct InventoryCache {
+    last: Inventory,
+    task: Option<AbortOnDropHandle<Option<(Inventory, Duration)>>>,
+    due: Option<Instant>,
+}
+
+impl InventoryCache {
+    pub async fn fill(
+        &mut self,
+        paths: &Paths,
+        markers: &Markers,
+        after_order: bool,
+        view: Option<&mut KubeView>,
+    ) {
+        let Some(view) = view.filter(|view| view.api_ready && !markers.finished.is_empty()) else {
+            *self = InventoryCache::default();
+            return;
+        };
+        let waits = after_order && !self.last.missing.is_empty();
+        let is_due = after_order || self.due.is_none_or(|due| due <= Instant::now());
+        if waits || (is_due && self.task.is_none()) {
+            let reading = read(paths.clone(), markers.cluster_id.clone());
+            self.task = Some(AbortOnDropHandle::new(tokio::spawn(reading)));
+        }
+        if let Some(task) = self
+            .task
+            .as_mut()
+            .filter(|task| waits || task.is_finished())
+            && let Ok(reading) = timeout(WAIT_AFTER_ORDER, task).await
+        {
+            let mut rest = MIN_INTERVAL;
+            if let Ok(Some((inventory, took))) = reading {
+                (self.last, rest) = (
+                    inventory,
+                    (took * REST_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL),
+                );
+            }
+            (self.task, self.due) = (None, Some(Instant::now() + rest));
+        }
+        view.inventory = Some(self.last.clone());
+    }
+}
+
+async fn read(paths: Paths, cluster_id: String) -> Option<(Inventory, Duration)> {
+    let (mut api, mut copies) = (Api::new(&paths).ok()?, Copies::load(&paths, &cluster_id));
+    let began = Instant::now();
+    let missing = timeout(READ_TIMEOUT, inventory::missing(&mut api, &mut copies))
+        .await
+        .ok()?
+        .ok()?;
+    let took = began.elapsed();
+    if let Err(problem) = copies.store(&paths) {
+        tracing::warn!(%problem, "cannot store the copies of the cluster's objects");
+    }
+    Some((
+        Inventory {
+            missing,
+            known: true,
+        },
+        took,
+    ))
+}

@@ -1,0 +1,160 @@
+//! The objects of an add-on that are meant to last: where they are in the API, and which of them have been deleted.
+
+use crate::json::array;
+use crate::kube::api::{Api, percent_encode};
+use crate::kube::inventory::{self, name_of};
+use quorate_proto::v1::Problem;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// Parses as Kubernetes does, and skips the documents that it cannot.
+pub fn read(yaml: &str) -> Vec<Value> {
+    let objects = |text: &str| {
+        let options = serde_saphyr::options! {
+            legacy_octal_numbers: true,
+            duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
+        };
+        let document: Value =
+            serde_saphyr::from_str_with_options(&format!("{text}\n"), options).unwrap_or_default();
+        document["items"]
+            .as_array()
+            .cloned()
+            .unwrap_or_else(|| vec![document])
+    };
+    yaml.split("\n---")
+        .flat_map(objects)
+        .filter(|object| object["metadata"]["name"].is_string())
+        .collect()
+}
+
+/// What runs once or expires is neither missed nor put back.
+fn lasts(object: &Value) -> bool {
+    let is_hook = object["metadata"]["annotations"]["helm.sh/hook"].is_string();
+    !is_hook
+        && match object["kind"].as_str().unwrap_or_default() {
+            "Job" | "Event" | "Lease" | "CertificateSigningRequest" => false,
+            "Pod" => object["spec"]["restartPolicy"]
+                .as_str()
+                .is_none_or(|policy| policy == "Always"),
+            "Secret" => object["type"] != "bootstrap.kubernetes.io/token",
+            _ => true,
+        }
+}
+
+pub fn namespace(object: &Value) -> Option<&str> {
+    object["metadata"]["namespace"]
+        .as_str()
+        .filter(|name| !name.is_empty())
+}
+
+/// The object's name if its kind has no namespaces, and if it has.
+fn names(object: &Value) -> [String; 2] {
+    [None, namespace(object).or(Some("default"))].map(|namespace| name_of(object, namespace))
+}
+
+/// The paths of those that exist, by name.
+pub async fn present(
+    api: &mut Api,
+    objects: &[Value],
+) -> Result<BTreeMap<String, String>, Problem> {
+    let (mut found, mut discovered) = (BTreeMap::new(), BTreeMap::<String, Value>::new());
+    for object in objects {
+        let group = match object["apiVersion"].as_str() {
+            Some("v1") => "/api/v1".to_owned(),
+            version => format!("/apis/{}", version.unwrap_or_default()),
+        };
+        if !discovered.contains_key(&group) {
+            discovered.insert(group.clone(), api.get_or_empty(&group).await?);
+        }
+        let Some((name, path)) = locate(object, &discovered[&group]).filter(|_| lasts(object))
+        else {
+            continue;
+        };
+        // One that cannot be read does not count as deleted.
+        let path = format!("{group}/{path}");
+        if inventory::exists(api, &path).await != Ok(false) {
+            found.insert(name, path);
+        }
+    }
+    Ok(found)
+}
+
+/// The object's name, and its path below its group version, whose discovery document this is.
+fn locate(object: &Value, discovery: &Value) -> Option<(String, String)> {
+    let serves = |resource: &&Value| {
+        resource["kind"] == object["kind"]
+            && resource["name"]
+                .as_str()
+                .is_some_and(|name| !name.contains('/'))
+    };
+    let resource = array(&discovery["resources"]).iter().find(serves)?;
+    let namespace =
+        (resource["namespaced"] == true).then(|| namespace(object).unwrap_or("default"));
+    let scope = namespace
+        .map(|name| format!("namespaces/{}/", percent_encode(name)))
+        .unwrap_or_default();
+    let (plural, name) = (
+        resource["name"].as_str()?,
+        percent_encode(object["metadata"]["name"].as_str()?),
+    );
+    Some((
+        name_of(object, namespace),
+        format!("{scope}{plural}/{name}"),
+    ))
+}
+
+/// A manifest of those that have been deleted since they were `recorded`. Without a record, it has all that do not exist.
+pub async fn deleted(
+    api: &mut Api,
+    mut objects: Vec<Value>,
+    recorded: &BTreeMap<String, String>,
+) -> Result<String, Problem> {
+    let present = present(api, &objects).await?;
+    let is_in = |object: &Value, all: &BTreeMap<String, String>| {
+        names(object).iter().any(|name| all.contains_key(name))
+    };
+    objects.retain(|object| {
+        lasts(object)
+            && !is_in(object, &present)
+            && (recorded.is_empty() || is_in(object, recorded))
+    });
+    Ok(match objects.is_empty() {
+        true => String::new(),
+        false => json!({"apiVersion": "v1", "kind": "List", "items": objects}).to_string(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kube::testing::FakeApi;
+
+    #[tokio::test]
+    async fn neither_an_object_that_exists_nor_a_finished_job_is_applied_again() {
+        let fake = FakeApi::start().await;
+        let mut api = Api::new(&fake.paths).unwrap();
+        fake.put(
+            "/api/v1",
+            json!({"resources": [{"kind": "ConfigMap", "name": "configmaps", "namespaced": true}]}),
+        );
+        let path = |name: &str| format!("/api/v1/namespaces/default/configmaps/{name}");
+        let documents = [
+            ("v1", "ConfigMap", "a"),
+            ("v1", "ConfigMap", "b"),
+            ("batch/v1", "Job", "c"),
+        ]
+        .map(|(version, kind, name)| {
+            format!("apiVersion: {version}\nkind: {kind}\nmetadata: {{name: {name}}}")
+        });
+        let objects = read(&documents.join("\n---\n"));
+        fake.put(&path("a"), json!({}));
+        fake.put(&path("b"), json!({}));
+        let recorded = present(&mut api, &objects).await.unwrap();
+        assert_eq!(recorded["ConfigMap default/b"], path("b"));
+        fake.remove(&path("b"));
+        for recorded in [recorded, BTreeMap::new()] {
+            let manifest = deleted(&mut api, objects.clone(), &recorded).await.unwrap();
+            assert_eq!(read(&manifest), objects[1..2]);
+        }
+    }
+}

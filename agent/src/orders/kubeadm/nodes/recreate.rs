@@ -1,0 +1,113 @@
+//! Puts back a deleted Node. Its kubelet would register it without its labels and taints, and it would get another pod subnet than the
+//! one that the machine's pods and bridge have.
+
+use super::labels;
+use crate::context::Context;
+use crate::json::array;
+use crate::kube::api::Api;
+use crate::kube::inventory::missing_object;
+use crate::kube::objects::nodes::{NODES, node_path};
+use crate::kube::types::Node;
+use crate::kubeadm::config::Config;
+use crate::kubeadm::control_plane_role::{self, CONTROL_PLANE};
+use quorate_proto::problem::WARNING;
+use quorate_proto::v1::{MissingObject, NodeConfig, ObjectOwner, Problem};
+use serde_json::{Value, json};
+
+/// The Nodes that do not exist, or that lack what the cluster file gives them.
+pub fn missing(present: &[Node], wanted: &[NodeConfig]) -> Vec<MissingObject> {
+    let missing = |target: &NodeConfig| {
+        let name = &target.name;
+        match present.iter().find(|node| node.metadata.name == *name) {
+            None => Some(missing_object(
+                ObjectOwner::Node,
+                format!("Node {name}"),
+                name,
+            )),
+            Some(node) => {
+                (lacks_role(node, target) || labels::are_lacking(node, target)).then(|| {
+                    missing_object(ObjectOwner::Labels, format!("labels of Node {name}"), name)
+                })
+            }
+        }
+    };
+    wanted.iter().filter_map(missing).collect()
+}
+
+fn lacks_role(node: &Node, target: &NodeConfig) -> bool {
+    target.member && node.metadata.labels.get(CONTROL_PLANE).is_none()
+}
+
+pub async fn run(
+    context: &Context,
+    api: &mut Api,
+    target: &NodeConfig,
+    copy: Option<&Value>,
+) -> Result<(), Problem> {
+    let (name, path) = (&target.name, node_path(&target.name));
+    if !api.exists(&path).await? {
+        let others: Vec<Value> = api.list(NODES).await?;
+        let node = from_copy(
+            copy.cloned()
+                .unwrap_or_else(|| json!({"metadata": {"name": name}})),
+            &others,
+        );
+        api.create(NODES, &node).await?;
+        context.say(format!("put back Node {name}"));
+        if subnets(&node).is_empty() && others.iter().any(|other| !subnets(other).is_empty()) {
+            context.say(format!("{WARNING}{name} gets a new pod subnet; to move its pods and its bridge there: quorate node reboot {name}"));
+        }
+    }
+    let taints = Config::build(context.cluster()?, target)?.control_plane_taints();
+    let role = |node: &Node| {
+        Ok(control_plane_role::patch(node, &taints, target.worker)
+            .filter(|_| lacks_role(node, target)))
+    };
+    api.update(&path, role).await?;
+    let own =
+        |node: &Node| Ok(labels::patch(node, target).filter(|_| labels::are_lacking(node, target)));
+    api.update(&path, own).await.map(drop)
+}
+
+fn subnets(node: &Value) -> &[Value] {
+    array(&node["spec"]["podCIDRs"])
+}
+
+/// Drops the taints that described the node's state, and a pod subnet that another node has got since.
+fn from_copy(mut node: Value, others: &[Value]) -> Value {
+    if others
+        .iter()
+        .flat_map(subnets)
+        .any(|taken| subnets(&node).contains(taken))
+    {
+        node["spec"]["podCIDR"] = Value::Null;
+        node["spec"]["podCIDRs"] = Value::Null;
+    }
+    if let Some(taints) = node
+        .pointer_mut("/spec/taints")
+        .and_then(Value::as_array_mut)
+    {
+        taints.retain(|taint| {
+            !taint["key"]
+                .as_str()
+                .unwrap_or_default()
+                .starts_with("node.kubernetes.io/")
+        });
+    }
+    node
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_keeps_its_own_taints_and_a_subnet_that_is_free() {
+        let copy = json!({"spec": {"podCIDRs": ["a"], "taints": [{"key": "node.kubernetes.io/out-of-service"}, {"key": "gpu"}]}});
+        for (taken, expected) in [("b", json!(["a"])), ("a", Value::Null)] {
+            let node = from_copy(copy.clone(), &[json!({"spec": {"podCIDRs": [taken]}})]);
+            assert_eq!(node["spec"]["podCIDRs"], expected);
+            assert_eq!(node["spec"]["taints"], json!([{"key": "gpu"}]));
+        }
+    }
+}

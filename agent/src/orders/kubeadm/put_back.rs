@@ -1,0 +1,186 @@
+//! Lists and creates the objects that have been deleted. An object that exists keeps its edits.
+
+use super::control_plane::bootstrap;
+use super::nodes::recreate;
+use super::{addons, spread_dns, upload_config};
+use crate::context::{Context, Done, Outcome};
+use crate::host::files;
+use crate::kube::api::{self, Api};
+use crate::kube::health::workload::Workload;
+use crate::kube::inventory::{self, ADMINS, BuiltIn, copies::Copies};
+use crate::kube::kubeconfig::Kubeconfig;
+use crate::kube::objects::nodes::NODES;
+use crate::kubeadm::command::capture_stdout;
+use crate::kubeadm::config::Config;
+use crate::kubeadm::{ownership, wait};
+use crate::net::http::Target;
+use quorate_proto::kubeadm::documents::read;
+use quorate_proto::v1::{
+    ApplyManifests, Code, Inventory, ListMissing, ObjectOwner, Problem, PutBack,
+};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+const AUTHORIZED_WITHIN: Duration = Duration::from_secs(20);
+
+pub async fn list(context: &Context, order: &ListMissing) -> Done {
+    let (mut api, mut copies) = (
+        Api::new(&context.paths)?,
+        Copies::load(&context.paths, &context.cluster()?.id),
+    );
+    let mut missing = inventory::missing(&mut api, &mut copies).await?;
+    if missing.iter().all(|object| object.name != ADMINS) {
+        missing.extend(recreate::missing(&api.list(NODES).await?, &order.nodes));
+    }
+    let mut outcome = Outcome::done();
+    outcome.result.inventory = Some(Box::new(Inventory {
+        missing,
+        known: true,
+    }));
+    Ok(outcome)
+}
+
+pub async fn run(context: &Context, action: &ApplyManifests, order: &PutBack) -> Done {
+    ownership::require(context)?;
+    let (mut api, copies) = (
+        Api::new(&context.paths)?,
+        Copies::load(&context.paths, &context.cluster()?.id),
+    );
+    if order.objects.iter().any(|name| name == ADMINS) {
+        authorize_admins(context, &mut api).await?;
+    }
+    for node in &order.nodes {
+        recreate::run(context, &mut api, node, copies.node(&node.name)).await?;
+    }
+    create_built_in(context, &mut api, &copies, &order.objects).await?;
+    addons::put_back(context, action, &order.objects).await?;
+    Ok(Outcome::done())
+}
+
+async fn create_built_in(
+    context: &Context,
+    api: &mut Api,
+    copies: &Copies,
+    names: &[String],
+) -> Result<(), Problem> {
+    // In reverse, a workload comes after what its pods need.
+    for wanted in inventory::built_in().into_iter().rev() {
+        if !names.contains(&wanted.name) || api.exists(&wanted.path).await? {
+            continue;
+        }
+        if let Some(copy) = copies.get(&wanted.name) {
+            api.create(&wanted.collection, copy).await?;
+        } else {
+            api.create(&wanted.collection, &generate(context, &wanted).await?)
+                .await?;
+            if wanted.path == Workload::coredns().path() {
+                spread_dns::patch_new_deployment(context).await?;
+            } else if wanted.path == Workload::kube_proxy().path() {
+                bootstrap::request_cpu_for_kube_proxy(context).await?;
+            }
+        }
+        context.say(format!("put back {}", wanted.name));
+    }
+    Ok(())
+}
+
+/// For an object of kube-proxy or CoreDNS that this control plane has never seen. The phase itself would replace the others too.
+async fn generate(context: &Context, wanted: &BuiltIn) -> Result<Value, Problem> {
+    let addon = if wanted.owner == ObjectOwner::Dns {
+        "coredns"
+    } else {
+        "kube-proxy"
+    };
+    let config = upload_config::running_config(context).await?.for_init();
+    let printed = capture_stdout(
+        context,
+        &["init", "phase", "addon", addon, "--print-manifest"],
+        &config,
+    )
+    .await?;
+    let is_wanted = |object: &Value| {
+        inventory::name_of(object, object["metadata"]["namespace"].as_str()) == wanted.name
+    };
+    read(&printed)?.into_iter().find(is_wanted).ok_or_else(|| {
+        Problem::new(
+            Code::ObjectMissing,
+            format!("this control plane has no copy of {}", wanted.name),
+        )
+        .next("create it with kubectl")
+    })
+}
+
+/// Without this binding only `system:masters` may do anything, so a short-lived certificate of that group creates it.
+async fn authorize_admins(context: &Context, api: &mut Api) -> Result<(), Problem> {
+    const GROUP: &str = "kubeadm:cluster-admins";
+    let config = Config::build(context.cluster()?, context.node()?)?.for_init();
+    let words = [
+        "kubeconfig",
+        "user",
+        "--client-name=quorate-repair",
+        "--org=system:masters",
+        "--validity-period=5m",
+    ];
+    let text = zeroize::Zeroizing::new(capture_stdout(context, &words, &config).await?);
+    let file = context.paths.runtime().join("repair.conf");
+    files::write_atomic(&file, text.as_bytes(), 0o600)?;
+    let kubeconfig = Kubeconfig::read(&file);
+    files::remove(&file)?;
+    let target = Target {
+        tls: kubeconfig?.tls()?,
+        ..api::target(&context.paths)?
+    };
+    let binding = json!({
+        "metadata": {"name": GROUP},
+        "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"},
+        "subjects": [{"kind": "Group", "name": GROUP}],
+    });
+    Api::at(target)
+        .create(
+            "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings",
+            &binding,
+        )
+        .await?;
+    wait::until(
+        context,
+        "admin.conf to be authorized",
+        AUTHORIZED_WITHIN,
+        async || api.exists("/api/v1/namespaces/kube-system").await.map(drop),
+    )
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kube::testing::FakeApi;
+    use crate::orders::testing::context_at;
+
+    #[tokio::test]
+    async fn a_deleted_object_returns_with_its_edits_and_one_that_never_existed_is_not_missed() {
+        const COREFILE: &str = "/api/v1/namespaces/kube-system/configmaps/coredns";
+        let fake = FakeApi::start().await;
+        let (mut api, mut copies) = (Api::new(&fake.paths).unwrap(), Copies::default());
+        let edited = json!({"metadata": {"name": "coredns"}, "data": {"Corefile": "edited"}});
+        fake.put(COREFILE, edited.clone());
+        fake.put(&Workload::coredns().path(), json!({}));
+        fake.put(&Workload::kube_proxy().path(), json!({}));
+        assert_eq!(inventory::missing(&mut api, &mut copies).await.unwrap(), []);
+
+        fake.remove(COREFILE);
+        let missing = inventory::missing(&mut api, &mut copies).await.unwrap();
+        let names = Vec::from_iter(missing.into_iter().map(|object| object.name));
+        assert_eq!(names, ["ConfigMap kube-system/coredns"]);
+        let context = context_at(&fake.paths);
+        create_built_in(&context, &mut api, &copies, &names)
+            .await
+            .unwrap();
+        assert_eq!(fake.get(COREFILE), edited);
+
+        fake.put(COREFILE, json!({"data": "newer"}));
+        create_built_in(&context, &mut api, &copies, &names)
+            .await
+            .unwrap();
+        assert_eq!(fake.get(COREFILE)["data"], "newer");
+    }
+}

@@ -1,0 +1,259 @@
+//! Warns of add-ons whose pods the Pod Security level of their namespace refuses (pure). It cannot be an error, because the namespace
+//! may have been labelled by hand.
+
+use super::charts;
+use data_encoding::BASE64;
+use quorate_proto::kubeadm::security::{self, ENFORCE_LABEL, EXEMPT_NAMESPACE, PodSecurity};
+use quorate_proto::v1::{Chart, Manifest};
+use serde::Deserialize;
+use serde_json::Value;
+
+/// Parts of the images and charts that create pods with access to the host while they run.
+const CREATORS: [&str; 4] = [
+    "local-path-provisioner",
+    "rook/ceph",
+    "rook-ceph",
+    "provisioner-localpv",
+];
+/// Lines of a chart's templates that the baseline refuses.
+const HOST_ACCESS: [&str; 4] = [
+    "hostNetwork: true",
+    "hostPID: true",
+    "privileged: true",
+    "hostPath:",
+];
+const BASELINE_CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
+const CREATES: &str = "the host in the pods that it creates";
+
+/// What an add-on uses, and the strictest level that allows it.
+type Need = (&'static str, PodSecurity);
+
+pub fn warnings(addons: &[Manifest], default: PodSecurity) -> Vec<String> {
+    let mut levels = security::namespace_levels(addons, objects);
+    let all = Vec::from_iter(addons.iter().map(|addon| objects(&addon.yaml)));
+    for namespace in all
+        .iter()
+        .flatten()
+        .filter(|object| object["kind"] == "Namespace")
+    {
+        let metadata = &namespace["metadata"];
+        let level = PodSecurity::deserialize(&metadata["labels"][ENFORCE_LABEL]).ok();
+        levels.extend(metadata["name"].as_str().map(str::to_owned).zip(level));
+    }
+    let mut warnings = Vec::new();
+    for (addon, objects) in addons.iter().zip(&all) {
+        let of_chart = addon
+            .chart
+            .iter()
+            .filter_map(|chart| Some((chart.namespace.as_str(), chart_need(chart)?)));
+        let of_pods = objects
+            .iter()
+            .filter_map(security::pods_of)
+            .filter_map(|(namespace, pod)| Some((namespace, pod_need(pod)?)));
+        let level = |namespace: &str| levels.get(namespace).copied().unwrap_or(default);
+        let refused = of_chart.chain(of_pods).filter(|(namespace, need)| {
+            *namespace != EXEMPT_NAMESPACE && level(namespace) > need.1
+        });
+        if let Some((namespace, (what, needed))) = refused.min_by_key(|(_, need)| need.1) {
+            warnings.push(format!(
+                "the add-on {} uses {what}, which the Pod Security level {} refuses in the namespace {namespace}; set `podSecurity: {needed}` for the add-on",
+                addon.name,
+                level(namespace)
+            ));
+        }
+    }
+    warnings
+}
+
+/// Leaves out CRDs, which can make up megabytes of a manifest.
+fn objects(yaml: &str) -> Vec<Value> {
+    let texts = yaml
+        .split("\n---")
+        .filter(|text| !text.contains("\nkind: CustomResourceDefinition"));
+    let documents = texts
+        .filter_map(|text| charts::documents(text).ok())
+        .flatten();
+    documents
+        .flat_map(|document| {
+            document["items"]
+                .as_array()
+                .cloned()
+                .unwrap_or_else(|| vec![document])
+        })
+        .collect()
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Knows the common reasons only. The apply asks the API server.
+fn pod_need(pod: &Value) -> Option<Need> {
+    let containers = || items(&pod["containers"]).chain(items(&pod["initContainers"]));
+    let contexts = || containers().map(|container| &container["securityContext"]);
+    let mut added = contexts().flat_map(|context| items(&context["capabilities"]["add"]));
+    let mut ports = containers().flat_map(|container| items(&container["ports"]));
+    let mut images = containers().filter_map(|container| container["image"].as_str());
+    let uses = [
+        ("hostNetwork", pod["hostNetwork"] == true),
+        ("hostPID", pod["hostPID"] == true),
+        ("hostIPC", pod["hostIPC"] == true),
+        (
+            "a hostPath volume",
+            items(&pod["volumes"]).any(|volume| volume["hostPath"].is_object()),
+        ),
+        (
+            "a privileged container",
+            contexts().any(|context| context["privileged"] == true),
+        ),
+        (
+            "added capabilities",
+            added.any(|name| {
+                BASELINE_CAPABILITIES
+                    .split(' ')
+                    .all(|allowed| *name != allowed)
+            }),
+        ),
+        (
+            "a hostPort",
+            ports.any(|port| port["hostPort"].as_u64() > Some(0)),
+        ),
+        (
+            CREATES,
+            images.any(|image| CREATORS.iter().any(|part| image.contains(part))),
+        ),
+    ];
+    let is_restricted = |context: &Value| {
+        let either = [context, &pod["securityContext"]];
+        context["allowPrivilegeEscalation"] == false
+            && items(&context["capabilities"]["drop"]).any(|name| name == "ALL")
+            && either.iter().any(|one| one["runAsNonRoot"] == true)
+            && either.iter().any(|one| one["seccompProfile"].is_object())
+    };
+    match uses.into_iter().find(|(_, is_used)| *is_used) {
+        Some((what, _)) => Some((what, PodSecurity::Privileged)),
+        None => (!contexts().all(is_restricted)).then_some((
+            "a container without a restricted securityContext",
+            PodSecurity::Baseline,
+        )),
+    }
+}
+
+/// The coordinator renders no chart, so only the lines count that depend on no condition.
+fn chart_need(chart: &Chart) -> Option<Need> {
+    let archive = BASE64.decode(chart.archive.as_bytes()).ok()?;
+    let what = charts::find(&archive[..], |path, content| {
+        let text = String::from_utf8_lossy(content);
+        let name = text
+            .lines()
+            .find_map(|line| line.strip_prefix("name:"))
+            .filter(|_| path == "Chart.yaml");
+        match name {
+            Some(name) if name.contains("tigera-operator") => Some("the host's network or files"),
+            Some(name) => CREATORS
+                .iter()
+                .any(|part| name.contains(part))
+                .then_some(CREATES),
+            None => unconditional_access(&text).filter(|_| {
+                path.starts_with("templates/")
+                    && !path.contains("/_")
+                    && text.contains("containers:")
+            }),
+        }
+    })?;
+    Some((what, PodSecurity::Privileged))
+}
+
+fn unconditional_access(template: &str) -> Option<&'static str> {
+    let mut depth = 0;
+    template.lines().find_map(|line| {
+        for action in line.split("{{").skip(1) {
+            match action
+                .trim_start_matches(['-', ' '])
+                .split([' ', '}', '('])
+                .next()
+            {
+                Some("if" | "with" | "range" | "define") => depth += 1,
+                Some("end") => depth -= 1,
+                _ => {}
+            }
+        }
+        let field = line.trim_start_matches([' ', '-']);
+        let found = HOST_ACCESS
+            .into_iter()
+            .find(|sign| depth == 0 && field.starts_with(sign))?;
+        found.split(':').next()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn warns(mut addon: Manifest) -> bool {
+        let found = warnings(std::slice::from_ref(&addon), PodSecurity::Baseline);
+        addon.pod_security = PodSecurity::Privileged.to_string();
+        assert!(warnings(&[addon], PodSecurity::Baseline).is_empty());
+        !found.is_empty()
+    }
+
+    #[test]
+    fn an_addon_that_needs_the_host_is_named_until_it_has_its_level() {
+        for (namespace, pod, expected) in [
+            ("a", "hostNetwork: true, containers: []", true),
+            ("kube-system", "hostNetwork: true, containers: []", false),
+            ("labelled", "hostNetwork: true, containers: []", false),
+            (
+                "a",
+                "containers: [{image: rancher/local-path-provisioner}]",
+                true,
+            ),
+            (
+                "a",
+                "containers: [{securityContext: {capabilities: {add: [NET_ADMIN]}}}]",
+                true,
+            ),
+            (
+                "a",
+                "containers: [{securityContext: {capabilities: {add: [CHOWN]}}}]",
+                false,
+            ),
+        ] {
+            let yaml = format!(
+                "kind: Namespace\nmetadata: {{name: labelled, labels: {{{ENFORCE_LABEL}: privileged}}}}\n---\n\
+                 kind: DaemonSet\nmetadata: {{namespace: {namespace}}}\nspec: {{template: {{spec: {{{pod}}}}}}}"
+            );
+            assert_eq!(
+                warns(Manifest {
+                    yaml,
+                    ..Manifest::default()
+                }),
+                expected,
+                "{namespace} {pod}"
+            );
+        }
+        for (template, expected) in [
+            (
+                "containers:\n{{- if .a }}\n{{- end }}\n  hostNetwork: true",
+                true,
+            ),
+            (
+                "containers:\n{{- if .a }}\n  hostNetwork: true\n{{- end }}",
+                false,
+            ),
+        ] {
+            let chart = Some(charts::testing::chart(
+                &[("templates/a.yaml", template.as_bytes())],
+                "",
+            ));
+            assert_eq!(
+                warns(Manifest {
+                    chart,
+                    ..Manifest::default()
+                }),
+                expected,
+                "{template}"
+            );
+        }
+    }
+}

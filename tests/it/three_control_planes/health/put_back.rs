@@ -1,0 +1,174 @@
+//! What an operator has deleted or damaged returns with `apply` or `repair`.
+
+use crate::support::expect::{ensure_says, says_nothing_to_do, system_field};
+use crate::support::fleets::{FORM, SOON, edit, sh};
+use crate::support::production::{LEASE_HOLDERS, Production, production_steps};
+use anyhow::{Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::lab::eventually;
+
+const PLAIN: &str = "{apiVersion: v1, kind: ConfigMap, metadata: {name: plain}}";
+const TEMPLATE: &str = "apiVersion: v1
+kind: ConfigMap
+metadata: {name: settings}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: on-host}
+spec:
+  selector: {matchLabels: {app: on-host}}
+  template:
+    metadata: {labels: {app: on-host}}
+    spec:
+      hostNetwork: true
+      terminationGracePeriodSeconds: 1
+      containers: [{name: main, image: 'lab.example/busybox:1', command: [sleep, '9999']}]
+";
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn what_the_file_asks_for_is_put_back() -> Result<()> {
+    production_steps![
+        an_addon_gets_its_level_and_deleted_objects_return,
+        a_member_with_zeroed_pages_is_rebuilt,
+        deleted_nodes_return_although_a_host_was_renamed,
+    ]
+}
+
+fn says(cluster: &Production, command: &str, status: i32, texts: &[&str]) -> Result<()> {
+    let output = cluster
+        .fleet
+        .quorate_output(&Vec::from_iter(command.split(' ')), FORM)?;
+    println!("quorate {command}:\n{}", output.printed());
+    ensure_says(&output, status, texts)
+}
+
+fn an_addon_gets_its_level_and_deleted_objects_return(cluster: &Production) -> Result<()> {
+    const APPLY: &str = "apply -f /root/cluster.yaml --yes";
+    let (fleet, n1) = (&cluster.fleet, cluster.node("n1")?);
+    let kubectl = |words: &str| cluster.kubectl(&Vec::from_iter(words.split(' ')));
+    cluster.may_restart(
+        &["kube-proxy", "coredns", "on-host"],
+        "the test deletes them",
+    );
+    n1.push(&kit::helm("3.19")?, "/var/tmp/helm", 0o755)?;
+    sh(
+        n1,
+        "quorate artifacts add /var/tmp/helm; mkdir -p /root/own/templates",
+    )?;
+    fleet.write_file(
+        "own/Chart.yaml",
+        "{apiVersion: v2, name: own, version: 1.0.0}",
+    )?;
+    fleet.write_file("own/templates/all.yaml", TEMPLATE)?;
+    fleet.write_file("plain.yaml", &format!("---\n{PLAIN}\n"))?;
+    let original = fleet.applied()?;
+    let list = |more: &str| {
+        let addons =
+            format!("  addons:\n    - plain.yaml\n    - {{chart: own, namespace: own{more}}}\n");
+        fleet.write_file("cluster.yaml", &edit(&original, "  addons:\n", &addons)?)
+    };
+    list("")?;
+    says(
+        cluster,
+        APPLY,
+        1,
+        &["own uses hostNetwork", "violates PodSecurity"],
+    )?;
+    kubectl("-n kube-system annotate configmap/coredns edited=yes")?;
+    list(", podSecurity: privileged")?;
+    says(cluster, APPLY, 0, &[])?;
+
+    kubectl("-n own scale deployment/on-host --replicas=2")?;
+    kubectl("-n own delete configmap/settings")?;
+    kubectl("delete configmap/plain")?;
+    kubectl("-n kube-system delete daemonset/kube-proxy configmap/kubelet-config")?;
+    let named = [
+        "back DaemonSet kube-system/kube-proxy",
+        "back ConfigMap own/settings",
+        "back ConfigMap default/plain",
+    ];
+    says(cluster, APPLY, 0, &named)?;
+    ensure!(kubectl("-n own get deployment/on-host -o=jsonpath={.spec.replicas}")? == "2");
+
+    kubectl("delete namespace own")?;
+    kubectl("-n kube-system delete deployment/coredns configmap/coredns service/kube-dns")?;
+    eventually(SOON, "status to name CoreDNS", || {
+        let status = cluster.quorate_output(&["status", "prod"], SOON)?;
+        ensure_says(&status, 3, &["lacks Deployment kube-system/coredns"]).map(Some)
+    })?;
+    says(
+        cluster,
+        "repair --yes",
+        0,
+        &[
+            "back Deployment own/on-host",
+            "back Service kube-system/kube-dns",
+        ],
+    )?;
+    ensure!(system_field(n1, "configmap/coredns", ".metadata.annotations.edited")? == "yes");
+
+    kubectl("delete clusterrolebinding kubeadm:cluster-admins --wait=false")?;
+    says(
+        cluster,
+        APPLY,
+        0,
+        &["back ClusterRoleBinding kubeadm:cluster-admins"],
+    )?;
+    says_nothing_to_do(&fleet.apply(&fleet.applied()?, FORM)?)?;
+    fleet.apply(&original, FORM)?;
+    kubectl("delete namespace/own configmap/plain").map(drop)
+}
+
+fn a_member_with_zeroed_pages_is_rebuilt(cluster: &Production) -> Result<()> {
+    cluster.may_restart(&["etcd-n3", "kube-apiserver-n3"], "its data is destroyed");
+    cluster.may_restart(&LEASE_HOLDERS, "their API server loses its etcd");
+    sh(
+        cluster.node("n3")?,
+        "dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=4k seek=2 count=4000 conv=notrunc",
+    )?;
+    eventually(SOON, "the rebuild of another member to be refused", || {
+        let plan = cluster.quorate_output(&["repair", "--rebuild-member=n2", "--dry-run"], FORM)?;
+        Ok(plan.printed().contains("Cannot proceed").then_some(()))
+    })?;
+    says(cluster, "check", 3, &["quorate repair"])?;
+    says(cluster, "repair --rebuild-member n3 --yes", 0, &[])
+}
+
+/// The lab's pod network ignores the Nodes' subnets, so they are only compared.
+fn deleted_nodes_return_although_a_host_was_renamed(cluster: &mut Production) -> Result<()> {
+    const FIELDS: &str =
+        "-o=jsonpath={range .items[*]}{.metadata.labels}{.metadata.annotations}{.spec}{end}";
+    let worker = cluster.add_worker("w1")?;
+    cluster.kubectl(&["taint", "node", "w1", "by-hand=yes:PreferNoSchedule"])?;
+    for name in ["n1", "n2", "n3"] {
+        eventually(SOON, "a copy of the taint", || {
+            sh(
+                cluster.node(name)?,
+                "grep -q by-hand /var/lib/quorate-agent/object-copies.json",
+            )
+            .map(Some)
+        })?;
+    }
+    let nodes = || cluster.kubectl(&["get", "nodes", FIELDS]);
+    let before = nodes()?;
+    sh(&worker, "hostname renamed")?;
+    cluster.kubectl(&["delete", "node", "n2", "w1"])?;
+    says(
+        cluster,
+        "repair --yes",
+        0,
+        &["back Node n2", "back Node w1"],
+    )?;
+    eventually(SOON, "the Nodes to be as they were", || {
+        let after = nodes()?;
+        ensure!(after == before, "{before}\n{after}");
+        Ok(Some(()))
+    })?;
+    sh(
+        &worker,
+        "grep -q hostname-override=w1 /proc/$(systemctl show -P MainPID kubelet)/cmdline",
+    )?;
+    cluster.healthy()?;
+    cluster.remove_worker("w1")
+}
