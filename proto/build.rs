@@ -66,12 +66,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".quorate.v1.OrderResult.discovered_cluster")
         .boxed(".quorate.v1.OrderResult.discovered_node")
         .boxed(".quorate.v1.OrderResult.inventory")
+        .boxed(".quorate.v1.OrderResult.decryption")
         .codec_path("crate::codec::SmallBufferCodec")
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
         // Stored orders and markers may come from an earlier release, which lacked the newest fields.
         .message_attribute(".", "#[serde(default)]")
         .skip_debug([
             "quorate.v1.JoinMaterial",
+            "quorate.v1.FlagFile",
             "quorate.v1.Withheld",
             "quorate.v1.AptSource",
             "quorate.v1.Delivery",

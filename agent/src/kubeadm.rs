@@ -15,6 +15,7 @@ pub mod etcd_data_guard;
 pub mod etcd_hash_check;
 pub mod etcd_manifest;
 pub mod etcd_probe;
+pub mod flag_files;
 pub mod flannel;
 pub mod kubelet;
 pub mod layout;

@@ -7,7 +7,9 @@
 pub mod archive;
 pub mod catalog;
 mod file;
+pub mod inventory;
 mod restore;
+pub mod secrets;
 pub mod source;
 pub mod storage;
 pub mod survivor;

@@ -15,6 +15,7 @@ pub mod charts;
 pub mod compare;
 pub mod dead_nodes;
 mod duration;
+pub mod encryption;
 pub mod export;
 pub mod file;
 pub mod files;

@@ -14,6 +14,7 @@ use crate::server::{Components, problem};
 use crate::spec::backups::Backups;
 use crate::spec::settings::digest;
 use crate::store::Transaction;
+use quorate_proto::coordinators::PACKAGE;
 use quorate_proto::v1::{
     ArtifactRef, BackupStatus, Code, CreateSnapshotRequest, ExportSnapshotRequest, Problem,
     SnapshotInfo,
@@ -134,7 +135,8 @@ impl Upload {
             coordinator: Vec::new(),
             file: of_cluster.file,
             attachments: of_cluster.attachments,
-            keys: of_cluster.keys,
+            keys: of_cluster.keys.files,
+            flag_files: of_cluster.keys.flag_files,
         };
         let (copy, artifacts) = (parts.store.copy(), parts.artifacts.list()?);
         let mut entry = Entry {
@@ -148,7 +150,16 @@ impl Upload {
             },
             recipients: digest(&self.settings.recipients),
             artifacts: artifacts.iter().map(|it| sha256(it).to_owned()).collect(),
+            coordinator_packages: BTreeMap::new(),
         };
+        for package in artifacts
+            .iter()
+            .filter(|artifact| artifact.package == PACKAGE)
+        {
+            let name = format!("{PACKAGE}_{}_{}.deb", package.version, package.architecture);
+            let path = entry.artifact(sha256(package));
+            entry.coordinator_packages.insert(name, path);
+        }
         blocking(move || {
             backup::write(self.parts.installation(), &copy, &mut contents.coordinator)?;
             self.write(&mut entry, &contents, artifacts).map(|()| entry)
@@ -183,6 +194,9 @@ impl Upload {
                 Err(problem) if problem.code != Code::BackupLocation => {
                     tracing::warn!(artifact = artifact.name, %problem, "the backup lacks an artifact");
                     entry.artifacts.retain(|it| it != sha256(artifact));
+                    entry
+                        .coordinator_packages
+                        .retain(|_, path| !path.contains(sha256(artifact)));
                 }
                 written => written?,
             }
@@ -233,6 +247,7 @@ impl Upload {
             cluster: entry.cluster.clone(),
             node: self.node.clone(),
             snapshot: entry.snapshot.id.clone(),
+            keys: None,
         };
         let chunks = self
             .runtime

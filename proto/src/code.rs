@@ -74,6 +74,7 @@ pub enum Code {
     AuthorityUnusable,
     BackendsDown,
     BackupDamaged,
+    BackupIncomplete,
     BackupKey,
     BackupLocation,
     BackupOverdue,

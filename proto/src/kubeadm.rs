@@ -5,6 +5,7 @@
 //! [`kubelet_names`] has the names that kubelets may serve under, and [`security`] what the `security` section adds.
 
 pub mod documents;
+pub mod encryption;
 pub mod guard;
 pub mod kubelet_names;
 pub mod ours;

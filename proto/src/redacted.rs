@@ -3,8 +3,8 @@
 use crate::v1::snapshot_part::Part;
 use crate::v1::{
     AptSource, Chart, CreateTokenResponse, Delivery, EnrollRequest, ExportClusterResponse,
-    ExternalEtcd, FileChunk, JoinMaterial, OpenConsoleResponse, OrderDone, Proxy, Registry,
-    SnapshotPart, Withheld,
+    ExternalEtcd, FileChunk, FlagFile, JoinMaterial, OpenConsoleResponse, OrderDone, Proxy,
+    Registry, SnapshotPart, Withheld,
 };
 use std::fmt;
 
@@ -23,6 +23,7 @@ redacted!(
     Chart,
     ExportClusterResponse,
     ExternalEtcd,
+    FlagFile,
     OpenConsoleResponse,
     Proxy,
     Registry,

@@ -180,6 +180,27 @@ impl EtcdClient {
         Ok(answer.kvs.into_iter().map(|it| it.key).collect())
     }
 
+    /// Passes the value of each of these consecutive keys to `visit`.
+    pub async fn visit(
+        &self,
+        keys: &[Vec<u8>],
+        mut visit: impl FnMut(&[u8]),
+    ) -> Result<(), EtcdFailure> {
+        let mut client = KvClient::new(self.channel.clone())
+            .max_decoding_message_size(VALUES_PER_PAGE * MAX_VALUE_BYTES);
+        for page in keys.chunks(VALUES_PER_PAGE) {
+            let request = RangeRequest {
+                key: page[0].clone(),
+                range_end: [&page[page.len() - 1][..], &[0]].concat(),
+                ..RangeRequest::default()
+            };
+            for entry in self.call(client.range(request)).await?.kvs {
+                visit(&entry.value);
+            }
+        }
+        Ok(())
+    }
+
     /// The keys whose values are `wanted`, without `folder` and its slash.
     pub async fn keys_below(
         &self,

@@ -92,7 +92,7 @@ lenient_structs! {
         vsphere_volume: Option<RemoteSource>,
     }
     struct RemoteSource { read_only: bool }
-    struct HostPath { path: String }
+    struct HostPath { path: String, r#type: String }
     struct ClaimSource { claim_name: String, read_only: bool }
     struct Affinity { node_affinity: NodeAffinity }
     struct NodeAffinity { required_during_scheduling_ignored_during_execution: Option<NodeSelector> }

@@ -5,7 +5,7 @@ use crate::json::array;
 use crate::kube::types::Pod;
 use quorate_proto::v1::{Code, MemberAddress, Problem};
 use serde_json::{Value, json};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub const MANIFEST: &str = "etcd.yaml";
 
@@ -49,16 +49,24 @@ pub fn data_dir(manifest: &str) -> Result<String, Problem> {
 /// The host path of `--wal-dir`. `None` if the flag is not set, or if the directory is not on a hostPath volume and so is ephemeral.
 pub fn wal_dir(manifest: &str) -> Option<String> {
     let pod = Pod::from(parse(manifest).ok()?);
-    let wal = value(&pod, "--wal-dir=")?;
+    host_path(&pod, Path::new(&value(&pod, "--wal-dir=")?))
+}
+
+/// Where a path of the pod's first container is on the host, if a volume has it.
+pub fn host_path(pod: &Pod, inside: &Path) -> Option<String> {
     let mounts = pod.spec.containers.first()?.volume_mounts.iter();
     let holding = mounts.filter_map(|mount| {
-        let rest = Path::new(&wal).strip_prefix(mount.mount_path.as_ref()?);
+        let rest = inside.strip_prefix(mount.mount_path.as_ref()?);
         Some((mount, rest.ok()?))
     });
     let (mount, rest) = holding.min_by_key(|(_, rest)| rest.components().count())?;
     let volume = pod.spec.volumes.iter().find(|it| it.name == mount.name)?;
     let folder = Path::new(&volume.host_path.as_ref()?.path).join(&mount.sub_path);
-    Some(folder.join(rest).display().to_string())
+    Some(
+        PathBuf::from_iter(folder.join(rest).components())
+            .display()
+            .to_string(),
+    )
 }
 
 /// Rewrites the manifest for a single-member cluster.

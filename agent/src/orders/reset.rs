@@ -5,6 +5,7 @@ use super::{etcd, kubeadm, load_balancer, owned_files, update};
 use crate::containerd::{self, logins};
 use crate::context::{Context, Distro, Done, Outcome};
 use crate::host::service;
+use crate::kubeadm::flag_files;
 use crate::state::{markers, restored_keys, rollback};
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Problem, Reset};
@@ -48,6 +49,7 @@ async fn remove_provisions(context: &Context, order: &Reset) -> Result<bool, Pro
     let paths = &context.paths;
     load_balancer::local_proxy::remove(context).await?;
     update::node_files::remove_all(context)?;
+    flag_files::remove(paths)?;
     rollback::discard_all(paths)?;
     owned_files::forget(paths)?;
     restored_keys::remove(paths)?;

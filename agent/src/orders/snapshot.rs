@@ -1,5 +1,6 @@
 //! Streams a snapshot of the local member to a file, verifies etcd's checksum, and adds it to the snapshot store.
 
+mod decrypt;
 pub mod import;
 pub mod receive;
 pub mod send;

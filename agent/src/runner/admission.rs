@@ -112,6 +112,7 @@ mod tests {
     fn export(generation: u64, epoch: u64) -> Order {
         let action = ExportJoinMaterial {
             for_node: "n2".to_owned(),
+            backup: false,
             member: true,
         };
         order(Action::ExportJoinMaterial(action), generation, epoch)

@@ -5,11 +5,14 @@
 //! cluster.yaml
 //! attachments.json      <- the files that cluster.yaml references, by path
 //! keys/...              <- the CAs and the service account key
+//! files.json            <- lists the files that the control planes' flags name
+//! files/...             <- their contents, by path
 //! snapshot.db           <- last, so that it can be streamed
 //! ```
 
 use crate::spec::backups::encryptor;
-use quorate_proto::v1::{Code, Problem, SnapshotInfo};
+use crate::spec::file::{self, ClusterFile};
+use quorate_proto::v1::{Code, FlagFile, Problem, SnapshotInfo};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::io::{self, Error, Read, Write};
@@ -19,6 +22,8 @@ const COORDINATOR: &str = "coordinator.backup";
 const FILE: &str = "cluster.yaml";
 const ATTACHMENTS: &str = "attachments.json";
 const KEYS: &str = "keys/";
+const FILE_LIST: &str = "files.json";
+const FILES: &str = "files";
 const SNAPSHOT: &str = "snapshot.db";
 /// For all that is read into memory.
 const MAX_CONTENTS_BYTES: u64 = 1024 * 1024 * 1024;
@@ -30,12 +35,31 @@ pub struct Contents {
     pub file: String,
     pub attachments: BTreeMap<String, String>,
     pub keys: BTreeMap<String, Vec<u8>>,
+    pub flag_files: Vec<FlagFile>,
+}
+
+impl Contents {
+    pub fn cluster_file(&self) -> Result<ClusterFile, Problem> {
+        parse(&self.file)
+    }
+}
+
+/// Parses a cluster file for a restore.
+pub fn parse(text: &str) -> Result<ClusterFile, Problem> {
+    file::parse(text).map_err(|cause| {
+        Problem::new(Code::FileSyntax, "cannot parse the cluster file")
+            .because(cause)
+            .next("correct the file, or install the release of quorate that has written the backup")
+    })
 }
 
 impl Drop for Contents {
     fn drop(&mut self) {
         self.coordinator.zeroize();
         self.keys.values_mut().for_each(Zeroize::zeroize);
+        self.flag_files
+            .iter_mut()
+            .for_each(|file| file.content.zeroize());
     }
 }
 
@@ -69,10 +93,18 @@ pub fn write(
         archive.append_data(&mut header, name, content)
     };
     let attachments = serde_json::to_vec(&contents.attachments)?;
+    let mut list = contents.flag_files.clone();
+    list.iter_mut().for_each(|file| file.content.zeroize());
+    let list = serde_json::to_vec(&list)?;
+    let files = contents
+        .flag_files
+        .iter()
+        .filter(|file| !file.content.is_empty());
     let small = [
         (COORDINATOR, &*contents.coordinator),
         (FILE, contents.file.as_bytes()),
         (ATTACHMENTS, &attachments),
+        (FILE_LIST, &list),
     ];
     let keys = contents
         .keys
@@ -82,6 +114,7 @@ pub fn write(
         .map(|(name, it)| (name.to_owned(), it))
         .into_iter()
         .chain(keys)
+        .chain(files.map(|file| (format!("{FILES}{}", file.path), &*file.content)))
     {
         append(&name, content.len() as u64, &mut content)?;
     }
@@ -115,9 +148,19 @@ pub fn read<T>(
             (COORDINATOR, _) => contents.coordinator = content,
             (FILE, _) => contents.file = String::from_utf8(content).map_err(Error::other)?,
             (ATTACHMENTS, _) => contents.attachments = serde_json::from_slice(&content)?,
+            (FILE_LIST, _) => contents.flag_files = serde_json::from_slice(&content)?,
             (_, Some(key)) => drop(contents.keys.insert(key.to_owned(), content)),
-            // A later release may add files.
-            (_, None) => {}
+            // A later release may add other files.
+            (_, None) => {
+                let path = name.strip_prefix(FILES);
+                if let Some(file) = contents
+                    .flag_files
+                    .iter_mut()
+                    .find(|file| path == Some(file.path.as_str()))
+                {
+                    file.content = content;
+                }
+            }
         }
     }
     Err(Error::other("the archive has no snapshot"))

@@ -10,7 +10,7 @@ use super::storage::Storage;
 use crate::spec::resolve::is_name;
 use quorate_proto::v1::{Code, Problem, SnapshotInfo};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use ulid::Ulid;
 
@@ -33,6 +33,8 @@ pub struct Entry {
     pub recipients: String,
     /// The SHA-256 of each artifact, in hex.
     pub artifacts: Vec<String>,
+    /// The paths of those that are quorate itself, by file name, for a user who has only age.
+    pub coordinator_packages: BTreeMap<String, String>,
 }
 
 impl Entry {

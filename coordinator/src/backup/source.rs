@@ -88,6 +88,15 @@ impl Source {
         })
     }
 
+    /// Downloads and decrypts an artifact, and compares it with its digest.
+    pub fn verify_artifact(&self, sha256: &str) -> Result<(), Problem> {
+        let name = self.entry.artifact(sha256);
+        let mut content = Verified::new(self.decrypt(&name)?, MAX_ARTIFACT_BYTES, sha256);
+        io::copy(&mut content, &mut io::sink())
+            .map(drop)
+            .map_err(|error| self.damaged(&name, &error))
+    }
+
     fn decrypt(&self, name: &str) -> Result<impl Read + Send + use<>, Problem> {
         let identities = self.identities.iter().map(|it| &**it as &dyn Identity);
         let decrypted = Decryptor::new_buffered(io::BufReader::new(self.storage.read(name)?))
@@ -113,11 +122,20 @@ mod tests {
     use super::*;
     use crate::backup::catalog::FORMAT_VERSION;
     use age::secrecy::ExposeSecret;
-    use quorate_proto::v1::SnapshotInfo;
+    use quorate_proto::v1::{FlagFile, SnapshotInfo};
     use sha2::{Digest, Sha256};
     use tempfile::TempDir;
 
     const SNAPSHOT: &[u8] = &[7; 200_000];
+
+    fn flag_file() -> FlagFile {
+        FlagFile {
+            path: "/etc/key".into(),
+            mode: 0o640,
+            content: vec![0xff],
+            ..FlagFile::default()
+        }
+    }
 
     /// Writes a backup whose snapshot has this content into a new directory, and its identity beside it.
     fn written(mut snapshot: &[u8]) -> (TempDir, Entry, Result<(), Problem>) {
@@ -143,6 +161,7 @@ mod tests {
         contents
             .keys
             .insert("etcd/ca.key".into(), b"private".to_vec());
+        contents.flag_files.push(flag_file());
         let storage = Storage::open(&Location::Folder(folder.path().into())).unwrap();
         let result = storage.write(&entry.archive(), &mut |to| {
             archive::encrypt(&[identity.to_public().to_string()], to, |to| {
@@ -174,6 +193,7 @@ mod tests {
     fn only_its_key_opens_a_backup_and_only_while_it_is_intact() {
         let (folder, entry, _) = written(SNAPSHOT);
         let (contents, bytes) = read(&folder, &folder).unwrap();
+        assert_eq!(contents.flag_files, [flag_file()]);
         assert_eq!(
             (&*contents.keys["etcd/ca.key"], bytes),
             (&b"private"[..], entry.snapshot.bytes)

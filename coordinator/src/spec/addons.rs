@@ -217,7 +217,7 @@ pub fn resolve(
     })
 }
 
-fn content(source: &Source, attachments: &BTreeMap<String, String>) -> Result<String, String> {
+pub fn content(source: &Source, attachments: &BTreeMap<String, String>) -> Result<String, String> {
     let key = source.key();
     let content = attachments.get(&key).ok_or_else(|| match source.location {
         Location::Path(_) => format!("the file {key} was not sent with the cluster file"),

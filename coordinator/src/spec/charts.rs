@@ -49,6 +49,22 @@ pub fn find<T>(archive: impl Read, examine: impl Fn(&str, &[u8]) -> Option<T>) -
         })
 }
 
+/// The text files of a chart in base64, by path.
+pub fn texts(archive: &str) -> Vec<(String, String)> {
+    let packed = BASE64.decode(archive.as_bytes()).unwrap_or_default();
+    let mut archive = tar::Archive::new(GzDecoder::new(&packed[..]).take(MAX_UNPACKED_BYTES));
+    let entries = archive
+        .entries()
+        .into_iter()
+        .flatten()
+        .map_while(Result::ok);
+    let texts = entries.filter_map(|entry| {
+        let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+        Some((path, std::io::read_to_string(entry).ok()?))
+    });
+    texts.collect()
+}
+
 /// The values in effect for the chart, and for each of its enabled subcharts with the key that holds them.
 pub fn values(chart: &Chart) -> Vec<(Option<String>, Value)> {
     let archive = BASE64.decode(chart.archive.as_bytes()).unwrap_or_default();

@@ -2,7 +2,7 @@
 
 use super::file::{ClusterFile, Role};
 use quorate_proto::v1::{Code, Problem};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// The new address for each old one, as it is written in the file.
@@ -78,6 +78,67 @@ pub fn apply(text: &str, moves: &Moves) -> String {
         at += length;
     }
     moved
+}
+
+/// One warning for each text that still has a virtual IP or a node's address that `file` has given up. It quotes nothing, because the
+/// texts may be secret.
+pub fn leftovers(
+    lost: &ClusterFile,
+    file: &ClusterFile,
+    texts: &BTreeMap<String, String>,
+) -> Vec<String> {
+    let (now, mut warnings) = (addresses(file), Vec::new());
+    for (owner, old) in addresses(lost).difference(&now) {
+        let stands_in = |line: &str| {
+            let mut words = line.split(|letter: char| {
+                !(letter.is_ascii_alphanumeric()
+                    || letter == '.'
+                    || (letter == ':' && old.is_ipv6()))
+            });
+            // A name such as shop.10.0.0.1.nip.io counts too.
+            let dotted = format!(".{old}.");
+            words.any(|word| {
+                word.parse::<IpAddr>().ok() == Some(*old)
+                    || (word.contains('.') && format!(".{word}.").contains(&dotted))
+            })
+        };
+        // Most texts are long manifests without the address.
+        let start = old.to_string();
+        for (name, text) in texts
+            .iter()
+            .filter(|(_, text)| old.is_ipv6() || text.contains(&start))
+        {
+            let lines = text
+                .lines()
+                .zip(1_usize..)
+                .filter(|(line, _)| stands_in(line));
+            let lines = Vec::from_iter(lines.map(|(_, number)| number.to_string()));
+            if !lines.is_empty() {
+                warnings.push(format!(
+                    "{name}, line {}, still has {old}, which was {owner}",
+                    lines.join(", ")
+                ));
+            }
+        }
+    }
+    warnings
+}
+
+fn addresses(file: &ClusterFile) -> BTreeSet<(String, IpAddr)> {
+    let nodes = file
+        .nodes
+        .iter()
+        .map(|node| (format!("the address of {}", node.name), &node.address));
+    let mut found = BTreeSet::new();
+    for (owner, list) in
+        nodes.chain([("the virtual IP".to_owned(), &file.load_balancer.virtual_ip)])
+    {
+        let parts = list
+            .iter()
+            .flat_map(|list| list.split([',', ' ', '[', ']', '/']));
+        found.extend(parts.filter_map(|part| Some((owner.clone(), part.parse::<IpAddr>().ok()?))));
+    }
+    found
 }
 
 /// Fails if the file changes what the backup's data or keys depend on.
@@ -172,6 +233,22 @@ mod tests {
             .replace("address: 10.0.0.2", "address: 10.0.0.1")
             .replace("10.0.0.1,fd00", "10.0.0.2,fd01");
         assert_eq!(apply(FILE, &moves), expected);
+    }
+
+    #[test]
+    fn each_place_of_an_old_address_is_named() {
+        let moved = FILE
+            .replace("10.0.0.10", "10.1.0.9")
+            .replace("fd00", "fd01");
+        let text = "a: 10.0.0.100, 110.0.0.10, 10.0.0.2\nb: [10.0.0.10/32]\nc: http://shop.10.0.0.10.nip.io:80\nd: '[FD00:0::1]:80'";
+        let texts = BTreeMap::from([("values.yaml".to_owned(), text.to_owned())]);
+        assert_eq!(
+            leftovers(&parse(FILE).unwrap(), &parse(&moved).unwrap(), &texts),
+            [
+                "values.yaml, line 4, still has fd00::1, which was the address of a",
+                "values.yaml, line 2, 3, still has 10.0.0.10, which was the virtual IP"
+            ]
+        );
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::lock::Lock;
 use super::record::{Records, Revision};
 use super::recovery::{self, Paths};
 use super::wal::Written;
-use super::{Key, Store, StoreError, decode, json_line, replicated};
+use super::{Key, Prefix, Store, StoreError, decode, json_line, replicated};
 use crate::etcd::Client;
 use quorate_pki::Cipher;
 use serde::de::DeserializeOwned;
@@ -68,6 +68,13 @@ impl Copy {
 
     pub fn is_empty(&self) -> bool {
         self.records.map.is_empty()
+    }
+
+    pub fn values<T: DeserializeOwned>(&self, prefix: &Prefix) -> Result<Vec<T>, StoreError> {
+        let found = self.records.below(prefix.as_str()).into_iter();
+        found
+            .map(|(key, record)| Ok(decode::<T>(&key, &record)?.value))
+            .collect()
     }
 
     /// Encodes one line per record.

@@ -2,7 +2,7 @@
 
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{CLUSTER, FORM, SOON, sh};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, Output, each, eventually};
 use quorate_tests::product::Fleet;
@@ -130,6 +130,12 @@ impl Offsite {
 
     /// Destroys the fleet's hosts, and restores the cluster on hosts with the same names and other addresses.
     pub fn rebuild(&self, fleet: &mut Fleet, flags: &str) -> Result<()> {
+        self.replace_machines(fleet)?;
+        self.restore_cluster(fleet, flags).map(drop)
+    }
+
+    /// Leaves a restored coordinator, and enrolled nodes from 10.77.0.21 on.
+    pub fn replace_machines(&self, fleet: &mut Fleet) -> Result<()> {
         let mut lost = fleet.nodes.clone();
         if lost.iter().all(|it| it.name() != fleet.coordinator.name()) {
             lost.push(fleet.coordinator.clone());
@@ -157,11 +163,10 @@ impl Offsite {
             0,
             &["Coordinator restored"],
         )?;
-        let coordinator = start.elapsed();
-        let restore = format!("cluster restore {CLUSTER} --yes --progress plain {flags}");
+        println!("the coordinator was restored in {:.0?}", start.elapsed());
         self.with_backup(
             fleet,
-            &restore,
+            &restore(""),
             5,
             &["no machine is connected as", "quorate token create --node"],
         )?;
@@ -169,19 +174,19 @@ impl Offsite {
         fleet
             .nodes
             .iter()
-            .try_for_each(|it| fleet.wait_connected(it.name()))?;
+            .try_for_each(|it| fleet.wait_connected(it.name()))
+    }
 
+    /// Returns what the command has printed.
+    pub fn restore_cluster(&self, fleet: &Fleet, flags: &str) -> Result<String> {
         let start = Instant::now();
-        let printed = self.with_backup(fleet, &restore, 0, &[])?;
+        let printed = self.with_backup(fleet, &restore(flags), 0, &[])?;
         ensure!(
             ["no pod network", "lost pods", "resetting"]
                 .iter()
                 .all(|it| !printed.contains(it))
         );
-        println!(
-            "the coordinator was restored in {coordinator:.0?}, and the cluster in {:.0?}",
-            start.elapsed()
-        );
+        println!("the cluster was restored in {:.0?}", start.elapsed());
         fleet.wait_health(CLUSTER, "healthy", SOON)?;
         for host in &fleet.nodes {
             ensure!(
@@ -192,8 +197,32 @@ impl Offsite {
                 "{host} has kept the keys"
             );
         }
-        Ok(())
+        Ok(printed)
     }
+
+    /// The SHA-256 of the coordinator's package, taken out of a backup without quorate.
+    pub fn package_digest(&self, id: &str) -> Result<String> {
+        let entry: serde_json::Value =
+            serde_json::from_str(&self.curl("", &format!("backups/site-a/{CLUSTER}/{id}.json"))?)?;
+        let path = entry["coordinator_packages"]
+            .as_object()
+            .and_then(|all| all.values().next()?.as_str());
+        self.curl(
+            "-o /root/package.age",
+            &format!(
+                "backups/site-a/{}",
+                path.context("the backup names no package")?
+            ),
+        )?;
+        sh(
+            &self.host,
+            &format!("age --decrypt -i {KEY_FILE} /root/package.age | sha256sum"),
+        )
+    }
+}
+
+pub fn restore(flags: &str) -> String {
+    format!("cluster restore {CLUSTER} --yes --progress plain {flags}")
 }
 
 /// Takes a snapshot, waits until it has been uploaded, and returns its ID.

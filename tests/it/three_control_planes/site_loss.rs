@@ -1,31 +1,132 @@
 //! Every machine is lost, and new ones with other addresses become the same cluster.
 
-use crate::support::backups::{Offsite, SECRET_KEY, back_up};
+use crate::support::adoption::{IGNORED, adopt_and_apply};
+use crate::support::backups::{LOCATION, Offsite, SECRET_KEY, back_up, restore};
 use crate::support::certificates::change_certificates;
-use crate::support::encryption::encrypted;
-use crate::support::expect::{all_ready, checked, ensure_serves};
+use crate::support::coordinators::add_package;
+use crate::support::encryption::CONFIG;
+use crate::support::expect::{all_ready, ask_api_server, checked, ensure_serves};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, edit, kubernetes_fleet, sh};
 use anyhow::{Result, ensure};
-use quorate_tests::product::Fleet;
+use quorate_tests::kit;
+use quorate_tests::product::by_hand::kubeadm::Kubeadm;
 use quorate_tests::product::kubernetes::{self, kubectl};
+use quorate_tests::product::{Fleet, by_hand};
+use std::time::Duration;
 
 /// The cluster has n1 to n3 with every role.
 pub fn three_machines_return_from_a_bucket(fleet: &mut Fleet) -> Result<()> {
-    let text = fleet.applied()?;
-    lose_and_rebuild(
-        fleet,
-        &text,
-        "--virtual-ip 10.77.0.101",
-        "https://10.77.0.101:8443",
-        |_| Ok(()),
-    )?;
+    let offsite = with_backups(fleet, &fleet.applied()?)?;
+    lose_and_rebuild(fleet, &offsite, "https://10.77.0.101:8443", |fleet, _| {
+        offsite.rebuild(fleet, "--virtual-ip 10.77.0.101")
+    })?;
     all_ready(fleet, &MEMBERS)?;
     ensure_serves(fleet, "n3")
 }
 
+/// Neither the key nor the add-on's server survives the site. The restore adds a control plane, which needs the key too.
 #[test]
 #[ignore = "runs in tests/run full"]
-fn a_cluster_with_external_etcd_and_encrypted_secrets_returns_from_a_bucket() -> Result<()> {
+fn an_adopted_cluster_returns_with_its_own_encryption_file() -> Result<()> {
+    const KEY: &str = "/etc/own/key.yaml";
+    let (mut fleet, folder) = (kubernetes_fleet(&["n1", "n2"])?, kit::folder()?);
+    let n1 = fleet.node("n1")?.clone();
+    let old = n1.ip().to_string();
+    add_package(&fleet)?;
+    by_hand::prepare(&n1, &folder, by_hand::Role::ControlPlane)?;
+    n1.write(KEY, CONFIG, 0o600)?;
+    let settings = format!(
+        "controlPlaneEndpoint: '{old}:6443'\napiServer:\n  extraArgs: [{{name: encryption-provider-config, value: /keys/key.yaml}}]\n  \
+         extraVolumes: [{{name: keys, hostPath: /etc/own, mountPath: /keys, pathType: Directory}}]\n"
+    );
+    Kubeadm::init(&n1, &folder, &settings)?;
+    all_ready(&fleet, &["n1"])?;
+    adopt_and_apply(&fleet, "n1", &[])?;
+    let addon = served_addon(&fleet, &old)?;
+    let text = edit(
+        &fleet.applied()?,
+        "\nkubernetes:\n",
+        &format!("\nkubernetes:\n  addons: [{addon}]\n"),
+    )?;
+    let offsite = with_backups(&fleet, &(text + IGNORED))?;
+
+    // The API server keeps the key that it has loaded.
+    n1.write(KEY, CONFIG.replace("MDEy", "MDEz"), 0o600)?;
+    let id = back_up(&fleet)?;
+    offsite.with_backup(
+        &fleet,
+        "snapshot verify",
+        1,
+        &["cannot decrypt", "aescbc:v1:first"],
+    )?;
+    n1.write(KEY, CONFIG, 0o600)?;
+    ensure!(
+        offsite.package_digest(&id)?
+            == sh(
+                &fleet.coordinator,
+                "sha256sum </var/tmp/quorate-coordinator.deb"
+            )?
+    );
+
+    let text = fleet.applied()?.replace(&old, "10.77.0.21");
+    let text = edit(
+        &text,
+        "\nkubernetes:\n",
+        "\n  - {name: n2, address: 10.77.0.22, roles: [control-plane]}\nkubernetes:\n",
+    )?;
+    lose_and_rebuild(
+        &mut fleet,
+        &offsite,
+        "https://10.77.0.21:6443",
+        |fleet, verified| {
+            ensure!(
+                [KEY, "the add-on site.yaml", "the package quorate-agent"]
+                    .iter()
+                    .all(|part| verified.contains(part))
+            );
+            offsite.replace_machines(fleet)?;
+            let printed = offsite.restore_cluster(
+                fleet,
+                &format!("-f {}", fleet.write_file("new.yaml", &text)?),
+            )?;
+            ensure!(printed.contains(&format!("site.yaml, line 1, 3, still has {old}")));
+            Ok(())
+        },
+    )?;
+    ask_api_server(
+        fleet.node("n2")?,
+        "/api/v1/namespaces/default/secrets/precious",
+    )
+    .map(drop)
+}
+
+/// An add-on that names `address`, from a server on the coordinator's machine.
+fn served_addon(fleet: &Fleet, address: &str) -> Result<String> {
+    let host = &fleet.coordinator;
+    let map = format!(
+        "{{kind: ConfigMap, apiVersion: v1, metadata: {{name: site, namespace: default}}, data: {{api: {address}}}}}"
+    );
+    host.write(
+        "/srv/site.yaml",
+        format!("# For {address}\n---\n{map}\n"),
+        0o644,
+    )?;
+    host.push(&kit::busybox()?.join("bin/busybox"), "/root/busybox", 0o755)?;
+    sh(
+        host,
+        "systemd-run --service-type=forking /root/busybox httpd -p 127.0.0.1:8099 -h /srv",
+    )?;
+    let sha256 = sh(host, "sha256sum /srv/site.yaml")?;
+    Ok(format!(
+        "{{url: 'http://127.0.0.1:8099/site.yaml', sha256: '{sha256:.64}'}}"
+    ))
+}
+
+/// It has external etcd and quorate's encryption key, and its backup is from the pause of a key rotation.
+#[test]
+#[ignore = "runs in tests/run full"]
+fn a_cluster_returns_at_the_second_attempt() -> Result<()> {
+    const CLIENT: [&str; 2] = ["apiserver-etcd-client.crt", "apiserver-etcd-client.key"];
     let mut fleet = kubernetes_fleet(&["n1", "e1"])?;
     fleet.add_artifacts(&fleet.lab.debs(&["etcd-server", "etcd-client"])?)?;
     let member = format!(
@@ -37,57 +138,124 @@ fn a_cluster_with_external_etcd_and_encrypted_secrets_returns_from_a_bucket() ->
         "nodes:\n",
         &member,
     )?;
-    let text = encrypted(&fleet, &text)?;
     // Debian 12 has etcd 3.4.
     let text = edit(&text, "UniqueMac", "UniqueMac, ExternalEtcdVersion")?;
-    lose_and_rebuild(
-        &mut fleet,
-        &text,
-        "",
-        "https://10.77.0.21:6443",
-        rotate_the_cas,
-    )?;
-    all_ready(&fleet, &["n1"])
-}
-
-/// The backup is older than this, and brings the old keys back. The encryption key is the user's own.
-fn rotate_the_cas(fleet: &Fleet) -> Result<()> {
+    let offsite = with_backups(&fleet, &(text + "security: {}\n"))?;
+    let n1 = fleet.node("n1")?.clone();
+    let old_client = CLIENT.map(|name| n1.read(&format!("/etc/kubernetes/pki/{name}")));
     let keys = [
         "kubernetes-ca",
         "etcd-ca",
         "front-proxy-ca",
         "service-account",
     ]
-    .map(|it| ["--key", it]);
-    let n1 = fleet.node("n1")?;
-    n1.ok(["cp", "-a", "/etc/kubernetes", "/root/old"])?;
-    let old_certificate = format!(
-        "etcdctl --endpoints https://{}:2379 --cacert /etc/kubernetes/pki/etcd/ca.crt --cert /root/old/pki/apiserver-etcd-client.crt --key /root/old/pki/apiserver-etcd-client.key get a",
-        fleet.node("e1")?.ip()
+    .map(|key| ["--key", key]);
+    change_certificates(&fleet, &[&["rotate"], keys.as_flattened()].concat())?;
+
+    let moved = edit(&fleet.applied()?, &format!("{},", n1.ip()), "10.77.0.21,")?;
+    let moved = edit(
+        &moved,
+        &format!("{},", fleet.node("e1")?.ip()),
+        "10.77.0.22,",
+    )?;
+    lose_and_rebuild(
+        &mut fleet,
+        &offsite,
+        "https://10.77.0.21:6443",
+        |fleet, verified| {
+            ensure!(verified.contains("backup's keys: ") && !verified.contains("backup's keys: 0"));
+            offsite.replace_machines(fleet)?;
+            failed_attempts(fleet, &offsite, &moved)?;
+            offsite.restore_cluster(fleet, "").map(drop)
+        },
+    )?;
+
+    let e1 = fleet.node("e1")?;
+    for (name, content) in CLIENT.into_iter().zip(old_client) {
+        e1.write(&format!("/root/{name}"), content?, 0o600)?;
+    }
+    e1.write(
+        "/root/ca.crt",
+        fleet.node("n1")?.read("/etc/kubernetes/pki/etcd/ca.crt")?,
+        0o644,
+    )?;
+    let as_before = format!(
+        "cd /root; etcdctl --endpoints https://{}:2379 --cacert ca.crt --cert {} --key {} get a",
+        e1.ip(),
+        CLIENT[0],
+        CLIENT[1]
     );
-    change_certificates(fleet, &[&["rotate"], keys.as_flattened()].concat())?;
-    sh(n1, &old_certificate)?;
-    change_certificates(fleet, &["rotate", "--complete"])?;
+    sh(e1, &as_before)?;
+    change_certificates(&fleet, &["rotate", "--complete"])?;
     ensure!(
-        sh(n1, &old_certificate).is_err(),
+        sh(e1, &as_before).is_err(),
         "etcd accepts the old certificate"
     );
-    all_ready(fleet, &["n1"])
+    ensure!(
+        fleet
+            .node("n1")?
+            .read_text("/etc/kubernetes/pki/ca.crt")?
+            .matches("BEGIN CERT")
+            .count()
+            == 1
+    );
+    all_ready(&fleet, &["n1"])
 }
 
-fn lose_and_rebuild(
-    fleet: &mut Fleet,
-    text: &str,
-    flags: &str,
-    server: &str,
-    after_backup: fn(&Fleet) -> Result<()>,
-) -> Result<()> {
+/// One file is refused. The other fails once the API server runs, and what it leaves is not uploaded.
+fn failed_attempts(fleet: &Fleet, offsite: &Offsite, text: &str) -> Result<()> {
+    let attempt = |text: String, status: i32, says: &[&str]| {
+        let file = fleet.write_file("new.yaml", &text)?;
+        offsite.with_backup(fleet, &restore(&format!("-f {file}")), status, says)
+    };
+    let backups = || {
+        offsite
+            .quorate(fleet, &format!("snapshot list -o name --from {LOCATION}"))?
+            .or_fail("snapshot list")
+    };
+    let before = backups()?;
+    attempt(
+        edit(text, "security: {}\n", "")?,
+        5,
+        &["could not read the Secrets"],
+    )?;
+    fleet.write_file(
+        "bad.yaml",
+        "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: Not_Valid}\n",
+    )?;
+    attempt(
+        edit(text, "[cni.yaml]", "[cni.yaml, bad.yaml]")?,
+        1,
+        &["key rotation", "Not_Valid"],
+    )?;
+    fleet.quorate(&["snapshot", "create"])?;
+    // The coordinator looks for new snapshots every five seconds.
+    std::thread::sleep(Duration::from_secs(12));
+    let status = fleet.status(CLUSTER)?["backups"].to_string();
+    ensure!(
+        backups()? == before && status.contains("restore has not finished"),
+        "{status}"
+    );
+    Ok(())
+}
+
+fn with_backups(fleet: &Fleet, text: &str) -> Result<Offsite> {
     let offsite = Offsite::start(fleet)?;
     offsite.create_bucket()?;
     fleet.apply(
         &(text.to_owned() + &offsite.section(fleet, SECRET_KEY)?),
         FORM,
     )?;
+    Ok(offsite)
+}
+
+/// `rebuild` gets the output of `snapshot verify`.
+fn lose_and_rebuild(
+    fleet: &mut Fleet,
+    offsite: &Offsite,
+    server: &str,
+    rebuild: impl FnOnce(&mut Fleet, &str) -> Result<()>,
+) -> Result<()> {
     let n1 = fleet.node("n1")?;
     kubectl(
         n1,
@@ -110,10 +278,9 @@ fn lose_and_rebuild(
     };
     let lost_node = node_uid(fleet)?;
     back_up(fleet)?;
-    offsite.with_backup(fleet, "snapshot verify", 0, &["secrets", "nodes"])?;
+    let verified = offsite.with_backup(fleet, "snapshot verify", 0, &["secrets", "nodes"])?;
 
-    after_backup(fleet)?;
-    offsite.rebuild(fleet, flags)?;
+    rebuild(fleet, &verified)?;
     let n1 = fleet.node("n1")?;
     n1.write("/root/old.conf", kubeconfig, 0o600)?;
     let old = ["kubectl", "--request-timeout=10s", "--server", server];

@@ -27,6 +27,7 @@ pub fn create_ca() -> Case {
 pub fn export() -> Case {
     let order = ExportJoinMaterial {
         for_node: "n2".into(),
+        backup: false,
         member: true,
     };
     case(Etcd, Action::ExportJoinMaterial(order), has_ca)

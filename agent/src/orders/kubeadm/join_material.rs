@@ -9,10 +9,12 @@ use crate::kube::types::ConfigMap;
 use crate::kubeadm::bootstrap_token::{self, SECRETS, Token};
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::until;
-use crate::kubeadm::{baseline, ownership, pki};
+use crate::kubeadm::{baseline, flag_files, ownership, pki};
 use crate::paths::Paths;
+use crate::state::written_files;
 use quorate_pki::spki_pin_of_cert_pem;
-use quorate_proto::v1::{Code, ExportJoinMaterial, JoinMaterial, Problem};
+use quorate_proto::kubeadm::encryption::FLAG;
+use quorate_proto::v1::{Code, ExportJoinMaterial, FlagFile, FlagFileKind, JoinMaterial, Problem};
 use std::time::Duration;
 
 /// The controller manager signs within a second. A timeout is not a failure, because the joining node retries every 5 s.
@@ -26,7 +28,10 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
         ..JoinMaterial::default()
     };
     if action.member {
-        refuse_own_encryption(context, &action.for_node)?;
+        material.flag_files = match action.backup {
+            true => for_backup(context)?,
+            false => for_joiner(context, &action.for_node)?,
+        };
         let shared = pki::read_shared(&layout)?.ok_or_else(|| {
             Problem::new(
                 Code::NoAuthority,
@@ -47,9 +52,34 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
     })
 }
 
+/// Fails if the keys of the Secrets could be missing, so that such a backup never replaces a good one.
+fn for_backup(context: &Context) -> Result<Vec<FlagFile>, Problem> {
+    flag_files::static_pod(&context.paths, "kube-apiserver.yaml")?;
+    let found = flag_files::collect(&context.paths)?;
+    if let Some(file) = found
+        .iter()
+        .find(|file| file.flag == FLAG && file.kind() != FlagFileKind::Copied)
+    {
+        return Err(Problem::new(Code::BackupIncomplete, "the keys of the Secrets cannot be read")
+            .at(format!("{}, {}", context.node()?.name, file.path))
+            .next("put the file back from another control plane or an earlier backup, before the API server restarts"));
+    }
+    Ok(found)
+}
+
+/// The joining node gets the cluster file's `files` from the coordinator, perhaps in a newer version.
+fn for_joiner(context: &Context, joiner: &str) -> Result<Vec<FlagFile>, Problem> {
+    refuse_own_encryption(context, joiner)?;
+    let (mut found, listed) = (
+        flag_files::collect(&context.paths)?,
+        written_files::load(&context.paths)?,
+    );
+    found.retain(|file| !listed.contains_key(&file.path));
+    Ok(found)
+}
+
 /// A new API server gets only the flags of the cluster file. Without this one, it could not read the Secrets that the others encrypt.
 fn refuse_own_encryption(context: &Context, joiner: &str) -> Result<(), Problem> {
-    const FLAG: &str = "encryption-provider-config";
     let file = Layout::of(&context.paths)
         .manifests()
         .join("kube-apiserver.yaml");

@@ -1,12 +1,14 @@
-//! Restores a snapshot into a scratch etcd, and counts its objects. That etcd listens only on sockets in a directory of root's.
+//! Restores a snapshot into a scratch etcd, counts its objects, and decrypts them if the order has keys.
+//! That etcd listens only on sockets in a directory of root's.
 
-use super::check_space;
+use super::{check_space, decrypt};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::EtcdClient;
 use crate::etcd::image_tool::{self, Purpose};
 use crate::etcd::restore::{self, Member};
 use crate::host::files;
-use quorate_proto::v1::{Code, Problem, VerifySnapshot};
+use quorate_proto::kubeadm::encryption;
+use quorate_proto::v1::{Code, Decryption, Problem, VerifySnapshot};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
@@ -28,16 +30,10 @@ pub async fn run(context: &Context, order: &VerifySnapshot) -> Done {
     files::make_folder(&folder, 0o700)?;
     let counted = restore_and_count(context, order, &folder).await;
     files::remove_tree(&folder)?;
-    let mut outcome = Outcome::done();
-    outcome.result.objects = counted?;
-    Ok(outcome)
+    counted
 }
 
-async fn restore_and_count(
-    context: &Context,
-    order: &VerifySnapshot,
-    folder: &Path,
-) -> Result<BTreeMap<String, u64>, Problem> {
+async fn restore_and_count(context: &Context, order: &VerifySnapshot, folder: &Path) -> Done {
     let info = restore::verified_snapshot(&context.paths, &context.cluster()?.id, &order.snapshot)?;
     check_space(folder, info.bytes)?;
     let tool = image_tool::of_member(&context.paths, Purpose::Verification).await?;
@@ -85,7 +81,7 @@ async fn restore_and_count(
         while client.linearizable_read().await.is_err() {
             tokio::time::sleep(POLL).await;
         }
-        count(&client).await
+        count(context, &client).await
     };
     let counted = tokio::select! {
         counted = counting => counted,
@@ -97,7 +93,13 @@ async fn restore_and_count(
     counted
 }
 
-async fn count(client: &EtcdClient) -> Result<BTreeMap<String, u64>, Problem> {
+async fn count(context: &Context, client: &EtcdClient) -> Done {
+    let config = context
+        .material
+        .as_ref()
+        .and_then(|sealed| sealed.files.get(encryption::FLAG));
+    let secrets = config.map(|content| encryption::keys(content).unwrap_or_default());
+    let mut decryption = Decryption::default();
     let (mut counts, mut after) = (BTreeMap::<String, u64>::new(), Vec::new());
     loop {
         let keys = client.keys_after(after).await?;
@@ -108,11 +110,22 @@ async fn count(client: &EtcdClient) -> Result<BTreeMap<String, u64>, Problem> {
                 .entry(if has_room { resource } else { OTHER.to_owned() })
                 .or_default() += 1;
         }
+        if let Some(secrets) = &secrets {
+            client
+                .visit(&keys, |value| {
+                    decrypt::count(&mut decryption, secrets, value)
+                })
+                .await?;
+        }
         match keys.into_iter().next_back() {
             Some(last) => after = last,
-            None => return Ok(counts),
+            None => break,
         }
     }
+    let mut outcome = Outcome::done();
+    outcome.result.objects = counts;
+    outcome.result.decryption = secrets.map(|_| Box::new(decryption));
+    Ok(outcome)
 }
 
 const OTHER: &str = "(other)";

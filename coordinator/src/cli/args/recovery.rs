@@ -52,7 +52,8 @@ pub enum SnapshotCommand {
     Create(ClusterArgs),
     /// Restore a snapshot into a scratch etcd on a member, and count its objects
     ///
-    /// The cluster is not changed. With --from, this downloads and decrypts a backup.
+    /// The cluster is not changed. With --from, this reads a whole backup with its artifacts, decrypts
+    /// its Secrets with its own keys, and names what a rebuilt site would need from elsewhere.
     ///
     /// Examples:
     ///   quorate snapshot verify

@@ -85,6 +85,11 @@ pub async fn download_addons(
 ) -> Outcome<()> {
     let mut sources = addons::sources(&request.file);
     sources.retain(|it| !matches!(it.location, Location::Path(_)));
+    // A backup brings its add-ons, unless the file now asks for other content.
+    sources.retain(|source| addons::content(source, &request.attachments).is_err());
+    for source in &sources {
+        request.attachments.remove(&source.key());
+    }
     if !sources.is_empty() {
         let artifacts = list_artifacts(context, client).await?;
         sources.retain(|it| find_addon(&artifacts, it).is_none());

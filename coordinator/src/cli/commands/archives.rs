@@ -152,6 +152,7 @@ pub async fn send(
             let files = std::mem::take(&mut contents.keys);
             header.keys = (parts != Parts::Snapshot).then(|| JoinMaterial {
                 files,
+                flag_files: std::mem::take(&mut contents.flag_files),
                 ..JoinMaterial::default()
             });
             let (mut part, mut snapshot) = (Part::Header(header), snapshot.take(bytes));

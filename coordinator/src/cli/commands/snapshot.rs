@@ -1,13 +1,17 @@
 //! `quorate snapshot`.
 
+mod examine;
+
 use super::archives::{self, Parts};
 use super::{Session, download, explain_version, resolve_cluster};
+use crate::backup::{blocking, inventory};
 use crate::cli::args::{Format, SnapshotCommand, SourceArgs};
 use crate::cli::connect::{Client, SHORT, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::files::PrivateFile;
 use crate::cli::output::show;
+use crate::cli::progress;
 use crate::cli::streams::Streams;
 use crate::context_file::ContextFile;
 use crate::text::units::bytes;
@@ -37,7 +41,11 @@ pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exi
         } => {
             let response = verify(session, cluster.cluster, id, &source).await?;
             show(session.streams, output.output, &response)?;
-            Ok(Exit::Ok)
+            let problems = response.backup.unwrap_or_default().problems;
+            match problems.is_empty() {
+                true => Ok(Exit::Ok),
+                false => Err(Failure::all(Exit::Failure, problems)),
+            }
         }
         SnapshotCommand::List {
             cluster,
@@ -97,29 +105,34 @@ async fn verify(
         cluster: cluster.clone(),
     });
     let list = call(&context, SHORT, list).await?;
-    let (node, snapshot) = match archives::open(source, Some(cluster.clone()), id.clone()).await? {
-        Some(source) => {
-            let node = receiver(&list, &source.entry.snapshot)?;
-            archives::send(
-                session.streams,
-                (&context, &mut client),
-                &source,
-                &node,
-                Parts::Snapshot,
-            )
-            .await?;
-            (node, source.entry.snapshot.id.clone())
-        }
-        None => {
-            let newest = list
-                .snapshots
-                .iter()
-                .find_map(|it| it.snapshot.clone())
-                .map(|it| it.id);
-            let (line, info) = holder(&list, &id.or(newest).unwrap_or_default())?;
-            (line.node.clone(), info.id.clone())
-        }
-    };
+    let (node, snapshot, mut backup, keys) =
+        match archives::open(source, Some(cluster.clone()), id.clone()).await? {
+            Some(source) => {
+                let node = receiver(&list, &source.entry.snapshot)?;
+                archives::send(
+                    session.streams,
+                    (&context, &mut client),
+                    &source,
+                    &node,
+                    Parts::Snapshot,
+                )
+                .await?;
+                let id = source.entry.snapshot.id.clone();
+                let bar = progress::percent(session.streams, "reading the artifacts");
+                let (report, keys) = blocking(move || examine::backup(&source, &bar)).await?;
+                (node, id, Some(report), keys)
+            }
+            None => {
+                let newest = list
+                    .snapshots
+                    .iter()
+                    .find_map(|it| it.snapshot.clone())
+                    .map(|it| it.id);
+                let (line, info) = holder(&list, &id.or(newest).unwrap_or_default())?;
+                (line.node.clone(), info.id.clone(), None, None)
+            }
+        };
+    let decrypts = keys.is_some();
     let response = call(
         &context,
         VERIFY_TIMEOUT,
@@ -127,10 +140,18 @@ async fn verify(
             cluster,
             node,
             snapshot,
+            keys,
         }),
     )
     .await;
-    response.map_err(|it| explain_version(it, "snapshot verify"))
+    let response = response.map_err(|failure| explain_version(failure, "snapshot verify"))?;
+    if let Some(report) = backup.as_mut().filter(|_| decrypts) {
+        report.problems.extend(inventory::unreadable(
+            response.decryption.as_ref(),
+            &response.node,
+        ));
+    }
+    Ok(VerifySnapshotResponse { backup, ..response })
 }
 
 /// A member on which the backup's snapshot replaces no other. Two members' snapshots share an ID, but not their content.
@@ -176,6 +197,7 @@ async fn export(
         cluster: line.cluster.clone(),
         node: line.node.clone(),
         snapshot: id.to_owned(),
+        keys: None,
     };
     let chunks = call(&context, SHORT, client.export_snapshot(request)).await?;
     let mut hash = Sha256::new();

@@ -111,10 +111,37 @@ impl Show for VerifySnapshotResponse {
             clean(&self.cluster),
             clean(&self.node),
         );
-        format!(
+        let mut text = format!(
             "{}\nSnapshot {id} of {cluster} restores on {node}. Objects: {total}\n",
             table.render_or("It is empty.", style)
-        )
+        );
+        if let Some(counts) = &self.decryption {
+            text += &format!(
+                "Objects decrypted with the backup's keys: {}\n",
+                counts.decrypted
+            );
+            if counts.left_to_kms > 0 {
+                text += &format!(
+                    "Objects that only a KMS can decrypt: {}\n",
+                    counts.left_to_kms
+                );
+            }
+        }
+        if let Some(report) = &self.backup {
+            let list = |lines: &[String]| {
+                String::from_iter(lines.iter().map(|line| format!("  {}\n", clean(line))))
+            };
+            text += &format!("\nThe backup also holds:\n{}", list(&report.holds));
+            if !report.needs.is_empty() {
+                text += &format!("Needed from elsewhere:\n{}", list(&report.needs));
+            } else if report.problems.is_empty() {
+                text += "It suffices to rebuild the cluster.\n";
+            }
+            if self.decryption.is_some() {
+                text += "It has no data of volumes, and only those images of charts and applications that are among the artifacts.\n";
+            }
+        }
+        text
     }
 
     fn names(&self) -> Vec<String> {

@@ -8,6 +8,8 @@ use crate::spec::export;
 use crate::store::{Key, Transaction};
 use prost::Message;
 use quorate_planner::unattended::Work;
+use quorate_proto::kubeadm::{encryption, security};
+use quorate_proto::limits::FLAG_FILES_PROTOCOL;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::collections::BTreeMap;
@@ -30,7 +32,7 @@ pub struct Target {
 pub struct Settings {
     pub file: String,
     pub attachments: BTreeMap<String, String>,
-    pub keys: BTreeMap<String, Vec<u8>>,
+    pub keys: JoinMaterial,
 }
 
 pub fn targets(shared: &Shared) -> Vec<Target> {
@@ -76,11 +78,9 @@ pub async fn settings(shared: &Shared, record: &ClusterRecord) -> Result<Setting
     })
 }
 
-/// Asks the control planes in turn for what they would give to one that joins.
-async fn keys(
-    shared: &Shared,
-    record: &ClusterRecord,
-) -> Result<BTreeMap<String, Vec<u8>>, Problem> {
+/// The keys of the first control plane that answers, and the files of all: a flag may have been added on only one.
+async fn keys(shared: &Shared, record: &ClusterRecord) -> Result<JoinMaterial, Problem> {
+    let mut found = None::<JoinMaterial>;
     let mut last =
         Problem::new(Code::AgentAway, "no control plane is connected").next("quorate nodes");
     for node in record.spec.members().map(|it| &it.config.name) {
@@ -90,6 +90,7 @@ async fn keys(
         let action = Action::ExportJoinMaterial(ExportJoinMaterial {
             for_node: "a restored cluster".to_owned(),
             member: true,
+            backup: true,
         });
         let done = shared
             .query(
@@ -102,16 +103,49 @@ async fn keys(
         });
         match sealed {
             Ok(sealed) => {
-                return Ok(JoinMaterial::decode(sealed.as_slice())
-                    .unwrap_or_default()
-                    .files);
+                let mut material = JoinMaterial::decode(sealed.as_slice()).unwrap_or_default();
+                let mut files = std::mem::take(&mut material.flag_files);
+                let known = &mut found.get_or_insert(material).flag_files;
+                files.retain(|file| known.iter().all(|other| other.path != file.path));
+                known.append(&mut files);
             }
             // Another control plane may lack the flag only because it is misconfigured.
             Err(problem) if problem.code == Code::RefusedJoin => return Err(problem),
             Err(problem) => last = problem,
         }
     }
-    Err(last)
+    found.ok_or(last)
+}
+
+/// Older agents leave out an encryption configuration that is not among the cluster file's `files`.
+fn lacking_keys(shared: &Shared, record: &ClusterRecord) -> Option<Problem> {
+    let spec = &record.spec;
+    let is_old = |name: &str| {
+        shared
+            .agents
+            .get(name)
+            .is_some_and(|agent| agent.connected && agent.protocol < FLAG_FILES_PROTOCOL)
+    };
+    let node = spec
+        .members()
+        .map(|node| &node.config.name)
+        .find(|name| is_old(name))?;
+    let is_own = !spec.encrypts_secrets()
+        && security::names(&spec.cluster.kubeadm_documents, encryption::FLAG);
+    let is_listed = spec
+        .files
+        .iter()
+        .any(|file| file.content.0.contains("EncryptionConfiguration"));
+    (is_own && !is_listed).then(|| {
+        Problem::new(
+            Code::BackupIncomplete,
+            "the backups may lack the keys of the Secrets",
+        )
+        .because(format!(
+            "the agent on {node} is too old to send the encryption configuration"
+        ))
+        .next(format!("quorate node upgrade-agent {node}"))
+    })
 }
 
 pub fn status(shared: &Shared, record: &ClusterRecord) -> Option<BackupStatus> {
@@ -135,6 +169,7 @@ pub fn status(shared: &Shared, record: &ClusterRecord) -> Option<BackupStatus> {
                 .next("run quorate cluster restore again, or apply the cluster file"),
         );
     }
+    status.problem = status.problem.or_else(|| lacking_keys(shared, record));
     Some(status)
 }
 
@@ -220,6 +255,7 @@ pub async fn verify(
         cluster,
         node,
         snapshot,
+        keys,
     } = request;
     let record = shared.cluster_entry(&cluster)?.value;
     if !record.spec.etcd_members().any(|it| it.config.name == node) {
@@ -240,14 +276,16 @@ pub async fn verify(
     let action = Action::VerifySnapshot(VerifySnapshot {
         snapshot: snapshot.clone(),
     });
-    let objects =
-        query::succeeded(query::run(shared, &record, &node, RESTORE_SECONDS, action).await?)?
-            .objects;
+    let order = orders::standalone(shared, &record, &node, RESTORE_SECONDS, action);
+    let done = shared.query_with_secrets(&node, order, keys.unwrap_or_default().encode_to_vec());
+    let result = query::succeeded(done.await?.result.unwrap_or_default())?;
     Ok(VerifySnapshotResponse {
         cluster,
         node,
         snapshot,
-        objects,
+        objects: result.objects,
+        decryption: result.decryption.map(|boxed| *boxed),
+        backup: None,
     })
 }
 

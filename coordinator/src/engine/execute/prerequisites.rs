@@ -50,7 +50,11 @@ pub fn fetch_join_material(
     member: bool,
 ) {
     let for_node = step.nodes().1.0.clone();
-    let action = Action::ExportJoinMaterial(ExportJoinMaterial { for_node, member });
+    let action = Action::ExportJoinMaterial(ExportJoinMaterial {
+        for_node,
+        member,
+        backup: false,
+    });
     let order = OrderBuilder::new(&cx.shared, view).order(&from.0, EXPORT_SECONDS, action);
     let (shared, from) = (Arc::clone(&cx.shared), from.0.clone());
     fetch(cx, vec![step.clone()], 1, async move {

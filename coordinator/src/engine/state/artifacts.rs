@@ -136,7 +136,7 @@ fn is_covered(artifact: &ArtifactRef, others: &[ArtifactRef]) -> bool {
 }
 
 /// `wanted` is "kubelet" or "kubelet=1.33.13". An artifact without a version matches any version.
-fn is_program(artifact: &ArtifactRef, wanted: &str) -> bool {
+pub fn is_program(artifact: &ArtifactRef, wanted: &str) -> bool {
     let (name, version) = wanted.split_once('=').unwrap_or((wanted, ""));
     artifact.name == name
         && (version.is_empty() || artifact.version.is_empty() || artifact.version == version)

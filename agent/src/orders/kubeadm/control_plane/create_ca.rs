@@ -4,7 +4,7 @@ use super::{images, reconfigure};
 use crate::context::{Context, Done, Outcome};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::Layout;
-use crate::kubeadm::{ownership, pki};
+use crate::kubeadm::{flag_files, ownership, pki};
 use crate::state::markers;
 use quorate_proto::v1::CreateCa;
 
@@ -17,6 +17,7 @@ pub async fn run(context: &Context, action: &CreateCa) -> Done {
     if present.is_none() || !(done || layout.etcd_manifest().exists()) {
         let config = Config::build(context.cluster()?, context.node()?)?;
         let shared = pki::restored(context)?.or(present);
+        flag_files::restore(context)?;
         tokio::try_join!(
             pki::issue(context, &config, shared.as_ref()),
             images::ensure_present(context, &config)

@@ -6,7 +6,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::{KUBECONFIGS, Layout, SUPER_ADMIN};
-use crate::kubeadm::{kubelet, ownership, pki};
+use crate::kubeadm::{flag_files, kubelet, ownership, pki};
 use crate::state::markers;
 use quorate_proto::v1::PrepareMember;
 
@@ -27,6 +27,10 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
                 .unwrap_or(etcd_ca),
             None => pki::validate_shared(material)?,
         };
+        match first {
+            true => flag_files::restore(context)?,
+            false => flag_files::write(context, &context.material()?.flag_files)?,
+        }
         // Kubeconfigs from an earlier attempt may be signed by other CAs.
         for name in KUBECONFIGS.iter().chain([&SUPER_ADMIN]) {
             files::remove(&layout.kubernetes(name))?;

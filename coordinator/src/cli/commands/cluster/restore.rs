@@ -1,21 +1,26 @@
 //! `quorate cluster restore`: gives the first machines the backup, and applies its cluster file.
 
+use crate::artifacts::find_addon;
+use crate::backup::archive::{Contents, parse};
 use crate::backup::blocking;
+use crate::backup::inventory::{self, Inventory};
+use crate::backup::secrets;
 use crate::cli::args::RestoreClusterArgs;
+use crate::cli::attachments::path_fields;
 use crate::cli::commands::archives::{self, Parts};
 use crate::cli::commands::change::Change;
-use crate::cli::commands::{Session, apply};
+use crate::cli::commands::{Session, apply, list_artifacts};
 use crate::cli::connect::{Client, LONG, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::paging;
 use crate::context_file::ContextFile;
-use crate::engine::state::ClusterRecord;
-use crate::spec::file::{self, ClusterFile, Role};
-use crate::spec::relocate;
-use crate::store::Key;
+use crate::spec::addons::{self, Location};
+use crate::spec::file::Role;
+use crate::spec::{charts, relocate};
 use crate::text::clean;
 use crate::text::units::rfc3339;
+use quorate_proto::kubeadm::encryption;
 use quorate_proto::v1::{ApplyRequest, Code, ListNodesRequest, PlanRequest, Problem, Restore};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,8 +41,18 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
     let contents = blocking(move || opened.contents()).await?;
     let (context, mut client) = session.open().await?;
     let refused = |problem| Failure::new(Exit::Refused, problem);
-    let lost = parse(&contents.file)?;
-    let attachments = contents.attachments.clone();
+    let lost = contents.cluster_file()?;
+    let (mut attachments, mut addons) = (contents.attachments.clone(), BTreeMap::new());
+    let artifacts = list_artifacts(&context, &mut client).await?;
+    let stored = Inventory::read(&contents, &source.entry.cluster)?;
+    for (addon, content) in stored.addons(&contents.file) {
+        if find_addon(&artifacts, &addon).is_none() {
+            attachments
+                .entry(addon.key())
+                .or_insert_with(|| content.clone());
+        }
+        addons.insert(addon.key(), content);
+    }
     let mut request = match &args.file {
         Some(path) => apply::read_over(attachments, streams, path)?,
         None => {
@@ -51,22 +66,43 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
             ));
             PlanRequest {
                 file: relocate::apply(&contents.file, &moves),
-                attachments,
+                // An add-on's URL may have moved too.
+                attachments: attachments
+                    .into_iter()
+                    .map(|(name, content)| (relocate::apply(&name, &moves), content))
+                    .collect(),
                 ..PlanRequest::default()
             }
         }
     };
     let file = parse(&request.file)?;
     relocate::ensure_same_cluster(&lost, &file).map_err(refused)?;
+    let lacking =
+        secrets::ensure_readable(&contents, &lost, &file, &request.attachments).map_err(refused)?;
     apply::download_addons(streams, &context, &mut client, &mut request).await?;
     let snapshot = &source.entry.snapshot;
     request.restore = Some(Restore {
         cluster_id: source.entry.cluster_id.clone(),
         snapshot: snapshot.id.clone(),
-        key_rotation: key_rotation(&contents.coordinator, &source.entry.cluster)?,
+        flag_files: !contents.flag_files.is_empty(),
+        key_rotation: stored.key_rotation,
     });
 
-    let plan = call(&context, LONG, client.plan(request.clone())).await?;
+    let mut plan = call(&context, LONG, client.plan(request.clone())).await?;
+    let keys =
+        secrets::of_backup(&contents, &lost).and_then(|config| encryption::keys(&config.content?));
+    let outside = inventory::outside(&contents, &keys.unwrap_or_default());
+    plan.warnings.extend(
+        outside
+            .iter()
+            .map(|what| format!("the cluster also needs {what}"))
+            .chain(lacking),
+    );
+    plan.warnings.extend(relocate::leftovers(
+        &lost,
+        &file,
+        &texts(&request, &contents, addons),
+    ));
     let change = Change::new(streams, &context, &client, &args.plan.change);
     if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.plan.dry_run())? {
         return Ok(exit);
@@ -98,23 +134,45 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
         .await
 }
 
-fn parse(text: &str) -> Result<ClusterFile, Problem> {
-    file::parse(text).map_err(|cause| {
-        let problem =
-            Problem::new(Code::FileSyntax, "cannot parse the cluster file").because(cause);
-        problem
-            .next("correct the file, or install the release of quorate that has written the backup")
-    })
-}
-
-/// The coordinator's own record may be newer than the backup, or gone.
-fn key_rotation(coordinator: &[u8], cluster: &str) -> Result<String, Problem> {
-    let records = crate::backup::read(coordinator)?.records;
-    let record = records.read::<ClusterRecord>(&Key::cluster(cluster))?;
-    let rotation = record.and_then(|record| record.keys.rotation);
-    Ok(rotation
-        .map(|rotation| serde_json::json!(rotation).to_string())
-        .unwrap_or_default())
+/// All that the restore applies or writes, by the name under which the user finds it.
+fn texts(
+    request: &PlanRequest,
+    contents: &Contents,
+    mut addons: BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    addons.extend(request.attachments.clone());
+    let mut texts = BTreeMap::from([("the cluster file".to_owned(), request.file.clone())]);
+    for source in addons::sources(&request.file) {
+        let content = addons.remove(&source.key()).unwrap_or_default();
+        // A URL may hold a password.
+        let name = match &source.location {
+            Location::Path(path) => path.as_str(),
+            Location::Url { .. } | Location::Repository { .. } | Location::Registry { .. } => {
+                source.base_name()
+            }
+        };
+        match source.is_chart {
+            true => texts.extend(
+                charts::texts(&content)
+                    .into_iter()
+                    .map(|(path, text)| (format!("{name}: {path}"), text)),
+            ),
+            false => texts.extend([(name.to_owned(), content)]),
+        }
+    }
+    texts.extend(
+        path_fields(&request.file)
+            .iter()
+            .filter_map(|field| addons.remove_entry(&field.path)),
+    );
+    let files = contents.flag_files.iter();
+    texts.extend(files.map(|file| {
+        (
+            file.path.clone(),
+            String::from_utf8_lossy(&file.content).into_owned(),
+        )
+    }));
+    texts
 }
 
 /// The addresses of the connected machines, by name.

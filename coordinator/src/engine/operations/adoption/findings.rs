@@ -259,7 +259,7 @@ fn warnings(found: &Found, record: &ClusterRecord, now_ms: u64) -> Vec<String> {
     });
     let paths = adopted::mounted_paths(&found.cluster);
     if !paths.is_empty() {
-        warnings.push(format!("the control plane mounts {}; list the files there under `files` before you add a control plane", paths.join(", ")));
+        warnings.push(format!("the control plane mounts {}; backups and new control planes get the files there that a flag names, so list any others under `files`", paths.join(", ")));
     }
     for setting in record.adoption.iter().flat_map(|it| &it.unread) {
         let (what, next) = adopted::describe_unread(*setting, &record.name);

@@ -7,6 +7,7 @@ use crate::engine::state::ClusterRecord;
 use crate::engine::state::records::{IsolationRecord, KeysRecord};
 use crate::spec::Spec;
 use quorate_planner::model::KeyRotation;
+use quorate_proto::limits::FLAG_FILES_PROTOCOL;
 use quorate_proto::v1::{Code, Problem, Restore};
 use std::collections::BTreeSet;
 use ulid::Ulid;
@@ -114,7 +115,9 @@ pub fn refusals(
                 refusal(format!("{} has not reported yet", agent.name))
                     .next("run the command again"),
             );
-        } else if agent.protocol < PROTOCOL {
+        } else if agent.protocol < PROTOCOL
+            || (restore.flag_files && agent.protocol < FLAG_FILES_PROTOCOL)
+        {
             let problem = Problem::new(
                 Code::RefusedAgentTooOld,
                 format!("the agent on {} is too old for a restore", agent.name),
