@@ -57,5 +57,6 @@ fn a_database_on_ceph_survives_the_loss_of_its_node() -> Result<()> {
 #[ignore = "runs in tests/run full"]
 fn a_portable_osd_is_checked_and_never_purged() -> Result<()> {
     use upkeep::*;
-    steps!(&cluster_with_ceph()? => reads_a_bare_inf, keeps_a_portable_osd)
+    let fleet = cluster_with_ceph()?;
+    steps!(&fleet => reads_a_bare_inf, keeps_a_portable_osd)
 }
