@@ -180,11 +180,11 @@ impl EtcdClient {
         Ok(answer.kvs.into_iter().map(|it| it.key).collect())
     }
 
-    /// Passes the value of each of these consecutive keys to `visit`.
+    /// Passes each of these consecutive keys to `visit`, with its value.
     pub async fn visit(
         &self,
         keys: &[Vec<u8>],
-        mut visit: impl FnMut(&[u8]),
+        mut visit: impl FnMut(&[u8], &[u8]),
     ) -> Result<(), EtcdFailure> {
         let mut client = KvClient::new(self.channel.clone())
             .max_decoding_message_size(VALUES_PER_PAGE * MAX_VALUE_BYTES);
@@ -195,7 +195,7 @@ impl EtcdClient {
                 ..RangeRequest::default()
             };
             for entry in self.call(client.range(request)).await?.kvs {
-                visit(&entry.value);
+                visit(&entry.key, &entry.value);
             }
         }
         Ok(())

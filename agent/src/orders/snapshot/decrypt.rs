@@ -1,22 +1,27 @@
-//! Tries the keys of an encryption configuration on the values that an API server has stored (pure). A key reads a value if its first
-//! block decrypts to the start of an object. The rest needs the same key, and the snapshot's checksum covers it.
+//! Decrypts the values that an API server has stored, with the keys of an encryption configuration (pure).
 
-mod aes;
-
-use aes::{Aes, Block, xor};
+use aes::cipher::block_padding::Pkcs7;
+use aes::cipher::consts::{U12, U16};
+use aes::cipher::{
+    BlockCipherDecrypt, BlockCipherEncrypt, BlockModeDecrypt, BlockSizeUser, KeyInit, KeyIvInit,
+    StreamCipher,
+};
+use aes::{Aes128, Aes192, Aes256};
+use aes_gcm::AesGcm;
+use aes_gcm::aead::{Aead, Payload};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use poly1305::Poly1305;
 use quorate_proto::kubeadm::encryption::{ENCRYPTED, Key, Provider};
 use quorate_proto::v1::Decryption;
 use salsa20::XSalsa20;
-use salsa20::cipher::{KeyIvInit, StreamCipher};
 use zeroize::Zeroizing;
 
 /// Further keys are counted together, so that the result fits into a message.
 const MAX_FAILED_KEYS: usize = 20;
 
-/// Adds the value to the counts, if it is encrypted.
-pub fn count(counts: &mut Decryption, keys: &[Key], value: &[u8]) {
+/// Adds the value to the counts, if it is encrypted. `path` is its key in etcd.
+pub fn count(counts: &mut Decryption, keys: &[Key], path: &[u8], value: &[u8]) {
     let Some(value) = value.strip_prefix(ENCRYPTED.as_bytes()) else {
         return;
     };
@@ -29,8 +34,8 @@ pub fn count(counts: &mut Decryption, keys: &[Key], value: &[u8]) {
             return;
         }
         if after("v1")
-            .and_then(|data| first_block(key, data))
-            .is_some_and(is_object)
+            .and_then(|data| decrypt(key, path, data))
+            .is_some_and(|plain| is_object(&plain))
         {
             counts.decrypted += 1;
             return;
@@ -44,35 +49,61 @@ pub fn count(counts: &mut Decryption, keys: &[Key], value: &[u8]) {
     *counts.failed.entry(name).or_default() += 1;
 }
 
-fn first_block(key: &Key, data: &[u8]) -> Option<Block> {
+fn decrypt(key: &Key, path: &[u8], data: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let secret = Zeroizing::new(STANDARD.decode(&key.secret).ok()?);
-    let block = |at: usize| data.get(at..)?.first_chunk::<16>().copied();
-    match key.provider {
-        Provider::AesCbc => Some(xor(&Aes::new(&secret)?.decrypt(&block(16)?), &block(0)?)),
-        // The nonce has 12 bytes, and the counter of the first block is 2.
-        Provider::AesGcm => {
-            let mut counter = block(0)?;
-            counter[12..].copy_from_slice(&2_u32.to_be_bytes());
-            Some(xor(&Aes::new(&secret)?.encrypt(&counter), &block(12)?))
-        }
-        // A nonce of 24 bytes and a tag of 16 come first. The tag's key takes 32 bytes of the stream.
-        Provider::Secretbox => {
-            let mut stream = [0_u8; 48];
-            XSalsa20::new_from_slices(&secret, data.get(..24)?)
-                .ok()?
-                .apply_keystream(&mut stream);
-            Some(xor(stream.last_chunk::<16>()?, &block(40)?))
-        }
-        Provider::Kms => None,
-    }
+    let plain = match (key.provider, secret.len()) {
+        (Provider::AesCbc, 16) => open_cbc::<Aes128>(&secret, data),
+        (Provider::AesCbc, 24) => open_cbc::<Aes192>(&secret, data),
+        (Provider::AesCbc, _) => open_cbc::<Aes256>(&secret, data),
+        (Provider::AesGcm, 16) => open_gcm::<Aes128>(&secret, path, data),
+        (Provider::AesGcm, 24) => open_gcm::<Aes192>(&secret, path, data),
+        (Provider::AesGcm, _) => open_gcm::<Aes256>(&secret, path, data),
+        (Provider::Secretbox, _) => open_secretbox(&secret, data),
+        (Provider::Kms, _) => None,
+    };
+    plain.map(Zeroizing::new)
 }
 
-/// In protobuf, CBOR, JSON or YAML.
-fn is_object(start: Block) -> bool {
-    start.starts_with(b"k8s\0")
-        || start.starts_with(&[0xd9, 0xd9, 0xf7])
-        || (start.starts_with(b"{\"") && start.is_ascii())
-        || start.starts_with(b"apiVersion:")
+fn open_cbc<C: BlockCipherDecrypt + KeyInit>(secret: &[u8], data: &[u8]) -> Option<Vec<u8>> {
+    let (iv, sealed) = data.split_at_checked(16)?;
+    let cipher = cbc::Decryptor::<C>::new_from_slices(secret, iv).ok()?;
+    cipher.decrypt_padded_vec::<Pkcs7>(sealed).ok()
+}
+
+fn open_gcm<C: BlockSizeUser<BlockSize = U16> + BlockCipherEncrypt + KeyInit>(
+    secret: &[u8],
+    aad: &[u8],
+    data: &[u8],
+) -> Option<Vec<u8>> {
+    let (nonce, msg) = data.split_first_chunk::<12>()?;
+    let cipher = AesGcm::<C, U12>::new_from_slice(secret).ok()?;
+    Aead::decrypt(
+        &cipher,
+        &aes_gcm::Nonce::<U12>::from(*nonce),
+        Payload { msg, aad },
+    )
+    .ok()
+}
+
+/// The start of the stream is the key of the tag.
+fn open_secretbox(secret: &[u8], data: &[u8]) -> Option<Vec<u8>> {
+    let (nonce, rest) = data.split_at_checked(24)?;
+    let (tag, sealed) = rest.split_at_checked(16)?;
+    let mut stream = XSalsa20::new_from_slices(secret, nonce).ok()?;
+    let (mut tag_key, mut plain) = ([0_u8; 32], sealed.to_vec());
+    stream.apply_keystream(&mut tag_key);
+    stream.apply_keystream(&mut plain);
+    let expected = Poly1305::new_from_slice(&tag_key)
+        .ok()?
+        .compute_unpadded(sealed);
+    (expected.as_slice() == tag).then_some(plain)
+}
+
+/// In protobuf, CBOR or text. CBC has no tag, so a wrong key gives a valid padding now and then.
+fn is_object(plain: &[u8]) -> bool {
+    plain.starts_with(b"k8s\0")
+        || plain.starts_with(&[0xd9, 0xd9, 0xf7])
+        || std::str::from_utf8(plain).is_ok_and(|text| !text.is_empty())
 }
 
 #[cfg(test)]
@@ -92,7 +123,12 @@ mod tests {
     fn counted(provider: &str, value: &[u8]) -> (u64, u64, Vec<String>) {
         let config = format!("resources: [{{providers: [{{identity: {{}}}}, {{{provider}}}]}}]");
         let mut counts = Decryption::default();
-        count(&mut counts, &keys(config.as_bytes()).unwrap(), value);
+        count(
+            &mut counts,
+            &keys(config.as_bytes()).unwrap(),
+            b"/registry/secrets/a/b",
+            value,
+        );
         (
             counts.decrypted,
             counts.left_to_kms,

@@ -112,8 +112,8 @@ async fn count(context: &Context, client: &EtcdClient) -> Done {
         }
         if let Some(secrets) = &secrets {
             client
-                .visit(&keys, |value| {
-                    decrypt::count(&mut decryption, secrets, value)
+                .visit(&keys, |key, value| {
+                    decrypt::count(&mut decryption, secrets, key, value)
                 })
                 .await?;
         }
