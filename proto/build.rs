@@ -7,6 +7,7 @@ use tonic_prost_build::{Builder, FileDescriptorSet};
 const OMITTED_BY_DEFAULT: &[&str] = &[
     "Check.disk_pressure",
     "CheckLine.caused_by",
+    "ArtifactRef.operator",
     "ClusterConfig.containerd_version",
     "ClusterConfig.etcd_servers",
     "ClusterConfig.node_local",

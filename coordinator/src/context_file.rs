@@ -2,7 +2,7 @@
 
 use crate::clock;
 use crate::text::{clean, units};
-use quorate_pki::{Identity, TlsMaterial};
+use quorate_pki::{Identity, Role, TlsMaterial};
 use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_saphyr::DoubleQuoted;
@@ -50,11 +50,20 @@ impl ContextFile {
 
     /// The user name in the certificate, such as `root`, or an empty string.
     pub fn user(&self) -> String {
+        self.identity()
+            .map(|identity| identity.id)
+            .unwrap_or_default()
+    }
+
+    pub fn is_admin(&self) -> bool {
+        self.identity()
+            .is_some_and(|identity| identity.role == Role::Admin)
+    }
+
+    fn identity(&self) -> Option<Identity> {
         let certificate = quorate_pki::inspect_pem(&self.cert_pem).unwrap_or_default();
         let uri = certificate.first().and_then(|info| info.uris.first());
         uri.and_then(|uri| Identity::from_uri(uri).ok())
-            .map(|identity| identity.id)
-            .unwrap_or_default()
     }
 
     /// Rejects an expired certificate locally, with a clearer error than the TLS handshake would give.

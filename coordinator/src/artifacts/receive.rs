@@ -38,15 +38,19 @@ impl Artifacts {
     pub async fn receive(
         &self,
         who: &str,
-        header: ArtifactRef,
+        mut header: ArtifactRef,
         chunks: Chunks<'_>,
     ) -> Result<Upload, Problem> {
         check(&header)?;
+        header.operator = who.strip_prefix("operator/").unwrap_or_default().to_owned();
         let target = self.path(&header.digest)?;
         if let Some(mut known) = self.get(&header.digest)?.filter(|_| target.exists()) {
             let releases = merged_releases(&known, &header);
-            // Uploading an earlier archive again is how users roll back to its images.
-            if known.kind() == ArtifactKind::Image || releases != known.releases {
+            if !known.operator.is_empty() && header.operator.is_empty() {
+                // The admin vouches for the content, and not for the operator's description of it.
+                self.record(who, ArtifactRef { releases, ..header }).await?;
+            } else if known.kind() == ArtifactKind::Image || releases != known.releases {
+                // Uploading an earlier archive again is how users roll back to its images.
                 known.releases = releases;
                 self.record(who, known).await?;
             }

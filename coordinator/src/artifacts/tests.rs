@@ -179,3 +179,21 @@ async fn an_archive_that_is_added_again_becomes_the_newest() {
         assert_eq!(names.map(|it| it.name).collect::<String>(), expected);
     }
 }
+
+#[tokio::test]
+async fn an_artifact_is_an_operators_until_an_admin_adds_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let artifacts = open(folder.path());
+    for (who, operator) in [
+        ("operator/ann", "ann"),
+        ("operator/bob", "ann"),
+        ("admin/root", ""),
+        ("operator/ann", ""),
+    ] {
+        artifacts
+            .receive(who, header(), chunks(&[CONTENT]))
+            .await
+            .unwrap();
+        assert_eq!(artifacts.list().unwrap()[0].operator, operator, "{who}");
+    }
+}

@@ -191,6 +191,18 @@ fn an_operator_cannot_take_a_standby(fleet: &Fleet) -> Result<()> {
         n1,
         &olga("token create --node n4 2>&1 | grep -o 'q1[.][^ ]*' | head -1"),
     )?;
+    let package = "/var/tmp/quorate-coordinator.deb";
+    sh(
+        n1,
+        &olga(&format!(
+            "artifacts remove sha256:$(sha256sum {package} | cut -c-64)"
+        )),
+    )?;
+    sh(n1, &olga(&format!("artifacts add {package}")))?;
+    let refused = coordinator(fleet, "add n4 --yes")?.printed();
+    println!("{refused}");
+    ensure!(refused.contains("is from the operator olga"));
+    add_package(fleet)?;
     add(fleet, "n4")?;
     let all = hosts(fleet, &["n1", "n2", "n3", "n4"])?;
     let file = fleet.write_file("more.yaml", &file::etcd(CLUSTER, &all, None))?;

@@ -6,6 +6,7 @@ use crate::engine::execute::query;
 use crate::engine::mutex::lock;
 use crate::engine::observe::Observation;
 use crate::engine::operations::coordinators;
+use crate::engine::operations::key_holders::check_artifacts;
 use crate::engine::reconcile::cluster;
 use crate::engine::shared::CoordinatorsStatus;
 use crate::engine::shared::machines::{Failure, Leader, Machines};
@@ -105,6 +106,13 @@ impl Engine {
             return Err(
                 Problem::new(Code::MissingNode, "the machine is no longer enrolled").at(node),
             );
+        }
+        if self.shared.cluster_of(node).is_none() {
+            if let Action::PrepareCoordinator(order) = &action {
+                check_artifacts(node, order.package.iter().chain(&order.etcd))?;
+            } else if let Action::Install(order) = &action {
+                check_artifacts(node, &order.artifacts)?;
+            }
         }
         // Agents require both settings of an installation, although one of packages uses neither.
         let installs = matches!(action, Action::Install(_));

@@ -4,7 +4,7 @@
 use crate::auth::NodeRecord;
 use crate::epoch::machine;
 use crate::store::{Key, Store};
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::{ArtifactRef, Code, Problem};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
@@ -96,6 +96,31 @@ impl<'a> KeyHolders<'a> {
             false => Ok(()),
         }
     }
+}
+
+/// Refuses what an operator has uploaded, for a coordinator's machine on which operators are not root anyway.
+pub fn check_artifacts<'a>(
+    node: &str,
+    artifacts: impl IntoIterator<Item = &'a ArtifactRef>,
+) -> Result<(), Problem> {
+    let Some(ArtifactRef {
+        name,
+        operator,
+        digest,
+        ..
+    }) = artifacts
+        .into_iter()
+        .find(|artifact| !artifact.operator.is_empty())
+    else {
+        return Ok(());
+    };
+    let what = format!(
+        "only an admin may choose what {node} installs, and {name} is from the operator {operator}"
+    );
+    Err(Problem::new(Code::DeniedCoordinator, what)
+        .at(node)
+        .because("it could read the key of the coordinator's CA")
+        .next(format!("add your own copy with quorate artifacts add FILE, or: quorate artifacts remove {digest}; then repeat the command")))
 }
 
 fn is_admin(identity: &str) -> bool {

@@ -37,7 +37,18 @@ pub async fn create(
             "your certificate is no longer valid",
         ));
     }
-    let command = agent_package::install_command(&parts.artifacts.list()?, &addresses, &made.text);
+    let mut artifacts = parts.artifacts.list()?;
+    // An admin's machine for no cluster may be, or become, a coordinator's.
+    let joins = made.record.placement.is_some()
+        || parts
+            .engine
+            .node_placements()
+            .get(request.node.as_str())
+            .is_some();
+    if caller.identity.role == quorate_pki::Role::Admin && !joins {
+        artifacts.retain(|artifact| artifact.operator.is_empty());
+    }
+    let command = agent_package::install_command(&artifacts, &addresses, &made.text);
     Ok(CreateTokenResponse {
         token: made.text.to_string(),
         id: made.record.id,

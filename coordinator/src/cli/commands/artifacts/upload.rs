@@ -37,6 +37,10 @@ pub async fn all(
     all: &[LocalArtifact],
 ) -> Outcome<String> {
     let mut stored = list_artifacts(context, client).await?;
+    // An admin vouches for an operator's artifact by adding it again.
+    if context.is_admin() {
+        stored.retain(|known| known.operator.is_empty());
+    }
     // A package is added again if it is for another release too.
     stored.retain(|known| {
         let mut same = all.iter().filter(|it| it.artifact.digest == known.digest);

@@ -10,6 +10,7 @@ use crate::engine::state::{images, load_balancer};
 use crate::spec::{SpecNode, access, apt};
 use quorate_planner::health;
 use quorate_planner::model::{DesiredMarkers, DesiredNode, NodeName, StepKind};
+use quorate_proto::coordinators::machine;
 use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Adopt, ArtifactRef, Install, NodeConfig, OwnPort, Preflight};
@@ -165,7 +166,12 @@ impl OrderBuilder<'_> {
 
     fn artifacts(&self, node: &SpecNode) -> Vec<ArtifactRef> {
         let needs = desired::needs(&self.record.spec, node, self.platform(node));
-        self.shared.artifacts.choose(&needs)
+        let mut chosen = self.shared.artifacts.choose(&needs);
+        // A node of the coordinators' etcd runs beside the CA's key.
+        if node.config.coordinator && self.shared.cluster_of(machine(&node.config.name)).is_none() {
+            chosen.retain(|artifact| artifact.operator.is_empty());
+        }
+        chosen
     }
 
     fn peer(&self, name: &str) -> Peer {
