@@ -217,10 +217,7 @@ pub fn check_names_what_hinders_fencing(cluster: &Production) -> Result<()> {
                     .all(|text| printed.contains(text) == expected),
                 "{printed}"
             );
-            println!(
-                "{printed}{}",
-                cluster.quorate_output(&["status"], SOON)?.stdout
-            );
+
             Ok(Some(()))
         })
     };

@@ -1,7 +1,9 @@
 //! A maintenance window in a cluster that is not whole.
 
+use crate::support::expect::ensure_cordoned;
 use crate::support::fleets::{FORM, SOON};
 use crate::support::production::Production;
+use crate::support::updates::offer_updates;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{each, eventually};
 
@@ -33,11 +35,10 @@ pub fn waits_while_a_node_is_down(cluster: &Production) -> Result<()> {
 }
 
 pub fn stops_after_a_failed_patch(cluster: &Production) -> Result<()> {
-    const HOOK: &str = "/etc/apt/apt.conf.d/99fail";
     let (fleet, original) = (&cluster.fleet, cluster.fleet.applied()?);
     cluster.may_restart(&["/default/", "coredns"], "the first node is drained");
     each(&fleet.nodes, |host| {
-        host.write(HOOK, "APT::Update::Pre-Invoke {\"false\";};\n", 0o644)
+        offer_updates(host, r#"[ -z "$2" ] || [ -e /run/mended ]"#)
     })?;
     fleet.apply(
         &format!("{original}maintenance: {{window: '00:00-24:00'}}\n"),
@@ -48,20 +49,17 @@ pub fn stops_after_a_failed_patch(cluster: &Production) -> Result<()> {
         ensure!(postponed.contains("did not finish"), "{postponed}");
         Ok(Some(()))
     });
-    println!("{}", cluster.quorate_output(&["status"], SOON)?.stdout);
-    let operations = cluster.quorate(&["operation", "list"])?;
+    let operation = fleet.newest_operation()?;
+    println!("{}", cluster.quorate(&["operation", "show", &operation])?);
     fleet.apply(&original, FORM)?;
+    let mut changed = Vec::new();
     for host in &fleet.nodes {
-        host.ok(["rm", HOOK])?;
-        cluster.quorate(&["node", "uncordon", host.name()])?;
+        if host.ok(["dpkg-query", "--show", "ordinary"])?.contains('2') {
+            host.ok(["touch", "/run/mended"])?;
+            cluster.quorate(&["node", "patch", host.name(), "--yes"])?;
+            changed.push(host.name());
+        }
     }
-    ensure!(
-        operations
-            .lines()
-            .filter(|line| line.contains("patch"))
-            .count()
-            == 1,
-        "{operations}"
-    );
-    stopped
+    ensure!(changed.len() == 1, "the window has changed {changed:?}");
+    ensure_cordoned(cluster.alive()?, &[]).and(stopped)
 }

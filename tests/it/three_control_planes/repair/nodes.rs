@@ -7,6 +7,7 @@ use crate::support::nodes::node_command;
 use crate::support::production::{Production, WITHDRAWAL, production_steps};
 use crate::support::repair::{named, named_and_repaired};
 use crate::support::traffic::without_failed_requests;
+use crate::support::updates::offer_updates;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::{Fleet, kubernetes, virtual_ip};
@@ -89,28 +90,6 @@ fn kubelet_certificate(cluster: &Production) -> Result<()> {
     })?;
     fleet.wait_operation(&fleet.newest_operation()?, FORM)?;
     all_ready(fleet, &NODES)
-}
-
-/// Makes the host's only apt source one with updates of an ordinary package and of a held one.
-fn offer_updates(host: &Host, postinst: &str) -> Result<()> {
-    host.ok(["mkdir", "-p", "/srv/apt", "/var/tmp/deb/DEBIAN"])?;
-    host.write(
-        "/var/tmp/deb/DEBIAN/postinst",
-        format!("#!/bin/sh\n[ -z \"$2\" ] || {postinst}\n"),
-        0o755,
-    )?;
-    let script = r#"cd /srv/apt; control=/var/tmp/deb/DEBIAN/control
-        for name in ordinary held; do
-            for version in 1 2; do
-                printf 'Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: none\nDescription: test\n' $name $version >$control
-                dpkg-deb --build /var/tmp/deb $name$version.deb
-            done
-            dpkg --install ${name}1.deb; new=${name}2.deb
-            { cat $control; printf 'Filename: ./%s\nSize: %s\nSHA256: %s\n\n' $new $(stat -c %s $new) $(sha256sum <$new | cut -c-64); } >>Packages
-        done
-        apt-mark hold held; rm -f /etc/apt/sources.list.d/*
-        echo 'deb [trusted=yes] file:/srv/apt ./' >/etc/apt/sources.list"#;
-    sh(host, script).map(drop)
 }
 
 fn ensure_patched(host: &Host) -> Result<()> {
