@@ -51,6 +51,7 @@ fn a_cluster_and_its_coordinator_return_from_a_bucket() -> Result<()> {
             "coordinator.backup",
             "cluster.yaml",
             "attachments.json",
+            "files.json",
             "keys/ca.crt",
             "keys/ca.key",
             "keys/quorate-next-keys.json",
