@@ -278,9 +278,9 @@ fn passed(name: CheckName, node: &str, what: &str) -> Finding {
 async fn read_log(api: Api, pod: String, node: String) -> Finding {
     const NAME: CheckName = CheckName::PodLogs;
     let mut api = api.with_timeout(LOG_TIMEOUT);
-    match api.exists(&format!("{pod}/log?limitBytes=1")).await {
-        Ok(true) => passed(NAME, &node, "a new pod's log was read"),
-        Ok(false) => untried(
+    match api.get::<Value>(&format!("{pod}/log?limitBytes=1")).await {
+        Ok(Some(_)) => passed(NAME, &node, "a new pod's log was read"),
+        Ok(None) => untried(
             NAME,
             &node,
             "the kubelet at the Node's address does not have the trial pod",
