@@ -88,6 +88,7 @@ impl Engine {
         let shared = Arc::new(shared);
         for record in shared.clusters()? {
             cluster::start(&shared, &record.name);
+            check::live::resume(&shared, &record);
         }
         shared.spawn(router::run(Arc::clone(&shared), events));
         let statuses = StatusCache::default();

@@ -276,6 +276,7 @@ impl Shared {
     ) -> Result<Transaction, Problem> {
         let transaction = transaction
             .delete(Key::membership_lock(cluster))
+            .delete(Key::failed_checks(cluster))
             .delete_all(Prefix::under(Kind::Order, &[cluster]))
             .delete_all(Prefix::under(Kind::Finding, &[cluster]));
         Ok(self

@@ -80,6 +80,10 @@ impl Key {
         Key::new(Kind::Cluster, &[name])
     }
 
+    pub fn failed_checks(cluster: &str) -> Self {
+        Key::meta(&format!("failed-checks-{cluster}"))
+    }
+
     pub fn finding(cluster: &str, node: &str) -> Self {
         Key::new(Kind::Finding, &[cluster, node])
     }

@@ -1,7 +1,8 @@
 //! `quorate check`: asks every node to check itself, and adds what only the coordinator can see.
 
-mod live;
+pub mod live;
 mod pod_network;
+mod stored;
 #[cfg(test)]
 mod tests;
 

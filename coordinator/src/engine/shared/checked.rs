@@ -3,7 +3,8 @@
 use quorate_proto::v1::CheckLine;
 use std::collections::{BTreeMap, BTreeSet};
 
-#[derive(Clone, Default)]
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 pub struct Checked {
     /// The nodes' own checks, by node.
     pub nodes: BTreeMap<String, Vec<CheckLine>>,
@@ -11,6 +12,7 @@ pub struct Checked {
     /// The reports of stuck pods on nodes where a trial pod has started since. Those pods have a fault of their own.
     pub refuted: BTreeSet<String>,
     /// A task is repeating the failed checks.
+    #[serde(skip)]
     pub is_followed: bool,
 }
 

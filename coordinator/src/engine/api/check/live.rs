@@ -1,6 +1,6 @@
 //! Runs the nodes' own checks and the trial, remembers what fails, and repeats that until it passes.
 
-use super::pod_network;
+use super::{pod_network, stored};
 use crate::engine::agents::AgentState;
 use crate::engine::api::status::{self, conditions::passed};
 use crate::engine::execute::orders;
@@ -29,6 +29,19 @@ const TRIAL_PAUSE: (Duration, Duration) = (Duration::from_secs(10), Duration::fr
 /// Without pods, the failures of the last trial stand.
 pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord, with_pods: bool) -> Checked {
     let checked = run(shared, record, None, with_pods).await;
+    ensure_followed(shared, record);
+    checked
+}
+
+/// Takes over the failures that an earlier coordinator has stored.
+pub fn resume(shared: &Arc<Shared>, record: &ClusterRecord) {
+    if let Some(checked) = stored::load(shared, &record.name, &record.id) {
+        shared.checked.set(&record.id, checked);
+        ensure_followed(shared, record);
+    }
+}
+
+fn ensure_followed(shared: &Arc<Shared>, record: &ClusterRecord) {
     let mut is_new = false;
     shared.checked.update(&record.id, |known| {
         is_new = !known.is_followed && known.lines().next().is_some();
@@ -41,7 +54,6 @@ pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord, with_pods: bool
             record.id.clone(),
         ));
     }
-    checked
 }
 
 /// Pauses for half as long as the cluster has been unchanged, so that a mended fault clears soon and a lasting one costs little.
@@ -54,17 +66,22 @@ async fn follow(shared: Arc<Shared>, name: String, id: String) {
         let Some(cached) = cached
             .filter(|cached| cached.record.id == id && cached.record.active.shutdown().is_none())
         else {
-            return shared.checked.remove(&id);
+            shared.checked.remove(&id);
+            return stored::save(&shared, &name, &id).await;
         };
         let (record, mut known) = (&cached.record, Checked::default());
         shared.checked.update(&id, |stored| {
             stored
                 .nodes
                 .retain(|node, _| record.spec.node(node).is_some());
+            stored
+                .trial
+                .retain(|line| line.node == record.name || record.spec.node(&line.node).is_some());
             let has_failures = stored.lines().next().is_some();
             stored.is_followed = has_failures;
             known = stored.clone();
         });
+        stored::save(&shared, &name, &id).await;
         if !known.is_followed {
             return;
         }
@@ -134,7 +151,15 @@ async fn run(
         }
         known.nodes.retain(|_, lines| !lines.is_empty());
         if let Some(lines) = &trial {
-            known.trial = failed(lines);
+            let earlier = std::mem::replace(&mut known.trial, failed(lines));
+            // A repetition that started no pod there, as before the agents have reconnected, clears nothing.
+            if only.is_some() && known.trial.is_empty() {
+                known.trial.extend(
+                    earlier
+                        .into_iter()
+                        .filter(|failure| !was_tried(failure, lines)),
+                );
+            }
             known.refuted = refuted(
                 components::node_findings(record, &agents, shared.now()),
                 lines,
@@ -146,8 +171,19 @@ async fn run(
             ..known.clone()
         };
     });
+    stored::save(shared, &record.name, &record.id).await;
     shared.status_events.notify_changed(&record.name);
     checked
+}
+
+fn was_tried(failure: &CheckLine, trial: &[CheckLine]) -> bool {
+    let mut started = trial
+        .iter()
+        .filter(|line| line.check() == Some(CheckName::PodStart) && line.passes());
+    failure.truth().is_none()
+        || started.any(|line| {
+            line.node == failure.node || failure.category.parse() == Ok(Category::Cluster)
+        })
 }
 
 fn problems(findings: &[Finding], check: CheckName) -> impl Iterator<Item = &Problem> {

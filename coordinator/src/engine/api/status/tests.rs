@@ -107,15 +107,17 @@ async fn a_single_point_of_failure_is_named_but_does_not_degrade() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_check_degrades_until_a_repetition_passes() {
-    let (world, _, engine) = three_members().await;
+    let (world, store, engine) = three_members().await;
     let full = fatal(CheckName::DiskSpace, Problem::unlisted("x", "full"));
     edit_node(&world, "n2", |node| node.wear.findings.push(full));
     check_problems(&engine).await;
+    engine.stop();
+    let engine = start(&world, &store);
     sleep_secs(600).await;
     let reported = status(&engine).await;
     assert_eq!(reported.health, "degraded");
     assert_eq!(reported.conditions[0].key(), "n2/DiskSpace");
-    assert!(count_orders(&world, "check") < 25);
+    assert!(count_orders(&world, "check") < 30);
 
     edit_node(&world, "n2", |node| node.wear.findings.clear());
     sleep_secs(65).await;
