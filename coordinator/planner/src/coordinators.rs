@@ -6,6 +6,7 @@ mod model;
 mod upgrade;
 
 pub use ca_rotation::{ca_refusal, chores as ca_chores};
+pub use change::is_withdrawing;
 pub use model::*;
 
 /// The only place that dispatches on the kind of operation.

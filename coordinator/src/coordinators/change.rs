@@ -5,7 +5,7 @@ use super::{Coordinators, local};
 use crate::engine::state::OperationKind;
 use crate::spec::address::nearest;
 use crate::store::{Key, Transaction};
-use quorate_planner::coordinators::{Facts, Request};
+use quorate_planner::coordinators::{self as planner, Facts, Request};
 use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::coordinators::PROTOCOL;
 use quorate_proto::token::{Address, parse_endpoint};
@@ -36,6 +36,10 @@ impl Coordinators {
         let mut response = ChangeCoordinatorsResponse::default();
         let transaction = Record::update(&self.store, Transaction::new(), |record| {
             let facts = self.facts(record)?;
+            if planner::is_withdrawing(&facts) {
+                return Err(refused("a cancelled addition is still being taken back")
+                    .next("try again in a moment"));
+            }
             response.changes = [
                 self.add(record, &facts, request)?,
                 remove(record, &facts, &request.remove)?,

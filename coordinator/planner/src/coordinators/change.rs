@@ -42,6 +42,13 @@ impl Operation for Change {
     }
 }
 
+/// Only the cancellation keeps these members from getting the CA's key, so no other change may replace it yet.
+pub fn is_withdrawing(facts: &Facts) -> bool {
+    facts.is_cancelled
+        && facts.request == Some(Request::Change)
+        && facts.members.iter().any(|member| is_joining(facts, member))
+}
+
 pub fn clean_ups(facts: &Facts) -> Vec<Step> {
     let is_due = |former: &&Machine| {
         !has_unused_etcd(facts)
@@ -84,7 +91,7 @@ fn wait(facts: &Facts, member: &Machine) -> Option<&'static str> {
 fn shrink(facts: &Facts) -> Option<Vec<Step>> {
     let members = || facts.members.iter();
     let has_successor = members().any(|member| facts.is_ready(member));
-    let is_cancelled = facts.is_cancelled && facts.request == Some(Request::Change);
+    let is_cancelled = is_withdrawing(facts);
     let is_unwanted = |member: &&Machine| {
         let needs_agent = !facts.is_external && member.stage != Stage::Added;
         let is_revoked = !member.enrolled || (needs_agent && !member.etcd_agent_enrolled);

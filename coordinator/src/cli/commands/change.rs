@@ -140,7 +140,9 @@ impl<'a> Change<'a> {
         };
         let list = self.client.list_operations(ListOperationsRequest {});
         let list = call(self.context, SHORT, list).await?;
-        let blocks = |it: &OperationInfo| !is_finished(it) && it.cluster == first.r#where;
+        let blocks = |it: &OperationInfo| {
+            !is_finished(it) && it.cluster == first.r#where && !it.kind.starts_with("coordinator-")
+        };
         let Some(operation) = list.operations.into_iter().find(blocks) else {
             // The operation may have finished since the refusal, so retry once.
             return Ok(!std::mem::replace(&mut self.idle, true));

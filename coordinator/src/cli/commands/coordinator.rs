@@ -137,7 +137,10 @@ async fn change(
         });
         // The removal of this machine may have revoked its context.
         let shown = call(&context, SHORT, shown).await.unwrap_or_default();
-        if let Some(cancelled) = shown.operation.and_then(|operation| operation.problem) {
+        let own = shown
+            .operation
+            .filter(|operation| operation.kind == "coordinator-change");
+        if let Some(cancelled) = own.and_then(|operation| operation.problem) {
             return Err(cancelled.into());
         }
     }

@@ -119,7 +119,11 @@ impl CoordinatorSteps {
             let attempt = attempt(
                 Arc::clone(shared),
                 Arc::clone(&machines),
-                id.clone(),
+                if matches!(step, Step::CleanUp(_)) {
+                    String::new()
+                } else {
+                    id.clone()
+                },
                 node,
                 step.clone(),
             );
