@@ -9,6 +9,7 @@ use crate::kube::types::Pod;
 use crate::paths::Paths;
 use crate::state::restored_keys;
 use quorate_proto::kubeadm::encryption;
+use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, FlagFile, FlagFileKind, Problem};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, VecDeque};
@@ -175,7 +176,7 @@ pub fn write(context: &Context, all: &[FlagFile]) -> Result<(), Problem> {
         }
         let (target, mode) = (paths.at(&file.path), file.mode & 0o777);
         if target.symlink_metadata().is_ok() {
-            ensure_same_key(file, &target)?;
+            ensure_same_key(context, file, &target)?;
             continue;
         }
         match file.kind() {
@@ -185,7 +186,7 @@ pub fn write(context: &Context, all: &[FlagFile]) -> Result<(), Problem> {
                 // Other programs may have to pass through a directory such as /etc/kubernetes.
                 files::make_folder(target.parent().unwrap_or(&target), 0o755)?;
                 files::write_atomic(&target, &file.content, mode)?;
-                context.say(format!("wrote {}", file.path));
+                context.say(format!("copied {} from another control plane; replace it if it must differ between nodes", file.path));
             }
             FlagFileKind::Directory => files::make_folder(&target, mode)?,
             FlagFileKind::Omitted => {}
@@ -194,12 +195,18 @@ pub fn write(context: &Context, all: &[FlagFile]) -> Result<(), Problem> {
     Ok(())
 }
 
-fn ensure_same_key(file: &FlagFile, present: &Path) -> Result<(), Problem> {
+fn ensure_same_key(context: &Context, file: &FlagFile, present: &Path) -> Result<(), Problem> {
     if file.flag != encryption::FLAG {
         return Ok(());
     }
     let own = encryption::keys(&files::read(present)?).unwrap_or_default();
     let wanted = encryption::keys(&file.content).unwrap_or_default();
+    for key in wanted.iter().skip(1).filter(|key| !own.contains(key)) {
+        context.say(format!(
+            "{WARNING}{} lacks the cluster's key {:?}, which older Secrets may need",
+            file.path, key.name
+        ));
+    }
     match wanted.first().filter(|key| !own.contains(key)) {
         None => Ok(()),
         Some(key) => Err(Problem::new(

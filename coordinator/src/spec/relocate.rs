@@ -87,8 +87,15 @@ pub fn leftovers(
     file: &ClusterFile,
     texts: &BTreeMap<String, String>,
 ) -> Vec<String> {
-    let (now, mut warnings) = (addresses(file), Vec::new());
-    for (owner, old) in addresses(lost).difference(&now) {
+    let (before, now, mut warnings) = (addresses(lost), addresses(file), Vec::new());
+    for (owner, old) in before.difference(&now) {
+        // A node has only been renamed.
+        if now
+            .difference(&before)
+            .any(|(name, address)| address == old && before.iter().all(|known| known.0 != *name))
+        {
+            continue;
+        }
         let stands_in = |line: &str| {
             let mut words = line.split(|letter: char| {
                 !(letter.is_ascii_alphanumeric()

@@ -80,7 +80,7 @@ pub async fn settings(shared: &Shared, record: &ClusterRecord) -> Result<Setting
 
 /// The keys of the first control plane that answers, and the files of all: a flag may have been added on only one.
 async fn keys(shared: &Shared, record: &ClusterRecord) -> Result<JoinMaterial, Problem> {
-    let mut found = None::<JoinMaterial>;
+    let (mut found, mut keyless) = (None::<JoinMaterial>, None);
     let mut last =
         Problem::new(Code::AgentAway, "no control plane is connected").next("quorate nodes");
     for node in record.spec.members().map(|it| &it.config.name) {
@@ -104,17 +104,41 @@ async fn keys(shared: &Shared, record: &ClusterRecord) -> Result<JoinMaterial, P
         match sealed {
             Ok(sealed) => {
                 let mut material = JoinMaterial::decode(sealed.as_slice()).unwrap_or_default();
-                let mut files = std::mem::take(&mut material.flag_files);
-                let known = &mut found.get_or_insert(material).flag_files;
-                files.retain(|file| known.iter().all(|other| other.path != file.path));
-                known.append(&mut files);
+                let files = std::mem::take(&mut material.flag_files);
+                merge(&mut found.get_or_insert(material).flag_files, files, node);
             }
             // Another control plane may lack the flag only because it is misconfigured.
             Err(problem) if problem.code == Code::RefusedJoin => return Err(problem),
+            Err(problem) if problem.code == Code::BackupIncomplete => keyless = Some(problem),
             Err(problem) => last = problem,
         }
     }
-    found.ok_or(last)
+    let has_keys = found
+        .iter()
+        .flat_map(|material| &material.flag_files)
+        .any(|file| file.flag == encryption::FLAG);
+    match keyless {
+        Some(problem) if !has_keys => Err(problem),
+        Some(_) | None => found.ok_or(last),
+    }
+}
+
+/// The first copy of a file wins, but no key is lost. Of two encryption configurations, the one with all keys wins, or else both stay.
+fn merge(known: &mut Vec<FlagFile>, files: Vec<FlagFile>, node: &str) {
+    let keys = |file: &FlagFile| encryption::keys(&file.content).unwrap_or_default();
+    let covers =
+        |one: &FlagFile, other: &FlagFile| keys(other).iter().all(|key| keys(one).contains(key));
+    for mut file in files {
+        match known.iter().position(|first| first.path == file.path) {
+            None => known.push(file),
+            Some(at) if file.flag != encryption::FLAG || covers(&known[at], &file) => {}
+            Some(at) if covers(&file, &known[at]) => known[at] = file,
+            Some(_) => {
+                file.path += &format!(".{node}");
+                known.push(file);
+            }
+        }
+    }
 }
 
 /// Older agents leave out an encryption configuration that is not among the cluster file's `files`.
@@ -301,5 +325,25 @@ fn ensure_able(shared: &Shared, node: &str) -> Result<(), Problem> {
                 .next(format!("quorate node upgrade-agent {node}")),
         ),
         false => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_of_every_control_plane_are_kept() {
+        let file = |path: &str, keys: &str| FlagFile {
+            path: path.into(),
+            flag: encryption::FLAG.into(),
+            content: format!("resources: [{{providers: [{{aescbc: {{keys: [{keys}]}}}}]}}]").into(),
+            ..FlagFile::default()
+        };
+        let (mut known, both) = (Vec::new(), "{name: b}, {name: a}");
+        for keys in ["{name: a}", both, "{name: b}", "{name: c}"] {
+            merge(&mut known, vec![file("/key", keys)], "n4");
+        }
+        assert_eq!(known, [file("/key", both), file("/key.n4", "{name: c}")]);
     }
 }

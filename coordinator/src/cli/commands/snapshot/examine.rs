@@ -48,10 +48,11 @@ pub fn backup(
     );
     match secrets::ensure_readable(&contents, &lost, &lost, &attachments) {
         Ok(warning) => report.needs.extend(warning),
-        Err(problem) => report.needs.push(format!(
-            "another cluster file, because the control planes' encryption was edited by hand: {}",
-            problem.next
-        )),
+        Err(problem) => report.problems.push(
+            Problem::new(Code::BackupIncomplete, "the backup has the keys of the Secrets, but restores only with another cluster file")
+                .because("the API servers' encryption was edited by hand")
+                .next(format!("put the edit into the cluster file and apply it; until then, {}", problem.next)),
+        ),
     }
 
     let copied = contents
