@@ -51,9 +51,18 @@ impl CheckLine {
         match self.severity() {
             Severity::Ok | Severity::Ignored => Some(true),
             Severity::Warning => (!self.has_code(&UNKNOWN)).then(|| !self.has_code(&FALSE)),
-            Severity::Fatal => Some(false),
+            Severity::Fatal => Some(self.is_about_application()),
             Severity::Unspecified => None,
         }
+    }
+
+    /// A frontend often exists before the application behind it, which is no fault of the cluster.
+    fn is_about_application(&self) -> bool {
+        let frontend = self
+            .finding
+            .as_ref()
+            .and_then(|finding| finding.subject(CheckName::Backends));
+        frontend.is_some_and(|name| name != "api")
     }
 
     pub fn holds(&self) -> bool {
@@ -119,6 +128,17 @@ pub fn is_ignored(ignored: &[String], name: impl AsRef<str>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_backends_of_the_api_are_a_condition() {
+        for (frontend, holds) in [("api", false), ("web", true)] {
+            let line = CheckLine {
+                finding: Some(fatal(CheckName::Backends.of(frontend), Problem::default())),
+                ..CheckLine::default()
+            };
+            assert_eq!((line.holds(), line.passes()), (holds, false));
+        }
+    }
 
     #[test]
     fn a_subject_is_named_as_kubeadm_does() {

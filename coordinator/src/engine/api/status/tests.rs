@@ -111,8 +111,7 @@ async fn a_failed_check_degrades_until_a_repetition_passes() {
     let full = fatal(CheckName::DiskSpace, Problem::unlisted("x", "full"));
     edit_node(&world, "n2", |node| node.wear.findings.push(full));
     check_problems(&engine).await;
-    engine.stop();
-    let engine = start(&world, &store);
+    let engine = restart(&world, &store, &engine, &THREE).await;
     sleep_secs(600).await;
     let reported = status(&engine).await;
     assert_eq!(reported.health, "degraded");
