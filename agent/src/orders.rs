@@ -71,7 +71,7 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::Reset(order) if runs_only_etcd => etcd::reset::run(context, order).await,
         Action::PrepareCoordinator(order) => Box::pin(coordinator::prepare(context, order)).await,
         Action::StartCoordinator(_) => coordinator::start(context).await,
-        Action::RenewContext(_) => coordinator::renew_context().await,
+        Action::RenewContext(order) => coordinator::renew_context(&order.endpoints).await,
         Action::RemoveCoordinator(_) => coordinator::remove(context).await,
         Action::Preflight(order) => preflight::run(context, order).await,
         Action::TryPorts(order) => Ok(preflight::probe_ports(order).await),

@@ -173,8 +173,8 @@ pub async fn start(context: &Context) -> Done {
     Ok(Outcome::done())
 }
 
-pub async fn renew_context() -> Done {
-    quorate("renew-context", String::new()).await?;
+pub async fn renew_context(endpoints: &[String]) -> Done {
+    quorate("renew-context", endpoints.join("\n")).await?;
     Ok(Outcome::done())
 }
 

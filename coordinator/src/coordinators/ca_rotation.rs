@@ -1,7 +1,7 @@
 //! Admits each stage of the CA's rotation, and has the facts and the effects of its operation.
 
 use super::record::{Member, Record, Stage};
-use super::{Coordinators, local};
+use super::{Coordinators, local, lock};
 use crate::clock;
 use crate::engine::state::OperationKind;
 use crate::store::{Key, Transaction};
@@ -55,9 +55,14 @@ impl Coordinators {
             return Err(Problem::new(Code::RefusedCaRotation, what)
                 .next("see quorate coordinator list, and then repeat the command"));
         }
+        // One that has never reported to this leader is judged by its machine's agent.
         let is_old = |member: &&Member| {
-            self.report(member)
-                .is_some_and(|report| report.ca_pin.is_empty())
+            let last = lock(&self.state.reports)
+                .get(&member.node_id)
+                .map(|(_, report)| report.ca_pin.is_empty());
+            let agent = self.engine.agent(&member.node).unwrap_or_default();
+            member.node != facts.own
+                && last.unwrap_or(agent.connected && agent.protocol < CONTEXT_PROTOCOL)
         };
         if let Some(old) = record
             .members
@@ -85,10 +90,15 @@ impl Coordinators {
             )
             .await?;
         let kind = OperationKind::CoordinatorRotateCa;
-        self.engine
+        match self
+            .engine
             .begin_for_coordinators(who, kind, Request::RotateCa, Transaction::new())
             .await
-            .map(drop)
+        {
+            // The stage is stored, and its steps run beside the other operation.
+            Err(problem) if problem.code == Code::RefusedCoordinators => Ok(()),
+            begun => begun.map(drop),
+        }
     }
 
     /// Whether the operation of the last stage, or a step that it has left, is still under way.
@@ -173,7 +183,9 @@ impl Coordinators {
     /// A context that cannot be renewed, such as an expired one, is given up at the third attempt. The rotation then lists its user.
     pub(super) async fn renew_context(&self, step: &Step, member: &Member) -> Result<(), Problem> {
         let bundle = self.auth.ca_pem();
-        let action = Action::RenewContext(RenewContext {});
+        let action = Action::RenewContext(RenewContext {
+            endpoints: self.endpoints(),
+        });
         let order =
             self.engine
                 .order_machine(&member.node, &member.node_id, action, Default::default());

@@ -84,6 +84,7 @@ impl Coordinators {
         let warnings = coordinators.iter().filter_map(|it| warning(it, facts));
         ListCoordinatorsResponse {
             warnings: warnings
+                .chain(old_ca_warning(facts))
                 .chain(size_warning(record, record.members.len()).filter(|_| !changing))
                 .collect(),
             store: match (facts.is_shared, &record.external) {
@@ -177,6 +178,17 @@ fn warning(it: &CoordinatorInfo, facts: &Facts) -> Option<String> {
         (!version.is_empty() && version != VERSION)
             .then(|| format!("the coordinator on {node} has version {version}, and the leader {VERSION}. To upgrade all of them: quorate coordinator upgrade ./quorate-*.deb"))
     }
+}
+
+fn old_ca_warning(facts: &Facts) -> Option<String> {
+    let ca = &facts.ca;
+    let node = ca
+        .standbys_behind
+        .first()
+        .filter(|_| ca.stage == planner::CaStage::One && ca.both_open_store)?;
+    Some(format!(
+        "the dropped CA still opens the coordinators' store, until the standby on {node} reports. Start it, upgrade it, or: quorate coordinator remove {node}"
+    ))
 }
 
 pub(super) fn size_warning(record: &Record, count: usize) -> Option<String> {

@@ -49,7 +49,7 @@ pub fn cases() -> Vec<Case> {
     let actions = [
         Action::PrepareCoordinator(prepare),
         Action::StartCoordinator(StartCoordinator {}),
-        Action::RenewContext(RenewContext {}),
+        Action::RenewContext(RenewContext::default()),
         Action::RemoveCoordinator(RemoveCoordinator {}),
     ];
     actions

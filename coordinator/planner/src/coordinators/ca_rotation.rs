@@ -53,14 +53,14 @@ pub fn chores(facts: &Facts) -> Vec<Step> {
 /// Why the rotation cannot go to this stage now.
 pub fn ca_refusal(facts: &Facts, to: CaStage) -> Option<String> {
     let ca = &facts.ca;
-    if facts
+    let is_busy = facts
         .request
         .as_ref()
-        .is_some_and(|request| *request != Request::RotateCa)
-    {
-        return Some("the coordinators are being changed or upgraded".to_owned());
-    }
+        .is_some_and(|request| *request != Request::RotateCa);
     match (ca.stage, to) {
+        (CaStage::One, CaStage::Forward) if is_busy => {
+            Some("the coordinators are being changed or upgraded".to_owned())
+        }
         (CaStage::One, CaStage::Forward) if ca.both_open_store => {
             Some(match ca.standbys_behind.first() {
                 Some(node) => format!(

@@ -36,7 +36,6 @@ pub async fn learn(context: &ContextFile, mut client: Client) {
     }
 }
 
-/// A command works without the cache, so errors are ignored.
 pub fn remember(context: &ContextFile, listed: &ListCoordinatorsResponse) {
     let is_only = |address: &String| {
         listed.coordinators.len() == 1 && (*address == context.server || read(context).is_empty())
@@ -48,6 +47,11 @@ pub fn remember(context: &ContextFile, listed: &ListCoordinatorsResponse) {
             .filter(|it| !is_only(&it.address))
             .map(|it| format!("{}\n", it.address)),
     );
+    write(context, &text);
+}
+
+/// Takes an address on each line. A command works without the cache, so errors are ignored.
+pub fn write(context: &ContextFile, text: &str) {
     if let Some(file) = file(context).filter(|_| text != read(context)) {
         let _ = files::make_folder(&file.with_file_name(""), 0o700)
             .and_then(|()| files::write_atomic(&file, text.as_bytes(), 0o600));

@@ -59,15 +59,17 @@ fn rotate_and_lose_leaders(cluster: &Production) -> Result<()> {
     let away = fleet
         .nodes
         .iter()
-        .find(|host| host.name() != first.name())
+        .rfind(|host| host.name() != first.name())
         .context("no standby")?;
     service(away, "stop")?;
+    // As on a machine on which nobody has run the command line.
+    away.ok(["rm", "-rf", "/root/.cache/quorate"])?;
     rotate("", 0, "both trusted")?;
     service(first, "stop")?;
     let second = cluster.leader()?;
     service(first, "start")?;
     fleet.wait_none_lost()?;
-    rotate(" --complete", 0, "one CA")?;
+    rotate(" --complete", 0, "the dropped CA still opens")?;
     rotate("", 5, "has not reported since the last rotation")?;
 
     // The standby that has missed all of it is the only one left to lead.

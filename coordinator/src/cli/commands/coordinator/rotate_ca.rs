@@ -13,7 +13,7 @@ use crate::cli::{confirm, context};
 use crate::clock;
 use crate::context_file::ContextFile;
 use crate::coordinators::ca_rotation::RECONNECT;
-use crate::text::{clean_path, units};
+use crate::text::{clean, clean_path, units};
 use quorate_proto::v1::*;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -85,6 +85,14 @@ impl Rotation<'_> {
         let after = self.wait_for_agents().await?;
         let done = "The old CA is refused from now on. Take a new backup: quorate backup FILE";
         self.session.streams.note(done);
+        let listed = super::list(&self.context, &self.client)
+            .await
+            .unwrap_or_default();
+        for warning in listed.warnings {
+            self.session
+                .streams
+                .alert(&format!("warning: {}", clean(&warning)));
+        }
         Ok(after)
     }
 
@@ -167,11 +175,13 @@ impl Rotation<'_> {
     }
 }
 
-/// The agent of a coordinator's machine runs it at each stage.
+/// The agent of a coordinator's machine runs it at each stage, with the coordinators' addresses as its input.
 pub async fn renew_roots_context(session: &Session<'_>) -> Outcome<Exit> {
     let path = Path::new(CONFIG_DIR).join("context.yaml");
     if path.exists() {
         let paths = context::ContextPaths::of_process(Some(path));
+        let addresses = std::io::read_to_string(std::io::stdin()).unwrap_or_default();
+        known::write(&context::load(&paths)?, &addresses);
         let session = Session {
             streams: session.streams,
             paths: &paths,
