@@ -89,6 +89,11 @@ impl Storage {
             Backend::Bucket(bucket) => bucket.delete(name),
         };
         match deleted {
+            // Another coordinator's file in a sticky directory must not keep this one's from expiring.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                tracing::warn!(file = self.url(name), %error, "cannot delete an old backup");
+                Ok(())
+            }
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 Err(self.failed("delete", name, error))
             }

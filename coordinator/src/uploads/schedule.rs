@@ -12,6 +12,8 @@ const MINUTE_MS: u64 = 60_000;
 const AFTER_CHANGE_MS: u64 = 60 * MINUTE_MS;
 /// The first backup may use a snapshot of this age. It is also the least time between two snapshots that are taken for backups.
 const FRESH_MS: u64 = 10 * MINUTE_MS;
+/// A cluster whose restore is left unfinished for longer is probably in use, and needs its backups.
+const MAX_RESTORE_MS: u64 = 24 * 60 * MINUTE_MS;
 /// The pause after a failure. It doubles up to the limit.
 const RETRY_MS: u64 = MINUTE_MS / 2;
 const MAX_RETRY_MS: u64 = 15 * MINUTE_MS;
@@ -36,6 +38,8 @@ pub struct Schedule {
     snapshot_ms: u64,
     /// When a restore was last seen unfinished. A snapshot from then must not become the newest backup.
     restoring_ms: u64,
+    /// When it was first seen.
+    restore_began_ms: Option<u64>,
 }
 
 impl Schedule {
@@ -49,6 +53,7 @@ impl Schedule {
             ended_ms: 0,
             snapshot_ms: 0,
             restoring_ms: 0,
+            restore_began_ms: None,
         }
     }
 
@@ -57,7 +62,10 @@ impl Schedule {
     }
 
     pub fn due(&mut self, target: &Target, now_ms: u64) -> Option<Due> {
-        let is_restoring = target.record.restore.is_some();
+        let began_ms = self.restore_began_ms.unwrap_or(now_ms);
+        self.restore_began_ms = target.record.restore.is_some().then_some(began_ms);
+        let is_restoring =
+            self.restore_began_ms.is_some() && now_ms.abs_diff(began_ms) < MAX_RESTORE_MS;
         if is_restoring || self.restoring_ms > now_ms {
             self.restoring_ms = now_ms;
         }
@@ -216,12 +224,18 @@ mod tests {
     }
 
     #[test]
-    fn a_half_restored_cluster_is_never_uploaded() {
+    fn a_half_restored_cluster_is_not_uploaded_for_a_day() {
         let (mut target, mut schedule) = listed(at(1), Some(START));
         Arc::make_mut(&mut target.record).restore = Some(snapshot(START).id);
         assert_eq!(schedule.due(&target, at(100)), None);
         Arc::make_mut(&mut target.record).restore = None;
         assert_eq!(schedule.due(&target, at(101)), Some(Due::Snapshot));
+        Arc::make_mut(&mut target.record).restore = Some(snapshot(START).id);
+        assert_eq!(schedule.due(&target, at(200)), None);
+        assert_eq!(
+            schedule.due(&target, at(200) + MAX_RESTORE_MS),
+            Some(Due::Snapshot)
+        );
     }
 
     #[test]

@@ -157,7 +157,7 @@ fn to_a_directory(fleet: &Fleet, offsite: &Offsite, text: &str) -> Result<()> {
     // What a leader with another user ID leaves behind.
     sh(
         &fleet.coordinator,
-        "cd /mnt/backups; touch prod/.quorate-part; chown -R 4321:4321 prod; systemctl restart quorate-coordinator",
+        "cd /mnt/backups; chown -R 4321:4321 prod; systemctl restart quorate-coordinator",
     )?;
     fleet.wait_health(CLUSTER, "healthy", SOON)?;
     let id = back_up(fleet)?;

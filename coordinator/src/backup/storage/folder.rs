@@ -12,6 +12,8 @@ use std::path::Path;
 
 const PRIVATE: u32 = 0o700;
 const OPEN: u32 = 0o777;
+/// Users cannot delete each other's files.
+const STICKY: u32 = 0o1000;
 const READABLE: u32 = 0o644;
 
 pub fn write(root: &Path, name: &str, fill: Fill<'_>) -> io::Result<()> {
@@ -24,8 +26,8 @@ pub fn write(root: &Path, name: &str, fill: Fill<'_>) -> io::Result<()> {
     let is_shared = name
         .split_once('/')
         .is_some_and(|(cluster, _)| share(root, cluster));
-    // One name, so that interrupted uploads do not accumulate. It may belong to another user.
-    let part = folder.join(".quorate-part");
+    // One name for each user, so that interrupted uploads do not accumulate.
+    let part = folder.join(format!(".quorate-part-{}", nix::unistd::geteuid()));
     let _ = fs::remove_file(&part);
     let file = File::options()
         .write(true)
@@ -56,24 +58,25 @@ pub fn share(root: &Path, cluster: &str) -> bool {
     let (group_writes, others_write, others_enter) = (allows(0o020), allows(0o002), allows(0o001));
     let artifacts = folder.join("artifacts");
     if !group_writes && !others_write {
-        if mode(&artifacts) == OPEN || mode(&folder) == OPEN {
+        if mode(&artifacts) & OPEN == OPEN || mode(&folder) & OPEN == OPEN {
             set_mode(&folder, PRIVATE);
         }
         return false;
     }
-    set_mode(
-        &folder,
+    let (sticky, access) = (
+        location & STICKY,
         if others_enter && !others_write {
             0o770
         } else {
             OPEN
         },
     );
+    set_mode(&folder, access | sticky);
     // Another user could point a link at the coordinator's own files.
     if folder.is_symlink() || artifacts.is_symlink() {
         return true;
     }
-    set_mode(&artifacts, OPEN);
+    set_mode(&artifacts, OPEN | sticky);
     let listings = [&folder, &artifacts]
         .into_iter()
         .filter_map(|path| fs::read_dir(path).ok());
@@ -90,7 +93,7 @@ pub fn share(root: &Path, cluster: &str) -> bool {
 }
 
 fn mode(path: &Path) -> u32 {
-    fs::metadata(path).map_or(0, |metadata| metadata.mode() & 0o777)
+    fs::metadata(path).map_or(0, |metadata| metadata.mode() & (OPEN | STICKY))
 }
 
 /// It does nothing to a link or to another user's file, and on a file system without modes.
@@ -115,7 +118,7 @@ mod tests {
             (0o755, 0o700, 0o600),
             (0o2775, 0o770, 0o644),
             (0o770, 0o777, 0o644),
-            (0o1777, 0o777, 0o644),
+            (0o1777, 0o1777, 0o644),
             (0o750, 0o700, 0o644),
         ] {
             set_mode(root, location);

@@ -182,10 +182,10 @@ pub fn status(shared: &Shared, record: &ClusterRecord) -> Option<BackupStatus> {
         location,
         ..known.unwrap_or_default()
     };
-    if record.restore.is_some() && record.operation.is_none() {
+    if record.restore.is_some() && record.operation.is_none() && status.problem.is_none() {
         let problem = Problem::new(
             Code::BackupOverdue,
-            "nothing is uploaded, because the restore has not finished",
+            "the restore has not finished, which holds uploads back for a day",
         );
         status.problem = Some(
             problem

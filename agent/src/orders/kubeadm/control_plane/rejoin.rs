@@ -45,11 +45,13 @@ pub fn take_back_data(paths: &Paths, data: &Path) -> Result<bool, Problem> {
     {
         return Ok(false);
     }
-    files::remove_tree(&member)?;
-    if discarded.exists() {
-        files::rename(&discarded, &member)?;
+    if !discarded.exists() {
+        files::remove_if_empty(&member);
+        return Ok(false);
     }
-    Ok(member.exists())
+    files::remove_tree(&member)?;
+    files::rename(&discarded, &member)?;
+    Ok(true)
 }
 
 /// A kubelet that knows only its own, stopped API server would lose its Lease, and then its pods.
