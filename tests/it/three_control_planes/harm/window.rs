@@ -38,7 +38,7 @@ pub fn stops_after_a_failed_patch(cluster: &Production) -> Result<()> {
     let (fleet, original) = (&cluster.fleet, cluster.fleet.applied()?);
     cluster.may_restart(&["/default/", "coredns"], "the first node is drained");
     each(&fleet.nodes, |host| {
-        offer_updates(host, r#"[ -z "$2" ] || [ -e /run/mended ]"#)
+        offer_updates(host, "test -e /run/mended")
     })?;
     fleet.apply(
         &format!("{original}maintenance: {{window: '00:00-24:00'}}\n"),
