@@ -258,18 +258,17 @@ impl Api {
         object_unless(&[409], path, answer)
     }
 
-    /// The object as it would be stored, or the message with which admission refuses it.
-    pub async fn dry_run_create(
+    /// Tells a refusal, whose message it returns, from a failure of the server. The object is null if its name is taken.
+    pub async fn try_create(
         &mut self,
         path: &str,
         body: &Value,
     ) -> Result<Result<Value, String>, Problem> {
-        let path = with_parameter(path, "dryRun=All");
         let answer = self
-            .send(Method::POST, &path, ContentType::Json, body)
+            .send(Method::POST, path, ContentType::Json, body)
             .await?;
         let is_refusal = (400..500).contains(&answer.status);
-        match object_unless(&[], &path, answer) {
+        match object_unless(&[409], path, answer) {
             Err(problem) if is_refusal => Ok(Err(problem.what)),
             other => other.map(|object| Ok(object.unwrap_or_default())),
         }

@@ -65,7 +65,7 @@ pub async fn choose(api: &mut Api, job: &Value) -> Result<(Finding, Option<Place
                 continue;
             }
             Err(error) if error.code == Code::ApiRefused => {
-                let problem = Problem::new(Code::PodRefused, format!("new pods are not admitted in the namespace {namespace}"))
+                let problem = Problem::new(Code::PodRefused, format!("new pods or Jobs are not admitted in the namespace {namespace}"))
                     .because(error.what)
                     .next("if a webhook is named, bring its server back or delete it: kubectl get validatingwebhookconfigurations,mutatingwebhookconfigurations");
                 return Ok((fatal(NAME, problem), None));
@@ -113,10 +113,14 @@ async fn admit(
     let (mut job, mut pod) = (job.clone(), job["spec"]["template"].clone());
     // A repeated order finds the real name taken.
     for object in [&mut job, &mut pod] {
-        object["metadata"]["name"] = json!("quorate-check");
+        object["metadata"]["name"] = json!(format!("quorate-check-{:x}", rand::random::<u64>()));
     }
-    let pod = api.dry_run_create(&pods_in(namespace), &pod).await?;
-    let job = api.dry_run_create(&jobs_in(namespace), &job).await?;
+    let pod = api
+        .try_create(&(pods_in(namespace) + "?dryRun=All"), &pod)
+        .await?;
+    let job = api
+        .try_create(&(jobs_in(namespace) + "?dryRun=All"), &job)
+        .await?;
     Ok(pod.and_then(|pod| job.map(|_| Pod::from(pod))))
 }
 

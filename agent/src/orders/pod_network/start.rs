@@ -8,6 +8,7 @@ use crate::json::lenient_structs;
 use crate::kube::api::{Api, cached};
 use crate::kube::objects::nodes::NODES;
 use crate::kube::types::{ConditionStatus, ConditionType, Metadata, Node, Pod};
+use jiff::Timestamp;
 use quorate_proto::check::{fatal, ok, untried};
 use quorate_proto::v1::{
     CheckName, Code, Finding, NetworkNode, OrderResult, Problem, Severity, StartTrial,
@@ -27,6 +28,11 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(13);
 const LOG_TIMEOUT: Duration = Duration::from_secs(6);
 /// A node's last place is left to the user's pods.
 const FREE_PLACES: usize = 2;
+/// Events have no cache, so each list of them reads etcd.
+const EVENTS_INTERVAL: Duration = Duration::from_secs(1);
+/// A Node is Ready a little before its pod network is, and the kubelet then tries again.
+const NEW_NODE_SECONDS: i64 = 30;
+const DELETED: &str = "its trial pod was deleted, as by a drain";
 
 lenient_structs! {
     struct Warning { involved_object: Metadata, reason: String, message: String }
@@ -42,12 +48,13 @@ struct Trial<'a> {
     name: String,
     job: Value,
     had_pod: bool,
+    node_is_new: bool,
 }
 
 pub async fn run(context: &Context, order: &StartTrial) -> Done {
     let mut api = Api::new(&context.paths)?.with_timeout(CALL_TIMEOUT);
     let nodes: Vec<Node> = api.list(&cached(NODES)).await?;
-    let tenants: Vec<Tenant> = api.list(&cached(TENANTS)).await?;
+    let tenants: Vec<Tenant> = api.skim(TENANTS).await?;
     let own_image = host_config::current(&context.paths).sandbox_image();
     let any_image = || nodes.iter().find_map(|node| node.sandbox_image(None));
     let usual_image = own_image.as_deref().or_else(any_image);
@@ -55,6 +62,8 @@ pub async fn run(context: &Context, order: &StartTrial) -> Done {
     let result = &mut outcome.result;
     for (at, node) in order.nodes.iter().enumerate() {
         let object = nodes.iter().find(|object| object.metadata.name == *node);
+        let ready_since =
+            object.and_then(|object| object.status.conditions.ready()?.last_transition_time);
         let used = tenants.iter().filter(|pod| pod.spec.node_name == *node);
         match image_for(object, used.count(), usual_image) {
             Ok(image) => {
@@ -65,6 +74,9 @@ pub async fn run(context: &Context, order: &StartTrial) -> Done {
                     name,
                     job,
                     had_pod: false,
+                    node_is_new: ready_since.is_some_and(|since| {
+                        Timestamp::now().as_second() - since.as_second() < NEW_NODE_SECONDS
+                    }),
                 });
             }
             Err(cause) => result.findings.push(untried(START, node, cause)),
@@ -86,13 +98,19 @@ pub async fn run(context: &Context, order: &StartTrial) -> Done {
         if tenants.iter().any(is_victim) {
             trial.job["spec"]["template"]["spec"]["nodeName"] = json!(trial.node);
         }
-        if let Err(error) = api.create(&jobs_in(place.namespace), &trial.job).await {
-            let problem = Problem::new(Code::ApiRefused, "the cluster does not take writes")
-                .because(error.what)
-                .next(format!("quorate logs {} etcd", context.node()?.name));
-            result.findings.push(fatal(CheckName::Writes, problem));
-            return Ok(outcome);
-        }
+        let finding = match api.try_create(&jobs_in(place.namespace), &trial.job).await {
+            Ok(Ok(_)) => continue,
+            Ok(Err(refusal)) => untried(START, "", refusal),
+            Err(error) if error.code == Code::ApiRefused => {
+                let problem = Problem::new(Code::ApiRefused, "the cluster does not take writes")
+                    .because(error.what)
+                    .next(format!("quorate logs {} etcd", context.node()?.name));
+                fatal(CheckName::Writes, problem)
+            }
+            Err(error) => return Err(error),
+        };
+        result.findings.push(finding);
+        return Ok(outcome);
     }
     result
         .findings
@@ -137,12 +155,15 @@ async fn watch(
     let limit = trials.iter().fold(START_TIMEOUT, |sum, _| sum + PER_NODE);
     let deadline = Instant::now() + limit.min(context.time_left().saturating_sub(2 * LOG_TIMEOUT));
     let events = format!("/api/v1/namespaces/{namespace}/events?fieldSelector=type%3DWarning");
+    let (mut warnings, mut listed) = (Vec::<Warning>::new(), Instant::now());
     let mut logs = JoinSet::new();
     while !trials.is_empty() {
         sleep(POLL).await;
         let is_late = Instant::now() >= deadline;
         let pods: Vec<Pod> = api.list(&of_trial(&pods_in(namespace), id)).await?;
-        let warnings: Vec<Warning> = api.list(&events).await?;
+        if is_late || listed.elapsed() >= EVENTS_INTERVAL {
+            (warnings, listed) = (api.list(&events).await?, Instant::now());
+        }
         for mut trial in std::mem::take(&mut trials) {
             let prefix = format!("{}-", trial.name);
             let is_own =
@@ -200,18 +221,12 @@ fn verdict(
     };
     let Some(pod) = pod.filter(|pod| !pod.metadata.is_terminating()) else {
         if trial.had_pod {
-            return Some(untried(
-                START,
-                node,
-                "its trial pod was deleted, as by a drain",
-            ));
+            return Some(untried(START, node, DELETED));
         }
         let problem = of_cluster("a new Job gets no pod", "kube-controller-manager");
         return match quote {
-            Some(quote) => Some(fatal(
-                START,
-                problem.because(quote.replace(&trial.name, "quorate-check")),
-            )),
+            // The dry run has passed, so this refusal is new or meant for the controller's pods.
+            Some(quote) => Some(untried(START, node, quote)),
             None => is_late.then(|| fatal(START, problem)),
         };
     };
@@ -250,7 +265,10 @@ fn verdict(
         format!("{}: {}", exit.reason, exit.message)
     } else if waiting.reason.ends_with("Error") {
         format!("{}: {}", waiting.reason, waiting.message)
-    } else if is_late || warning.is_some_and(|event| event.reason.starts_with("FailedCreatePod")) {
+    } else if is_late
+        || warning
+            .is_some_and(|event| !trial.node_is_new && event.reason.starts_with("FailedCreatePod"))
+    {
         quote.unwrap_or_else(|| {
             "the kubelet has neither started it in time nor reported an error".to_owned()
         })
@@ -286,6 +304,10 @@ async fn read_log(api: Api, pod: String, node: String) -> Finding {
             "the kubelet at the Node's address does not have the trial pod",
         ),
         Err(error) => {
+            let now = api.get::<Pod>(&pod).await;
+            if now.is_ok_and(|pod| pod.is_none_or(|pod| pod.metadata.is_terminating())) {
+                return untried(NAME, &node, DELETED);
+            }
             let problem = Problem::new(Code::PodLogsUnreadable, format!("the logs of pods on {node} cannot be read"))
                 .at(&node)
                 .because(error.what)

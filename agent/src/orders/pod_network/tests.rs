@@ -38,7 +38,7 @@ pub async fn a_repeated_trial_quotes_each_node_and_removes_only_its_own() {
     api.put("/api/v1/nodes", json!({"items": Vec::from_iter(nodes)}));
     let tenants =
         ["good", "full", "full"].map(|node| json!({"spec": {"nodeName": node, "priority": -1}}));
-    api.put(start::TENANTS, json!({"items": tenants}));
+    api.put(start::TENANTS, json!({"metadata": {}, "items": tenants}));
     // A quota and a network policy leave only kube-system.
     api.put(
         "/api/v1/namespaces/default/resourcequotas",

@@ -78,7 +78,10 @@ pub fn faults_of_a_new_worker_are_named(cluster: &mut Production) -> Result<()> 
     found?;
 
     cluster.apply_manifest(DEAD_WEBHOOK)?;
-    let found = named(cluster, &["new pods are not admitted", "dead.lab.example"]);
+    let found = named(
+        cluster,
+        &["new pods or Jobs are not admitted", "dead.lab.example"],
+    );
     cluster.kubectl(&["delete", "validatingwebhookconfiguration", "dead"])?;
     found?;
     a_strict_cluster_passes(cluster)

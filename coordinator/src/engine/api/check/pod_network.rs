@@ -9,7 +9,7 @@ use crate::engine::state::ClusterRecord;
 use blame::Answers;
 use quorate_planner::health::{api_control_plane, api_member_where};
 use quorate_planner::model::{Capability, NodeName};
-use quorate_proto::check::{is_ignored, untried, warning};
+use quorate_proto::check::{untried, warning};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -62,9 +62,11 @@ pub fn not_for_viewers(record: &ClusterRecord) -> Option<CheckLine> {
 }
 
 fn line(record: &ClusterRecord, mut finding: Finding) -> CheckLine {
-    if finding.severity() != Severity::Ok
-        && is_ignored(&record.spec.cluster.ignore_preflight_errors, &finding.name)
-    {
+    // `all` has always covered PodNetwork. Other checks of health are ignored by name only.
+    let mut ignored = record.spec.cluster.ignore_preflight_errors.iter();
+    let is_ignored = ignored.any(|name| name.eq_ignore_ascii_case(&finding.name))
+        || (finding.name == CheckName::PodNetwork && record.spec.ignores(CheckName::PodNetwork));
+    if is_ignored && finding.severity() != Severity::Ok {
         finding.set_severity(Severity::Ignored);
     }
     let place = finding
