@@ -11,6 +11,7 @@ mod inventory;
 pub mod kube;
 mod listings;
 pub mod load_balancer;
+mod pod_subnet;
 mod silent_nodes;
 mod storage;
 
@@ -50,6 +51,7 @@ struct Caches {
     dns: kube::dns::DnsCache,
     listings: listings::Listings,
     inventory: inventory::InventoryCache,
+    pod_subnet: pod_subnet::PodSubnet,
     storage: storage::StorageCache,
     api_startup: api_startup::StartupProbe,
     peer_traffic: silent_nodes::PeerTraffic,
@@ -104,6 +106,7 @@ impl Observer {
             .inventory
             .fill(paths, &known, after_order, kube.as_mut())
             .await;
+        memory.pod_subnet.fill(paths, kube.as_mut()).await;
         memory.dns.fill(paths, after_order, kube.as_mut()).await;
         memory
             .storage

@@ -187,4 +187,5 @@ pub enum Cure {
     RestartKubelet,
     GuardEtcd,
     RepairEndpoint,
+    Reboot,
 }

@@ -432,6 +432,7 @@ pub enum Code {
     PodNetworkMissing,
     PodNetworkUnknown,
     PodRefused,
+    PodSubnetChanged,
     PodSecurity,
     PodsUnreachable,
     PortInUse,

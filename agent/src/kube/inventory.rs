@@ -4,14 +4,16 @@ pub mod copies;
 
 use super::api::{Api, cached};
 use super::health::workload::{self, Addon};
-use super::objects::nodes::NODES;
-use super::types::ApiGroup;
+use super::objects::nodes::{APPLIED, CONTROL_PLANE, NODES};
+use super::types::{ApiGroup, Metadata};
 use copies::Copies;
 use quorate_proto::v1::ObjectOwner::{self, Dns, KubeProxy, Kubeadm};
 use quorate_proto::v1::{MissingObject, Problem};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// A node that joins again has its role and labels by then.
+const JOIN_SECONDS: i64 = 20;
 /// It authorizes `admin.conf`, and so the agent.
 pub const ADMINS: &str = "ClusterRoleBinding kubeadm:cluster-admins";
 /// Each workload comes before the other objects of its owner.
@@ -85,6 +87,7 @@ pub fn missing_object(owner: ObjectOwner, name: String, of: &str) -> MissingObje
         owner: owner.into(),
         name,
         of: of.to_owned(),
+        unseen: false,
     }
 }
 
@@ -106,11 +109,19 @@ pub async fn missing(api: &mut Api, copies: &mut Copies) -> Result<Vec<MissingOb
             without_workload.insert(owner);
         }
         // Other installers leave some objects out, or give them other names.
-        if copies.get(&name).is_some() || without_workload.contains(&owner) {
-            found.push(missing_object(owner, name, ""));
+        let unseen = copies.get(&name).is_none();
+        if !unseen || without_workload.contains(&owner) {
+            found.push(MissingObject {
+                unseen,
+                ..missing_object(owner, name, "")
+            });
         }
     }
-    copies.keep_nodes(api.list(&cached(NODES)).await?);
+    let nodes: Vec<Value> = api.list(&cached(NODES)).await?;
+    for node in &nodes {
+        found.extend(lost_marks(&node["metadata"].clone().into(), copies));
+    }
+    copies.keep_nodes(nodes);
     for addon in workload::recorded_addons(api).await?.unwrap_or_default() {
         for (name, path) in objects_of(&addon) {
             // A custom resource cannot be read while its conversion webhook is down, which must not hide the webhook's own objects.
@@ -120,6 +131,35 @@ pub async fn missing(api: &mut Api, copies: &mut Copies) -> Result<Vec<MissingOb
         }
     }
     Ok(found)
+}
+
+/// What a Node of this name once had. A kubelet that registers it again gives it neither.
+fn lost_marks(node: &Metadata, copies: &mut Copies) -> Vec<MissingObject> {
+    let is_new = node
+        .creation_timestamp
+        .is_some_and(|time| jiff::Timestamp::now().duration_since(time).as_secs() < JOIN_SECONDS);
+    let mut lost = Vec::new();
+    for (owner, mark) in [
+        (ObjectOwner::Role, node.labels.get(CONTROL_PLANE)),
+        (ObjectOwner::Labels, node.annotations.get(APPLIED)),
+    ] {
+        let object = missing_mark(owner, &node.name);
+        if mark.is_some() {
+            copies.keep(object.name, Value::Null);
+        } else if !is_new && copies.get(&object.name).is_some() {
+            lost.push(object);
+        }
+    }
+    lost
+}
+
+pub fn missing_mark(owner: ObjectOwner, node: &str) -> MissingObject {
+    let what = if owner == ObjectOwner::Role {
+        "role"
+    } else {
+        "labels and taints"
+    };
+    missing_object(owner, format!("the {what} of Node {node}"), node)
 }
 
 /// The paths by name. Releases before 0.4.0 recorded only the workloads.

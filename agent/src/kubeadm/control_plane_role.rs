@@ -1,11 +1,11 @@
 //! Builds the role label, taints and CRI socket annotation that kubeadm puts on a control plane's Node.
 
 use crate::json::Verbatim;
+pub use crate::kube::objects::nodes::CONTROL_PLANE;
 use crate::kube::types::{Node, Taint};
 use quorate_proto::kubeadm::CRI_SOCKET;
 use serde_json::{Map, Value, json};
 
-pub const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 const EXCLUDE_FROM_BALANCERS: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 const SOCKET: &str = "kubeadm.alpha.kubernetes.io/cri-socket";
 

@@ -42,7 +42,8 @@ pub async fn run(context: &Context, order: &Repair) -> Done {
             Cure::RenewCertificates
             | Cure::RebuildMember
             | Cure::RepairEndpoint
-            | Cure::RestoreObjects,
+            | Cure::RestoreObjects
+            | Cure::Reboot,
         )
         | Err(_) => Err(malformed(format!(
             "this agent has no cure {:?}",

@@ -19,6 +19,9 @@ pub const TAINT_ANNOTATION: &str = "quorate.dev/out-of-service";
 const BOOT_ANNOTATION: &str = "quorate.dev/detached-in-boot";
 /// A Node annotation with the time at which its fencing service was stopped.
 pub const FENCING_STOPPED: &str = "quorate.dev/fencing-stopped";
+/// The Node annotation that records which labels and taints came from the cluster file.
+pub const APPLIED: &str = "quorate.dev/applied";
+pub const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 
 pub const NODES: &str = "/api/v1/nodes";
 

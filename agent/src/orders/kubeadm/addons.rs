@@ -191,6 +191,12 @@ pub async fn put_back(
         .unwrap_or_default();
     let mut workloads = vec![Workload::kube_proxy(), Workload::coredns()];
     workloads.extend(records.iter().flat_map(|record| record.workloads.clone()));
+    for record in &mut records {
+        // The others may be exempt.
+        if record.objects.keys().any(|name| names.contains(name)) {
+            record.objects.retain(|name, _| names.contains(name));
+        }
+    }
     records.retain(|record| {
         inventory::objects_of(record)
             .keys()

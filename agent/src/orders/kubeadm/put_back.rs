@@ -30,7 +30,9 @@ pub async fn list(context: &Context, order: &ListMissing) -> Done {
     );
     let mut missing = inventory::missing(&mut api, &mut copies).await?;
     if missing.iter().all(|object| object.name != ADMINS) {
-        missing.extend(recreate::missing(&api.list(NODES).await?, &order.nodes));
+        let mut of_nodes = recreate::missing(&api.list(NODES).await?, &order.nodes);
+        of_nodes.retain(|object| !missing.contains(object));
+        missing.extend(of_nodes);
     }
     let mut outcome = Outcome::done();
     outcome.result.inventory = Some(Box::new(Inventory {
@@ -155,6 +157,30 @@ mod tests {
     use super::*;
     use crate::kube::testing::FakeApi;
     use crate::orders::testing::context_at;
+
+    #[tokio::test]
+    async fn a_node_that_was_registered_again_misses_its_role() {
+        let fake = FakeApi::start().await;
+        let (mut api, mut copies) = (Api::new(&fake.paths).unwrap(), Copies::default());
+        for (label, expected) in [
+            ("a", false),
+            ("node-role.kubernetes.io/control-plane", false),
+            ("a", true),
+            ("a", true),
+        ] {
+            fake.put(
+                NODES,
+                json!({"items": [{"metadata": {"name": "n1", "labels": {label: ""}}}]}),
+            );
+            let missing = inventory::missing(&mut api, &mut copies).await.unwrap();
+            assert_eq!(
+                missing
+                    .iter()
+                    .any(|object| object.owner() == ObjectOwner::Role),
+                expected
+            );
+        }
+    }
 
     #[tokio::test]
     async fn a_deleted_object_returns_with_its_edits_and_one_that_never_existed_is_not_missed() {

@@ -46,6 +46,19 @@ pub fn lines(
         .into_iter()
         .map(|it| line(Category::Cluster, &record.name, it.clone()));
     let mut lines = Vec::from_iter(of_cluster.chain(of_nodes));
+    for (node, agent) in agents.iter().filter(|(_, agent)| agent.connected) {
+        let view = agent
+            .report
+            .as_ref()
+            .and_then(|report| report.kube.as_ref());
+        if let Some(view) = view.filter(|view| !view.stale_pod_subnet.is_empty()) {
+            lines.push(line(
+                Category::Node,
+                node,
+                missing::stale_subnet(node, &view.stale_pod_subnet),
+            ));
+        }
+    }
     missing::overlay(&record.spec, deleted(record, agents, now), &mut lines);
     lines
 }
@@ -68,7 +81,12 @@ fn deleted<'a>(
     let known = inventories(record, agents, now).filter(|(_, seen)| seen.known);
     known
         .map(|(_, seen)| &seen.missing[..])
-        .min_by_key(|objects| objects.len())
+        .min_by_key(|objects| {
+            objects
+                .iter()
+                .filter(|object| missing::is_asked_for(&record.spec, object))
+                .count()
+        })
         .unwrap_or_default()
 }
 

@@ -12,11 +12,21 @@ use std::collections::BTreeMap;
 const MAX_NAMED: usize = 8;
 
 pub fn is_asked_for(spec: &Spec, object: &MissingObject) -> bool {
+    let exemption = exemption(object);
+    if spec
+        .cluster
+        .ignore_preflight_errors
+        .iter()
+        .any(|name| name.eq_ignore_ascii_case(&exemption))
+    {
+        return false;
+    }
     let is_enabled = |addon: &str| {
         let all = parse(&spec.cluster.kubeadm_documents).unwrap_or_default();
         let mut documents = all.iter().rev().filter(|(kind, _)| *kind == Kind::Cluster);
         documents.find_map(|(_, document)| document[addon]["disabled"].as_bool()) != Some(true)
     };
+    let node = spec.node(&object.of).map(|node| &node.config);
     match object.owner() {
         ObjectOwner::Unspecified => false,
         ObjectOwner::Kubeadm => true,
@@ -27,8 +37,18 @@ pub fn is_asked_for(spec: &Spec, object: &MissingObject) -> bool {
             .manifests
             .iter()
             .any(|addon| addon.name == object.of || object.of.is_empty()),
-        ObjectOwner::Node | ObjectOwner::Labels => spec.node(&object.of).is_some(),
+        ObjectOwner::Node => node.is_some(),
+        ObjectOwner::Role => node.is_some_and(|node| node.member),
+        ObjectOwner::Labels => node.is_some_and(|node| {
+            !(node.labels.is_empty() && node.taints.is_empty() && node.zone.is_empty())
+        }),
     }
+}
+
+/// The entry of `ignorePreflightErrors` for an object that was deleted on purpose.
+fn exemption(object: &MissingObject) -> String {
+    let name = object.name.rsplit([' ', '/']).next().unwrap_or_default();
+    format!("{}-{}", check(object).0, name.replace(':', "-"))
 }
 
 /// The check that the object fails, its cure, and its node, which is empty for a check of the cluster.
@@ -38,9 +58,10 @@ pub fn check(object: &MissingObject) -> (CheckName, Cure, &str) {
         ObjectOwner::KubeProxy => CheckName::KubeProxy,
         ObjectOwner::Dns => CheckName::DNS,
         ObjectOwner::Addon => CheckName::Addons,
-        ObjectOwner::Unspecified | ObjectOwner::Kubeadm | ObjectOwner::Labels => {
-            CheckName::ClusterObjects
-        }
+        ObjectOwner::Unspecified
+        | ObjectOwner::Kubeadm
+        | ObjectOwner::Role
+        | ObjectOwner::Labels => CheckName::ClusterObjects,
     };
     (name, Cure::RestoreObjects, "")
 }
@@ -69,6 +90,7 @@ pub fn finding(objects: &[&MissingObject]) -> Option<Finding> {
         ObjectOwner::Unspecified
         | ObjectOwner::Kubeadm
         | ObjectOwner::Node
+        | ObjectOwner::Role
         | ObjectOwner::Labels => "",
     };
     let problem = Problem::new(
@@ -76,7 +98,7 @@ pub fn finding(objects: &[&MissingObject]) -> Option<Finding> {
         format!("the cluster lacks {}", names.join(", ")),
     )
     .because("it was deleted, or the API server has not accepted it")
-    .next(format!("quorate repair {name}{otherwise}"));
+    .next(format!("quorate repair {name}{otherwise}; to do without an object, list it in ignorePreflightErrors, as in {}", exemption(first)));
     Some(Finding::new(name, Severity::Fatal, Some(problem)).with_cure(cure))
 }
 
@@ -105,4 +127,15 @@ pub fn overlay(spec: &Spec, missing: &[MissingObject], lines: &mut Vec<CheckLine
             ..CheckLine::default()
         });
     }
+}
+
+/// The pods have addresses that other nodes no longer route there. A reboot renews them and the interfaces of any pod network.
+pub fn stale_subnet(node: &str, subnet: &str) -> Finding {
+    let problem = Problem::new(
+        Code::PodSubnetChanged,
+        format!("the machine still uses the pod subnet {subnet}, but its Node has another"),
+    )
+    .at(node)
+    .because("the Node was deleted and has been registered again");
+    Finding::new(CheckName::CNIInterfaces, Severity::Fatal, Some(problem)).with_cure(Cure::Reboot)
 }

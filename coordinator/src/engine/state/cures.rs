@@ -32,6 +32,7 @@ pub fn on_node(cure: Cure, full: bool) -> Option<NodeCure> {
         Cure::RenewCertificates
         | Cure::RebuildMember
         | Cure::RepairEndpoint
-        | Cure::RestoreObjects => return None,
+        | Cure::RestoreObjects
+        | Cure::Reboot => return None,
     })
 }

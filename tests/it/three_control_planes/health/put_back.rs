@@ -35,6 +35,21 @@ fn what_the_file_asks_for_is_put_back() -> Result<()> {
     ]
 }
 
+/// Waits until the copies of every control plane have this word.
+fn copied(cluster: &Production, word: &str) -> Result<()> {
+    let grep = [
+        "grep",
+        "-q",
+        word,
+        "/var/lib/quorate-agent/object-copies.json",
+    ];
+    ["n1", "n2", "n3"].iter().try_for_each(|name| {
+        eventually(2 * SOON, "a copy of the edit", || {
+            cluster.node(name)?.ok(grep).map(|_| Some(()))
+        })
+    })
+}
+
 fn says(cluster: &Production, command: &str, status: i32, texts: &[&str]) -> Result<()> {
     let output = cluster
         .fleet
@@ -92,6 +107,7 @@ fn an_addon_gets_its_level_and_deleted_objects_return(cluster: &Production) -> R
     ensure!(kubectl("-n own get deployment/on-host -o=jsonpath={.spec.replicas}")? == "2");
 
     kubectl("delete namespace own")?;
+    copied(cluster, "edited")?;
     kubectl("-n kube-system delete deployment/coredns configmap/coredns service/kube-dns")?;
     eventually(SOON, "status to name CoreDNS", || {
         let status = cluster.quorate_output(&["status", "prod"], SOON)?;
@@ -125,7 +141,8 @@ fn a_member_with_zeroed_pages_is_rebuilt(cluster: &Production) -> Result<()> {
     cluster.may_restart(&LEASE_HOLDERS, "their API server loses its etcd");
     sh(
         cluster.node("n3")?,
-        "dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=4k seek=2 count=4000 conv=notrunc",
+        "dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=4k seek=2 count=4000 conv=notrunc; \
+         ss -Hltnp sport = :2379 | grep -om1 'pid=[0-9]*' | cut -c5- | xargs -r kill -9 || true",
     )?;
     eventually(SOON, "the rebuild of another member to be refused", || {
         let plan = cluster.quorate_output(&["repair", "--rebuild-member=n2", "--dry-run"], FORM)?;
@@ -141,15 +158,8 @@ fn deleted_nodes_return_although_a_host_was_renamed(cluster: &mut Production) ->
         "-o=jsonpath={range .items[*]}{.metadata.labels}{.metadata.annotations}{.spec}{end}";
     let worker = cluster.add_worker("w1")?;
     cluster.kubectl(&["taint", "node", "w1", "by-hand=yes:PreferNoSchedule"])?;
-    for name in ["n1", "n2", "n3"] {
-        eventually(SOON, "a copy of the taint", || {
-            sh(
-                cluster.node(name)?,
-                "grep -q by-hand /var/lib/quorate-agent/object-copies.json",
-            )
-            .map(Some)
-        })?;
-    }
+    copied(cluster, "by-hand")?;
+    cluster.may_restart(&["kube-proxy"], "it exits when its Node changes");
     let nodes = || cluster.kubectl(&["get", "nodes", FIELDS]);
     let before = nodes()?;
     sh(&worker, "hostname renamed")?;
@@ -169,6 +179,35 @@ fn deleted_nodes_return_although_a_host_was_renamed(cluster: &mut Production) ->
         &worker,
         "grep -q hostname-override=w1 /proc/$(systemctl show -P MainPID kubelet)/cmdline",
     )?;
+    kubelets_register_first(cluster)?;
     cluster.healthy()?;
     cluster.remove_worker("w1")
+}
+
+/// The worker gets an address of its Node's subnet, as it would from Flannel.
+fn kubelets_register_first(cluster: &Production) -> Result<()> {
+    let worker = cluster.node("w1")?;
+    sh(
+        worker,
+        "ip address add $(sed s,0/24,1/32, /run/quorate-agent/pod-subnet) dev lo",
+    )?;
+    cluster.kubectl(&["delete", "node", "n2", "w1"])?;
+    for name in ["n2", "w1"] {
+        sh(cluster.node(name)?, "systemctl restart kubelet")?;
+    }
+    eventually(2 * SOON, "status to name both", || {
+        let found = cluster.status()?["conditions"].to_string();
+        ensure!(
+            found.contains("role of Node n2") && found.contains("pod-subnet-changed"),
+            "{found}"
+        );
+        Ok(Some(()))
+    })?;
+    cluster.may_restart(&["w1"], "it is drained and rebooted");
+    says(
+        cluster,
+        "repair --yes",
+        0,
+        &["back the role of Node n2", "rebooting it"],
+    )
 }

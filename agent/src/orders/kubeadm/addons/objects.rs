@@ -3,7 +3,7 @@
 use crate::json::array;
 use crate::kube::api::{Api, percent_encode};
 use crate::kube::inventory::{self, name_of};
-use quorate_proto::v1::Problem;
+use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -64,7 +64,15 @@ pub async fn present(
             version => format!("/apis/{}", version.unwrap_or_default()),
         };
         if !discovered.contains_key(&group) {
-            discovered.insert(group.clone(), api.get_or_empty(&group).await?);
+            match api.get_or_empty(&group).await {
+                Ok(resources) => drop(discovered.insert(group.clone(), resources)),
+                // An aggregated API is down, perhaps for want of another of these objects.
+                Err(problem) if problem.code == Code::ApiRefused => {
+                    found.insert(name_of(object, namespace(object)), group);
+                    continue;
+                }
+                Err(problem) => return Err(problem),
+            }
         }
         let Some((name, path)) = locate(object, &discovered[&group]).filter(|_| lasts(object))
         else {
@@ -128,6 +136,15 @@ pub async fn deleted(
 mod tests {
     use super::*;
     use crate::kube::testing::FakeApi;
+
+    #[test]
+    fn values_are_read_as_kubernetes_reads_them() {
+        let yaml = "metadata: &m {name: a}\nspec:\n  <<: *m\n  a: [0644, '0644', on, 'on']\n  b: |\n    text\n---\n";
+        assert_eq!(
+            read(yaml)[0]["spec"],
+            json!({"name": "a", "a": [0o644, "0644", true, "on"], "b": "text\n"})
+        );
+    }
 
     #[tokio::test]
     async fn neither_an_object_that_exists_nor_a_finished_job_is_applied_again() {

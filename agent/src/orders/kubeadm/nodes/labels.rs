@@ -1,6 +1,7 @@
 //! Computes the patch that gives a Node the labels and taints of the cluster file. It removes only those that quorate has set.
 
 use crate::json::Verbatim;
+pub use crate::kube::objects::nodes::APPLIED;
 use crate::kube::types::{Node, Taint};
 use quorate_proto::v1::{self, NodeConfig};
 use serde::{Deserialize, Serialize};
@@ -8,8 +9,6 @@ use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const ZONE: &str = "topology.kubernetes.io/zone";
-/// The Node annotation that records which labels and taints came from the cluster file.
-pub const APPLIED: &str = "quorate.dev/applied";
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -5,33 +5,33 @@ use super::labels;
 use crate::context::Context;
 use crate::json::array;
 use crate::kube::api::Api;
-use crate::kube::inventory::missing_object;
+use crate::kube::inventory::{missing_mark, missing_object};
 use crate::kube::objects::nodes::{NODES, node_path};
 use crate::kube::types::Node;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::control_plane_role::{self, CONTROL_PLANE};
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{MissingObject, NodeConfig, ObjectOwner, Problem};
 use serde_json::{Value, json};
 
 /// The Nodes that do not exist, or that lack what the cluster file gives them.
 pub fn missing(present: &[Node], wanted: &[NodeConfig]) -> Vec<MissingObject> {
-    let missing = |target: &NodeConfig| {
+    let mut missing = Vec::new();
+    for target in wanted {
         let name = &target.name;
-        match present.iter().find(|node| node.metadata.name == *name) {
-            None => Some(missing_object(
+        let Some(node) = present.iter().find(|node| node.metadata.name == *name) else {
+            missing.push(missing_object(
                 ObjectOwner::Node,
                 format!("Node {name}"),
                 name,
-            )),
-            Some(node) => {
-                (lacks_role(node, target) || labels::are_lacking(node, target)).then(|| {
-                    missing_object(ObjectOwner::Labels, format!("labels of Node {name}"), name)
-                })
-            }
-        }
-    };
-    wanted.iter().filter_map(missing).collect()
+            ));
+            continue;
+        };
+        missing.extend(lacks_role(node, target).then(|| missing_mark(ObjectOwner::Role, name)));
+        missing.extend(
+            labels::are_lacking(node, target).then(|| missing_mark(ObjectOwner::Labels, name)),
+        );
+    }
+    missing
 }
 
 fn lacks_role(node: &Node, target: &NodeConfig) -> bool {
@@ -54,9 +54,6 @@ pub async fn run(
         );
         api.create(NODES, &node).await?;
         context.say(format!("put back Node {name}"));
-        if subnets(&node).is_empty() && others.iter().any(|other| !subnets(other).is_empty()) {
-            context.say(format!("{WARNING}{name} gets a new pod subnet; to move its pods and its bridge there: quorate node reboot {name}"));
-        }
     }
     let taints = Config::build(context.cluster()?, target)?.control_plane_taints();
     let role = |node: &Node| {
@@ -64,8 +61,12 @@ pub async fn run(
             .filter(|_| lacks_role(node, target)))
     };
     api.update(&path, role).await?;
-    let own =
-        |node: &Node| Ok(labels::patch(node, target).filter(|_| labels::are_lacking(node, target)));
+    let own = |node: &Node| {
+        Ok(labels::patch(node, target).filter(|_| {
+            labels::are_lacking(node, target)
+                || node.metadata.annotations.get(labels::APPLIED).is_none()
+        }))
+    };
     api.update(&path, own).await.map(drop)
 }
 

@@ -50,7 +50,10 @@ impl Proposal {
         } else {
             &self.record
         };
-        Deleted::find(admission.shared, &stored, &next.spec).await
+        let mut deleted = Deleted::find(admission.shared, &stored, &next.spec).await?;
+        // Under an earlier release, kube-proxy or CoreDNS may have been replaced without a word in the file.
+        deleted.objects.retain(|object| !object.unseen);
+        Ok(deleted)
     }
 }
 

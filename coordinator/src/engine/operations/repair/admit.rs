@@ -1,4 +1,4 @@
-//! Starts the first operation of a repair. Three cures are operations that also exist by themselves.
+//! Starts the first operation of a repair. Four cures are operations that also exist by themselves.
 
 pub use super::select::{Cures, is_full, suits};
 
@@ -6,7 +6,7 @@ use super::deleted::Deleted;
 use super::select;
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::Admission;
-use crate::engine::operations::{endpoint_rotation, removal, renewal};
+use crate::engine::operations::{endpoint_rotation, maintenance, removal, renewal};
 use crate::engine::state::{COORDINATOR, ClusterRecord, OperationKind, cures};
 use crate::instruments::INSTRUMENTS;
 use crate::store::{Revision, Transaction};
@@ -104,6 +104,9 @@ async fn start_operation(
     );
     match nodes.first() {
         Some(node) if cure == Cure::RebuildMember => removal::admit::rebuild(admission, node).await,
+        Some(_) if cure == Cure::Reboot => {
+            maintenance::admit::begin(admission, &select::reboot(nodes)).await
+        }
         _ if cure == Cure::RenewCertificates => {
             renewal::admit::begin(
                 admission,

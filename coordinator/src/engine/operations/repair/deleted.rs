@@ -33,8 +33,13 @@ impl Deleted {
     ) -> Result<Self, Problem> {
         let agents = shared.agents_of(record);
         // A control plane misses only what it has seen, so the one that misses most knows most.
-        let best = components::inventories(record, &agents, shared.now())
-            .max_by_key(|(_, seen)| seen.missing.len());
+        let best =
+            components::inventories(record, &agents, shared.now()).max_by_key(|(_, seen)| {
+                seen.missing
+                    .iter()
+                    .filter(|object| !object.unseen && missing::is_asked_for(&record.spec, object))
+                    .count()
+            });
         let Some((via, reported)) = best.filter(|_| record.operation.is_none()) else {
             return Ok(Deleted::default());
         };
@@ -115,7 +120,10 @@ impl Deleted {
 
     pub fn put_back(&self) -> Option<PutBack> {
         let is_node = |object: &&MissingObject| {
-            matches!(object.owner(), ObjectOwner::Node | ObjectOwner::Labels)
+            matches!(
+                object.owner(),
+                ObjectOwner::Node | ObjectOwner::Role | ObjectOwner::Labels
+            )
         };
         let (nodes, others): (Vec<_>, Vec<_>) = self.objects.iter().partition(is_node);
         (!self.objects.is_empty()).then(|| PutBack {
@@ -133,7 +141,7 @@ impl Deleted {
             plan::step(
                 &self.via,
                 Cure::RestoreObjects.into(),
-                format!("putting back {}", object.name),
+                format!("putting back {}{}", object.name, caveat(&object.name)),
             )
         };
         (!self.objects.is_empty()).then(|| PlanStage {
@@ -152,5 +160,15 @@ impl Deleted {
             before_apply: true,
             ..select::repair(&cures, &seen.facts, &seen.desired)
         })
+    }
+}
+
+fn caveat(name: &str) -> &'static str {
+    match name.split_once(' ') {
+        Some(("PersistentVolumeClaim" | "PersistentVolume", _)) => {
+            ", which does not restore its data"
+        }
+        Some((_, "kubeadm:cluster-admins")) => ", which makes every copy of admin.conf work again",
+        _ => "",
     }
 }

@@ -118,6 +118,7 @@ fn description(cure: Cure) -> &'static str {
             "restoring the control plane's manifests, and setting their copies aside"
         }
         Cure::RestoreObjects => "putting back deleted objects",
+        Cure::Reboot => "draining and rebooting it",
         Cure::RestartKubelet => "restarting the kubelet",
         Cure::GuardEtcd => "restarting etcd with its data guard and its hash check",
         Cure::RepairEndpoint => "correcting the references to the endpoint",

@@ -4,8 +4,8 @@ use crate::engine::state::cures;
 use quorate_planner::model::{DesiredState, Facts, NodeName, Repair, RepairPart};
 use quorate_proto::cure::NOSPACE;
 use quorate_proto::v1::{
-    Category, CheckLine, CheckName, Code, Cure, Finding, PlannedCure, Problem, RepairRequest,
-    Severity,
+    Category, CheckLine, CheckName, Code, Cure, Finding, MaintenanceAction, MaintenanceRequest,
+    PlannedCure, Problem, RepairRequest, Severity,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -134,13 +134,22 @@ pub fn suits(cure: Cure, node: &str, desired: &DesiredState) -> bool {
     };
     match cure {
         Cure::RestoreFiles | Cure::StartServices => true,
-        Cure::PrepareHost | Cure::RenewKubeletCertificates | Cure::RestartKubelet => {
-            desired.has_kubernetes() && node.runs_workloads()
-        }
+        Cure::PrepareHost
+        | Cure::RenewKubeletCertificates
+        | Cure::RestartKubelet
+        | Cure::Reboot => desired.has_kubernetes() && node.runs_workloads(),
         Cure::DisarmAlarms | Cure::Defragment | Cure::RebuildMember => node.holds_etcd(),
         Cure::RestoreStaticPods | Cure::GuardEtcd => desired.has_kubernetes() && node.control_plane,
         Cure::RenewCertificates => node.is_server(),
         Cure::RepairEndpoint | Cure::RestoreObjects => false,
+    }
+}
+
+pub fn reboot(nodes: Vec<String>) -> MaintenanceRequest {
+    MaintenanceRequest {
+        action: MaintenanceAction::Reboot.into(),
+        nodes,
+        ..MaintenanceRequest::default()
     }
 }
 

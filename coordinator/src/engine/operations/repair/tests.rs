@@ -220,7 +220,12 @@ async fn any_member_is_rebuilt_on_request_while_the_others_are_sound() {
 async fn apply_and_repair_put_back_only_what_the_file_asks_for() {
     let config =
         "{apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, proxy: {disabled: true}}";
-    let file = kubeadm_file(1, &format!("kubernetes:\n  config: {config}\n"));
+    let file = kubeadm_file(
+        1,
+        &format!(
+            "ignorePreflightErrors: [ClusterObjects-kubeadm-get-nodes]\nkubernetes:\n  config: {config}\n"
+        ),
+    );
     let (world, _, engine) = bootstrap(World::new(&["n1", "n2"]), file.clone()).await;
     let missing = [
         (
@@ -229,6 +234,7 @@ async fn apply_and_repair_put_back_only_what_the_file_asks_for() {
             "",
         ),
         (ObjectOwner::Addon, "Deployment default/old", "removed.yaml"),
+        (ObjectOwner::Kubeadm, "ClusterRole kubeadm:get-nodes", ""),
         (ObjectOwner::Dns, "Deployment kube-system/coredns", ""),
         (ObjectOwner::Node, "Node n2", "n2"),
     ]
@@ -236,6 +242,7 @@ async fn apply_and_repair_put_back_only_what_the_file_asks_for() {
         owner: owner.into(),
         name: name.into(),
         of: of.into(),
+        unseen: false,
     });
     let inventory = |objects: &[MissingObject]| {
         Some(Inventory {
@@ -261,7 +268,7 @@ async fn apply_and_repair_put_back_only_what_the_file_asks_for() {
         assert_eq!(orders, ["apply-manifests n1", "repair n2"]);
         assert_eq!(
             world.state().nodes["n1"].wear.inventory,
-            inventory(&missing[..2])
+            inventory(&missing[..3])
         );
         assert!(plan_file(&engine, file.clone()).await.nothing_to_do);
     }
