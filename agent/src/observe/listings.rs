@@ -14,6 +14,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 const MIN_REST: Duration = Duration::from_secs(9);
 const REST_PER_OBJECT: Duration = Duration::from_millis(300);
+/// A mended node must not stay degraded for longer.
+const MAX_REST_WHILE_STUCK: Duration = Duration::from_secs(30);
 /// A single failure is routine while an API server restarts.
 const FAILURES_TOLERATED: u32 = 1;
 
@@ -83,6 +85,12 @@ impl Listings {
         self.stuck_pods
             .advance(async move { nodes::stuck_pods(&mut Api::new(&own)?).await })
             .await;
+        if !self.stuck_pods.last.is_empty() {
+            self.stuck_pods.due = self
+                .stuck_pods
+                .due
+                .min(Some(Instant::now() + MAX_REST_WHILE_STUCK));
+        }
         if let Some(storage) = &mut view.storage {
             let (own, nodes) = (paths.clone(), self.nodes.clone());
             self.fragile

@@ -16,7 +16,7 @@ const WAITING: &str =
 /// Sandboxes fail for a moment while a node's pod network starts.
 const STUCK_SECONDS: i64 = 30;
 /// If more nodes than this fail, they share a cause.
-const MAX_NODES: usize = 10;
+const MAX_NODES: usize = 50;
 
 pub async fn pressures(api: &mut Api) -> Result<(Vec<Finding>, usize), Problem> {
     let nodes: Vec<Node> = api.list(&cached(NODES)).await?;

@@ -75,6 +75,8 @@ pub enum Part {
     Controller,
     /// The objects of the cluster file exist, and pods are admitted.
     Objects,
+    /// kubeadm's own objects, which no running pod needs.
+    Settings,
     Kernel,
     NetworkPlugin,
     PodStart,
@@ -96,7 +98,7 @@ impl Part {
     pub fn needs(self) -> &'static [Part] {
         use Part::*;
         match self {
-            Address | Host | Manifests | EtcdData | BalancerService | Pressure | Objects | Kernel | Other => &[],
+            Address | Host | Manifests | EtcdData | BalancerService | Pressure | Objects | Settings | Kernel | Other => &[],
             Agent => &[Address],
             KubeletService => &[Host],
             Kubelet => &[Host, KubeletService],
@@ -116,7 +118,7 @@ impl Part {
             Dns => &[Quorum, Node, Objects, NetworkPlugin, PodStart, PodNetwork, ServiceProxy],
             PodCalls => &[Node, Objects, Kernel, PodNetwork, ServiceProxy, Dns],
             Settled => &[Agent, EtcdMember, Quorum, BalancerService, Balancer],
-            Known => &[Agent, Host, Kubelet, Quorum, ApiServer, Node, Pressure, Objects, NetworkPlugin, PodStart],
+            Known => &[Agent, Host, Kubelet, Quorum, ApiServer, Node, Pressure, Objects, Settings, NetworkPlugin, PodStart],
         }
     }
 }

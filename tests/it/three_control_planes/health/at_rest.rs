@@ -24,6 +24,7 @@ pub fn a_failed_check_degrades_until_the_fault_ends(cluster: &Production) -> Res
 
 pub fn a_worker_starts_no_pods_and_runs_out_of_disk(cluster: &mut Production) -> Result<()> {
     let worker = cluster.add_worker("w9")?;
+    cluster.may_restart(&["w9"], "its kubelet evicts pods");
     let outcome = stuck_pod(cluster, &worker).and_then(|()| disk_pressure(cluster, &worker));
     outcome.and(cluster.remove_worker("w9"))
 }

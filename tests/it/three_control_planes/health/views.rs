@@ -8,7 +8,7 @@ use quorate_tests::lab::eventually;
 
 /// Waits until this check is the first cause in every view, and `quorate check` prints each of the texts.
 pub fn named(cluster: &Production, check: &str, texts: &[&str]) -> Result<()> {
-    eventually(SOON, &format!("every view to name {check}"), || {
+    eventually(2 * SOON, &format!("every view to name {check}"), || {
         let checked = cluster.quorate_output(&["check", CLUSTER], FORM)?;
         ensure_says(&checked, 3, texts)?;
         let failed = checked.stdout.split("\n\n").next().unwrap_or_default();

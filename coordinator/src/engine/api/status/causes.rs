@@ -70,6 +70,7 @@ fn part(line: &CheckLine) -> Part {
         None if line.truth().is_none() => Part::Known,
         None if part == Part::Quorum && line.severity() == Severity::Warning => Part::Voters,
         None if part == Part::Node && lacks_plugin => Part::NetworkPlugin,
+        None if line.check() == Some(CheckName::ClusterObjects) => Part::Settings,
         None => part,
     }
 }

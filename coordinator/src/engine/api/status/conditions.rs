@@ -63,7 +63,10 @@ impl Reported<'_> {
     }
 
     fn of_nodes(&self) -> Vec<CheckLine> {
-        let (mut lines, objects) = (Vec::new(), nodes::kube_nodes(self.agents));
+        let (mut lines, objects) = (
+            Vec::new(),
+            nodes::kube_nodes(self.record, self.agents, self.now),
+        );
         let ignored = &self.record.spec.cluster.ignore_preflight_errors;
         let mut add = |node: &str, mut finding: Finding| {
             // `all` applies only to preflight.

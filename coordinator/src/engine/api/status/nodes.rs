@@ -2,6 +2,7 @@
 
 use super::dead_nodes;
 use crate::engine::agents::AgentState;
+use crate::engine::observe::FRESH_AT_REST_MS;
 use crate::engine::state::ClusterRecord;
 use crate::engine::state::node_index::roles;
 use quorate_planner::model::{Facts, NodeName, Phase, Time};
@@ -20,7 +21,7 @@ pub fn node_statuses(
     agents: &BTreeMap<String, AgentState>,
     now: Time,
 ) -> Vec<ClusterNodeStatus> {
-    let kube = kube_nodes(agents);
+    let kube = kube_nodes(record, agents, now);
     record
         .spec
         .nodes
@@ -89,10 +90,16 @@ pub fn note_proxies(nodes: &mut [ClusterNodeStatus], faults: &[Fault]) {
 }
 
 /// The newest list of Node objects that any control plane reported.
-pub fn kube_nodes(agents: &BTreeMap<String, AgentState>) -> Option<BTreeMap<&String, &KubeNode>> {
-    let newest = agents
-        .values()
-        .filter(|agent| agent.connected)
+pub fn kube_nodes<'a>(
+    record: &ClusterRecord,
+    agents: &'a BTreeMap<String, AgentState>,
+    now: Time,
+) -> Option<BTreeMap<&'a String, &'a KubeNode>> {
+    let newest = record
+        .spec
+        .members()
+        .filter_map(|node| agents.get(&node.config.name))
+        .filter(|agent| agent.connected && now.since(Time(agent.reported_ms)) <= FRESH_AT_REST_MS)
         .filter_map(|agent| Some((agent.reported_ms, agent.report.as_ref()?.kube.as_ref()?)))
         .filter(|(_, kube)| kube.nodes_known)
         .max_by_key(|(at, _)| *at);
