@@ -114,7 +114,8 @@ impl Action {
             Action::TakeSnapshot(_) => Properties { kind: "take-snapshot", ..UNIT },
             Action::SendSnapshot(_) => Properties { kind: "send-snapshot", read_only: true, ..CALL },
             Action::ReceiveSnapshot(_) => Properties { kind: "receive-snapshot", ..CALL },
-            Action::VerifySnapshot(_) => Properties { kind: "verify-snapshot", read_only: true, ..UNIT },
+            // Before a recovery, the queue may be held by an order that waits for the lost quorum.
+            Action::VerifySnapshot(order) => Properties { kind: "verify-snapshot", read_only: true, queued: !order.checksum_only, ..UNIT },
             Action::PrepareCoordinator(_) => Properties { kind: "prepare-coordinator", ..UNIT },
             Action::StartCoordinator(_) => Properties { kind: "start-coordinator", ..UNIT },
             Action::RenewContext(_) => Properties { kind: "renew-context", ..UNIT },

@@ -1,6 +1,6 @@
 //! Takes snapshots and runs `quorate recover`, for which the operator must type a confirmation.
 
-use crate::support::fleets::{CLUSTER, SOON};
+use crate::support::fleets::{CLUSTER, SOON, sh};
 use crate::support::nodes::NOTICED;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Output, eventually};
@@ -81,7 +81,29 @@ pub fn restore_new_snapshot(fleet: &Fleet, control_plane: &str, members: &[&str]
     kubectl_retried(host, &["create", "configmap", "after"])?;
     let plan = recovery_plan(fleet, &["--snapshot", &id, "--from-member", &holder])?;
     ensure!(plan.contains("has quorum"), "{plan}");
-    recover(fleet, &format!("--snapshot {id} --from-member {holder}"))?;
+    let (words, source) = (
+        format!("--snapshot {id} --from-member {holder}"),
+        fleet.node(&holder)?,
+    );
+    // They belong to the magic number of the database, so they differ.
+    let swap_two_bytes = || {
+        sh(
+            source,
+            &format!(
+                "f=$(ls /var/lib/quorate-agent/snapshots/*/{id}.db); dd if=$f of=$f bs=2 skip=8 seek=8 count=1 conv=swab,notrunc"
+            ),
+        )
+    };
+    swap_two_bytes()?;
+    let refused = recover_with_answer(fleet, &words, CLUSTER);
+    swap_two_bytes()?;
+    let refused = refused?.printed();
+    ensure!(
+        refused.contains("has not started") && refused.contains("checksum"),
+        "{refused}"
+    );
+    ensure!(has_config_map(host, "after")?);
+    recover(fleet, &words)?;
     ensure!(
         has_config_map(host, "before")?,
         "the snapshot's data is missing"

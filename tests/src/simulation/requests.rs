@@ -255,6 +255,8 @@ impl Task<'_> {
                 // A restore may have ended the operation before the other survivors joined again.
                 None => self.remove_gone(engine, gone).await,
             },
+            // A fault has interrupted the check of the snapshot.
+            _ if problem.what.contains("has not started") => Ok(Reply::Again),
             // The old coordinator stopped a survivor for a recovery that the restored one does not know of.
             "refused-better-copy" => {
                 restart_as_advised(world, &problem.next);

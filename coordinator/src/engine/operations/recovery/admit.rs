@@ -1,9 +1,11 @@
 //! Validates a request for a recovery, and starts or resumes the recovery.
 
 use super::precheck::{self, RequestedSource, Survey, not_a_member};
+use crate::engine::execute::query;
 use crate::engine::observe::{facts_from, pace};
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals;
+use crate::engine::shared::Shared;
 use crate::engine::state::updates;
 use crate::engine::state::{ClusterRecord, MembershipLockRecord, OperationKind, desired};
 use crate::store::{Entry, Key, Revision, Transaction};
@@ -14,6 +16,11 @@ use quorate_planner::model::{
 
 use quorate_proto::v1::*;
 use std::collections::BTreeSet;
+
+/// The CLI waits three minutes for the answer.
+const VERIFY_SECONDS: u32 = 150;
+const VERIFY_PROTOCOL: u32 = 9;
+const CHECKSUM_PROTOCOL: u32 = 12;
 
 /// The result of evaluating a recovery request.
 pub struct Proposal {
@@ -30,7 +37,26 @@ pub async fn begin(
     admission: &Admission<'_>,
     request: &RecoveryRequest,
 ) -> Result<ApplyResponse, Problem> {
-    let proposal = evaluate(admission, request)?;
+    let mut proposal = evaluate(admission, request)?;
+    // The plan of a resumed recovery has no snapshot.
+    if let (Some(recovery), Some(snapshot)) = (&proposal.recovery, &proposal.plan.snapshot) {
+        let from_member = recovery.node.0.clone();
+        verify(
+            admission.shared,
+            &proposal.entry.value,
+            &from_member,
+            &snapshot.id,
+        )
+        .await?;
+        // The cluster may have changed meanwhile.
+        proposal = evaluate(
+            admission,
+            &RecoveryRequest {
+                from_member,
+                ..request.clone()
+            },
+        )?;
+    }
     let record = proposal.entry.value;
     let Some(recovery) = proposal.recovery else {
         return Err(refusals::combine(proposal.plan.refusals));
@@ -65,6 +91,33 @@ pub async fn begin(
     let kind = OperationKind::Recover;
     let revision = Some(proposal.entry.revision);
     admission.begin(kind, updated, revision, transaction).await
+}
+
+/// Checks the snapshot's file first, because an admitted recovery stops the members and freezes pods, and cannot be cancelled.
+async fn verify(
+    shared: &Shared,
+    record: &ClusterRecord,
+    node: &str,
+    snapshot: &str,
+) -> Result<(), Problem> {
+    let protocol = shared.agents.get(node).map_or(0, |agent| agent.protocol);
+    if protocol < VERIFY_PROTOCOL {
+        return Ok(());
+    }
+    let action = order::Action::VerifySnapshot(VerifySnapshot {
+        snapshot: snapshot.to_owned(),
+        checksum_only: true,
+    });
+    let result = query::run(shared, record, node, VERIFY_SECONDS, action).await;
+    match result.and_then(query::succeeded) {
+        // An older agent also starts a scratch etcd, which can fail where the recovery would not.
+        Err(problem) if protocol >= CHECKSUM_PROTOCOL || problem.code == Code::SnapshotDamaged => Err(Problem {
+            what: format!("the recovery from {node} has not started: {}", problem.what),
+            next: "try again, or choose another snapshot or another copy (--from-member): quorate snapshot list".to_owned(),
+            ..problem
+        }),
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
 pub fn evaluate(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<Proposal, Problem> {

@@ -82,3 +82,21 @@ async fn a_node_that_was_only_prepared_is_not_chosen_for_a_snapshot() {
     let named = engine.plan_recovery(WHO, restore("S2", "n2", &[])).await;
     assert_eq!(named.expect("plan").source, "n2");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_fails_its_check_stops_nothing() {
+    let (world, _store, engine) = formed(&THREE).await;
+    add_snapshot(&world, "n2", "S1");
+    add_snapshot(&world, "n3", "S1");
+    edit_node(&world, "n2", |node| node.refuses = Some("verify-snapshot"));
+    sleep_secs(20).await;
+    assert_code(
+        engine.recover(WHO, restore("S1", "n2", &[])).await,
+        "refused-here",
+    );
+    sleep_secs(20).await;
+    assert!(cluster_record(&engine).active.recovery().is_none());
+    assert!(recipients(&world, "stop-serving").is_empty());
+    recover(&engine, restore("S1", "n3", &[])).await;
+    assert_recovered(&world, &engine, &THREE, "n3");
+}
