@@ -79,6 +79,12 @@ impl Storage {
     pub fn share(&self, cluster: &str) {
         if let Backend::Folder(root) = &self.backend {
             folder::share(root, cluster);
+            if folder::is_open_to_all(root) {
+                tracing::warn!(
+                    location = self.location,
+                    "any user can forge or delete the backups; give the directory a group and the mode 770"
+                );
+            }
         }
     }
 
@@ -89,11 +95,6 @@ impl Storage {
             Backend::Bucket(bucket) => bucket.delete(name),
         };
         match deleted {
-            // Another coordinator's file in a sticky directory must not keep this one's from expiring.
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                tracing::warn!(file = self.url(name), %error, "cannot delete an old backup");
-                Ok(())
-            }
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 Err(self.failed("delete", name, error))
             }
@@ -119,7 +120,7 @@ fn problem(verb: &str, url: String, error: io::Error) -> Problem {
     } else if error.kind() == ErrorKind::ReadOnlyFilesystem {
         "mount it for writing below /mnt, /media, /srv or /var/backups; the service cannot write elsewhere"
     } else if error.kind() == ErrorKind::PermissionDenied {
-        "let the user quorate write to the directory; if its ID differs between the coordinators, use a common group: man quorate-backups"
+        "let the user quorate write to the directory; if its ID differs between the coordinators, use a common group and the mode 770: man quorate-backups"
     } else if error.kind() == ErrorKind::StorageFull {
         "free up space, or lower backups.keepFor"
     } else {

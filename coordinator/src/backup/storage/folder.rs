@@ -12,7 +12,7 @@ use std::path::Path;
 
 const PRIVATE: u32 = 0o700;
 const OPEN: u32 = 0o777;
-/// Users cannot delete each other's files.
+/// Without it, whoever may write to the location can replace a cluster's directory, so opening that gives nothing away.
 const STICKY: u32 = 0o1000;
 const READABLE: u32 = 0o644;
 
@@ -57,26 +57,23 @@ pub fn share(root: &Path, cluster: &str) -> bool {
     let allows = |bit: u32| location & bit != 0;
     let (group_writes, others_write, others_enter) = (allows(0o020), allows(0o002), allows(0o001));
     let artifacts = folder.join("artifacts");
-    if !group_writes && !others_write {
+    if allows(STICKY) || !(group_writes || others_write) {
         if mode(&artifacts) & OPEN == OPEN || mode(&folder) & OPEN == OPEN {
             set_mode(&folder, PRIVATE);
         }
         return false;
     }
-    let (sticky, access) = (
-        location & STICKY,
-        if others_enter && !others_write {
-            0o770
-        } else {
-            OPEN
-        },
-    );
-    set_mode(&folder, access | sticky);
+    let access = if others_enter && !others_write {
+        0o770
+    } else {
+        OPEN
+    };
+    set_mode(&folder, access);
     // Another user could point a link at the coordinator's own files.
     if folder.is_symlink() || artifacts.is_symlink() {
         return true;
     }
-    set_mode(&artifacts, OPEN | sticky);
+    set_mode(&artifacts, OPEN);
     let listings = [&folder, &artifacts]
         .into_iter()
         .filter_map(|path| fs::read_dir(path).ok());
@@ -90,6 +87,10 @@ pub fn share(root: &Path, cluster: &str) -> bool {
         }
     }
     true
+}
+
+pub fn is_open_to_all(root: &Path) -> bool {
+    mode(root) & (STICKY | 0o002) == 0o002
 }
 
 fn mode(path: &Path) -> u32 {
@@ -118,7 +119,8 @@ mod tests {
             (0o755, 0o700, 0o600),
             (0o2775, 0o770, 0o644),
             (0o770, 0o777, 0o644),
-            (0o1777, 0o1777, 0o644),
+            (0o1777, 0o700, 0o644),
+            (0o777, 0o777, 0o644),
             (0o750, 0o700, 0o644),
         ] {
             set_mode(root, location);
