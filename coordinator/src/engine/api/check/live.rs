@@ -150,16 +150,13 @@ async fn run(
             }
         }
         known.nodes.retain(|_, lines| !lines.is_empty());
-        if let Some(lines) = &trial {
-            let earlier = std::mem::replace(&mut known.trial, failed(lines));
-            // A repetition that started no pod there, as before the agents have reconnected, clears nothing.
-            if only.is_some() && known.trial.is_empty() {
-                known.trial.extend(
-                    earlier
-                        .into_iter()
-                        .filter(|failure| !was_tried(failure, lines)),
-                );
-            }
+        if let Some(lines) = &mut trial {
+            let ignored = &record.spec.cluster.ignore_preflight_errors;
+            known
+                .trial
+                .retain(|failure| stands(failure, lines, ignored));
+            lines.append(&mut known.trial);
+            known.trial = failed(lines);
             known.refuted = refuted(
                 components::node_findings(record, &agents, shared.now()),
                 lines,
@@ -176,14 +173,38 @@ async fn run(
     checked
 }
 
-fn was_tried(failure: &CheckLine, trial: &[CheckLine]) -> bool {
-    let mut started = trial
-        .iter()
-        .filter(|line| line.check() == Some(CheckName::PodStart) && line.passes());
-    failure.truth().is_none()
-        || started.any(|line| {
-            line.node == failure.node || failure.category.parse() == Ok(Category::Cluster)
-        })
+/// Whether an earlier failure outlasts a trial, because the trial did not get to that check on that node.
+pub fn stands(failure: &CheckLine, trial: &[CheckLine], ignored: &[String]) -> bool {
+    let Some(check) = failure.check().filter(|_| failure.truth() == Some(false)) else {
+        return false;
+    };
+    let is_verdict = |line: &CheckLine| line.truth().is_some() && !line.has_code(&[Code::Untried]);
+    let verdicts = Vec::from_iter(
+        trial
+            .iter()
+            .filter(|line| line.check() == Some(check) && is_verdict(line)),
+    );
+    // A pod whose image cannot be pulled still has its network.
+    let has_network = |line: &CheckLine| {
+        check != CheckName::PodLogs
+            && line
+                .problem()
+                .is_some_and(|problem| problem.cause.contains("Pull"))
+    };
+    let is_obstacle = |line: &CheckLine| {
+        line.check() == Some(check)
+            || line.check() == Some(CheckName::PodNetwork)
+            || (line.check() == Some(CheckName::PodStart) && !has_network(line))
+    };
+    let is_skipped = failure.category.parse() == Ok(Category::Node)
+        && trial.iter().any(|line| {
+            line.node == failure.node && line.severity() != Severity::Ok && is_obstacle(line)
+        });
+    (verdicts.is_empty() || is_skipped)
+        && !verdicts.iter().any(|line| line.node == failure.node)
+        && !ignored
+            .iter()
+            .any(|name| name.eq_ignore_ascii_case(check.as_ref()))
 }
 
 fn problems(findings: &[Finding], check: CheckName) -> impl Iterator<Item = &Problem> {

@@ -1,10 +1,14 @@
 //! Tests which nodes are checked as voters, whether or not their join has finished.
 
-use super::live::voters;
+use super::live::{stands, voters};
 use crate::engine::agents::AgentState;
+use crate::engine::observe::components::line;
 use crate::engine::testing::World;
 use crate::engine::tests::{WHO, apply, edit_node, file, sleep_ms, sleep_secs, start_empty};
-use quorate_proto::v1::{CheckRequest, EtcdMember, EtcdView, NodeReport};
+use quorate_proto::check::{fatal, ok, untried};
+use quorate_proto::v1::{
+    Category, CheckName, CheckRequest, EtcdMember, EtcdView, NodeReport, Problem,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -95,4 +99,28 @@ async fn a_voter_with_an_unfinished_join_is_checked_as_a_voter() {
     });
     let nodes: Vec<String> = as_voters.map(|line| line.node).collect();
     assert_eq!(nodes, ["n1", "n2"]);
+}
+
+#[test]
+fn a_failure_stands_until_its_check_is_tried_on_its_node() {
+    use CheckName::{PodNetwork, PodStart};
+    let failed = |node| line(Category::Node, node, fatal(PodNetwork, Problem::default()));
+    let skipped =
+        |check, node, cause: &str| line(Category::Node, node, untried(check, node, cause));
+    let passed = || line(Category::Cluster, "c", ok(PodNetwork, ""));
+    for (trial, expected) in [
+        (vec![], true),
+        (vec![passed(), skipped(PodStart, "w1", "down")], true),
+        (vec![failed("w2"), skipped(PodNetwork, "w1", "older")], true),
+        (vec![passed(), skipped(PodStart, "w2", "down")], false),
+        (
+            vec![passed(), skipped(PodStart, "w1", "ErrImagePull")],
+            false,
+        ),
+        (vec![failed("w2")], false),
+        (vec![failed("w1")], false),
+    ] {
+        assert_eq!(stands(&failed("w1"), &trial, &[]), expected, "{trial:?}");
+        assert!(!stands(&failed("w1"), &trial, &["podnetwork".into()]));
+    }
 }
