@@ -118,6 +118,15 @@ pub fn untried(name: CheckName, node: &str, cause: impl Into<String>) -> Finding
     warning(name, problem)
 }
 
+/// What the trial has tried in vain, though a policy may intend that. The cluster's health is unknown until the user says which it is.
+pub fn inconclusive(name: CheckName, node: &str, cause: String) -> Finding {
+    let problem = Problem::new(Code::PodNetworkUnknown, "unknown: a policy or a fault has stopped the trial pod")
+        .at(node)
+        .because(cause)
+        .next(format!("exempt pods with the label quorate.dev/check from the policy, or add {name} to ignorePreflightErrors"));
+    warning(name, problem)
+}
+
 /// Whether `ignorePreflightErrors` covers the finding with this name.
 pub fn is_ignored(ignored: &[String], name: impl AsRef<str>) -> bool {
     ignored

@@ -3,7 +3,7 @@
 use super::jobs::{NAMESPACES, jobs_in, pods_in};
 use crate::kube::api::{Api, cached};
 use crate::kube::types::{ApiGroups, Object, Pod};
-use quorate_proto::check::{fatal, ok, untried};
+use quorate_proto::check::{fatal, inconclusive, ok, untried};
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -99,7 +99,8 @@ pub async fn choose(api: &mut Api, job: &Value) -> Result<(Finding, Option<Place
             obstacles.insert(0, format!("a new pod is admitted in {}", place.namespace));
             ok(NAME, obstacles.join("; "))
         }
-        None => untried(NAME, "", obstacles.join("; ")),
+        None if admits_users => untried(NAME, "", obstacles.join("; ")),
+        None => inconclusive(NAME, "", obstacles.join("; ")),
     };
     Ok((finding, place))
 }

@@ -166,7 +166,7 @@ impl Trial {
     /// A fault has to show twice, because an agent may have begun too late for its peers.
     async fn network(&self, pods: &[NetworkNode], is_restricted: bool) -> Vec<Finding> {
         let (mut answers, mut findings) = self.probe(pods).await;
-        let is_sound = blame::findings(&answers, false)
+        let is_sound = blame::findings(&answers, false, &[])
             .iter()
             .all(|finding| finding.severity() == Severity::Ok);
         if !is_sound {
@@ -174,7 +174,13 @@ impl Trial {
             (answers, findings) = self.probe(pods).await;
             blame::keep_confirmed(&mut answers, &first);
         }
-        findings.extend(blame::findings(&answers, is_restricted));
+        let control_planes = Vec::from_iter(
+            self.record
+                .spec
+                .members()
+                .map(|node| node.config.name.clone()),
+        );
+        findings.extend(blame::findings(&answers, is_restricted, &control_planes));
         findings
     }
 

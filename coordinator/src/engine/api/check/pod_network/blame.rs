@@ -1,6 +1,6 @@
 //! Finds the fewest nodes that explain what the trial pods could not reach. Pure.
 
-use quorate_proto::check::{fatal, ok, untried};
+use quorate_proto::check::{fatal, inconclusive, ok};
 use quorate_proto::v1::{CheckName, Code, Finding, NetworkProbed, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,9 +25,23 @@ pub fn keep_confirmed(answers: &mut Answers, first: &Answers) {
     }
 }
 
-/// `is_restricted`: a network policy may apply to the pods. It treats them all alike, so it never explains one node's pod traffic.
-pub fn findings(answers: &Answers, is_restricted: bool) -> Vec<Finding> {
+/// `is_restricted`: a network policy may apply to the pods. It treats them all alike, so it does not explain what works on another node.
+pub fn findings(answers: &Answers, is_restricted: bool, control_planes: &[String]) -> Vec<Finding> {
+    // Even an isolated pod may reach the API server of its own node, so one control plane proves nothing about a worker.
+    let (working, failing): (Vec<_>, Vec<_>) = answers
+        .iter()
+        .partition(|(_, answer)| answer.0.service_error.is_empty());
+    let allows_services = !is_restricted
+        || working
+            .iter()
+            .any(|(node, _)| !control_planes.contains(node))
+        || (!working.is_empty()
+            && failing
+                .iter()
+                .all(|(node, _)| control_planes.contains(node)));
+    let allows_dns = !is_restricted || answers.values().any(|answer| answer.0.dns_error.is_empty());
     let cuts = cuts(answers);
+    let allows_peers = !is_restricted || cuts.iter().all(|cut| !cut.r#where.is_empty());
     let is_cut = |node: &str| {
         cuts.iter()
             .any(|cut| ["", node].contains(&cut.r#where.as_str()))
@@ -48,32 +62,30 @@ pub fn findings(answers: &Answers, is_restricted: bool) -> Vec<Finding> {
         answers,
         &dns,
         |probed| &probed.dns_error,
-        |_, probed| !cuts.is_empty() || !probed.service_error.is_empty(),
+        |_, probed| !cuts.is_empty() || (allows_services && !probed.service_error.is_empty()),
     );
     let mut findings = Vec::new();
-    for (name, problems) in [
-        (CheckName::PodNetwork, (!cuts.is_empty()).then_some(cuts)),
-        (CheckName::PodServices, services),
-        (CheckName::PodDNS, dns),
+    for (name, is_allowed, problems) in [
+        (
+            CheckName::PodNetwork,
+            allows_peers,
+            (!cuts.is_empty()).then_some(cuts),
+        ),
+        (CheckName::PodServices, allows_services, services),
+        (CheckName::PodDNS, allows_dns, dns),
     ] {
         if problems.is_none() && !answers.is_empty() {
             findings.push(ok(name, format!("no fault on {} nodes", answers.len())));
         }
         for problem in problems.into_iter().flatten() {
-            let node = problem.r#where.clone();
-            findings.push(
-                match is_restricted && (name != CheckName::PodNetwork || node.is_empty()) {
-                    true => untried(
-                        name,
-                        &node,
-                        format!(
-                            "{}, which a network policy may intend: {}",
-                            problem.what, problem.cause
-                        ),
-                    ),
-                    false => fatal(name, problem),
-                },
+            let doubt = format!(
+                "{}, which a network policy may intend: {}",
+                problem.what, problem.cause
             );
+            findings.push(match is_allowed {
+                true => fatal(name, problem),
+                false => inconclusive(name, &problem.r#where, doubt),
+            });
         }
     }
     findings
@@ -178,7 +190,7 @@ mod tests {
     }
 
     fn faults(answers: &Answers, is_restricted: bool) -> Vec<String> {
-        let mut found = findings(answers, is_restricted);
+        let mut found = findings(answers, is_restricted, &["n1".into()]);
         found.retain(|finding| finding.severity() == Severity::Fatal);
         found
             .into_iter()
@@ -214,10 +226,38 @@ mod tests {
     }
 
     #[test]
+    fn a_policy_does_not_explain_what_works_elsewhere() {
+        let partly = answers(3, |name, probed, _| {
+            probed
+                .service_error
+                .extend((name == "n2").then_some("timed out"));
+            probed
+                .dns_error
+                .extend((name == "n3").then_some("no answer"));
+        });
+        assert_eq!(
+            faults(&partly, true),
+            [
+                "Services do not work on n2",
+                "pods cannot resolve names on n3"
+            ]
+        );
+        let isolated = answers(3, |name, probed, _| {
+            probed
+                .service_error
+                .extend((name != "n1").then_some("timed out"));
+        });
+        assert!(faults(&isolated, true).is_empty());
+    }
+
+    #[test]
     fn a_policy_a_lost_pod_and_a_single_failure_are_no_faults() {
         let mut all = answers(50, |_, probed, tried| probed.unreached = tried.to_vec());
         assert_eq!(faults(&all, false), ["no node reaches the pods of another"]);
-        assert_eq!(findings(&all, true)[0].severity(), Severity::Warning);
+        assert_eq!(
+            findings(&all, true, &[]).remove(0).problem.unwrap().code,
+            Code::PodNetworkUnknown
+        );
         keep_confirmed(
             &mut all,
             &answers(50, |_, probed, _| probed.unreached = vec!["n3".into()]),
