@@ -110,12 +110,16 @@ pub async fn missing(api: &mut Api, copies: &mut Copies) -> Result<Vec<MissingOb
         }
         // Other installers leave some objects out, or give them other names.
         let unseen = copies.get(&name).is_none();
-        if !unseen || without_workload.contains(&owner) {
-            found.push(MissingObject {
-                unseen,
-                ..missing_object(owner, name, "")
-            });
-        }
+        let is_expected = !unseen || without_workload.contains(&owner);
+        let owner = if is_expected {
+            owner
+        } else {
+            ObjectOwner::Unspecified
+        };
+        found.push(MissingObject {
+            unseen,
+            ..missing_object(owner, name, "")
+        });
     }
     let nodes: Vec<Value> = api.list(&cached(NODES)).await?;
     for node in &nodes {

@@ -1,10 +1,11 @@
 //! Reports the objects that have been deleted, and keeps the agent's copies of the others current. That takes one call for each object,
 //! so it runs in the background, and a report carries the last result.
 
+use crate::findings::warning;
 use crate::kube::api::Api;
 use crate::kube::inventory::{self, copies::Copies};
 use crate::paths::Paths;
-use quorate_proto::v1::{Inventory, KubeView, Markers};
+use quorate_proto::v1::{CheckName, Code, Inventory, KubeView, Markers, Problem};
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
@@ -20,6 +21,7 @@ const WAIT_AFTER_ORDER: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub struct InventoryCache {
     last: Inventory,
+    failures: u32,
     task: Option<AbortOnDropHandle<Option<(Inventory, Duration)>>>,
     due: Option<Instant>,
 }
@@ -36,7 +38,7 @@ impl InventoryCache {
             *self = InventoryCache::default();
             return;
         };
-        let waits = after_order && !self.last.missing.is_empty();
+        let waits = after_order && self.last.missing.iter().any(|object| !object.unseen);
         let is_due = after_order || self.due.is_none_or(|due| due <= Instant::now());
         if waits || (is_due && self.task.is_none()) {
             let reading = read(paths.clone(), markers.cluster_id.clone());
@@ -49,13 +51,27 @@ impl InventoryCache {
             && let Ok(reading) = timeout(WAIT_AFTER_ORDER, task).await
         {
             let mut rest = MIN_INTERVAL;
+            self.failures = self.failures.saturating_add(1);
             if let Ok(Some((inventory, took))) = reading {
+                self.failures = 0;
                 (self.last, rest) = (
                     inventory,
                     (took * REST_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL),
                 );
             }
             (self.task, self.due) = (None, Some(Instant::now() + rest));
+        }
+        // A single failure is routine while an API server restarts.
+        if self.failures > 1 {
+            self.last = Inventory::default();
+            let problem = Problem::new(
+                Code::ComponentsUnknown,
+                "it is unknown whether the cluster's objects exist",
+            );
+            view.own_components.push(warning(
+                CheckName::ClusterObjects,
+                problem.next("check the API server of this node"),
+            ));
         }
         view.inventory = Some(self.last.clone());
     }

@@ -30,6 +30,8 @@ type Need = (&'static str, PodSecurity);
 
 pub fn warnings(addons: &[Manifest], default: PodSecurity) -> Vec<String> {
     let mut levels = security::namespace_levels(addons, objects);
+    let of_default = levels.get("default").filter(|level| **level != default);
+    let mut warnings = Vec::from_iter(of_default.map(|level| format!("an add-on sets the Pod Security level {level} for all pods in the namespace default; give it a namespace of its own")));
     let all = Vec::from_iter(addons.iter().map(|addon| objects(&addon.yaml)));
     for namespace in all
         .iter()
@@ -40,7 +42,6 @@ pub fn warnings(addons: &[Manifest], default: PodSecurity) -> Vec<String> {
         let level = PodSecurity::deserialize(&metadata["labels"][ENFORCE_LABEL]).ok();
         levels.extend(metadata["name"].as_str().map(str::to_owned).zip(level));
     }
-    let mut warnings = Vec::new();
     for (addon, objects) in addons.iter().zip(&all) {
         let of_chart = addon
             .chart
@@ -193,7 +194,8 @@ mod tests {
     fn warns(mut addon: Manifest) -> bool {
         let found = warnings(std::slice::from_ref(&addon), PodSecurity::Baseline);
         addon.pod_security = PodSecurity::Privileged.to_string();
-        assert!(warnings(&[addon], PodSecurity::Baseline).is_empty());
+        let in_default = usize::from(addon.chart.is_some());
+        assert_eq!(warnings(&[addon], PodSecurity::Baseline).len(), in_default);
         !found.is_empty()
     }
 

@@ -82,25 +82,20 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
     };
     let mut records = Vec::from_iter(action.manifests.iter().map(record));
     let pins_flannel = !flannel::runs_without_variable(&mut api).await?;
-    let (mut manifests, mut done) = (pinned(&action.manifests, pins_flannel), 0);
+    let (manifests, mut done) = (pinned(&action.manifests, pins_flannel), 0);
     pod_security::label_namespaces(&mut api, &manifests, true).await?;
-    for stage in manifests.split_inclusive_mut(ends_stage) {
+    for stage in manifests.split_inclusive(ends_stage) {
         let range = done..done + stage.len();
         done = range.end;
         let (mut contents, mut workloads) = (Vec::new(), Vec::new());
-        for (manifest, record) in stage.iter_mut().zip(&mut records[range.clone()]) {
+        for (manifest, record) in stage.iter().zip(&mut records[range.clone()]) {
             if let Some(chart) = &manifest.chart {
                 helm::install(context, &mut api, action, &manifest.name, chart).await?;
             }
-            let all = objects_in(context, action, manifest, pins_flannel, true).await?;
+            let all = objects_in(context, action, manifest, pins_flannel).await?;
             record.workloads = all.iter().filter_map(Workload::from_object).collect();
-            if manifest.chart.is_some() {
-                // Helm does not run for a release that is up to date.
-                manifest.yaml =
-                    deleted(context, &mut api, action, manifest, record, pins_flannel).await?;
-                if pins_flannel {
-                    flannel::in_release(&mut api, &record.workloads).await?;
-                }
+            if manifest.chart.is_some() && pins_flannel {
+                flannel::in_release(&mut api, &record.workloads).await?;
             }
             if !manifest.pod_security.is_empty() {
                 pod_security::wake(&mut api, &record.workloads, &manifest.pod_security).await?;
@@ -119,7 +114,12 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
         )
         .await?;
         for (all, record) in contents.iter().zip(&mut records[range]) {
-            record.objects = objects::present(&mut api, all).await?;
+            // Helm does not run for a release that is up to date, so its deleted objects stay missing.
+            let names = Vec::from_iter(all.iter().flat_map(objects::names));
+            record.objects.retain(|name, _| names.contains(name));
+            record
+                .objects
+                .extend(objects::present(&mut api, all).await?);
         }
         workload::record_addons(&mut api, &records).await?;
     }
@@ -143,40 +143,11 @@ async fn objects_in(
     action: &ApplyManifests,
     manifest: &Manifest,
     pins_flannel: bool,
-    with_crds: bool,
 ) -> Result<Vec<Value>, Problem> {
     let Some(chart) = &manifest.chart else {
         return Ok(objects::read(&manifest.yaml));
     };
-    helm::objects(
-        context,
-        action,
-        &manifest.name,
-        chart,
-        pins_flannel,
-        with_crds,
-    )
-    .await
-}
-
-/// A manifest of the add-on's deleted objects. Only the record tells which of a chart's CRDs belong to subcharts that are enabled.
-async fn deleted(
-    context: &Context,
-    api: &mut Api,
-    action: &ApplyManifests,
-    manifest: &Manifest,
-    record: &Addon,
-    pins_flannel: bool,
-) -> Result<String, Problem> {
-    let all = objects_in(
-        context,
-        action,
-        manifest,
-        pins_flannel,
-        !record.objects.is_empty(),
-    )
-    .await?;
-    objects::deleted(api, all, &record.objects).await
+    helm::objects(context, action, &manifest.name, chart, pins_flannel).await
 }
 
 /// Applies the deleted objects of the add-ons that have one of these `names`, and waits for the named workloads, also for kubeadm's.
@@ -191,10 +162,19 @@ pub async fn put_back(
         .unwrap_or_default();
     let mut workloads = vec![Workload::kube_proxy(), Workload::coredns()];
     workloads.extend(records.iter().flat_map(|record| record.workloads.clone()));
-    for record in &mut records {
-        // The others may be exempt.
-        if record.objects.keys().any(|name| names.contains(name)) {
-            record.objects.retain(|name, _| names.contains(name));
+    let mut lost = Vec::from_iter(
+        names
+            .iter()
+            .filter_map(|name| name.strip_prefix("Namespace "))
+            .map(str::to_owned),
+    );
+    for workload in &workloads {
+        if names.contains(&workload.to_string())
+            && !api
+                .exists(&format!("/api/v1/namespaces/{}", workload.namespace))
+                .await?
+        {
+            lost.push(workload.namespace.clone());
         }
     }
     records.retain(|record| {
@@ -225,7 +205,13 @@ pub async fn put_back(
                 flannel::in_release(&mut api, &record.workloads).await?;
             }
         }
-        let yaml = deleted(context, &mut api, action, &manifest, record, pins_flannel).await?;
+        let all = objects_in(context, action, &manifest, pins_flannel).await?;
+        let lost = if manifest.chart.is_some() {
+            &[][..]
+        } else {
+            &lost[..]
+        };
+        let yaml = objects::deleted(&mut api, all, names, lost).await?;
         files.push(Manifest { yaml, ..manifest });
     }
     let (new, old): (Vec<_>, Vec<_>) = workloads

@@ -29,7 +29,10 @@ pub async fn list(context: &Context, order: &ListMissing) -> Done {
         Copies::load(&context.paths, &context.cluster()?.id),
     );
     let mut missing = inventory::missing(&mut api, &mut copies).await?;
-    if missing.iter().all(|object| object.name != ADMINS) {
+    if missing
+        .iter()
+        .all(|object| object.unseen || object.name != ADMINS)
+    {
         let mut of_nodes = recreate::missing(&api.list(NODES).await?, &order.nodes);
         of_nodes.retain(|object| !missing.contains(object));
         missing.extend(of_nodes);
@@ -191,11 +194,21 @@ mod tests {
         fake.put(COREFILE, edited.clone());
         fake.put(&Workload::coredns().path(), json!({}));
         fake.put(&Workload::kube_proxy().path(), json!({}));
-        assert_eq!(inventory::missing(&mut api, &mut copies).await.unwrap(), []);
+        let absent = inventory::missing(&mut api, &mut copies).await.unwrap();
+        assert!(
+            absent
+                .iter()
+                .all(|object| object.owner() == ObjectOwner::Unspecified)
+        );
 
         fake.remove(COREFILE);
         let missing = inventory::missing(&mut api, &mut copies).await.unwrap();
-        let names = Vec::from_iter(missing.into_iter().map(|object| object.name));
+        let names = Vec::from_iter(
+            missing
+                .into_iter()
+                .filter(|object| !object.unseen)
+                .map(|object| object.name),
+        );
         assert_eq!(names, ["ConfigMap kube-system/coredns"]);
         let context = context_at(&fake.paths);
         create_built_in(&context, &mut api, &copies, &names)

@@ -59,7 +59,7 @@ pub fn lines(
             ));
         }
     }
-    missing::overlay(&record.spec, deleted(record, agents, now), &mut lines);
+    missing::overlay(&record.spec, &deleted(record, agents, now), &mut lines);
     lines
 }
 
@@ -72,22 +72,13 @@ pub fn inventories<'a>(
     views(record, agents, now).filter_map(|(node, view)| Some((node, view.inventory.as_ref()?)))
 }
 
-/// The best view counts, because the control plane that has put objects back knows it first.
-fn deleted<'a>(
-    record: &'a ClusterRecord,
-    agents: &'a BTreeMap<String, AgentState>,
+fn deleted(
+    record: &ClusterRecord,
+    agents: &BTreeMap<String, AgentState>,
     now: Time,
-) -> &'a [MissingObject] {
-    let known = inventories(record, agents, now).filter(|(_, seen)| seen.known);
-    known
-        .map(|(_, seen)| &seen.missing[..])
-        .min_by_key(|objects| {
-            objects
-                .iter()
-                .filter(|object| missing::is_asked_for(&record.spec, object))
-                .count()
-        })
-        .unwrap_or_default()
+) -> Vec<MissingObject> {
+    let all = inventories(record, agents, now).map(|(_, seen)| seen);
+    missing::agreed(&Vec::from_iter(all.filter(|seen| seen.known)))
 }
 
 /// The views of the control planes that have reported recently.
@@ -122,16 +113,13 @@ pub fn addons(
     agents: &BTreeMap<String, AgentState>,
     now: Time,
 ) -> Vec<Finding> {
+    let deleted = deleted(record, agents, now);
     let addon = |manifest: &Manifest| {
         let reported = views(record, agents, now).flat_map(|(_, it)| &it.addons);
         let best = reported
             .filter(|it| it.name == manifest.name)
             .min_by_key(|it| it.severity());
-        let own = Vec::from_iter(
-            deleted(record, agents, now)
-                .iter()
-                .filter(|object| object.of == manifest.name),
-        );
+        let own = Vec::from_iter(deleted.iter().filter(|object| object.of == manifest.name));
         Finding {
             name: manifest.name.clone(),
             ..missing::finding(&own).or(best.cloned()).unwrap_or_default()

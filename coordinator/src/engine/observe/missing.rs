@@ -3,8 +3,8 @@
 use crate::spec::Spec;
 use quorate_proto::kubeadm::documents::{Kind, parse};
 use quorate_proto::v1::{
-    Category, CheckLine, CheckName, Code, Cure, Finding, MissingObject, ObjectOwner, Problem,
-    Severity,
+    Category, CheckLine, CheckName, Code, Cure, Finding, Inventory, MissingObject, ObjectOwner,
+    Problem, Severity,
 };
 use std::collections::BTreeMap;
 
@@ -138,4 +138,37 @@ pub fn stale_subnet(node: &str, subnet: &str) -> Finding {
     .at(node)
     .because("the Node was deleted and has been registered again");
     Finding::new(CheckName::CNIInterfaces, Severity::Fatal, Some(problem)).with_cure(Cure::Reboot)
+}
+
+/// What one control plane misses and no other finds. The one that has put an object back finds it first.
+pub fn agreed(all: &[&Inventory]) -> Vec<MissingObject> {
+    let mut agreed = Vec::<MissingObject>::new();
+    for object in all.iter().flat_map(|seen| &seen.missing) {
+        let is_in = |others: &[MissingObject]| others.iter().any(|other| other.name == object.name);
+        if object.owner() != ObjectOwner::Unspecified
+            && !is_in(&agreed)
+            && all.iter().all(|seen| is_in(&seen.missing))
+        {
+            agreed.push(object.clone());
+        }
+    }
+    agreed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_control_plane_hides_no_deleted_object() {
+        let [new, old] = [ObjectOwner::Unspecified, ObjectOwner::Kubeadm].map(|owner| Inventory {
+            missing: vec![MissingObject {
+                owner: owner.into(),
+                ..MissingObject::default()
+            }],
+            known: true,
+        });
+        assert_eq!(agreed(&[&new, &old, &old]), old.missing);
+        assert_eq!(agreed(&[&old, &Inventory::default()]), []);
+    }
 }

@@ -152,7 +152,6 @@ pub async fn objects(
     name: &str,
     chart: &Chart,
     pins_flannel: bool,
-    with_crds: bool,
 ) -> Result<Vec<Value>, Problem> {
     let program = Program::fetch(
         context,
@@ -161,16 +160,13 @@ pub async fn objects(
         &context.paths.runtime().join("helm"),
     )
     .await?;
-    let mut all = match with_crds {
-        true => read(
-            &program
-                .tool(&["show", "crds", &program.archive])
-                .ok()
-                .await?
-                .stdout,
-        ),
-        false => Vec::new(),
-    };
+    let mut all = read(
+        &program
+            .tool(&["show", "crds", &program.archive])
+            .ok()
+            .await?
+            .stdout,
+    );
     let mut yaml = program.tool(&["get", "manifest", name]).ok().await?.stdout;
     files::remove_tree(Path::new(&program.home))?;
     if pins_flannel {

@@ -36,6 +36,18 @@ fn lasts(object: &Value) -> bool {
             "Pod" => object["spec"]["restartPolicy"]
                 .as_str()
                 .is_none_or(|policy| policy == "Always"),
+            // Without the CA that a Job has patched in, it would refuse every request.
+            "ValidatingWebhookConfiguration" | "MutatingWebhookConfiguration" => {
+                let has_ca = |hook: &Value| {
+                    hook["clientConfig"]["caBundle"]
+                        .as_str()
+                        .is_some_and(|ca| !ca.is_empty())
+                };
+                array(&object["webhooks"]).iter().all(has_ca)
+                    || object["metadata"]["annotations"]
+                        .to_string()
+                        .contains("cert-manager.io/inject-ca-from")
+            }
             "Secret" => object["type"] != "bootstrap.kubernetes.io/token",
             _ => true,
         }
@@ -48,7 +60,7 @@ pub fn namespace(object: &Value) -> Option<&str> {
 }
 
 /// The object's name if its kind has no namespaces, and if it has.
-fn names(object: &Value) -> [String; 2] {
+pub fn names(object: &Value) -> [String; 2] {
     [None, namespace(object).or(Some("default"))].map(|namespace| name_of(object, namespace))
 }
 
@@ -111,20 +123,20 @@ fn locate(object: &Value, discovery: &Value) -> Option<(String, String)> {
     ))
 }
 
-/// A manifest of those that have been deleted since they were `recorded`. Without a record, it has all that do not exist.
+/// A manifest of the `wanted` objects that do not exist. A `lost` namespace returns whole, with its Jobs, whose results went with it.
 pub async fn deleted(
     api: &mut Api,
     mut objects: Vec<Value>,
-    recorded: &BTreeMap<String, String>,
+    wanted: &[String],
+    lost: &[String],
 ) -> Result<String, Problem> {
     let present = present(api, &objects).await?;
-    let is_in = |object: &Value, all: &BTreeMap<String, String>| {
-        names(object).iter().any(|name| all.contains_key(name))
-    };
     objects.retain(|object| {
-        lasts(object)
-            && !is_in(object, &present)
-            && (recorded.is_empty() || is_in(object, recorded))
+        let own = names(object);
+        let home = namespace(object).or(own[0].strip_prefix("Namespace "));
+        let is_wanted = lasts(object) && own.iter().any(|name| wanted.contains(name));
+        (is_wanted || lost.iter().any(|name| Some(name.as_str()) == home))
+            && !own.iter().any(|name| present.contains_key(name))
     });
     Ok(match objects.is_empty() {
         true => String::new(),
@@ -169,9 +181,29 @@ mod tests {
         let recorded = present(&mut api, &objects).await.unwrap();
         assert_eq!(recorded["ConfigMap default/b"], path("b"));
         fake.remove(&path("b"));
-        for recorded in [recorded, BTreeMap::new()] {
-            let manifest = deleted(&mut api, objects.clone(), &recorded).await.unwrap();
-            assert_eq!(read(&manifest), objects[1..2]);
+        let names = Vec::from_iter(recorded.into_keys());
+        for (wanted, expected) in [(&names[..], &objects[1..2]), (&names[..1], &objects[..0])] {
+            let manifest = deleted(&mut api, objects.clone(), wanted, &[])
+                .await
+                .unwrap();
+            assert_eq!(read(&manifest), expected);
+        }
+        let job = vec![json!({"kind": "Job", "metadata": {"name": "c", "namespace": "lost"}})];
+        assert_eq!(
+            read(
+                &deleted(&mut api, job.clone(), &[], &["lost".to_owned()])
+                    .await
+                    .unwrap()
+            ),
+            job
+        );
+    }
+
+    #[test]
+    fn a_webhook_returns_only_with_its_ca() {
+        for (ca, expected) in [(None, false), (Some("ca"), true)] {
+            let hooks = json!({"kind": "ValidatingWebhookConfiguration", "webhooks": [{"clientConfig": {"caBundle": ca}}]});
+            assert_eq!(lasts(&hooks), expected);
         }
     }
 }

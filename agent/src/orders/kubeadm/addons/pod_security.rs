@@ -19,11 +19,18 @@ pub async fn label_namespaces(
     for (name, level) in namespace_levels(addons, objects::read) {
         let namespace = json!({"metadata": {"name": name, "labels": {ENFORCE_LABEL: level}}});
         if api.create(NAMESPACES, &namespace).await?.is_none() && overwrite {
-            api.merge(
-                &format!("{NAMESPACES}/{}", percent_encode(&name)),
-                &namespace,
-            )
-            .await?;
+            let path = format!("{NAMESPACES}/{}", percent_encode(&name));
+            // Such pods would not come back after the next drain.
+            let warnings = api.dry_run_warnings(&path, &namespace).await?;
+            if warnings
+                .iter()
+                .any(|warning| warning.contains("existing pods"))
+            {
+                return Err(Problem::new(Code::ManifestsRefused, format!("the Pod Security level {level} would refuse pods that run in the namespace {name}"))
+                    .because(warnings.join("; "))
+                    .next("give the add-on a namespace of its own, or a more permissive podSecurity"));
+            }
+            api.merge(&path, &namespace).await?;
         }
     }
     Ok(())

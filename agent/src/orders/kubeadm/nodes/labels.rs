@@ -55,6 +55,25 @@ pub fn are_lacking(node: &Node, target: &NodeConfig) -> bool {
         })
 }
 
+/// Like [`patch`], but only adds what [`are_lacking`]. A startup taint would evict the pods of a node that has long started.
+pub fn restore(node: &Node, target: &NodeConfig) -> Option<Value> {
+    let (mut applied, mut labels) = (last_applied(node), desired_labels(target));
+    applied.labels.extend(labels.keys().cloned());
+    labels.retain(|key, _| node.metadata.labels.get(key).is_none());
+    let mut taints = node.spec.taints.clone();
+    for wanted in target.taints.iter().map(taint) {
+        if applied.taints.insert(taint_id(&wanted))
+            && !wanted.key.ends_with("not-ready")
+            && !taints.iter().any(|other| other.is_same(&wanted))
+        {
+            taints.push(wanted);
+        }
+    }
+    let patch = json!({"metadata": {"labels": labels, "annotations": {APPLIED: json!(applied).to_string()}}, "spec": {"taints": taints}});
+    (!labels.is_empty() || applied != last_applied(node))
+        .then(|| node.metadata.unless_changed(patch))
+}
+
 /// The zone of a Node, and the labels and taints that quorate has given it.
 pub fn read(node: &Node) -> NodeConfig {
     let (ours, labels) = (last_applied(node), &node.metadata.labels);

@@ -61,12 +61,7 @@ pub async fn run(
             .filter(|_| lacks_role(node, target)))
     };
     api.update(&path, role).await?;
-    let own = |node: &Node| {
-        Ok(labels::patch(node, target).filter(|_| {
-            labels::are_lacking(node, target)
-                || node.metadata.annotations.get(labels::APPLIED).is_none()
-        }))
-    };
+    let own = |node: &Node| Ok(labels::restore(node, target));
     api.update(&path, own).await.map(drop)
 }
 
@@ -101,6 +96,19 @@ fn from_copy(mut node: Value, others: &[Value]) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_label_returns_without_removed_taints_or_earlier_values() {
+        let taints = ["removed", "a/agent-not-ready", "new"]
+            .map(|key| json!({"key": key, "effect": "NoExecute"}));
+        let target =
+            serde_json::from_value(json!({"labels": {"a": "1", "b": "1"}, "taints": taints}))
+                .unwrap();
+        let node = json!({"metadata": {"labels": {"b": "edited"}, "annotations": {labels::APPLIED: r#"{"taints": ["removed:NoExecute"]}"#}}});
+        let patch = labels::restore(&node.into(), &target).unwrap();
+        assert_eq!(patch["metadata"]["labels"], json!({"a": "1"}));
+        assert_eq!(patch["spec"]["taints"], json!([taints[2]]));
+    }
 
     #[test]
     fn a_node_keeps_its_own_taints_and_a_subnet_that_is_free() {

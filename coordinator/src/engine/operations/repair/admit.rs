@@ -24,7 +24,7 @@ pub async fn begin(
 ) -> Result<RepairResponse, Problem> {
     let record = admission.idle(&request.cluster)?.value;
     let mut deleted = Deleted::find(admission.shared, &record, &record.spec).await?;
-    let lines = &deleted.overlay(&record.spec, lines);
+    let lines = &deleted.overlay(&record.spec, lines, &request.checks);
     let entry = admission.idle(&request.cluster)?;
     let seen = Observation::of(admission.shared, &entry.value)?;
     let (mut first, _) = select::select(lines, request, &seen.desired)?;

@@ -96,8 +96,20 @@ impl Deleted {
         })
     }
 
-    /// The checks, in which these objects replace the reported ones.
-    pub fn overlay(&self, spec: &Spec, lines: &[CheckLine]) -> Vec<CheckLine> {
+    /// The checks, in which these objects replace the reported ones. What no agent has seen may have been replaced on purpose, so it returns
+    /// only if its check is `named`.
+    pub fn overlay(
+        &mut self,
+        spec: &Spec,
+        lines: &[CheckLine],
+        named: &[String],
+    ) -> Vec<CheckLine> {
+        self.objects.retain(|object| {
+            !object.unseen
+                || named
+                    .iter()
+                    .any(|name| name.eq_ignore_ascii_case(missing::check(object).0.as_ref()))
+        });
         let mut lines = lines.to_vec();
         for finding in lines.iter_mut().filter_map(|line| line.finding.as_mut()) {
             if finding.cure() == Some(Cure::RestoreObjects) {

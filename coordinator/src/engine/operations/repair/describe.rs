@@ -31,7 +31,7 @@ async fn try_plan(
     let seen = Observation::of(admission.shared, &record)?;
     let mut deleted = Deleted::find(admission.shared, &record, &record.spec).await?;
     let (cures, uncured) = select::select(
-        &deleted.overlay(&record.spec, lines),
+        &deleted.overlay(&record.spec, lines, &request.checks),
         request,
         &seen.desired,
     )?;

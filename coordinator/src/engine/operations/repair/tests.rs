@@ -273,3 +273,24 @@ async fn apply_and_repair_put_back_only_what_the_file_asks_for() {
         assert!(plan_file(&engine, file.clone()).await.nothing_to_do);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_kube_proxy_that_no_agent_has_seen_returns_only_by_name() {
+    let (world, _, engine) = cluster("").await;
+    let missing = vec![MissingObject {
+        owner: ObjectOwner::KubeProxy.into(),
+        unseen: true,
+        ..MissingObject::default()
+    }];
+    edit_node(&world, "n1", |node| {
+        node.wear.inventory = Some(Inventory {
+            missing: missing.clone(),
+            known: true,
+        })
+    });
+    sleep_secs(30).await;
+    for checks in [&[][..], &["KubeProxy"][..]] {
+        let plan = engine.plan_repair(WHO, request(checks)).await.unwrap();
+        assert_eq!(plan.cures.len(), checks.len());
+    }
+}
