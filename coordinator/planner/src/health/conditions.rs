@@ -7,7 +7,7 @@ use crate::model::{DesiredNode, DesiredState, Facts, Phase};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeCondition {
     AgentConnected,
-    /// It has joined, and no step is running on it or has failed.
+    /// It has joined, and only background steps run on it.
     Settled,
     KubeletHealthy,
     EtcdRuns,
@@ -25,9 +25,21 @@ pub fn of_node(
     let known = facts.node(&node.name);
     let is_server = known.is_marked(|markers| markers.finished);
     let has_joined = is_server || known.is_marked(|markers| markers.worker);
+    let running = facts.running.by_name(&node.name.0).map(|step| step.kind);
+    let kinds = Vec::from_iter(
+        running.chain(
+            facts
+                .failures
+                .by_name(&node.name.0)
+                .map(|failure| failure.kind),
+        ),
+    );
+    let is_upkeep = !kinds.is_empty() && kinds.iter().all(|kind| kind.properties().background);
+    let is_settled = phase == Some(Phase::Ready)
+        || (is_upkeep && phase != Some(Phase::Failed) && super::joined(facts, node));
     let all = [
         (AgentConnected, true, known.connected),
-        (Settled, known.connected, phase == Some(Phase::Ready)),
+        (Settled, known.connected, is_settled),
         (
             KubeletHealthy,
             has_joined && desired.has_kubelet(node),
@@ -79,6 +91,8 @@ pub enum Part {
     Settings,
     Kernel,
     NetworkPlugin,
+    /// A new pod is created and gets a node.
+    Scheduling,
     PodStart,
     Workload,
     PodNetwork,
@@ -112,13 +126,14 @@ impl Part {
             DiskSpace => &[Pressure],
             Controller => &[Host, Kubelet, Manifests, ApiServer, Node],
             NetworkPlugin => &[Objects],
+            Scheduling => &[Quorum, Controller],
             PodStart => &[Host, Kubelet, Quorum, Node, Pressure, NetworkPlugin],
-            Workload | ServiceProxy => &[Quorum, Node, Pressure, NetworkPlugin, PodStart],
+            Workload | ServiceProxy => &[Quorum, Node, Pressure, NetworkPlugin, Scheduling, PodStart],
             PodNetwork => &[Node, Objects, Kernel, Workload],
-            Dns => &[Quorum, Node, Objects, NetworkPlugin, PodStart, PodNetwork, ServiceProxy],
+            Dns => &[Quorum, Node, Objects, NetworkPlugin, Scheduling, PodStart, PodNetwork, ServiceProxy],
             PodCalls => &[Node, Objects, Kernel, PodNetwork, ServiceProxy, Dns],
             Settled => &[Agent, EtcdMember, Quorum, BalancerService, Balancer],
-            Known => &[Agent, Host, Kubelet, Quorum, ApiServer, Node, Pressure, Objects, Settings, NetworkPlugin, PodStart],
+            Known => &[Agent, Host, Kubelet, Quorum, ApiServer, Node, Pressure, Objects, Settings, NetworkPlugin, Scheduling, PodStart],
         }
     }
 }

@@ -124,13 +124,30 @@ fn merged<'a>(lines: impl Iterator<Item = &'a CheckLine>) -> Vec<CheckLine> {
     let (mut merged, mut failures) = (Vec::<CheckLine>::new(), BTreeMap::new());
     for line in lines {
         let mut at = merged.len();
+        let mut general = line.finding.clone();
+        if let Some(problem) = general
+            .as_mut()
+            .and_then(|finding| finding.problem.as_mut())
+        {
+            let words = problem
+                .next
+                .split(' ')
+                .map(|word| if word == line.node { "NODE" } else { word });
+            problem.next = Vec::from_iter(words).join(" ");
+            if problem.r#where == line.node {
+                problem.r#where.clear();
+            }
+        }
         if line.severity() != Severity::Ok {
             at = *failures
-                .entry(line.finding.as_ref().map(Message::encode_to_vec))
+                .entry(general.as_ref().map(Message::encode_to_vec))
                 .or_insert(at);
         }
         match merged.get_mut(at) {
-            Some(first) if first.node != line.node => first.node += &format!(", {}", line.node),
+            Some(first) if first.node != line.node => {
+                first.node += &format!(", {}", line.node);
+                first.finding = general;
+            }
             Some(_) => {}
             None => merged.push(line.clone()),
         }
@@ -184,14 +201,21 @@ mod tests {
 
     #[test]
     fn nodes_with_the_same_failure_share_a_line() {
-        let unsynchronized = |what| warning(CheckName::ClockSync, Problem::unlisted("x", what));
+        let unsynchronized = |node: &str, what| {
+            warning(
+                CheckName::ClockSync,
+                Problem::unlisted("x", what)
+                    .at(node)
+                    .next(format!("quorate logs {node}")),
+            )
+        };
         let nodes = [
             ("n1", "no service"),
             ("n2", "no server"),
             ("n3", "no service"),
         ];
         let lines = nodes.into_iter().flat_map(|(node, what)| {
-            [ok(CheckName::Agent, "up"), unsynchronized(what)].map(|it| CheckLine {
+            [ok(CheckName::Agent, "up"), unsynchronized(node, what)].map(|it| CheckLine {
                 caused_by: String::new(),
                 category: "node".into(),
                 node: node.into(),

@@ -71,6 +71,9 @@ fn part(line: &CheckLine) -> Part {
         None if part == Part::Quorum && line.severity() == Severity::Warning => Part::Voters,
         None if part == Part::Node && lacks_plugin => Part::NetworkPlugin,
         None if line.check() == Some(CheckName::ClusterObjects) => Part::Settings,
+        None if part == Part::PodStart && line.category.parse() == Ok(Category::Cluster) => {
+            Part::Scheduling
+        }
         None => part,
     }
 }
@@ -113,7 +116,13 @@ pub fn link(lines: &mut [CheckLine]) {
     lines.sort_by_cached_key(|line| {
         (
             line.holds(),
-            (!line.holds()).then(|| (!line.caused_by.is_empty(), part(line))),
+            (!line.holds()).then(|| {
+                (
+                    !line.caused_by.is_empty(),
+                    line.severity() != Severity::Fatal,
+                    part(line),
+                )
+            }),
         )
     });
 }
@@ -157,6 +166,29 @@ mod tests {
                 .iter()
                 .all(|line| line.caused_by == "n2/EtcdContainer"),
             "{lines:#?}"
+        );
+    }
+
+    #[test]
+    fn a_scheduler_precedes_a_warning_and_explains_only_unscheduled_pods() {
+        let failed = |category, node, check: CheckName| {
+            line(category, node, fatal(check, Problem::default()))
+        };
+        let mut lines = [
+            line(
+                Category::Cluster,
+                "c",
+                warning(CheckName::EtcdQuorum, Problem::new(Code::EtcdDegraded, "")),
+            ),
+            failed(Category::Cluster, "c", CheckName::PodStart),
+            failed(Category::Node, "n1", CheckName::PodStart),
+            failed(Category::Node, "n1", CheckName::Scheduler),
+        ];
+        link(&mut lines);
+        assert_eq!(lines[3].caused_by, "n1/Scheduler");
+        assert_eq!(
+            lines.map(|line| line.key()),
+            ["n1/Scheduler", "n1/PodStart", "c/EtcdQuorum", "c/PodStart"]
         );
     }
 
