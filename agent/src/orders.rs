@@ -21,6 +21,7 @@ pub mod power;
 pub mod preflight;
 pub mod probe;
 mod reboot;
+mod recoverable;
 mod repair;
 mod reset;
 pub mod snapshot;
@@ -104,6 +105,9 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::TakeSnapshot(order) => snapshot::run(context, order).await,
         Action::SendSnapshot(order) => snapshot::send::run(context, order).await,
         Action::ReceiveSnapshot(order) => snapshot::receive::run(context, order).await,
+        Action::VerifySnapshot(order) if order.for_recovery => {
+            Box::pin(recoverable::run(context, &order.snapshot)).await
+        }
         Action::VerifySnapshot(order) => Box::pin(snapshot::verify::run(context, order)).await,
         Action::StopNode(order) => power::stop(context, order).await,
         Action::StartNode(_) => power::start(context).await,

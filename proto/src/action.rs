@@ -115,7 +115,7 @@ impl Action {
             Action::SendSnapshot(_) => Properties { kind: "send-snapshot", read_only: true, ..CALL },
             Action::ReceiveSnapshot(_) => Properties { kind: "receive-snapshot", ..CALL },
             // Before a recovery, the queue may be held by an order that waits for the lost quorum.
-            Action::VerifySnapshot(order) => Properties { kind: "verify-snapshot", read_only: true, queued: !order.checksum_only, ..UNIT },
+            Action::VerifySnapshot(order) => Properties { kind: "verify-snapshot", read_only: true, queued: !order.for_recovery, ..UNIT },
             Action::PrepareCoordinator(_) => Properties { kind: "prepare-coordinator", ..UNIT },
             Action::StartCoordinator(_) => Properties { kind: "start-coordinator", ..UNIT },
             Action::RenewContext(_) => Properties { kind: "renew-context", ..UNIT },

@@ -24,6 +24,7 @@ const FOLDER: &str = "usr/local/bin";
 #[derive(Clone, Copy)]
 pub enum Purpose {
     Recovery,
+    RecoveryCheck,
     AddingSnapshot,
     /// This also needs etcd itself.
     Verification,
@@ -33,6 +34,7 @@ impl Purpose {
     fn folder(self, paths: &Paths) -> PathBuf {
         paths.state().join(match self {
             Purpose::Recovery => "etcd-tool",
+            Purpose::RecoveryCheck => "etcd-tool-check",
             Purpose::AddingSnapshot => "etcd-tool-add",
             Purpose::Verification => "etcd-tool-verify",
         })

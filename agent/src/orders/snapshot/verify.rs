@@ -25,10 +25,6 @@ const POLL: Duration = Duration::from_millis(200);
 const MAX_RESOURCES: usize = 1_000;
 
 pub async fn run(context: &Context, order: &VerifySnapshot) -> Done {
-    if order.checksum_only {
-        restore::verified_snapshot(&context.paths, &context.cluster()?.id, &order.snapshot)?;
-        return Ok(Outcome::done());
-    }
     let folder = context.paths.state().join("scratch-etcd");
     files::remove_tree(&folder)?;
     files::make_folder(&folder, 0o700)?;

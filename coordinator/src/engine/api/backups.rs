@@ -298,7 +298,7 @@ pub async fn verify(
         ))
         .await?;
     let action = Action::VerifySnapshot(VerifySnapshot {
-        checksum_only: false,
+        for_recovery: false,
         snapshot: snapshot.clone(),
     });
     let order = orders::standalone(shared, &record, &node, RESTORE_SECONDS, action);

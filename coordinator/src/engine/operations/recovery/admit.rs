@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 /// The CLI waits three minutes for the answer.
 const VERIFY_SECONDS: u32 = 150;
 const VERIFY_PROTOCOL: u32 = 9;
-const CHECKSUM_PROTOCOL: u32 = 12;
+const FOR_RECOVERY_PROTOCOL: u32 = 12;
 
 /// The result of evaluating a recovery request.
 pub struct Proposal {
@@ -93,7 +93,7 @@ pub async fn begin(
     admission.begin(kind, updated, revision, transaction).await
 }
 
-/// Checks the snapshot's file first, because an admitted recovery stops the members and freezes pods, and cannot be cancelled.
+/// Checks the file, the tool and the disk space first, because an admitted recovery stops the members and freezes pods, and cannot be cancelled.
 async fn verify(
     shared: &Shared,
     record: &ClusterRecord,
@@ -106,16 +106,23 @@ async fn verify(
     }
     let action = order::Action::VerifySnapshot(VerifySnapshot {
         snapshot: snapshot.to_owned(),
-        checksum_only: true,
+        for_recovery: true,
     });
     let result = query::run(shared, record, node, VERIFY_SECONDS, action).await;
     match result.and_then(query::succeeded) {
         // An older agent also starts a scratch etcd, which can fail where the recovery would not.
-        Err(problem) if protocol >= CHECKSUM_PROTOCOL || problem.code == Code::SnapshotDamaged => Err(Problem {
-            what: format!("the recovery from {node} has not started: {}", problem.what),
-            next: "try again, or choose another snapshot or another copy (--from-member): quorate snapshot list".to_owned(),
-            ..problem
-        }),
+        Err(problem)
+            if protocol >= FOR_RECOVERY_PROTOCOL || problem.code == Code::SnapshotDamaged =>
+        {
+            Err(Problem {
+                what: format!("the recovery from {node} has not started: {}", problem.what),
+                next: format!(
+                    "{}\nto use another member's copy, add --from-member NODE",
+                    problem.next
+                ),
+                ..problem
+            })
+        }
         Ok(_) | Err(_) => Ok(()),
     }
 }
