@@ -20,6 +20,7 @@ pub mod flannel;
 pub mod kubelet;
 pub mod layout;
 pub mod local_edits;
+pub mod lost_manifests;
 pub mod ownership;
 pub mod pending_restarts;
 pub mod pki;

@@ -91,6 +91,11 @@ pub fn missing_object(owner: ObjectOwner, name: String, of: &str) -> MissingObje
     }
 }
 
+/// Where an order leaves what it has found missing, for the report that follows it.
+pub fn newest_file(paths: &crate::paths::Paths) -> std::path::PathBuf {
+    paths.runtime().join("missing-objects.json")
+}
+
 /// Also brings the copies up to date.
 pub async fn missing(api: &mut Api, copies: &mut Copies) -> Result<Vec<MissingObject>, Problem> {
     if api.is_forbidden(&format!("{NODES}?limit=1")).await? {

@@ -2,8 +2,10 @@
 //! so it runs in the background, and a report carries the last result.
 
 use crate::findings::warning;
+use crate::host::files;
 use crate::kube::api::Api;
 use crate::kube::inventory::{self, copies::Copies};
+use crate::kubeadm::lost_manifests;
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, Code, Inventory, KubeView, Markers, Problem};
 use std::time::{Duration, Instant};
@@ -15,8 +17,6 @@ const MIN_INTERVAL: Duration = Duration::from_secs(12);
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 /// With many objects, they are read for at most this fraction of the time.
 const REST_FACTOR: u32 = 50;
-/// How long a report waits for the reading after an order, which may have put the objects back.
-const WAIT_AFTER_ORDER: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub struct InventoryCache {
@@ -38,28 +38,36 @@ impl InventoryCache {
             *self = InventoryCache::default();
             return;
         };
-        let waits = after_order && self.last.missing.iter().any(|object| !object.unseen);
-        let is_due = after_order || self.due.is_none_or(|due| due <= Instant::now());
-        if waits || (is_due && self.task.is_none()) {
-            let reading = read(paths.clone(), markers.cluster_id.clone());
-            self.task = Some(AbortOnDropHandle::new(tokio::spawn(reading)));
-        }
-        if let Some(task) = self
-            .task
-            .as_mut()
-            .filter(|task| waits || task.is_finished())
-            && let Ok(reading) = timeout(WAIT_AFTER_ORDER, task).await
+        let file = inventory::newest_file(paths);
+        if let Ok(missing) = serde_json::from_slice(&files::read(&file).unwrap_or_default())
+            && files::remove(&file).is_ok()
         {
+            // A reading that is under way began earlier.
+            (self.last, self.failures, self.task) = (
+                Inventory {
+                    missing,
+                    known: true,
+                },
+                0,
+                None,
+            );
+        }
+        if let Some(task) = self.task.take_if(|task| task.is_finished()) {
             let mut rest = MIN_INTERVAL;
             self.failures = self.failures.saturating_add(1);
-            if let Ok(Some((inventory, took))) = reading {
+            if let Ok(Some((inventory, took))) = task.await {
                 self.failures = 0;
                 (self.last, rest) = (
                     inventory,
                     (took * REST_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL),
                 );
             }
-            (self.task, self.due) = (None, Some(Instant::now() + rest));
+            self.due = Some(Instant::now() + rest);
+        }
+        let is_due = after_order || self.due.is_none_or(|due| due <= Instant::now());
+        if is_due && self.task.is_none() {
+            let reading = read(paths.clone(), markers.cluster_id.clone());
+            self.task = Some(AbortOnDropHandle::new(tokio::spawn(reading)));
         }
         // A single failure is routine while an API server restarts.
         if self.failures > 1 {
@@ -85,6 +93,7 @@ async fn read(paths: Paths, cluster_id: String) -> Option<(Inventory, Duration)>
         .ok()?
         .ok()?;
     let took = began.elapsed();
+    lost_manifests::remember(&paths, &mut copies);
     if let Err(problem) = copies.store(&paths) {
         tracing::warn!(%problem, "cannot store the copies of the cluster's objects");
     }

@@ -100,7 +100,10 @@ async fn check_static_pod(
                 Severity::Warning,
                 unready("the kubelet has not reported its pod yet"),
             ),
-            false => (Severity::Fatal, unready(&format!("{manifest} is missing"))),
+            false => (
+                Severity::Fatal,
+                unready(&format!("{manifest} is missing")).next("quorate repair StaticPods"),
+            ),
         });
     };
     Ok(match &pod.state {

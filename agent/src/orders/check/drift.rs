@@ -1,8 +1,8 @@
 //! Checks that the files which quorate has written, and the control plane's manifests, are still in effect.
 
 use crate::findings::{fatal, is_ignored, ok, warning};
-use crate::kubeadm::duplicate_pods;
 use crate::kubeadm::layout::Layout;
+use crate::kubeadm::{duplicate_pods, lost_manifests};
 use crate::orders::kubeadm::control_plane::stop;
 use crate::orders::owned_files::{self, Drift};
 use crate::paths::Paths;
@@ -50,6 +50,14 @@ pub fn static_pods(paths: &Paths) -> Finding {
         let problem = Problem::new(Code::Manifest, "the API server's manifest is set aside")
             .at(paths.on_host(&parked))
             .because("an update or a removal is in progress, or has failed");
+        return fatal(NAME, problem).with_cure(Cure::RestoreStaticPods);
+    }
+    let lost = lost_manifests::find(paths, |name| stop::parked_path(paths, name).exists())
+        .unwrap_or_default();
+    if let Some((name, _)) = lost.first() {
+        let problem = Problem::new(Code::Manifest, format!("the manifest {name} is missing"))
+            .at("/etc/kubernetes/manifests")
+            .because("it was deleted or moved");
         return fatal(NAME, problem).with_cure(Cure::RestoreStaticPods);
     }
     match duplicate_pods::problem(paths) {

@@ -16,19 +16,24 @@ use crate::kubeadm::{ownership, wait};
 use crate::net::http::Target;
 use quorate_proto::kubeadm::documents::read;
 use quorate_proto::v1::{
-    ApplyManifests, Code, Inventory, ListMissing, ObjectOwner, Problem, PutBack,
+    ApplyManifests, Code, Inventory, ListMissing, MissingObject, ObjectOwner, Problem, PutBack,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
 
 const AUTHORIZED_WITHIN: Duration = Duration::from_secs(20);
 
+/// The next report has the same result.
+async fn read_afresh(context: &Context, api: &mut Api) -> Result<Vec<MissingObject>, Problem> {
+    let mut copies = Copies::load(&context.paths, &context.cluster()?.id);
+    let missing = inventory::missing(api, &mut copies).await?;
+    files::write_json(&inventory::newest_file(&context.paths), &missing)?;
+    Ok(missing)
+}
+
 pub async fn list(context: &Context, order: &ListMissing) -> Done {
-    let (mut api, mut copies) = (
-        Api::new(&context.paths)?,
-        Copies::load(&context.paths, &context.cluster()?.id),
-    );
-    let mut missing = inventory::missing(&mut api, &mut copies).await?;
+    let mut api = Api::new(&context.paths)?;
+    let mut missing = read_afresh(context, &mut api).await?;
     if missing
         .iter()
         .all(|object| object.unseen || object.name != ADMINS)
@@ -59,6 +64,7 @@ pub async fn run(context: &Context, action: &ApplyManifests, order: &PutBack) ->
     }
     create_built_in(context, &mut api, &copies, &order.objects).await?;
     addons::put_back(context, action, &order.objects).await?;
+    read_afresh(context, &mut api).await?;
     Ok(Outcome::done())
 }
 

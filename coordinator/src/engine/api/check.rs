@@ -8,7 +8,7 @@ mod tests;
 
 use super::endpoint;
 use super::status::{self, conditions, conditions::passed};
-use crate::engine::execute::snapshots;
+use crate::engine::execute::{query, snapshots};
 use crate::engine::observe::{components, versions};
 use crate::engine::operations::Operation;
 use crate::engine::shared::Shared;
@@ -63,6 +63,7 @@ async fn check_cluster(
     {
         return Ok(vec![line(warning(CheckName::Stopped, problem))]);
     }
+    refresh_inventories(shared, record).await;
     let checked = live::check(shared, record, wants_pods && !is_viewer).await;
     let (status, mut lines) = status::assess(shared, record, &desired::desired_state(record))?;
     lines.extend(advice(shared, record, status)?.into_iter().map(line));
@@ -70,6 +71,33 @@ async fn check_cluster(
         lines.extend(pod_network::not_for_viewers(record));
     }
     Ok(conditions::combine(record, lines, &checked))
+}
+
+/// Has each control plane look for deleted objects now, and waits for the report that brings its answer to every view.
+async fn refresh_inventories(shared: &Arc<Shared>, record: &ClusterRecord) {
+    const SECONDS: u32 = 10;
+    const POLL: std::time::Duration = std::time::Duration::from_millis(50);
+    const MAX_POLLS: usize = 60;
+    let (agents, mut tasks) = (shared.agents_of(record), JoinSet::new());
+    for (node, _) in components::inventories(record, &agents, shared.now()) {
+        let (shared, record, node) = (Arc::clone(shared), record.clone(), node.to_owned());
+        tasks.spawn(async move {
+            let action = order::Action::ListMissing(ListMissing::default());
+            let answer = query::run(&shared, &record, &node, SECONDS, action)
+                .await
+                .ok()?
+                .inventory?;
+            for _ in 0..MAX_POLLS {
+                let report = shared.agents.get(&node)?.report?;
+                if report.kube.as_ref()?.inventory.as_ref() == Some(&*answer) {
+                    break;
+                }
+                tokio::time::sleep(POLL).await;
+            }
+            Some(())
+        });
+    }
+    tasks.join_all().await;
 }
 
 /// Warnings about a cluster that works. Anything that can be false belongs in [`conditions`].

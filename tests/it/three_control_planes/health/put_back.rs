@@ -109,10 +109,22 @@ fn an_addon_gets_its_level_and_deleted_objects_return(cluster: &Production) -> R
     kubectl("delete namespace own")?;
     copied(cluster, "edited")?;
     kubectl("-n kube-system delete deployment/coredns configmap/coredns service/kube-dns")?;
-    eventually(SOON, "status to name CoreDNS", || {
-        let status = cluster.quorate_output(&["status", "prod"], SOON)?;
-        ensure_says(&status, 3, &["lacks Deployment kube-system/coredns"]).map(Some)
-    })?;
+    cluster.may_restart(&["kube-scheduler-n3"], "the test deletes its manifest");
+    sh(
+        cluster.node("n3")?,
+        "rm /etc/kubernetes/manifests/kube-scheduler.yaml",
+    )?;
+    for view in ["check", "status prod"] {
+        says(
+            cluster,
+            view,
+            3,
+            &[
+                "lacks Deployment kube-system/coredns",
+                "kube-scheduler.yaml is missing",
+            ],
+        )?;
+    }
     says(
         cluster,
         "repair --yes",
@@ -122,6 +134,8 @@ fn an_addon_gets_its_level_and_deleted_objects_return(cluster: &Production) -> R
             "back Service kube-system/kube-dns",
         ],
     )?;
+    let left = cluster.status()?["conditions"].to_string();
+    ensure!(!left.contains("object-missing"), "{left}");
     ensure!(system_field(n1, "configmap/coredns", ".metadata.annotations.edited")? == "yes");
 
     kubectl("delete clusterrolebinding kubeadm:cluster-admins --wait=false")?;

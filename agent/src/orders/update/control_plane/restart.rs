@@ -6,7 +6,8 @@ use crate::host::{files, service};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::crash_loop::ETCD;
 use crate::kubeadm::layout::Layout;
-use crate::kubeadm::{duplicate_pods, kubelet, ownership, trust};
+use crate::kubeadm::{duplicate_pods, kubelet, lost_manifests, ownership, trust};
+use crate::orders::kubeadm::control_plane::stop;
 use crate::orders::owned_files;
 use crate::orders::update::{attempt, manifests};
 use crate::state::rollback::Rollback;
@@ -28,6 +29,16 @@ pub async fn guard_etcd(context: &Context) -> Result<(), Problem> {
 /// Leaves only the original manifests, including one that an earlier release has left aside, and waits until their pods serve.
 pub async fn restore_static_pods(context: &Context) -> Result<(), Problem> {
     ownership::require(context)?;
+    let paths = &context.paths;
+    for (name, text) in lost_manifests::find(paths, |name| stop::parked_path(paths, name).exists())?
+    {
+        files::write_atomic(
+            &Layout::of(paths).manifests().join(name),
+            text.as_bytes(),
+            0o600,
+        )?;
+        context.say(format!("put back {name}"));
+    }
     let copies = duplicate_pods::find(&context.paths);
     if !copies.is_empty() {
         // A running kubelet would stop the pod when the copy disappears, even if it runs the original.

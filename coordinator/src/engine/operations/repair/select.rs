@@ -60,6 +60,16 @@ pub fn select(
             !checks.is_empty()
         });
     }
+    let cured = |((_, node), checks): (&(Cure, String), &Vec<String>)| {
+        let place = if node.is_empty() {
+            &request.cluster
+        } else {
+            node
+        };
+        Vec::from_iter(checks.iter().map(|check| format!("{place}/{check}")))
+    };
+    let causes = BTreeSet::from_iter(cures.iter().flat_map(cured));
+    uncured.retain(|line| !causes.contains(&line.caused_by));
     Ok((cures, uncured))
 }
 
