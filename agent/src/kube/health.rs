@@ -21,7 +21,9 @@ const QUOTED_CHARS: usize = 600;
 /// Log lines as the cause of a [`quorate_proto::v1::Problem`], aligned under its first line.
 pub fn quote(lines: &[String]) -> String {
     // A usage text or a stack trace may follow the line that names the error.
-    const HEADLINES: [&str; 5] = [
+    const HEADLINES: [&str; 7] = [
+        r#"{"level":"panic""#,
+        r#"{"level":"fatal""#,
         "flag provided but",
         "invalid value",
         "Error:",
@@ -30,8 +32,16 @@ pub fn quote(lines: &[String]) -> String {
     ];
     let is_headline = |line: &&String| HEADLINES.iter().any(|it| line.starts_with(it));
     let (earlier, last) = lines.split_at(lines.len().saturating_sub(QUOTED_LINES));
+    let is_routine = |line: &&String| {
+        line.starts_with(r#"{"level":"info""#) || line.contains("apply request took too long")
+    };
+    let last = last.iter().filter(|line| !is_routine(line));
     let quoted = earlier.iter().rfind(is_headline).into_iter().chain(last);
     let shortened: Vec<String> = quoted.map(|line| shorten(line)).collect();
+    if shortened.is_empty() && !lines.is_empty() {
+        return "its log ends without an error, as when it is stopped, killed or out of memory"
+            .to_owned();
+    }
     shortened.join("\n         ")
 }
 
@@ -111,6 +121,14 @@ mod tests {
     fn a_long_line_keeps_its_end() {
         let quoted = quote(&[format!("{}: no such file", "é".repeat(5_000))]);
         assert!(quoted.ends_with(": no such file") && quoted.chars().count() < 700);
+    }
+
+    #[test]
+    fn the_routine_lines_of_etcd_are_no_cause() {
+        let mut lines = vec![r#"{"level":"info","msg":"trace"}"#.to_owned(); 20];
+        assert!(quote(&lines).starts_with("its log ends without an error"));
+        lines[5] = r#"{"level":"panic","msg":"failed to open database"}"#.to_owned();
+        assert_eq!(quote(&lines), lines[5]);
     }
 
     #[test]

@@ -149,6 +149,16 @@ fn merged<'a>(lines: impl Iterator<Item = &'a CheckLine>) -> Vec<CheckLine> {
                 first.finding = general;
             }
             Some(_) => {}
+            None if line.severity() == Severity::Ok
+                && line
+                    .problem()
+                    .is_some_and(|problem| problem.next.is_empty()) =>
+            {
+                merged.push(CheckLine {
+                    finding: general,
+                    ..line.clone()
+                })
+            }
             None => merged.push(line.clone()),
         }
     }
