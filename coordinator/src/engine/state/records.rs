@@ -320,12 +320,12 @@ impl FindingsRecord {
     pub fn fatal(&self) -> Vec<String> {
         let findings = self.findings.iter();
         let fatal = findings.filter(|it| it.severity() == Severity::Fatal);
-        let line = |it: &Finding| {
-            format!(
-                "{}: {}",
-                it.name,
-                it.problem.as_ref().map_or("", |it| &it.what)
-            )
+        let line = |finding: &Finding| {
+            let problem = finding.problem.clone().unwrap_or_default();
+            match problem.next.as_str() {
+                "" => format!("{}: {}", finding.name, problem.what),
+                next => format!("{}: {} (next: {next})", finding.name, problem.what),
+            }
         };
         fatal.map(line).collect()
     }

@@ -1,7 +1,7 @@
 //! What only a new pod shows: the faults of a worker that has no pods, and those of admission.
 
 use crate::support::expect::ensure_says;
-use crate::support::fleets::{FORM, SOON, edit};
+use crate::support::fleets::{FORM, SOON, edit, without_node};
 use crate::support::production::Production;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::eventually;
@@ -22,13 +22,20 @@ webhooks:
 
 /// Leaves w1 in the cluster.
 pub fn faults_of_a_new_worker_are_named(cluster: &mut Production) -> Result<()> {
-    cluster.fleet.add(&["w1"])?;
+    // An attached lab may still have the machine of a refused attempt.
+    if cluster.node("w1").is_err() {
+        cluster.fleet.add(&["w1"])?;
+    }
     let w1 = cluster.node("w1")?.clone();
     let nodes = format!(
         "\nnodes:\n  - {{name: w1, address: {}, roles: [worker]}}\n",
         w1.ip()
     );
-    let text = edit(&cluster.fleet.applied()?, "\nnodes:\n", &nodes)?;
+    let text = edit(
+        &without_node(&cluster.fleet.applied()?, "w1"),
+        "\nnodes:\n",
+        &nodes,
+    )?;
     w1.ok(["sh", "-c", STALE_BRIDGE])?;
     let refused = cluster.fleet.try_apply(&text, FORM)?;
     println!("{}", refused.printed());
