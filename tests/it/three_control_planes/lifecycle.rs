@@ -84,7 +84,7 @@ fn replace(cluster: &mut Production) -> Result<()> {
     let goes = not_the_holder(fleet, &["n3", "n2"])?;
     cluster.may_restart(&[goes], "it is replaced");
     under_load(fleet, || {
-        node_command(fleet, &["replace", goes, "n4"]).map(drop)
+        node_command(fleet, &["replace", goes, "n4"]).map(|output| println!("{}", output.printed()))
     })?;
     let members = Vec::from_iter(
         ["n1", "n2", "n3", "n4"]

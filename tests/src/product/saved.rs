@@ -31,6 +31,9 @@ pub fn fleet(
     if std::env::var_os("QUORATE_LAB_ATTACH").is_some_and(|value| value == "1") {
         return kept();
     }
+    if std::env::var_os("QUORATE_LAB_SAVE").is_some_and(|value| value == "0") {
+        return form(Lab::open()?);
+    }
     let mut digest = Sha256::new();
     for package in [&packages.agent, &packages.coordinator] {
         digest.update(fs::read(package)?);

@@ -52,7 +52,13 @@ fn follow(cluster: &Production) -> Result<()> {
     fleet.node("n3")?.power_cut()?;
     browser.shows(".drawing [href='/nodes/n3']", "not connected", SOON)?;
     browser.shows("#health", "degraded", SOON)?;
-    browser.shows("#checks", "cannot reach the agent of n3", SOON)?;
+    // Until the session of n3 has timed out, its agent is still asked. The page repeats its checks only after a minute.
+    eventually(SOON, "the checks to name the agent of n3", || {
+        let shown = browser.shows("#checks", "n3", SOON)?;
+        let texts = ["cannot reach the agent of n3", "n3 did not answer check"];
+        ensure!(texts.iter().any(|text| shown.contains(text)), "{shown}");
+        Ok(Some(()))
+    })?;
     browser.screenshot("cluster-degraded")?;
 
     viewer_is_refused(fleet, browser).context("as a viewer")?;
