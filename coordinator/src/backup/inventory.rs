@@ -113,7 +113,7 @@ pub fn unreadable(decryption: Option<&Decryption>, node: &str) -> Vec<Problem> {
     };
     let problem = |(key, count): (&String, &u64)| {
         Problem::new(Code::BackupIncomplete, format!("the backup's keys cannot decrypt {count} of its objects"))
-            .because(format!("they need the key {key}, which the control planes' file lacked, or which an agent older than 0.4.0 has left out"))
+            .because(format!("they need the key {key}, which a control plane's file lacked, or which an agent older than 0.4.0 has left out"))
             .next("keep a copy of the encryption configuration away from the site; correct the cause, and run: quorate snapshot create")
     };
     decryption.failed.iter().map(problem).collect()

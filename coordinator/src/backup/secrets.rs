@@ -3,7 +3,7 @@
 use super::archive::Contents;
 use crate::spec::encryption::{listed, path};
 use crate::spec::file::ClusterFile;
-use quorate_proto::kubeadm::encryption::{FLAG, keys};
+use quorate_proto::kubeadm::encryption::{FLAG, Key, keys};
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::kubeadm::security::ENCRYPTION_CONFIG;
 use quorate_proto::v1::{Code, FlagFileKind, Problem};
@@ -77,16 +77,16 @@ pub fn ensure_readable(
                     "the cluster file does not give them the {} key {:?} of {at}",
                     key.provider, key.name
                 ),
-                None => return Ok(None),
+                None => return ensure_merged(contents, &kept).map(|()| None),
             }
         }
         // The backup is from before quorate had created its key.
         (None, _) if is_ours(&old) && old.content.is_none() => return Ok(None),
         (None, Some(new)) if !is_ours(new) => {
             let warning = format!(
-                "the backup lacks {at}, which has the keys of the Secrets: list your copy under `files`, or put it on the first control plane"
+                "the backup lacks a valid {at}, which has the keys of the Secrets: list your copy under `files`, or put it on the first control plane"
             );
-            return Ok(new.content.is_none().then_some(warning));
+            return Ok(keys_of(new).is_none().then_some(warning));
         }
         (None, _) => format!("the cluster file does not give them {at}"),
     };
@@ -106,6 +106,23 @@ pub fn ensure_readable(
     .at("cluster file")
     .because(cause)
     .next(next))
+}
+
+/// The backup has several configurations if no control plane had all keys.
+fn ensure_merged(contents: &Contents, kept: &[Key]) -> Result<(), Problem> {
+    for file in contents.flag_files.iter().filter(|file| file.flag == FLAG) {
+        if let Some(key) = keys(&file.content)
+            .into_iter()
+            .flatten()
+            .find(|key| !kept.contains(key))
+        {
+            return Err(Problem::new(Code::RefusedRestore, "the restored API servers could not read all Secrets")
+                .at("cluster file")
+                .because(format!("the control planes had different keys, and {:?} is in the backup's files{}", key.name, file.path))
+                .next("take the configurations out with `age --decrypt -i KEY ID.tar.age | tar -x files`, merge their keys, and restore with -f and the result under `files`"));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -141,6 +158,7 @@ mod tests {
         assert_eq!(restore(&contents, OWN, &with(KEY)), Some(false));
         assert_eq!(restore(&contents, &with(KEY), OWN), None);
         assert_eq!(restore(&contents, OWN, OURS), None);
+        assert_eq!(restore(&contents, OWN, &with("garbled")), Some(true));
 
         contents
             .keys
@@ -166,5 +184,15 @@ mod tests {
                 None
             );
         }
+
+        let other = FlagFile {
+            path: "/srv/key.n2".into(),
+            content: KEY.replace("name: a", "name: b").into(),
+            ..contents.flag_files[0].clone()
+        };
+        contents.flag_files.push(other);
+        assert_eq!(restore(&contents, OWN, OWN), None);
+        let merged = KEY.replace("keys: [", "keys: [{name: b, secret: right}, ");
+        assert_eq!(restore(&contents, OWN, &with(&merged)), Some(false));
     }
 }

@@ -79,5 +79,8 @@ pub fn keys(content: &[u8]) -> Option<Vec<Key>> {
             }));
         }
     }
-    Some(found)
+    found
+        .iter()
+        .all(|key| key.provider == Provider::Kms || !key.secret.is_empty())
+        .then_some(found)
 }

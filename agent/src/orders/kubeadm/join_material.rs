@@ -13,8 +13,8 @@ use crate::kubeadm::{baseline, flag_files, ownership, pki};
 use crate::paths::Paths;
 use crate::state::written_files;
 use quorate_pki::spki_pin_of_cert_pem;
-use quorate_proto::kubeadm::encryption::FLAG;
-use quorate_proto::v1::{Code, ExportJoinMaterial, FlagFile, FlagFileKind, JoinMaterial, Problem};
+use quorate_proto::kubeadm::encryption::{FLAG, keys};
+use quorate_proto::v1::{Code, ExportJoinMaterial, FlagFile, JoinMaterial, Problem};
 use std::time::Duration;
 
 /// The controller manager signs within a second. A timeout is not a failure, because the joining node retries every 5 s.
@@ -58,10 +58,11 @@ fn for_backup(context: &Context) -> Result<Vec<FlagFile>, Problem> {
     let found = flag_files::collect(&context.paths)?;
     if let Some(file) = found
         .iter()
-        .find(|file| file.flag == FLAG && file.kind() != FlagFileKind::Copied)
+        .find(|file| file.flag == FLAG && keys(&file.content).is_none())
     {
         return Err(Problem::new(Code::BackupIncomplete, "the keys of the Secrets cannot be read")
             .at(format!("{}, {}", context.node()?.name, file.path))
+            .because("the file is missing, or is no valid EncryptionConfiguration")
             .next("put the file back from another control plane or an earlier backup, before the API server restarts"));
     }
     Ok(found)
@@ -150,6 +151,21 @@ mod tests {
     use crate::orders::testing::{context_at, write_at};
     use crate::testing::temp_root::temp_paths;
     use std::sync::Arc;
+
+    #[test]
+    fn a_garbled_encryption_file_fails_a_backup() {
+        let (_root, paths) = temp_paths();
+        let mut context = context_at(&paths);
+        Arc::make_mut(&mut context.order).node = Some(Default::default());
+        let pod = "{kind: Pod, spec: {containers: [{command: [a, --encryption-provider-config=/key], \
+            volumeMounts: [{name: a, mountPath: /key}]}], volumes: [{name: a, hostPath: {path: /key}}]}}";
+        write_at(&paths, "/etc/kubernetes/manifests/kube-apiserver.yaml", pod);
+        let whole = "resources: [{providers: [{aescbc: {keys: [{name: a, secret: b}]}}]}]";
+        for text in ["", &whole[..30], &whole.replace(", secret: b", ""), whole] {
+            write_at(&paths, "/key", text);
+            assert_eq!(for_backup(&context).is_ok(), text == whole, "{text}");
+        }
+    }
 
     #[test]
     fn encryption_that_only_the_manifest_has_stops_a_join() {

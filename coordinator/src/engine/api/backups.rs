@@ -341,10 +341,18 @@ mod tests {
             content: format!("resources: [{{providers: [{{aescbc: {{keys: [{keys}]}}}}]}}]").into(),
             ..FlagFile::default()
         };
-        let (mut known, both) = (Vec::new(), "{name: b}, {name: a}");
-        for keys in ["{name: a}", both, "{name: b}", "{name: c}"] {
+        let (mut known, both) = (Vec::new(), "{name: b, secret: s}, {name: a, secret: s}");
+        for keys in [
+            "{name: a, secret: s}",
+            both,
+            "{name: b, secret: s}",
+            "{name: c, secret: s}",
+        ] {
             merge(&mut known, vec![file("/key", keys)], "n4");
         }
-        assert_eq!(known, [file("/key", both), file("/key.n4", "{name: c}")]);
+        assert_eq!(
+            known,
+            [file("/key", both), file("/key.n4", "{name: c, secret: s}")]
+        );
     }
 }

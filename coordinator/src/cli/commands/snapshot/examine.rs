@@ -50,8 +50,8 @@ pub fn backup(
         Ok(warning) => report.needs.extend(warning),
         Err(problem) => report.problems.push(
             Problem::new(Code::BackupIncomplete, "the backup has the keys of the Secrets, but restores only with another cluster file")
-                .because("the API servers' encryption was edited by hand")
-                .next(format!("put the edit into the cluster file and apply it; until then, {}", problem.next)),
+                .because(problem.cause)
+                .next(format!("put the encryption flag and a configuration with all keys into the cluster file and apply it; until then, {}", problem.next)),
         ),
     }
 
