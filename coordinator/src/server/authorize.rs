@@ -326,6 +326,7 @@ pub(crate) mod tests {
             "Cancel",
             "ReadLogs",
             "Maintain",
+            "Upgrade",
             "Adopt",
             "PlanAdoption",
             "PlanKeyRotation",
