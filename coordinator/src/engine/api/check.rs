@@ -8,11 +8,13 @@ mod tests;
 
 use super::endpoint;
 use super::status::{self, conditions, conditions::passed};
+use crate::clock;
 use crate::engine::execute::{query, snapshots};
 use crate::engine::observe::{components, versions};
 use crate::engine::operations::Operation;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
+use crate::spec::apt;
 use quorate_proto::check::warning;
 use quorate_proto::kubeadm::node_endpoint;
 use quorate_proto::v1::*;
@@ -128,6 +130,10 @@ fn advice(
         status
             .backups
             .map(|it| super::backups::finding(record, &it, shared.now_ms())),
+    );
+    let key = apt::key_expiry(record.spec.apt.as_ref(), clock::unix().unsigned_abs());
+    findings.extend(
+        key.map(|(severity, problem)| Finding::new(CheckName::AptKey, severity, Some(problem))),
     );
     findings.extend(endpoint_findings(shared, record)?);
     for notice in shared.store.notices() {

@@ -5,7 +5,6 @@ use crate::engine::agents::AgentState;
 use crate::engine::observe::components::{self, line};
 use crate::engine::shared::checked::Checked;
 use crate::engine::state::ClusterRecord;
-use crate::spec::apt;
 use quorate_planner::controllers::virtual_ip;
 use quorate_planner::health::conditions::{self, NodeCondition};
 use quorate_planner::model::{DesiredNode, DesiredState, Facts, Time, VirtualIpState};
@@ -49,10 +48,6 @@ impl Reported<'_> {
         for problem in dead_nodes::findings(record, agents) {
             findings.push(warning(CheckName::DeadNodes, problem));
         }
-        let key = apt::key_expiry(record.spec.apt.as_ref(), now.0 / 1_000);
-        findings.extend(
-            key.map(|(severity, problem)| Finding::new(CheckName::AptKey, severity, Some(problem))),
-        );
         let of_cluster = findings
             .into_iter()
             .map(|finding| line(Category::Cluster, &record.name, finding));
@@ -183,11 +178,17 @@ pub fn combine(
             .is_none_or(|other| gravity(line) > *other)
     });
     let worse = BTreeSet::from_iter(reported.iter().map(keyed));
+    // `repair` needs every cure.
+    let has_cure = |line: &CheckLine| {
+        line.finding
+            .as_ref()
+            .is_some_and(|finding| !finding.cure.is_empty())
+    };
     let mut lines = reported;
     lines.extend(
         checked
             .lines()
-            .filter(|line| !worse.contains(&keyed(line)))
+            .filter(|line| has_cure(line) || !worse.contains(&keyed(line)))
             .cloned(),
     );
 
