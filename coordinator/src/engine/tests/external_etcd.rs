@@ -196,7 +196,10 @@ async fn api_servers_are_stopped_while_a_snapshot_is_restored() {
     )
     .await;
     let orders = orders_since(&world, since);
-    assert_eq!(orders[..2], ["stop-serving n4", "stop-serving n5"]);
+    assert_eq!(
+        orders[..3],
+        ["verify-snapshot n2", "stop-serving n4", "stop-serving n5"]
+    );
     assert_eq!(world.state().restored.len(), 1);
     assert_healthy(&world, &engine, &THREE, &CONTROL_PLANES).await;
 }

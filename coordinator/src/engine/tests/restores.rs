@@ -141,6 +141,7 @@ async fn only_an_admin_disposes_of_a_coordinators_machine() {
     assert_eq!(engine.placement(ANN, &token("n3")), Ok(None));
     assert_eq!(engine.placement(WHO, &token("n4")), Ok(None));
     let mut replacement = removal("n3");
+    replacement.address = "10.0.0.4".into();
     (replacement.replace, replacement.successor) = (true, "n4".into());
     assert_code(engine.remove_node(ANN, replacement).await, DENIED);
     let larger = || plan_request(file_of(THREE) + etcd_nodes(["n4"]).as_str());
