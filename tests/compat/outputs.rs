@@ -71,6 +71,14 @@ fn replay(coordinator: &Coordinator, folder: &str, changing: &[&str]) -> Result<
             });
         }
         if coordinator.release.commit == V0_3 {
+            // This was recorded in the half second before the restored coordinator revoked the agents of its former etcd.
+            if folder.ends_with("restored") && name == "nodes" {
+                old["counts"] = serde_json::json!({"connected": 0, "lost": 3, "revoked": 3});
+                for node in old["nodes"].as_array_mut().into_iter().flatten() {
+                    let name = node["name"].as_str().unwrap_or_default();
+                    node["revoked"] = name.ends_with(".coordinator").into();
+                }
+            }
             for (object, field) in OF_THE_MACHINE {
                 if let Some(Value::Object(fields)) = old.pointer_mut(object) {
                     fields.remove(field);
