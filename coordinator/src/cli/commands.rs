@@ -26,6 +26,7 @@ pub mod snapshot;
 pub mod status;
 pub mod support_bundle;
 pub mod token;
+mod upload;
 pub mod user;
 
 use super::connect::{self, Client, SHORT, call};

@@ -1,9 +1,8 @@
 //! `quorate artifacts`.
 
 mod pull;
-pub mod upload;
 
-use super::{Session, list_artifacts};
+use super::{Session, list_artifacts, upload};
 use crate::artifacts::describe;
 use crate::cli::args::ArtifactsCommand;
 use crate::cli::bundle::{self, LocalArtifact};

@@ -1,10 +1,10 @@
 //! `quorate artifacts pull`.
 
-use super::{inspect, upload};
+use super::inspect;
 use crate::artifacts::{Platform, merged_releases};
 use crate::cli::args::PullArgs;
 use crate::cli::bundle::{self, LocalArtifact};
-use crate::cli::commands::{Session, apply, node};
+use crate::cli::commands::{Session, apply, node, upload};
 use crate::cli::download::cache::Cache;
 use crate::cli::download::distribution::{self, Mirrors};
 use crate::cli::download::packages::{self, Sources};
