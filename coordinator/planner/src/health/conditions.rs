@@ -85,15 +85,16 @@ pub enum Part {
     Pressure,
     DiskSpace,
     Controller,
-    /// The objects of the cluster file exist, and pods are admitted.
+    /// The objects of the cluster file exist, and their pods are admitted.
     Objects,
-    /// kubeadm's own objects, which no running pod needs.
+    /// Admission and kubeadm's own objects, which no running pod needs.
     Settings,
     Kernel,
     NetworkPlugin,
     /// A new pod is created and gets a node.
     Scheduling,
     PodStart,
+    Logs,
     Workload,
     PodNetwork,
     ServiceProxy,
@@ -128,6 +129,7 @@ impl Part {
             NetworkPlugin => &[Objects],
             Scheduling => &[Quorum, Controller],
             PodStart => &[Host, Kubelet, Quorum, Node, Pressure, NetworkPlugin],
+            Logs => &[Host, Kubelet, Node],
             Workload | ServiceProxy => &[Quorum, Node, Pressure, NetworkPlugin, Scheduling, PodStart],
             PodNetwork => &[Node, Objects, Kernel, Workload],
             Dns => &[Quorum, Node, Objects, NetworkPlugin, Scheduling, PodStart, PodNetwork, ServiceProxy],

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep};
 const CHECK_SECONDS: u32 = 20;
 /// High enough that ten thousand nodes finish before the CLI times out, even if each takes its full time.
 const MAX_CONCURRENT_CHECKS: usize = 2_048;
+const EARLIER: &str = " (in an earlier trial)";
 /// The shortest and the longest pause before a failed check is repeated.
 const NODE_PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 const TRIAL_PAUSE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
@@ -150,6 +151,13 @@ async fn run(
             }
         }
         known.nodes.retain(|_, lines| !lines.is_empty());
+        let earlier = known
+            .trial
+            .iter_mut()
+            .filter_map(|line| line.finding.as_mut()?.problem.as_mut());
+        for problem in earlier.filter(|problem| !problem.what.ends_with(EARLIER)) {
+            problem.what.push_str(EARLIER);
+        }
         if let Some(lines) = &mut trial {
             let ignored = &record.spec.cluster.ignore_preflight_errors;
             known

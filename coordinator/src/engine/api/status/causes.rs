@@ -37,7 +37,8 @@ const BY_NAME: &[(Part, &[CheckName])] = {
         (Part::Kernel, &[KernelModule, FileContent]),
         (Part::NetworkPlugin, &[CNIInterfaces]),
         (Part::PodStart, &[PodStart]),
-        (Part::Workload, &[Addons, PodLogs]),
+        (Part::Logs, &[PodLogs]),
+        (Part::Workload, &[Addons]),
         (Part::PodNetwork, &[PodNetwork]),
         (Part::ServiceProxy, &[KubeProxy]),
         (Part::Dns, &[DNS]),
@@ -70,7 +71,14 @@ fn part(line: &CheckLine) -> Part {
         None if line.truth().is_none() => Part::Known,
         None if part == Part::Quorum && line.severity() == Severity::Warning => Part::Voters,
         None if part == Part::Node && lacks_plugin => Part::NetworkPlugin,
-        None if line.check() == Some(CheckName::ClusterObjects) => Part::Settings,
+        None if part != Part::Known
+            && matches!(
+                line.check(),
+                Some(CheckName::ClusterObjects | CheckName::PodAdmission)
+            ) =>
+        {
+            Part::Settings
+        }
         None if part == Part::PodStart && line.category.parse() == Ok(Category::Cluster) => {
             Part::Scheduling
         }
@@ -190,6 +198,18 @@ mod tests {
             lines.map(|line| line.key()),
             ["n1/Scheduler", "n1/PodStart", "c/EtcdQuorum", "c/PodStart"]
         );
+    }
+
+    #[test]
+    fn neither_logs_nor_admission_explain_the_network() {
+        let mut lines = [
+            (CheckName::PodAdmission, Code::PodRefused),
+            (CheckName::PodLogs, Code::PodLogsUnreadable),
+            (CheckName::PodNetwork, Code::PodsUnreachable),
+        ]
+        .map(|(check, code)| line(Category::Node, "w1", fatal(check, Problem::new(code, ""))));
+        link(&mut lines);
+        assert!(lines.iter().all(|line| line.caused_by.is_empty()));
     }
 
     #[test]
