@@ -70,7 +70,7 @@ pub fn agents_idle_beside_2000_pods(cluster: &Production) -> Result<()> {
     });
     let before = busiest_agent(cluster, Duration::from_secs(20))?;
     let n1 = cluster.node("n1")?;
-    n1.write("/root/pods.json", &format!("{pod}\n").repeat(250), 0o644)?;
+    n1.write("/root/pods.json", format!("{pod}\n").repeat(250), 0o644)?;
     let run = |script: &str| {
         let script = format!("export KUBECONFIG=/etc/kubernetes/admin.conf; {script} >/dev/null");
         n1.run_within(FORM, ["sh", "-c", &script])?.or_fail(&script)

@@ -218,10 +218,17 @@ fn kubelets_register_first(cluster: &Production) -> Result<()> {
         Ok(Some(()))
     })?;
     cluster.may_restart(&["w1"], "it is drained and rebooted");
-    says(
-        cluster,
-        "repair --yes",
-        0,
-        &["back the role of Node n2", "rebooting it"],
-    )
+    std::thread::scope(|scope| {
+        // A lab host powers off when it reboots itself.
+        scope.spawn(|| {
+            eventually(SOON, "w1 to stop", || Ok((!worker.running()).then_some(())))?;
+            worker.boot()
+        });
+        says(
+            cluster,
+            "repair --yes",
+            0,
+            &["back the role of Node n2", "rebooting it"],
+        )
+    })
 }
