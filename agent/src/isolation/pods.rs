@@ -145,7 +145,12 @@ impl Pods {
             });
             let may_be_evicted =
                 is_tainted && pod.is_some_and(|pod| !tolerates(&pod.spec, &out_of_service()));
+            // The restore of a snapshot brings deleted pods back.
+            let is_wanted = pod.is_some_and(|pod| !pod.metadata.is_terminating());
             entry.state = match (entry.class, entry.state) {
+                (_, PodState::Killed | PodState::Leaving) if is_wanted && !may_be_evicted => {
+                    PodState::Thawing
+                }
                 (Class::MayRunTwice, _) | (_, PodState::Killed) => entry.state,
                 (Class::Pinned, PodState::Running) if is_lost => PodState::Leaving,
                 (Class::Pinned, _) => entry.state,
@@ -285,6 +290,12 @@ mod tests {
                 let mut pods = isolated(&kept, pins);
                 pods.reclaim(&pods.clone(), &listed, is_tainted);
                 assert!(pods.has(expected), "{pods:?} {listed:?} {is_tainted}");
+                let restored = std::slice::from_ref(&kept);
+                pods.reclaim(&pods.clone(), restored, false);
+                assert!(
+                    pods.has(PodState::Thawing) || pods.has(PodState::Running),
+                    "{pods:?}"
+                );
             }
         }
     }
