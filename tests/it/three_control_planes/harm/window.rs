@@ -56,6 +56,7 @@ pub fn stops_after_a_failed_patch(cluster: &Production) -> Result<()> {
     for host in &fleet.nodes {
         if host.ok(["dpkg-query", "--show", "ordinary"])?.contains('2') {
             host.ok(["touch", "/run/mended"])?;
+            cluster.quorate(&["node", "uncordon", host.name()])?;
             cluster.quorate(&["node", "patch", host.name(), "--yes"])?;
             changed.push(host.name());
         }
