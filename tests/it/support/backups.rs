@@ -227,6 +227,7 @@ pub fn restore(flags: &str) -> String {
 
 /// Takes a snapshot, waits until it has been uploaded, and returns its ID.
 pub fn back_up(fleet: &Fleet) -> Result<String> {
+    let earlier = fleet.quorate(&["snapshot", "list", "-o", "name"])?;
     fleet.quorate(&["snapshot", "create"])?;
     eventually(FORM, "the newest snapshot to be uploaded", || {
         let (newest, status) = (
@@ -235,7 +236,7 @@ pub fn back_up(fleet: &Fleet) -> Result<String> {
         );
         let newest = newest.lines().next().unwrap_or_default();
         ensure!(
-            status["backups"]["newest"]["id"] == newest,
+            status["backups"]["newest"]["id"] == newest && !earlier.contains(newest),
             "{}",
             status["backups"]
         );

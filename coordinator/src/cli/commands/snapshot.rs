@@ -26,6 +26,7 @@ use std::time::Duration;
 
 /// Slightly longer than the coordinator's own timeout for a database of 8 GiB.
 pub(super) const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(450);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(870);
 
 pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exit> {
@@ -84,12 +85,32 @@ pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exi
             for line in &response.snapshots {
                 session.streams.note(describe(line));
             }
+            // The snapshot exists, even if a report is late.
+            let _ = tokio::time::timeout(REPORT_TIMEOUT, listed(&mut client, &response.snapshots))
+                .await;
             // At least one copy exists. Report a missing second copy with exit code 3.
             match response.problems.is_empty() {
                 true => Ok(Exit::Ok),
                 false => Err(Failure::all(Exit::Pending, response.problems)),
             }
         }
+    }
+}
+
+/// Waits for the members' next reports, before which a following command would take an older snapshot for the newest.
+async fn listed(client: &mut Client, created: &[SnapshotLine]) {
+    let key = |line: &SnapshotLine| {
+        (
+            line.node.clone(),
+            line.snapshot.as_ref().map(|info| info.id.clone()),
+        )
+    };
+    while let Ok(list) = client.list_snapshots(ListSnapshotsRequest::default()).await {
+        let known = Vec::from_iter(list.get_ref().snapshots.iter().map(key));
+        if created.iter().all(|line| known.contains(&key(line))) {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
 
