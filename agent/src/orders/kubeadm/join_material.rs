@@ -11,7 +11,7 @@ use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::until;
 use crate::kubeadm::{baseline, flag_files, ownership, pki};
 use crate::paths::Paths;
-use crate::state::written_files;
+use crate::state::{restored_keys, written_files};
 use quorate_pki::spki_pin_of_cert_pem;
 use quorate_proto::kubeadm::encryption::{FLAG, keys};
 use quorate_proto::v1::{Code, ExportJoinMaterial, FlagFile, JoinMaterial, Problem};
@@ -71,10 +71,12 @@ fn for_backup(context: &Context) -> Result<Vec<FlagFile>, Problem> {
 /// The joining node gets the cluster file's `files` from the coordinator, perhaps in a newer version.
 fn for_joiner(context: &Context, joiner: &str) -> Result<Vec<FlagFile>, Problem> {
     refuse_own_encryption(context, joiner)?;
-    let (mut found, listed) = (
-        flag_files::collect(&context.paths)?,
-        written_files::load(&context.paths)?,
-    );
+    // In a restore, the others are prepared before this node has its manifests.
+    let mut found = match restored_keys::load(&context.paths) {
+        Ok(restored) => restored.flag_files,
+        Err(_) => flag_files::collect(&context.paths)?,
+    };
+    let listed = written_files::load(&context.paths)?;
     found.retain(|file| !listed.contains_key(&file.path));
     Ok(found)
 }
