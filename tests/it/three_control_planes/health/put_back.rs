@@ -92,6 +92,10 @@ fn an_addon_gets_its_level_and_deleted_objects_return(cluster: &Production) -> R
     )?;
     kubectl("-n kube-system annotate configmap/coredns edited=yes")?;
     list(", podSecurity: privileged")?;
+    kubectl("label namespace own pod-security.kubernetes.io/enforce=restricted")?;
+    let advice = "label namespace own pod-security.kubernetes.io/enforce-";
+    says(cluster, APPLY, 1, &["which quorate has not set", advice])?;
+    kubectl(advice)?;
     says(cluster, APPLY, 0, &[])?;
 
     kubectl("-n own scale deployment/on-host --replicas=2")?;

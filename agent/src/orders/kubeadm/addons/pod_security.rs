@@ -3,6 +3,7 @@
 use super::objects;
 use crate::kube::api::{Api, percent_encode};
 use crate::kube::health::workload::Workload;
+use crate::kube::types::Object;
 use quorate_proto::kubeadm::security::{ENFORCE_LABEL, namespace_levels};
 use quorate_proto::v1::{Code, Manifest, Problem};
 use serde_json::{Value, json};
@@ -16,10 +17,30 @@ pub async fn label_namespaces(
     addons: &[Manifest],
     overwrite: bool,
 ) -> Result<(), Problem> {
+    let defined = Vec::from_iter(
+        addons
+            .iter()
+            .filter(|addon| addon.yaml.contains(ENFORCE_LABEL))
+            .flat_map(|addon| objects::read(&addon.yaml)),
+    );
     for (name, level) in namespace_levels(addons, objects::read) {
-        let namespace = json!({"metadata": {"name": name, "labels": {ENFORCE_LABEL: level}}});
-        if api.create(NAMESPACES, &namespace).await?.is_none() && overwrite {
+        let labels_itself = defined.iter().any(|object| {
+            let metadata = &object["metadata"];
+            object["kind"] == "Namespace"
+                && metadata["name"] == name
+                && metadata["labels"][ENFORCE_LABEL].is_string()
+        });
+        let namespace = json!({"metadata": {"name": name, "labels": {ENFORCE_LABEL: level}, "annotations": {ANNOTATION: level}}});
+        if api.create(NAMESPACES, &namespace).await?.is_none() && overwrite && !labels_itself {
             let path = format!("{NAMESPACES}/{}", percent_encode(&name));
+            let Object { metadata, .. } = api.get_or_empty(&path).await?;
+            if let Some(other) = metadata.labels.get(ENFORCE_LABEL)
+                && other != level.to_string()
+                && metadata.annotations.get(ANNOTATION) != Some(other)
+            {
+                return Err(Problem::new(Code::ManifestsRefused, format!("the namespace {name} has the Pod Security level {other}, which quorate has not set"))
+                    .next(format!("give the add-on a namespace of its own, or allow {level} there: kubectl label namespace {name} {ENFORCE_LABEL}-; then apply again")));
+            }
             // Such pods would not come back after the next drain.
             let warnings = api.dry_run_warnings(&path, &namespace).await?;
             if warnings
