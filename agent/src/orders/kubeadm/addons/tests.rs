@@ -1,8 +1,10 @@
 //! Tests applying add-ons against a fake API server and a fake kubectl.
 
+use super::waiter::{DNS_GRACE, excludes_coredns};
 use super::*;
 use crate::host::fault_injection;
 use crate::host::tool::Output;
+use crate::kube::health::dns;
 use crate::kube::health::fixtures::{crashing, put_workload, running, waiting};
 use crate::kube::testing::FakeApi;
 use crate::orders::testing::context_at;
@@ -138,18 +140,8 @@ async fn dns_fails_permanently_after_the_grace_period() {
     ] {
         put_workload(&api, &Workload::coredns(), &[coredns]);
         put_workload(&api, &Workload::kube_proxy(), &[proxy]);
-        let mut wait = AddonWaiter {
-            context: &context,
-            api: Api::new(&api.paths).unwrap(),
-            expected_nodes: 0,
-            addons: Vec::new(),
-            workloads: vec![Workload::kube_proxy(), Workload::coredns()],
-            failures: Failures::default(),
-            rolled_out: None,
-            refused_since: None,
-            pod_responds_since: None,
-            dns_failing_since: Instant::now().checked_sub(failing_for),
-        };
+        let mut wait = AddonWaiter::new(&context, 0, Vec::new()).unwrap();
+        wait.dns_failing_since = Instant::now().checked_sub(failing_for);
         let result = wait.poll(false).await;
         if let Some(cause) = cause {
             let problem = result.unwrap_err();

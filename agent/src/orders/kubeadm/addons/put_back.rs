@@ -1,0 +1,116 @@
+//! Creates the deleted objects of add-ons again.
+
+use super::{helm, objects, objects_in, parse, pinned, pod_security, roll_out};
+use crate::context::Context;
+use crate::kube::api::Api;
+use crate::kube::health::workload::{self, Workload};
+use crate::kube::inventory;
+use crate::kube::types::Object;
+use crate::kubeadm::flannel;
+use quorate_proto::v1::{ApplyManifests, Manifest, Problem};
+use serde_json::{Value, json};
+
+/// Applies the deleted objects of the add-ons that have one of these `names`, and waits for the named workloads, also for kubeadm's.
+pub async fn put_back(
+    context: &Context,
+    action: &ApplyManifests,
+    names: &[String],
+) -> Result<(), Problem> {
+    let mut api = Api::new(&context.paths)?;
+    let mut records = workload::recorded_addons(&mut api)
+        .await?
+        .unwrap_or_default();
+    let mut workloads = vec![Workload::kube_proxy(), Workload::coredns()];
+    workloads.extend(records.iter().flat_map(|record| record.workloads.clone()));
+    let mut lost = Vec::from_iter(
+        names
+            .iter()
+            .filter_map(|name| name.strip_prefix("Namespace "))
+            .map(str::to_owned),
+    );
+    for workload in &workloads {
+        if names.contains(&workload.to_string())
+            && !api
+                .exists(&format!("/api/v1/namespaces/{}", workload.namespace))
+                .await?
+        {
+            lost.push(workload.namespace.clone());
+        }
+    }
+    records.retain(|record| {
+        inventory::objects_of(record)
+            .keys()
+            .any(|name| names.contains(name))
+    });
+    if !records.is_empty() {
+        pod_security::label_namespaces(&mut api, &action.manifests, false).await?;
+    }
+    let pins_flannel = !flannel::runs_without_variable(&mut api).await?;
+    let mut files = Vec::new();
+    for manifest in pinned(&action.manifests, pins_flannel) {
+        let Some(record) = records
+            .iter()
+            .find(|record| record.name == manifest.name || record.name.is_empty())
+        else {
+            continue;
+        };
+        // A release is lost with its namespace.
+        if let Some(chart) = &manifest.chart
+            && helm::revisions(&mut api, &manifest.name, &chart.namespace)
+                .await?
+                .is_empty()
+        {
+            helm::install(context, &mut api, action, &manifest.name, chart).await?;
+            if pins_flannel {
+                flannel::in_release(&mut api, &record.workloads).await?;
+            }
+        }
+        let all = objects_in(context, action, &manifest, pins_flannel).await?;
+        let lost = if manifest.chart.is_some() {
+            &[][..]
+        } else {
+            &lost[..]
+        };
+        let yaml = objects::deleted(&mut api, all, names, lost).await?;
+        files.push(Manifest { yaml, ..manifest });
+    }
+    let (new, old): (Vec<_>, Vec<_>) = workloads
+        .into_iter()
+        .partition(|workload| names.contains(&workload.to_string()));
+    roll_out(context, action, &parse(&files)?, new, false).await?;
+    for workload in &old {
+        renew_tokens(context, &mut api, workload, names).await?;
+    }
+    Ok(())
+}
+
+/// Rolls a workload whose ServiceAccount was put back. Its pods have tokens of the deleted one, which the API server refuses.
+async fn renew_tokens(
+    context: &Context,
+    api: &mut Api,
+    workload: &Workload,
+    names: &[String],
+) -> Result<(), Problem> {
+    let (path, namespace) = (workload.path(), &workload.namespace);
+    let object: Value = api.get_or_empty(&path).await?;
+    let name = object["spec"]["template"]["spec"]["serviceAccountName"]
+        .as_str()
+        .unwrap_or_default();
+    if names.contains(&format!("ServiceAccount {namespace}/{name}")) {
+        let account: Object = api
+            .get_or_empty(&format!(
+                "/api/v1/namespaces/{namespace}/serviceaccounts/{name}"
+            ))
+            .await?;
+        let annotations = json!({"quorate.dev/service-account": account.metadata.uid});
+        api.merge(
+            &path,
+            &json!({"spec": {"template": {"metadata": {"annotations": annotations}}}}),
+        )
+        .await?;
+        context.say(format!(
+            "replacing the pods of {workload}, whose tokens are no longer valid"
+        ));
+    }
+    Ok(())
+}
