@@ -73,8 +73,8 @@ fn for_joiner(context: &Context, joiner: &str) -> Result<Vec<FlagFile>, Problem>
     refuse_own_encryption(context, joiner)?;
     // In a restore, the others are prepared before this node has its manifests.
     let mut found = match restored_keys::load(&context.paths) {
-        Ok(restored) => restored.flag_files,
-        Err(_) => flag_files::collect(&context.paths)?,
+        Ok(restored) if !restored.flag_files.is_empty() => restored.flag_files,
+        Ok(_) | Err(_) => flag_files::collect(&context.paths)?,
     };
     let listed = written_files::load(&context.paths)?;
     found.retain(|file| !listed.contains_key(&file.path));
