@@ -86,7 +86,9 @@ pub fn finding(objects: &[&MissingObject]) -> Option<Finding> {
         ObjectOwner::Dns => {
             "; if another DNS replaces it, set `dns: {disabled: true}` in the ClusterConfiguration"
         }
-        ObjectOwner::Addon => "; or remove it from kubernetes.addons",
+        ObjectOwner::Addon => {
+            ", which runs the Jobs of a deleted namespace again; or remove the add-on from kubernetes.addons"
+        }
         ObjectOwner::Unspecified
         | ObjectOwner::Kubeadm
         | ObjectOwner::Node

@@ -153,7 +153,7 @@ impl Deleted {
             plan::step(
                 &self.via,
                 Cure::RestoreObjects.into(),
-                format!("putting back {}{}", object.name, caveat(&object.name)),
+                format!("putting back {}{}", object.name, caveat(object)),
             )
         };
         (!self.objects.is_empty()).then(|| PlanStage {
@@ -175,12 +175,18 @@ impl Deleted {
     }
 }
 
-fn caveat(name: &str) -> &'static str {
-    match name.split_once(' ') {
+fn caveat(object: &MissingObject) -> &'static str {
+    match object.name.split_once(' ') {
         Some(("PersistentVolumeClaim" | "PersistentVolume", _)) => {
             ", which does not restore its data"
         }
         Some((_, "kubeadm:cluster-admins")) => ", which makes every copy of admin.conf work again",
+        Some(("Namespace", _)) => ", whose Jobs and Helm hooks run again",
+        Some(("Deployment" | "DaemonSet" | "StatefulSet", _))
+            if object.owner() == ObjectOwner::Addon =>
+        {
+            "; if its namespace was deleted too, the Jobs and Helm hooks there run again"
+        }
         _ => "",
     }
 }
