@@ -129,6 +129,7 @@ impl Daemon {
         let (sessions, events) = Sessions::new();
         let sessions = Arc::new(sessions);
         let artifacts = Artifacts::open(state.join("artifacts"), Arc::clone(&store))?;
+        artifacts.attribute_earlier().await?;
         let artifacts = Arc::new(artifacts);
         let session_listener = session_listener?;
         let enroll_listener = listen(config.enroll_listen()?)?;

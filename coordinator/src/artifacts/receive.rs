@@ -19,6 +19,7 @@ use tokio_stream::{Stream, StreamExt};
 const RESERVE: u64 = 256 * 1024 * 1024;
 /// An upload that sends nothing for this long is aborted to free its permit.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+const ADDED: &str = "add-artifact";
 /// The file name limit of common file systems.
 const MAX_NAME: usize = 255;
 /// Limits on the other header fields.
@@ -79,6 +80,29 @@ impl Artifacts {
         Ok(Upload::Stored)
     }
 
+    /// Marks the operators' artifacts that a release before 0.4.0 has stored. Only its audit log says who added them.
+    pub async fn attribute_earlier(&self) -> Result<(), Problem> {
+        let mut additions = self.store.audit(usize::MAX)?;
+        additions.retain(|(_, entry)| entry.what == ADDED);
+        for mut artifact in self.list()? {
+            let own = additions
+                .iter()
+                .filter(|(_, entry)| entry.detail.ends_with(&artifact.digest));
+            let operators: Option<Vec<_>> = own
+                .map(|(_, entry)| entry.who.strip_prefix("operator/"))
+                .collect();
+            if let Some([operator, ..]) = operators.as_deref()
+                && artifact.operator.is_empty()
+            {
+                artifact.operator = (*operator).to_owned();
+                self.store
+                    .commit(Transaction::new().put(Key::artifact(&artifact.digest), &artifact))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Records the artifact as the newest.
     async fn record(&self, who: &str, mut artifact: ArtifactRef) -> Result<(), Problem> {
         let newest = self.list()?.iter().map(|it| it.sequence).max();
@@ -86,7 +110,7 @@ impl Artifacts {
         let detail = format!("{} {}", artifact.name, artifact.digest);
         let record = Transaction::new()
             .put(Key::artifact(&artifact.digest), &artifact)
-            .audit(who, "add-artifact", detail);
+            .audit(who, ADDED, detail);
         self.store.commit(record).await?;
         Ok(())
     }

@@ -165,7 +165,10 @@ impl Coordinators {
                 member.ip
             ));
             if let Some(placement) = self.engine.node_placements().get(node) {
-                changes.push(format!("Whoever is root on {node} can read that key, and so can whoever controls its cluster {}.", placement.cluster));
+                changes.push(format!(
+                    "Root on {node} can read that key, and so can the operators of its cluster {}.",
+                    placement.cluster
+                ));
             }
             record.members.push(member);
         }

@@ -100,11 +100,14 @@ pub fn check_enrollment(
     machine_id: &str,
 ) -> Result<(), Problem> {
     let joins = token.placement.is_some() || shared.cluster_of(name).is_some();
-    KeyHolders::load(&shared.store)?.check_token(
-        &token.created_by,
-        name,
-        joins.then_some(machine_id),
-    )?;
+    let holders = KeyHolders::load(&shared.store)?;
+    holders.check_token(&token.created_by, name, joins.then_some(machine_id))?;
+    if let Some(cluster) = shared
+        .cluster_of(name)
+        .filter(|_| token.placement.is_none())
+    {
+        holders.check_awaited(&shared.cluster_entry(&cluster)?.value, name, machine_id)?;
+    }
     token
         .placement
         .iter()

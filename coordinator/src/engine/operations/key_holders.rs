@@ -2,6 +2,7 @@
 //! machine into one, or give its name to another machine.
 
 use crate::auth::NodeRecord;
+use crate::engine::state::{ClusterRecord, OperationRecord};
 use crate::epoch::machine;
 use crate::store::{Key, Store};
 use quorate_proto::v1::{ArtifactRef, Code, Problem};
@@ -70,6 +71,33 @@ impl<'a> KeyHolders<'a> {
             true => Err(denied_addition(name)),
             false => Ok(()),
         }
+    }
+
+    /// Checks a machine that enrolls under a name that `cluster` waits for. The admin who enrolls it may not know of that.
+    pub fn check_awaited(
+        &self,
+        cluster: &ClusterRecord,
+        name: &str,
+        machine_id: &str,
+    ) -> Result<(), Problem> {
+        if !self.machine_ids.contains(machine_id) || self.contains(name)? {
+            return Ok(());
+        }
+        if let Some(id) = &cluster.operation
+            && let Some(waiting) = self.store.read::<OperationRecord>(&Key::operation(id))?
+            && is_admin(&waiting.ordered_by)
+        {
+            return Ok(());
+        }
+        let what = format!(
+            "{name} is a coordinator's machine, and would join the cluster {} without an admin's request",
+            cluster.name
+        );
+        Err(Problem {
+            what,
+            ..denied_addition(name)
+        }
+        .next("enroll it under a name that no cluster lists; an admin can then add it to one"))
     }
 
     /// Checks a token of `creator` that is made or used for this name. `joiner` is the ID of the machine that it would put into a cluster.

@@ -1,6 +1,7 @@
 //! Tests who may back up and restore a cluster, and that a restore replaces a lost cluster and no other.
 
 use super::*;
+use crate::store::{Key, Transaction};
 use quorate_proto::v1::{ApplyRequest, PlanRequest, Restore};
 
 const SNAPSHOT: &str = "01JZZZZZZZZZZZZZZZZZZZZZZZ";
@@ -129,8 +130,7 @@ async fn only_an_admin_disposes_of_a_coordinators_machine() {
     let (_world, _, engine) =
         bootstrap(World::new(&["n1", "n2", "n3", "n4"]), file_of(THREE)).await;
     let listed = serde_json::json!({"members": [{"node": "n4", "node_id": "4"}], "departed": [], "prefix": ""});
-    let change =
-        crate::store::Transaction::new().put(crate::store::Key::meta("coordinators"), &listed);
+    let change = Transaction::new().put(Key::meta("coordinators"), &listed);
     engine.shared.commit(change).await.expect("stored");
 
     let token = |node: &str| quorate_proto::v1::CreateTokenRequest {
@@ -154,4 +154,29 @@ async fn only_an_admin_disposes_of_a_coordinators_machine() {
     submit(&engine, ANN, larger())
         .await
         .expect("it is a node now");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_admins_replacement_gets_a_coordinators_machine_that_enrolls_later() {
+    for (caller, is_allowed) in [("operator/ann", false), (WHO, true)] {
+        let (_world, _, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file_of(THREE)).await;
+        let mut replacement = removal("n3");
+        replacement.address = "10.0.0.4".into();
+        (replacement.replace, replacement.successor) = (true, "n4".into());
+        engine
+            .remove_node(caller, replacement)
+            .await
+            .expect("admitted");
+        let listed = serde_json::json!({"members": [], "departed": [{"node": "old", "node_id": "9"}], "prefix": ""});
+        let old = serde_json::json!({"id": "9", "name": "old", "machine_id": "with the key", "enrolled_unix": 0, "serial": "", "certificate_expires_unix": 0});
+        let change = Transaction::new()
+            .put(Key::meta("coordinators"), &listed)
+            .put(Key::node("9"), &old);
+        engine.shared.commit(change).await.expect("stored");
+        let token = serde_json::json!({"id": "", "secret_sha256": "", "node": "", "created_by": WHO, "created_unix": 0, "expires_unix": 0});
+        let token = serde_json::from_value(token).expect("a token");
+        let enroll = |machine: &str| engine.check_enrollment(&token, "n4", machine);
+        assert_eq!(enroll("another machine"), Ok(()));
+        assert_eq!(enroll("with the key").is_ok(), is_allowed, "{caller}");
+    }
 }
