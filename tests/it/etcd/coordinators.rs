@@ -82,6 +82,13 @@ fn standbys_take_over_and_one_survivor_recovers() -> Result<()> {
 #[ignore = "runs in tests/run full"]
 fn coordinators_are_replaced_and_removed_down_to_one() -> Result<()> {
     let mut fleet = formed()?;
+    sh(
+        &fleet.coordinator,
+        "sed -i '/^advertise_also:/d; $a advertise_also: [first.test:7443]' /etc/quorate/coordinator.yaml; systemctl restart quorate-coordinator",
+    )?;
+    MEMBERS
+        .iter()
+        .try_for_each(|name| fleet.wait_connected(name))?;
     fleet.add(&["n4"])?;
     add_package(&fleet)?;
     add(&fleet, "n2 n3")?;
@@ -122,6 +129,11 @@ fn coordinators_are_replaced_and_removed_down_to_one() -> Result<()> {
     fleet.coordinator = fleet.node("n2")?.clone();
     fleet.coordinator.reboot()?;
     ensure_single(&fleet)?;
+    let names = sh(
+        &fleet.coordinator,
+        "(openssl s_client -connect localhost:7443 </dev/null || true) | openssl x509 -noout -ext subjectAltName",
+    )?;
+    ensure!(names.contains("DNS:first.test"), "{names}");
     add(&fleet, "n1 n3")
 }
 

@@ -1,5 +1,6 @@
 //! A cluster that an earlier release has formed goes on with this one. `QUORATE_RELEASED` names the folder of that release's packages.
 
+use crate::support::backups::{Offsite, SECRET_KEY, back_up};
 use crate::support::coordinators;
 use crate::support::expect::{all_ready, ensure_voters, says_nothing_to_do};
 use crate::support::fleets::{CLUSTER, FORM, SOON, released_packages};
@@ -59,4 +60,38 @@ fn a_cluster_of_an_earlier_release_goes_on() -> Result<()> {
     let joined = w1.run(["test", "-e", "/etc/kubernetes/kubelet.conf"])?;
     ensure!(!joined.success(), "w1 was not reset");
     workload::answer(n1).map(drop)
+}
+
+#[test]
+#[ignore = "runs in tests/run full, if QUORATE_RELEASED is set"]
+fn a_site_returns_from_the_backup_of_an_earlier_release() -> Result<()> {
+    let mut fleet = Fleet::of_release(Lab::open_beside()?, &["n1"], released_packages()?)?;
+    kubernetes::add_artifacts(&fleet)?;
+    let offsite = Offsite::start(&fleet)?;
+    offsite.create_bucket()?;
+    let file = kubernetes::file_at(&fleet, CLUSTER, None, &["n1"], &[], &[])?;
+    fleet.apply(
+        &format!(
+            "{file}security: {{}}\n{}",
+            offsite.section(&fleet, SECRET_KEY)?
+        ),
+        FORM,
+    )?;
+    let kubectl = |fleet: &Fleet, words: &str| {
+        kubernetes::kubectl(fleet.node("n1")?, &Vec::from_iter(words.split(' ')))
+    };
+    kubectl(
+        &fleet,
+        "create secret generic precious --from-literal=word=survivor",
+    )?;
+    back_up(&fleet)?;
+
+    fleet.packages = packages()?.clone();
+    offsite.rebuild(&mut fleet, "")?;
+    let word = kubectl(
+        &fleet,
+        "get secret precious -o template={{.data.word|base64decode}}",
+    )?;
+    ensure!(word == "survivor", "{word}");
+    Ok(())
 }
