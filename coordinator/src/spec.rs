@@ -39,5 +39,8 @@ mod syntax;
 pub use resolve::{Spec, SpecNode, access, kubelet_names};
 pub use syntax::{is_label_value, split_url};
 
+/// Starts the path of a file that an installer has brought. The coordinator keeps such files, so the command line does not read them.
+pub const INSTALLER: &str = "installer:/";
+
 /// The path of an invalid field, and the error message.
 type FieldError = (&'static str, String);

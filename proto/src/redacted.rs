@@ -2,9 +2,9 @@
 
 use crate::v1::snapshot_part::Part;
 use crate::v1::{
-    AptSource, Chart, CreateTokenResponse, Delivery, EnrollRequest, ExportClusterResponse,
-    ExternalEtcd, FileChunk, FlagFile, JoinMaterial, OpenConsoleResponse, OrderDone, Proxy,
-    Registry, SnapshotPart, Withheld,
+    AptSource, Chart, ConfigureApplicationRequest, CreateTokenResponse, Delivery, EnrollRequest,
+    ExportClusterResponse, ExternalEtcd, FileChunk, FlagFile, JoinMaterial, OpenConsoleResponse,
+    OrderDone, Proxy, Registry, SnapshotPart, Withheld,
 };
 use std::fmt;
 
@@ -21,6 +21,7 @@ macro_rules! redacted {
 redacted!(
     AptSource,
     Chart,
+    ConfigureApplicationRequest,
     ExportClusterResponse,
     ExternalEtcd,
     FlagFile,
