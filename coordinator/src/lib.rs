@@ -7,7 +7,7 @@
 //! - [`store`] holds durable state, [`backup`] saves and restores it, and [`epoch`] fences a superseded coordinator.
 //! - [`coordinators`] adds and removes standby coordinators, which share their store through [`etcd`].
 //! - `uploads` sends encrypted backups away from the site.
-//! - [`artifacts`] stores the packages and images that nodes download.
+//! - [`artifacts`] stores the packages and images that nodes download, and [`installer`] is a vendor's signed file of them.
 //! - [`instruments`] records metrics, and [`metrics`] serves them.
 
 pub mod artifacts;
@@ -27,6 +27,7 @@ pub mod files;
 #[path = "../../proto/src/fuzz.rs"]
 mod fuzz;
 pub mod init;
+pub mod installer;
 pub mod instruments;
 pub mod metrics;
 pub mod pagination;

@@ -1,0 +1,78 @@
+//! The vendor's Ed25519 key.
+
+use data_encoding::BASE64;
+use quorate_proto::v1::{Code, Problem};
+use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
+use rustls_pki_types::PrivatePkcs8KeyDer;
+use rustls_pki_types::pem::PemObject;
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+/// What precedes the seed in a PKCS #8 document, as in RFC 8410.
+const PKCS8: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+const KEY_BYTES: usize = 32;
+/// A seal is the public key and then the signature.
+pub(super) const SEAL_BYTES: usize = KEY_BYTES + 64;
+
+pub struct SigningKey(Ed25519KeyPair);
+
+/// The public key, as `ed25519:HEX`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VendorKey(pub String);
+
+impl SigningKey {
+    pub fn pem(seed: &[u8; KEY_BYTES]) -> Zeroizing<String> {
+        let text = Zeroizing::new(BASE64.encode(&Zeroizing::new([PKCS8, seed].concat())));
+        Zeroizing::new(format!(
+            "-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----\n",
+            *text
+        ))
+    }
+
+    pub fn from_pem(pem: &str) -> Result<Self, Problem> {
+        let der =
+            PrivatePkcs8KeyDer::from_pem_slice(pem.trim_start_matches('\u{feff}').as_bytes()).ok();
+        let pair = der.and_then(|der| {
+            Ed25519KeyPair::from_pkcs8_maybe_unchecked(der.secret_pkcs8_der()).ok()
+        });
+        pair.map(SigningKey).ok_or_else(|| {
+            Problem::new(
+                Code::FileInvalid,
+                "this is not an unencrypted Ed25519 private key in PEM form",
+            )
+            .next("pass the file from: quorate installer key -o FILE")
+        })
+    }
+
+    pub fn vendor(&self) -> VendorKey {
+        VendorKey::of(self.0.public_key().as_ref())
+    }
+
+    /// `purpose` keeps one kind of document from passing for another.
+    pub(super) fn seal(&self, purpose: &[u8], content: &[u8]) -> Vec<u8> {
+        let signature = self.0.sign(&[purpose, content].concat());
+        [content, self.0.public_key().as_ref(), signature.as_ref()].concat()
+    }
+}
+
+/// Returns who has sealed the content, and the content. Anyone can make a key, so the caller must compare it.
+pub(super) fn unseal<'a>(purpose: &[u8], sealed: &'a [u8]) -> Option<(VendorKey, &'a [u8])> {
+    let (content, seal) = sealed.split_last_chunk::<SEAL_BYTES>()?;
+    let (key, signature) = seal.split_at(KEY_BYTES);
+    UnparsedPublicKey::new(&ED25519, key)
+        .verify(&[purpose, content].concat(), signature)
+        .ok()?;
+    Some((VendorKey::of(key), content))
+}
+
+impl VendorKey {
+    fn of(key: &[u8]) -> Self {
+        VendorKey(format!("ed25519:{}", hex::encode(key)))
+    }
+}
+
+impl std::fmt::Display for VendorKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
