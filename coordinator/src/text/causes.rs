@@ -15,7 +15,7 @@ pub struct Cause {
     /// The name of the finding, if it has a cure.
     pub curable: Option<String>,
     pub check: String,
-    /// Each as `NODE: what`.
+    /// Each as `NODES: what`.
     pub consequences: Vec<String>,
 }
 
@@ -72,7 +72,14 @@ pub fn ranked(lines: &[CheckLine]) -> (Vec<Cause>, bool) {
             .filter_map(|node| effects.remove(format!("{node}/{}", finding.name).as_str()));
         let own = own
             .flatten()
-            .filter_map(|line| Some(format!("{}: {}", line.node, line.problem()?.what)));
+            .filter_map(|line| Some((&line.problem()?.what, line.node.as_str())));
+        let own = super::group_by(own, |&(what, _)| what)
+            .into_iter()
+            .map(|(what, all)| {
+                let mut nodes = Vec::from_iter(all.into_iter().map(|(_, node)| node));
+                nodes.dedup();
+                format!("{}: {what}", few(&nodes))
+            });
         Cause {
             check: finding.name.clone(),
             consequences: own.take(MAX_CAUSES).collect(),
@@ -111,12 +118,13 @@ mod tests {
         let (causes, _) = ranked(&[
             line("n1", "Kubelet", ""),
             line("n2", "Kubelet", ""),
+            line("n1", "ApiServer", "n1/Kubelet"),
             line("n2", "ApiServer", "n2/Kubelet"),
         ]);
         assert_eq!(
             (causes.len(), causes[0].problem.r#where.as_str()),
             (1, "n1, n2")
         );
-        assert_eq!(causes[0].consequences, ["n2: ApiServer"]);
+        assert_eq!(causes[0].consequences, ["n1, n2: ApiServer"]);
     }
 }
