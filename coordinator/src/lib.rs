@@ -23,6 +23,7 @@ pub mod engine;
 pub mod epoch;
 pub mod etcd;
 pub mod files;
+pub mod form;
 #[cfg(test)]
 #[path = "../../proto/src/fuzz.rs"]
 mod fuzz;

@@ -1,0 +1,246 @@
+//! The settings of a chart: turns its `values.schema.json` and its default values into fields, and checks answers (pure).
+//!
+//! Nothing is fetched. A `$ref` that leads out of the file accepts any value.
+
+mod field;
+mod schema;
+#[cfg(test)]
+mod tests;
+mod validate;
+
+pub use field::{Field, Kind};
+use schema::{Schema, Shape};
+use serde_json::{Map, Value};
+pub use validate::Problem;
+
+/// References can multiply a short schema without end. Large public charts have about a thousand fields.
+const MAX_FIELDS: usize = 5000;
+/// Anything deeper is edited as YAML.
+const MAX_DEPTH: usize = 12;
+
+pub struct Form {
+    schema: Schema,
+    defaults: Value,
+}
+
+/// A value on the way from the root to a field.
+struct Level<'a> {
+    key: &'a str,
+    shape: Shape<'a>,
+    default: Option<&'a Value>,
+    /// It has a default, or the schema requires it.
+    expected: bool,
+}
+
+impl Form {
+    /// `schema` is empty for a chart that has none. Its fields then follow from the defaults.
+    pub fn new(schema: &str, defaults: &Value) -> Result<Self, String> {
+        Ok(Form {
+            schema: Schema::parse(schema)?,
+            defaults: Value::Object(defaults.as_object().cloned().unwrap_or_default()),
+        })
+    }
+
+    /// The fields at and beneath the dotted paths in `shown`, or all if there are none, in the vendor's order.
+    pub fn fields(&self, shown: &[String]) -> Result<Vec<Field>, String> {
+        let mut fields = Vec::new();
+        let mut trail = vec![Level {
+            key: "",
+            shape: self.schema.shape(),
+            default: Some(&self.defaults),
+            expected: true,
+        }];
+        if shown.is_empty() {
+            self.collect(&mut trail, "", &mut fields)?;
+        }
+        for path in shown {
+            let before = fields.len();
+            self.collect(&mut trail, path, &mut fields)?;
+            if fields.len() == before {
+                return Err(format!("the chart has no setting {path}"));
+            }
+        }
+        let mut seen = std::collections::BTreeSet::new();
+        fields.retain(|field| seen.insert(field.name()));
+        Ok(fields)
+    }
+
+    /// `wanted` is what is left of the path that was asked for.
+    fn collect<'a>(
+        &'a self,
+        trail: &mut Vec<Level<'a>>,
+        wanted: &str,
+        fields: &mut Vec<Field>,
+    ) -> Result<(), String> {
+        let Some((level, above)) = trail.split_last() else {
+            return Ok(());
+        };
+        let mut keys = level.shape.keys();
+        if !wanted.is_empty() || keys.is_empty() && (above.is_empty() || level.shape.is_absent()) {
+            let known = level.default.and_then(Value::as_object).into_iter();
+            keys.extend(known.flat_map(Map::keys).map(String::as_str));
+        }
+        let endless =
+            above.len() >= MAX_DEPTH || above.iter().any(|outer| level.shape.repeats(&outer.shape));
+        let other_type = level
+            .default
+            .is_some_and(|value| !value.is_object() && !value.is_null());
+        if wanted.is_empty() && !above.is_empty() && (keys.is_empty() || endless || other_type) {
+            if fields.len() >= MAX_FIELDS {
+                return Err(format!(
+                    "the chart has more than {MAX_FIELDS} settings; list those that the form shows"
+                ));
+            }
+            fields.push(self.field(above, level));
+            return Ok(());
+        }
+        let children = keys.into_iter().filter_map(|key| {
+            let rest = match wanted.is_empty() || wanted == key {
+                true => "",
+                false => wanted.strip_prefix(key)?.strip_prefix('.')?,
+            };
+            let default = level.default.and_then(|value| value.get(key));
+            let child = Level {
+                key,
+                shape: level.shape.property(key),
+                default,
+                expected: default.is_some() || level.expected && level.shape.requires(key),
+            };
+            Some((child, rest))
+        });
+        let children = Vec::from_iter(children);
+        for (child, rest) in children {
+            trail.push(child);
+            self.collect(trail, rest, fields)?;
+            trail.pop();
+        }
+        Ok(())
+    }
+
+    fn field(&self, above: &[Level<'_>], level: &Level<'_>) -> Field {
+        let (shape, parents) = (&level.shape, above.iter().skip(1));
+        let title = |level: &Level<'_>| {
+            level
+                .shape
+                .text("title")
+                .filter(|title| *title != level.key)
+                .map_or_else(|| field::words(level.key), str::to_owned)
+        };
+        let offered = level.default.is_none() && above.iter().all(|outer| outer.expected);
+        let suggested = shape.first("default").filter(|_| offered);
+        let kind = Kind::of(shape, level.default.or(suggested));
+        let secret = shape.is_secret(
+            level.key,
+            matches!(kind, Kind::Text | Kind::Paragraph | Kind::TextOrNumber),
+        );
+        let refused = |value: &Value| {
+            shape
+                .certain()
+                .any(|part| !validate::problems(&self.schema, part, value).is_empty())
+        };
+        let mut default = level.default.cloned().unwrap_or_default();
+        let hidden = withhold(shape, level.key, &mut default, "", &mut Vec::new());
+        Field {
+            path: parents
+                .clone()
+                .chain([level])
+                .map(|level| level.key.to_owned())
+                .collect(),
+            group: Vec::from_iter(parents.clone().map(title)).join(" / "),
+            title: title(level),
+            description: shape.text("description").unwrap_or_default().to_owned(),
+            required: level.default.map_or(level.expected, refused),
+            secret: secret
+                || hidden
+                || parents
+                    .clone()
+                    .any(|outer| outer.shape.is_secret(outer.key, false)),
+            default,
+            suggested: suggested.cloned().unwrap_or_default(),
+            kind,
+        }
+    }
+
+    /// Checks what the chart would get: `values` on top of the defaults. No problem quotes a value.
+    pub fn validate(&self, values: &Value) -> Vec<Problem> {
+        let mut all = self.defaults.clone();
+        if !values.is_null() {
+            merge(&mut all, values);
+        }
+        validate::problems(&self.schema, &self.schema.root, &all)
+    }
+
+    /// Removes the secrets from `values`, and returns their dotted paths. A list that holds one is removed whole.
+    pub fn withhold(&self, values: &mut Value) -> Vec<String> {
+        let mut paths = Vec::new();
+        if withhold(&self.schema.shape(), "", values, "", &mut paths) {
+            *values = Value::Object(Map::new());
+        }
+        paths
+    }
+}
+
+/// Returns whether the caller must remove all of `value`.
+fn withhold(
+    shape: &Shape<'_>,
+    key: &str,
+    value: &mut Value,
+    path: &str,
+    paths: &mut Vec<String>,
+) -> bool {
+    if shape.is_secret(key, value.is_string() || value.is_number()) {
+        return true;
+    }
+    if let Value::Object(entries) = value {
+        // An environment variable has its name beside its value.
+        let name = entries
+            .get("name")
+            .and_then(Value::as_str)
+            .unwrap_or_default()
+            .to_owned();
+        entries.retain(|key, value| {
+            let (path, name) = (
+                validate::beneath(path, key),
+                if key == "value" { &name } else { key },
+            );
+            let secret = withhold(&shape.property(key), name, value, &path, paths);
+            paths.extend(secret.then_some(path));
+            !secret
+        });
+    }
+    let mut inner = Vec::new();
+    let mut items = value.as_array_mut().into_iter().flatten();
+    items.any(|item| withhold(&shape.items(), key, item, path, &mut inner)) || !inner.is_empty()
+}
+
+/// Merges mappings key by key, and replaces anything else. A null removes its key, and with it a mapping that it leaves empty.
+pub fn merge(under: &mut Value, over: &Value) {
+    let Some(changes) = over.as_object() else {
+        *under = over.clone();
+        return;
+    };
+    let mut entries = under
+        .as_object_mut()
+        .map(std::mem::take)
+        .unwrap_or_default();
+    for (key, change) in changes {
+        let mut value = entries.remove(key).unwrap_or_default();
+        merge(&mut value, change);
+        let emptied = value.as_object().is_some_and(Map::is_empty) && value != *change;
+        if !value.is_null() && !emptied {
+            entries.insert(key.clone(), value);
+        }
+    }
+    *under = Value::Object(entries);
+}
+
+/// The references that Helm would try to fetch.
+pub fn remote_refs(schema: &str) -> Vec<String> {
+    let root = Schema::parse(schema)
+        .map(|schema| schema.root)
+        .unwrap_or_default();
+    let all = schema::descendants(&root).filter_map(|value| value["$ref"].as_str());
+    all.filter(|target| !target.starts_with('#'))
+        .map(str::to_owned)
+        .collect()
+}

@@ -1,0 +1,106 @@
+use super::*;
+use serde_json::json;
+
+const SCHEMA: &str = r##"{"$ref": "#/$defs/all%20values", "$defs": {
+  "tree": {"properties": {"child": {"$ref": "#/$defs/tree"}}, "allOf": [{"$ref": "#/$defs/tree"}]},
+  "pin": {"type": "string", "minLength": 4, "writeOnly": true},
+  "all values": {"required": ["db"], "additionalProperties": false, "properties": {
+    "siteName": {"type": ["string", "null"]},
+    "replicas": {"type": "integer", "minimum": 1},
+    "port": {"anyOf": [{"type": "integer"}, {"type": "string", "pattern": "^[a-z]+$"}]},
+    "size": {"enum": [1, "large"]},
+    "hosts": {"type": "array", "items": {"type": "string", "format": "hostname"}},
+    "db": {"title": "Database", "required": ["pin"], "properties": {"pin": {"$ref": "#/$defs/pin"}, "external": {"type": "boolean"}},
+      "if": {"properties": {"external": {"const": true}}}, "then": {"required": ["host"]}},
+    "pod": {"oneOf": [{"$ref": "https://example.invalid/pod.json"}, {"type": "object"}]},
+    "tree": {"$ref": "#/$defs/tree"}}}}}"##;
+
+fn form() -> Form {
+    Form::new(SCHEMA, &json!({"replicas": 2, "db": {"external": false}})).unwrap()
+}
+
+#[test]
+fn fields_keep_the_vendors_order_and_end_at_a_cycle() {
+    let names = |form: Form, shown: &[String]| {
+        Vec::from_iter(form.fields(shown).unwrap().iter().map(Field::name)).join(" ")
+    };
+    assert_eq!(
+        names(form(), &[]),
+        "siteName replicas port size hosts db.pin db.external pod tree.child"
+    );
+    assert_eq!(
+        names(form(), &["db.external".into(), "db".into()]),
+        "db.external db.pin"
+    );
+    assert_eq!(
+        names(Form::new("", &json!({"a": {"b.c": 1}})).unwrap(), &[]),
+        "a.b.c"
+    );
+    assert!(form().fields(&["db.pi".into()]).is_err());
+    let fields = form().fields(&[]).unwrap();
+    assert_eq!(
+        (&*fields[0].title, &*fields[5].group),
+        ("Site name", "Database")
+    );
+    assert!(fields[5].required && fields[5].secret && !fields[1].required);
+    assert_eq!(remote_refs(SCHEMA), ["https://example.invalid/pod.json"]);
+}
+
+#[test]
+fn typed_text_gets_its_fields_type() {
+    let mut values = json!({"replicas": 3, "pod": {"old": 1}});
+    let mut patch = json!({});
+    let typed = [
+        "007",
+        "2",
+        "80",
+        "1",
+        "a\r\nb\r\n",
+        "true",
+        "false",
+        "new: [1]",
+        "",
+    ];
+    for (field, typed) in form().fields(&[]).unwrap().iter().zip(typed) {
+        field
+            .answer(field.within(&values), typed, &mut patch)
+            .unwrap();
+    }
+    merge(&mut values, &patch);
+    assert_eq!(
+        values,
+        json!({"siteName": "007", "port": 80, "size": 1, "hosts": ["a", "b"], "db": {"pin": "true"}, "pod": {"new": [1]}})
+    );
+    assert_eq!(form().validate(&values), []);
+}
+
+#[test]
+fn problems_name_the_setting_and_never_its_value() {
+    let values = json!({"replicas": 0, "port": "A", "size": 2, "hosts": ["a b"], "db": {"pin": "123", "external": true}, "typo": 1, "tree": {"child": {}}});
+    let expected = [
+        "db.host is required",
+        "db.pin must have at least 4 characters",
+        "hosts.0 must be a host name",
+        "port must be a whole number, or must match the pattern ^[a-z]+$",
+        "replicas must be at least 1",
+        "size must be 1 or \"large\"",
+        "typo is not a setting of this chart",
+    ];
+    assert_eq!(
+        Vec::from_iter(form().validate(&values).iter().map(Problem::to_string)),
+        expected
+    );
+}
+
+#[test]
+fn secrets_are_withheld_by_their_mark_or_their_name() {
+    let mut values = json!({"db": {"pin": "x"}, "pod": {"api_key": "x", "mountToken": true, "existingSecret": "a", "env": [{"name": "PASSWORD", "value": "x"}]}});
+    assert_eq!(
+        form().withhold(&mut values),
+        ["db.pin", "pod.api_key", "pod.env"]
+    );
+    assert_eq!(
+        values,
+        json!({"db": {}, "pod": {"mountToken": true, "existingSecret": "a"}})
+    );
+}
