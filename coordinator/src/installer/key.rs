@@ -5,7 +5,6 @@ use quorate_proto::v1::{Code, Problem};
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use rustls_pki_types::PrivatePkcs8KeyDer;
 use rustls_pki_types::pem::PemObject;
-use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 /// What precedes the seed in a PKCS #8 document, as in RFC 8410.
@@ -15,10 +14,6 @@ const KEY_BYTES: usize = 32;
 pub(super) const SEAL_BYTES: usize = KEY_BYTES + 64;
 
 pub struct SigningKey(Ed25519KeyPair);
-
-/// The public key, as `ed25519:HEX`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VendorKey(pub String);
 
 impl SigningKey {
     pub fn pem(seed: &[u8; KEY_BYTES]) -> Zeroizing<String> {
@@ -44,8 +39,8 @@ impl SigningKey {
         })
     }
 
-    pub fn vendor(&self) -> VendorKey {
-        VendorKey::of(self.0.public_key().as_ref())
+    pub fn public(&self) -> String {
+        public_text(self.0.public_key().as_ref())
     }
 
     /// `purpose` keeps one kind of document from passing for another.
@@ -56,23 +51,15 @@ impl SigningKey {
 }
 
 /// Returns who has sealed the content, and the content. Anyone can make a key, so the caller must compare it.
-pub(super) fn unseal<'a>(purpose: &[u8], sealed: &'a [u8]) -> Option<(VendorKey, &'a [u8])> {
+pub(super) fn unseal<'a>(purpose: &[u8], sealed: &'a [u8]) -> Option<(String, &'a [u8])> {
     let (content, seal) = sealed.split_last_chunk::<SEAL_BYTES>()?;
     let (key, signature) = seal.split_at(KEY_BYTES);
     UnparsedPublicKey::new(&ED25519, key)
         .verify(&[purpose, content].concat(), signature)
         .ok()?;
-    Some((VendorKey::of(key), content))
+    Some((public_text(key), content))
 }
 
-impl VendorKey {
-    fn of(key: &[u8]) -> Self {
-        VendorKey(format!("ed25519:{}", hex::encode(key)))
-    }
-}
-
-impl std::fmt::Display for VendorKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
+fn public_text(key: &[u8]) -> String {
+    format!("ed25519:{}", hex::encode(key))
 }

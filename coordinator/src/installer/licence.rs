@@ -1,11 +1,10 @@
 //! A customer's licence. It is sealed JSON in base64, so that it survives mail, editors and a form's text field.
 
-use super::key::{SigningKey, VendorKey, unseal};
+use super::key::{SigningKey, unseal};
 use data_encoding::{BASE64, BASE64_MIME};
-use jiff::civil::Date;
 use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 const PURPOSE: &[u8] = b"quorate licence\0";
 const BEGIN: &str = "-----BEGIN LICENCE-----";
@@ -16,52 +15,48 @@ const END: &str = "-----END LICENCE-----";
 pub struct Licence {
     pub application: String,
     pub customer: String,
-    /// The last day on which it is valid, in UTC.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub expires: Option<Date>,
+    /// Zero if it never expires.
+    pub expires_unix: i64,
     pub fields: Map<String, Value>,
 }
 
 impl Licence {
-    pub fn sign(&self, key: &SigningKey) -> Result<String, Problem> {
-        let json = serde_json::to_vec(self).map_err(|error| invalid(&error.to_string()))?;
-        let lines = BASE64_MIME
-            .encode(&key.seal(PURPOSE, &json))
-            .replace('\r', "");
-        Ok(format!("{BEGIN}\n{lines}{END}\n"))
+    pub fn sign(&self, key: &SigningKey) -> String {
+        let sealed = key.seal(PURPOSE, json!(self).to_string().as_bytes());
+        format!(
+            "{BEGIN}\n{}{END}\n",
+            BASE64_MIME.encode(&sealed).replace('\r', "")
+        )
     }
 
-    /// An expired licence opens too.
-    pub fn open(text: &str, vendor: &VendorKey, application: &str) -> Result<Licence, Problem> {
-        let (_, rest) = text
-            .split_once(BEGIN)
-            .ok_or_else(|| invalid(&format!("it lacks the line {BEGIN}")))?;
-        let (lines, _) = rest
-            .split_once(END)
-            .ok_or_else(|| invalid("it is incomplete"))?;
-        let sealed = BASE64
-            .decode(String::from_iter(lines.split_whitespace()).as_bytes())
-            .unwrap_or_default();
-        let (signer, json) =
-            unseal(PURPOSE, &sealed).ok_or_else(|| invalid("it has been altered"))?;
-        if signer != *vendor {
-            return Err(invalid("another vendor has signed it"));
-        }
-        let licence: Licence =
-            serde_json::from_slice(json).map_err(|_| invalid("its content cannot be read"))?;
-        if licence.application != application {
-            return Err(invalid(&format!(
-                "it is for {}, not for {application}",
-                licence.application
-            )));
-        }
-        Ok(licence)
+    /// What a chart gets.
+    pub fn values(&self) -> Value {
+        let expires = (self.expires_unix != 0)
+            .then(|| crate::clock::rfc3339(self.expires_unix.saturating_mul(1000)));
+        json!({"customer": self.customer, "expires": expires.unwrap_or_default(), "fields": self.fields})
     }
+}
 
-    pub fn has_expired(&self, unix_ms: i64) -> bool {
-        let now = jiff::Timestamp::from_millisecond(unix_ms).unwrap_or_default();
-        self.expires
-            .is_some_and(|last| last < jiff::tz::Offset::UTC.to_datetime(now).date())
+/// An expired licence passes too.
+pub fn verify(text: &str, vendor_key: &str, application: &str) -> Result<Licence, Problem> {
+    let (_, rest) = text
+        .split_once(BEGIN)
+        .ok_or_else(|| invalid(&format!("it lacks the line {BEGIN}")))?;
+    let (lines, _) = rest
+        .split_once(END)
+        .ok_or_else(|| invalid("it is incomplete"))?;
+    let sealed = BASE64
+        .decode(String::from_iter(lines.split_whitespace()).as_bytes())
+        .unwrap_or_default();
+    let (signer, json) = unseal(PURPOSE, &sealed).ok_or_else(|| invalid("it has been altered"))?;
+    if signer != vendor_key {
+        return Err(invalid("another vendor has signed it"));
+    }
+    let licence: Licence =
+        serde_json::from_slice(json).map_err(|_| invalid("its content cannot be read"))?;
+    match licence.application == application {
+        true => Ok(licence),
+        false => Err(invalid(&format!("it is for {}", licence.application))),
     }
 }
 
@@ -73,34 +68,20 @@ fn invalid(cause: &str) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::installer::testing::key;
+    use super::verify;
+    use crate::installer::testing::{key, licence};
 
     #[test]
-    fn a_licence_opens_only_unaltered_for_its_vendor_and_application() {
-        let licence = Licence {
-            application: "notes".into(),
-            expires: "1970-01-01".parse().ok(),
-            ..Licence::default()
-        };
-        let text = licence.sign(&key(1)).unwrap();
-        let open = |text: &str, seed, name| {
-            Licence::open(text, &key(seed).vendor(), name).map_err(|problem| problem.cause)
-        };
+    fn a_licence_holds_only_unaltered_for_its_vendor_and_application() {
+        let (text, vendor) = (licence(1, "notes", 60), key(1).public());
         let mailed = format!("\u{feff}Hello,\n{}Regards", text.replace('\n', " \r\n  "));
-        assert_eq!(open(&mailed, 1, "notes").unwrap(), licence);
-        assert_eq!(
-            open(&text, 2, "notes").unwrap_err(),
-            "another vendor has signed it"
-        );
-        assert_eq!(
-            open(&text, 1, "shop").unwrap_err(),
-            "it is for notes, not for shop"
-        );
-        assert_eq!(
-            open(&text.replace("eyJh", "eyJi"), 1, "notes").unwrap_err(),
-            "it has been altered"
-        );
-        assert!(!licence.has_expired(86_399_999) && licence.has_expired(86_400_000));
+        assert_eq!(verify(&mailed, &vendor, "notes").unwrap().expires_unix, 60);
+        for (text, cause) in [
+            (licence(2, "notes", 0), "another vendor has signed it"),
+            (licence(1, "shop", 0), "it is for shop"),
+            (text.replace("eyJh", "eyJi"), "it has been altered"),
+        ] {
+            assert_eq!(verify(&text, &vendor, "notes").unwrap_err().cause, cause);
+        }
     }
 }
