@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 /// The default offset of the enrollment port from the main port.
 const ENROLL_OFFSET: u16 = 1;
-const CONSOLE_OFFSET: u16 = 2;
+pub const CONSOLE_OFFSET: u16 = 2;
 /// The metrics address that `quorate init` configures.
 pub const METRICS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7446);
 const MAX_CONFIG_BYTES: usize = 64 * 1024;

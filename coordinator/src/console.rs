@@ -2,10 +2,11 @@
 //! entries as the command line.
 //!
 //! `session` guards every route, `pages` show state, and `actions` change it. `view` has what their templates share. Pages are rendered
-//! here; `assets/console.js` only keeps them up to date.
+//! here; `assets/console.js` only keeps them up to date and sends forms. `application` has the pages of a vendor's application.
 
 mod actions;
 mod add_node;
+mod application;
 mod downloads;
 mod drawing;
 mod page;
@@ -17,6 +18,7 @@ mod view;
 use crate::server::console_access::Opened;
 use crate::server::limits::Limits;
 use crate::server::{self, Components, Connection, listener};
+use application::{draft, machines, overview, review};
 use axum::http::{HeaderValue, Request, header};
 use axum::response::Response;
 use axum::routing::{get, post};
@@ -41,7 +43,7 @@ const ICON: &str = include_str!("console/assets/icon.svg");
 const HEADERS: [(header::HeaderName, &str); 4] = [
     (
         header::CONTENT_SECURITY_POLICY,
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
     ),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::REFERRER_POLICY, "no-referrer"),
@@ -93,7 +95,26 @@ fn router(gate: Gate) -> Router {
         get(move || async move { ([(header::CONTENT_TYPE, kind)], text) })
     };
     Router::new()
-        .route("/", get(cluster::all))
+        .route("/", get(overview::start))
+        .route("/application", get(overview::show))
+        .route(
+            "/application/licence",
+            get(draft::licence).post(draft::save_licence),
+        )
+        .route(
+            "/application/settings",
+            get(draft::settings).post(draft::save_settings),
+        )
+        .route(session::UPLOAD, get(draft::update).post(draft::upload))
+        .route("/application/discard", post(draft::discard))
+        .route("/application/review", get(review::plan).post(review::run))
+        .route(
+            "/application/machines",
+            get(machines::add).post(machines::add),
+        )
+        .route("/application/machines/connected", get(machines::connected))
+        .route("/application/consoles", post(machines::sign_in))
+        .route("/clusters", get(cluster::all))
         .route("/clusters/{name}", get(cluster::one))
         .route("/clusters/{name}/checks", get(cluster::checks))
         .route(

@@ -211,6 +211,8 @@ async fn invalidate_stale(
     };
     let mut change = Record::update(store, change, dissolve)?
         .put(restored_key(), &restored)
+        // Their users may have signed out since.
+        .delete(Key::console_sessions())
         .delete(superseded_key())
         .delete(machine::key())
         .audit(WHO, "restore", detail);

@@ -7,7 +7,7 @@ use axum::Extension;
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use quorate_pki::Identity;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::{ApplicationStatus, Code, Problem};
 use tonic::Status;
 
 pub type Shown = Result<Page, PageError>;
@@ -108,26 +108,27 @@ pub struct User {
     pub csrf: String,
     pub path: String,
     pub audits: bool,
+    pub application: Option<ApplicationStatus>,
 }
 
 impl User {
     /// The address, the label, and whether the page is in it.
     fn sections(&self) -> Vec<(&str, &str, bool)> {
-        let others = [
-            ("/nodes", "Nodes"),
-            ("/operations", "Operations"),
-            ("/audit", "Audit"),
+        let all = [
+            ("/application", "Application", self.application.is_some()),
+            ("/clusters", "Clusters", true),
+            ("/nodes", "Nodes", true),
+            ("/operations", "Operations", true),
+            ("/audit", "Audit", self.audits),
         ];
-        let others = others
-            .into_iter()
-            .filter(|it| self.audits || it.0 != "/audit");
-        let clusters = (
-            "/",
-            "Clusters",
-            self.path == "/" || self.path.starts_with("/clusters"),
-        );
-        std::iter::once(clusters)
-            .chain(others.map(|(path, label)| (path, label, self.path.starts_with(path))))
+        let page = if self.path == "/" {
+            "/clusters"
+        } else {
+            &self.path
+        };
+        let offered = all.into_iter().filter(|section| section.2);
+        offered
+            .map(|(path, label, _)| (path, label, page.starts_with(path)))
             .collect()
     }
 }
@@ -137,6 +138,14 @@ impl User {
 struct Layout<'a> {
     page: Page,
     user: Option<&'a User>,
+}
+
+impl Layout<'_> {
+    /// The name and the icon in the header.
+    fn brand(&self) -> (&str, &str) {
+        let application = self.user.and_then(|user| user.application.as_ref());
+        application.map_or(("quorate", "/icon.svg"), |app| (app.label(), app.picture()))
+    }
 }
 
 /// Leaves a response that is no page as it is.

@@ -3,7 +3,7 @@
 use super::page::{self, Page, PageError, Shown, User};
 use crate::server::authorize::{Authorized, may_call};
 use crate::server::console_access::{ConsoleAccess, SESSION_VALIDITY};
-use crate::server::{MAX_ANSWER_BYTES, Peer};
+use crate::server::{MAX_AGE, MAX_ANSWER_BYTES, Peer};
 use askama::Template;
 use axum::Extension;
 use axum::body::{Body, to_bytes};
@@ -13,7 +13,9 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use quorate_pki::Identity;
 use quorate_proto::v1::operator_client::OperatorClient;
-use quorate_proto::v1::{ClusterStatus, Code, Problem, StatusRequest};
+use quorate_proto::v1::{
+    ApplicationStatus, ClusterStatus, Code, Problem, ShowApplicationRequest, StatusRequest,
+};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use std::net::SocketAddr;
@@ -25,7 +27,11 @@ use tonic::service::interceptor::InterceptedService;
 
 /// With this prefix, a browser accepts the cookie only from this host and over HTTPS.
 const COOKIE: &str = "__Host-quorate";
-const MAX_FORM_BYTES: usize = 16 * 1024;
+const MAX_LINK_BYTES: usize = 16 * 1024;
+/// An application's settings can hold certificates.
+const MAX_FORM_BYTES: usize = 1024 * 1024;
+/// The body of a post to this path is a file of any size, so its CSRF token is in a header.
+pub const UPLOAD: &str = "/application/update";
 /// The slowest call is the snapshot of a large database.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(480);
 
@@ -63,6 +69,19 @@ impl Session {
         Ok((cluster.ok_or_else(missing)?, status.notices))
     }
 
+    pub async fn application(&self) -> Result<ApplicationStatus, PageError> {
+        let status = self
+            .api()
+            .show_application(ShowApplicationRequest::default())
+            .await?
+            .into_inner();
+        let missing =
+            || Problem::new(Code::MissingPage, "this coordinator has no application").into();
+        Some(status)
+            .filter(|status| !status.name.is_empty())
+            .ok_or_else(missing)
+    }
+
     /// Only decides what pages offer. The call itself is checked like any other.
     pub fn may(&self, method: &str) -> bool {
         may_call(self.identity.role, method)
@@ -93,7 +112,16 @@ pub async fn require(
         )
         .max_decoding_message_size(MAX_ANSWER_BYTES),
     };
+    // The script uses only a page's content, and asks often.
+    let by_script = request
+        .headers()
+        .get("sec-fetch-dest")
+        .is_some_and(|kind| kind == "empty");
     let user = User {
+        application: match by_script {
+            true => None,
+            false => session.application().await.ok(),
+        },
         identity: session.identity.clone(),
         csrf: session.csrf.clone(),
         path: request.uri().path().to_owned(),
@@ -105,7 +133,12 @@ pub async fn require(
         Ok::<_, PageError>(next.run(request).await)
     };
     let late = |_| Err(Problem::new(Code::TimeoutCoordinator, "the request took too long").into());
-    let response = tokio::time::timeout(REQUEST_TIMEOUT, respond)
+    let limit = if user.path == UPLOAD {
+        MAX_AGE
+    } else {
+        REQUEST_TIMEOUT
+    };
+    let response = tokio::time::timeout(limit, respond)
         .await
         .unwrap_or_else(late);
     Ok(page::lay_out(response.into_response(), Some(&user)))
@@ -120,17 +153,33 @@ async fn check_csrf(request: Request, expected: &str) -> Result<Request, PageErr
         return Ok(request);
     }
     let (head, body) = request.into_parts();
-    let body = to_bytes(body, MAX_FORM_BYTES).await.unwrap_or_default();
-    match serde_urlencoded::from_bytes::<Fields>(&body) {
-        Ok(it) if it.csrf.as_bytes().ct_eq(expected.as_bytes()).into() => {
-            Ok(Request::from_parts(head, Body::from(body)))
-        }
-        Ok(_) | Err(_) => Err(Problem::new(
-            Code::DeniedForm,
-            "the form does not belong to this session",
+    let (given, body) = if head.uri.path() == UPLOAD {
+        (
+            head.headers
+                .get("x-csrf")
+                .map(|token| token.as_bytes().to_vec()),
+            body,
         )
-        .next("reload the page and try again")
-        .into()),
+    } else {
+        let body = to_bytes(body, MAX_FORM_BYTES).await.map_err(|_| {
+            Problem::new(
+                Code::InvalidForm,
+                "the form is incomplete or larger than 1 MiB",
+            )
+        })?;
+        let fields = serde_urlencoded::from_bytes::<Fields>(&body).ok();
+        (
+            fields.map(|fields| fields.csrf.into_bytes()),
+            Body::from(body),
+        )
+    };
+    match given.is_some_and(|token| token.as_slice().ct_eq(expected.as_bytes()).into()) {
+        true => Ok(Request::from_parts(head, body)),
+        false => Err(
+            Problem::new(Code::DeniedForm, "the form does not belong to this session")
+                .next("reload the page and try again")
+                .into(),
+        ),
     }
 }
 
@@ -164,7 +213,7 @@ pub async fn sign_in(
     let earlier = cookie(request.headers()).to_owned();
     let body = tokio::time::timeout(
         Duration::from_secs(10),
-        to_bytes(request.into_body(), MAX_FORM_BYTES),
+        to_bytes(request.into_body(), MAX_LINK_BYTES),
     )
     .await;
     let link = body
@@ -174,13 +223,13 @@ pub async fn sign_in(
         .access
         .sign_in(&link.map(|it| it.token).unwrap_or_default(), from)
         .await?;
-    gate.access.sign_out(&earlier);
+    gate.access.sign_out(&earlier).await?;
     Ok(with_cookie(&token, SESSION_VALIDITY))
 }
 
-pub async fn sign_out(State(gate): State<Gate>, headers: HeaderMap) -> Response {
-    gate.access.sign_out(cookie(&headers));
-    with_cookie("", Duration::ZERO)
+pub async fn sign_out(State(gate): State<Gate>, headers: HeaderMap) -> Result<Response, PageError> {
+    gate.access.sign_out(cookie(&headers)).await?;
+    Ok(with_cookie("", Duration::ZERO))
 }
 
 fn with_cookie(token: &str, age: Duration) -> Response {

@@ -6,8 +6,8 @@ use askama::Template;
 use askama::filters::HtmlSafe;
 use quorate_planner::model::Phase;
 use quorate_proto::v1::{
-    Availability, ClusterNodeStatus, ClusterStatus, Distribution, Finding, OperationInfo, Problem,
-    Severity,
+    ApplicationStatus, Availability, ClusterNodeStatus, ClusterStatus, Distribution, Finding,
+    OperationInfo, Problem, Severity,
 };
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
@@ -62,6 +62,7 @@ impl HasState for str {
     fn badge(&self) -> State {
         let tone = match (self, Tone::of_state(self)) {
             ("running" | "forming" | "starting" | "stopping", _) => "busy",
+            ("installing" | "updating" | "rolling back", _) => "busy",
             ("refused" | "interrupted", _) | (_, Tone::Bad) => "bad",
             (_, Tone::Good) => "good",
             (_, Tone::Warn) => "warn",
@@ -231,5 +232,45 @@ impl ClusterView for ClusterStatus {
             Some(it) if it.tolerates_at_most == 0 => State::new("warn", "no failure"),
             Some(_) | None => State::new("warn", "unknown"),
         }
+    }
+}
+
+pub trait ApplicationView {
+    fn label(&self) -> &str;
+    /// In an `<img>`, not even an SVG runs a script or loads anything.
+    fn picture(&self) -> &str;
+    fn web_link(&self) -> Option<&str>;
+    fn is_installed(&self) -> bool;
+    fn takes_licence(&self) -> bool;
+}
+
+impl ApplicationView for ApplicationStatus {
+    fn label(&self) -> &str {
+        if self.title.is_empty() {
+            &self.name
+        } else {
+            &self.title
+        }
+    }
+
+    fn picture(&self) -> &str {
+        Some(self.icon.as_str())
+            .filter(|icon| icon.starts_with("data:image/"))
+            .unwrap_or("/icon.svg")
+    }
+
+    fn web_link(&self) -> Option<&str> {
+        Some(self.link.as_str())
+            .filter(|link| link.starts_with("http://") || link.starts_with("https://"))
+    }
+
+    fn is_installed(&self) -> bool {
+        !self.version.is_empty()
+    }
+
+    fn takes_licence(&self) -> bool {
+        self.needs_licence
+            || self.licence.is_some()
+            || self.forms.iter().any(|form| !form.licence_path.is_empty())
     }
 }

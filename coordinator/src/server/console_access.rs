@@ -1,7 +1,7 @@
 //! Who may use the web console: whether it is on, its sign-in links, and its sessions.
 //!
-//! A link or a session stands for the certificate that asked for the link, and is valid no longer than that. Both are kept only in
-//! memory, by the digests of their tokens.
+//! A link or a session stands for the certificate that asked for the link, and is valid no longer than that. Both are kept by the
+//! digests of their tokens. Sessions are also stored, so that they outlast a restart and a change of the leader.
 
 use super::connection::Caller;
 use super::listener::bind;
@@ -10,11 +10,12 @@ use crate::config::ConsoleSettings;
 use crate::store::{Key, Store, Transaction};
 use crate::{clock, files};
 use data_encoding::BASE64URL_NOPAD;
-use quorate_pki::https_server_config;
+use quorate_pki::{Identity, https_server_config};
 use quorate_proto::v1::{Code, OpenConsoleResponse, Problem};
 use rustls::ServerConfig;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -70,6 +71,9 @@ impl ConsoleAccess {
     /// Turns the console on if it was on before the coordinator restarted. A failure only causes a notice.
     pub async fn resume(&self) {
         if matches!(self.store.read(&key()), Ok(Some(true))) {
+            let stored = self.store.read::<Vec<Stored>>(&Key::console_sessions());
+            let stored = stored.ok().flatten().unwrap_or_default();
+            *self.sessions.lock() = stored.into_iter().filter_map(Stored::grant).collect();
             match self.listen() {
                 Ok(on) => *self.on.lock().await = Some(on),
                 Err(problem) => self
@@ -143,8 +147,36 @@ impl ConsoleAccess {
             "console-sign-in",
             format!("from {}", from.ip()),
         );
-        self.store.commit(audit).await?;
-        Ok(self.sessions.issue(caller, clock::now() + SESSION_VALIDITY))
+        // A link that this session asks for must not extend it.
+        let expires = caller.expires.min(clock::now() + SESSION_VALIDITY);
+        let caller = Caller {
+            expires,
+            ..Caller::clone(&caller)
+        };
+        let token = self.sessions.issue(Arc::new(caller), expires);
+        self.save_sessions(audit).await?;
+        Ok(token)
+    }
+
+    async fn save_sessions(&self, transaction: Transaction) -> Result<(), Problem> {
+        let _one_at_a_time = self.on.lock().await;
+        let stored =
+            Vec::from_iter(
+                self.sessions
+                    .lock()
+                    .iter()
+                    .map(|(digest, (caller, _))| Stored {
+                        digest: *digest,
+                        user: caller.identity.to_string(),
+                        serial: caller.serial.clone(),
+                        issuer: caller.issuer.clone(),
+                        expires: caller.expires,
+                    }),
+            );
+        self.store
+            .commit(transaction.put(Key::console_sessions(), &stored))
+            .await?;
+        Ok(())
     }
 
     pub fn caller(&self, session: &str) -> Option<Arc<Caller>> {
@@ -153,8 +185,11 @@ impl ConsoleAccess {
             .filter(|it| it.is_valid(&self.auth))
     }
 
-    pub fn sign_out(&self, session: &str) {
-        self.sessions.take(session, clock::now());
+    pub async fn sign_out(&self, session: &str) -> Result<(), Problem> {
+        match self.sessions.take(session, clock::now()) {
+            Some(_) => self.save_sessions(Transaction::new()).await,
+            None => Ok(()),
+        }
     }
 
     /// The TLS configuration, and its certificate's fingerprint. The files are read on each call, so a renewal needs no restart.
@@ -208,6 +243,7 @@ impl ConsoleAccess {
             .commit(
                 Transaction::new()
                     .put(key(), &on)
+                    .delete(Key::console_sessions())
                     .audit(who, "console", detail),
             )
             .await?;
@@ -219,7 +255,31 @@ fn key() -> Key {
     Key::meta("console")
 }
 
-type Grants = HashMap<[u8; 32], (Arc<Caller>, SystemTime)>;
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    digest: [u8; 32],
+    /// `ROLE/NAME`.
+    user: String,
+    serial: String,
+    issuer: String,
+    expires: SystemTime,
+}
+
+impl Stored {
+    fn grant(self) -> Option<([u8; 32], Grant)> {
+        let (role, name) = self.user.split_once('/')?;
+        let caller = Caller {
+            identity: Identity::new(role.parse().ok()?, name).ok()?,
+            serial: self.serial,
+            issuer: self.issuer,
+            expires: self.expires,
+        };
+        Some((self.digest, (Arc::new(caller), self.expires)))
+    }
+}
+
+type Grant = (Arc<Caller>, SystemTime);
+type Grants = HashMap<[u8; 32], Grant>;
 
 #[derive(Default)]
 struct Tokens(Mutex<Grants>);
@@ -258,7 +318,7 @@ impl Tokens {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_pki::{Identity, Role};
+    use quorate_pki::Role;
 
     #[test]
     fn tokens_expire_and_each_user_has_few() {

@@ -96,6 +96,10 @@ impl Key {
         Key::new(Kind::Join, &[node])
     }
 
+    pub fn console_sessions() -> Self {
+        Key::meta("console-sessions")
+    }
+
     pub fn meta(name: &str) -> Self {
         Key::new(Kind::Meta, &[name])
     }

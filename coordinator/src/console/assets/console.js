@@ -1,4 +1,4 @@
-// Keeps pages up to date. The coordinator renders everything, and this script only fetches it again.
+// Keeps pages up to date. The coordinator renders everything, and this script only fetches it again and sends forms.
 //
 // An element with data-source shows the <main> of that address. With data-every, it is fetched again after so many seconds, and at once
 // when its data-state changes. <main> itself is fetched from the page's address.
@@ -57,6 +57,8 @@ function tick() {
     if (!part.busy && part.due <= Date.now()) refresh(element, part);
   }
   const offline = !!document.querySelector(LIVE) && Date.now() - heard > STALE_MS;
+  if (offline && !document.body.matches(".stale"))
+    document.getElementById("advice").replaceChildren(...[...document.querySelectorAll("main [data-offline]")].map((advice) => advice.cloneNode(true)));
   // After a time in the background, the first answer is still on its way.
   document.body.classList.toggle("stale", offline);
   document.body.classList.toggle("offline", offline && (heard === 0 || Date.now() - shown > STALE_MS));
@@ -77,8 +79,54 @@ document.addEventListener("input", ({ target: { form } }) => {
   parts.get(document.querySelector("main")).due = 0;
 });
 
-document.addEventListener("submit", ({ target, submitter }) => {
+// Posts a form without leaving the page, so that a failure keeps what was typed. The browser streams a file from its disk.
+function send(form, button) {
+  const [request, file, sent] = [new XMLHttpRequest(), form.upload?.files[0], form.querySelector("#sent")];
+  const alert = form.querySelector("[role=alert]");
+  for (const old of form.querySelectorAll("[data-field], [role=alert] > *")) old.remove();
+  request.open("POST", form.action);
+  request.responseType = "document";
+  request.setRequestHeader("x-csrf", form.csrf.value);
+  if (!file) request.timeout = 120000;
+  else
+    request.upload.onprogress = ({ loaded, total }) => {
+      sent.hidden = false;
+      Object.assign(sent.firstChild, { max: total, value: loaded });
+      sent.lastChild.value = loaded < total ? `${Math.floor(loaded / 2 ** 20)} of ${Math.ceil(total / 2 ** 20)} MiB` : "Checking the file…";
+    };
+  request.onloadend = () => {
+    button.disabled = false;
+    if (request.status === 200) return location.assign(request.responseURL);
+    if (sent) sent.hidden = true;
+    const notes = [...(request.response?.querySelectorAll("main .note") ?? [])];
+    if (!notes.length) notes.push(Object.assign(document.createElement("p"), { className: "note bad", textContent: "The coordinator did not answer. Try again." }));
+    for (const note of notes) (document.getElementById(note.dataset.field)?.parentNode ?? alert).append(note);
+    const first = form.querySelector(".note.bad");
+    first.scrollIntoView({ block: "center" });
+    document.getElementById(first.dataset.field)?.focus();
+  };
+  button.disabled = true;
+  request.send(file ?? new URLSearchParams(new FormData(form)));
+}
+
+document.addEventListener("submit", (event) => {
+  const { target, submitter } = event;
   if (target.id === "confirm") setTimeout(() => (submitter.disabled = true));
+  if (!target.matches("[data-in-place]")) return;
+  event.preventDefault();
+  send(target, submitter);
+});
+
+// The wrong file may have gigabytes, and no licence is longer than this.
+document.addEventListener("change", async ({ target }) => {
+  if (target.dataset.into && target.files[0]) target.form[target.dataset.into].value = await target.files[0].slice(0, 65536).text();
+});
+
+// An <input> would drop the line breaks of a key or a certificate.
+document.addEventListener("paste", ({ target, clipboardData }) => {
+  const value = clipboardData.getData("text");
+  if (!target.matches?.(".setting input:not([type=checkbox])") || !value.trim().includes("\n")) return;
+  target.replaceWith(Object.assign(document.createElement("textarea"), { id: target.id, name: target.name, rows: 6, value }));
 });
 
 document.addEventListener("click", async ({ target }) => {

@@ -19,7 +19,11 @@ const PAGES: [&str; 8] = [
     "/clusters/a/add-node",
     "/actions/snapshot?cluster=a",
 ];
-const WRITES: [&str; 13] = [
+const WRITES: [&str; 17] = [
+    "/application/licence",
+    "/application/update",
+    "/application/discard",
+    "/application/review",
     "/actions/drain",
     "/actions/uncordon",
     "/actions/reboot",
@@ -217,9 +221,18 @@ async fn text_from_machines_and_addresses_stays_text() {
 async fn the_console_stays_on_across_a_restart_until_it_is_turned_off() {
     let env = TestEnv::new().await;
     assert!(open(&env, &env.admin).await.unwrap().turned_on);
+    let (stays, leaves) = (
+        Tab::signed_in(&env, &env.admin).await,
+        Tab::signed_in(&env, &env.admin).await,
+    );
+    assert_eq!(status(leaves.post("/sign-out", "")).await, 303);
     let env = env.restart().await;
     assert!(!open(&env, &env.admin).await.unwrap().turned_on);
-    let tab = Tab::signed_in(&env, &env.admin).await;
+    let mut tab = Tab::new(&env, &env.admin).await;
+    for (cookie, expected) in [(leaves.cookie, 401), (stays.cookie, 200)] {
+        tab.cookie = cookie;
+        assert_eq!(tab.get("/").await.0, expected);
+    }
     env.operator(&env.admin)
         .await
         .close_console(CloseConsoleRequest {})

@@ -1,0 +1,292 @@
+//! Collects what the next change installs: a newer file, the licence and the settings.
+//!
+//! The script posts these forms and shows a failure in place, so no answer repeats what was typed.
+
+use crate::console::page::{Page, PageError, Shown};
+use crate::console::session::Session;
+use crate::console::view::*;
+use crate::form::{self, Field, Kind};
+use askama::Template;
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::Form;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect, Response};
+use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
+use quorate_proto::v1::{ApplicationStatus, Code, ConfigureApplicationRequest, FileChunk, Problem};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio_stream::StreamExt;
+use tokio_stream::wrappers::ReceiverStream;
+
+/// An upload that is silent for this long has lost its browser.
+const UPLOAD_SILENCE: Duration = Duration::from_secs(60);
+const REVIEW: &str = "/application/review";
+
+/// Of two values with one name, the later counts.
+type Posted = BTreeMap<String, String>;
+
+#[derive(Template)]
+#[template(path = "application/update.html")]
+struct Update {
+    app: ApplicationStatus,
+    session: Session,
+}
+
+pub async fn update(Extension(session): Extension<Session>) -> Shown {
+    let app = session.application().await?;
+    Page::new("Update", &Update { app, session })
+}
+
+/// The body is the file. The coordinator refuses one that ends early.
+pub async fn upload(
+    Extension(session): Extension<Session>,
+    body: Body,
+) -> Result<Redirect, PageError> {
+    let (chunks, received) = tokio::sync::mpsc::channel(4);
+    let pass_on = async move {
+        let mut body = body.into_data_stream();
+        while let Ok(Some(Ok(bytes))) = tokio::time::timeout(UPLOAD_SILENCE, body.next()).await {
+            for data in bytes.chunks(ARTIFACT_CHUNK_BYTES) {
+                // A browser reads a refusal only once it has sent everything.
+                let _ = chunks
+                    .send(FileChunk {
+                        data: data.to_vec(),
+                    })
+                    .await;
+            }
+        }
+    };
+    let mut api = session.api();
+    let (staged, ()) = tokio::join!(
+        api.stage_application(ReceiverStream::new(received)),
+        pass_on
+    );
+    staged?;
+    Ok(Redirect::to(REVIEW))
+}
+
+pub async fn discard(Extension(session): Extension<Session>) -> Result<Redirect, PageError> {
+    let request = ConfigureApplicationRequest {
+        discard: true,
+        ..Default::default()
+    };
+    session.api().configure_application(request).await?;
+    Ok(Redirect::to("/application"))
+}
+
+#[derive(Template)]
+#[template(path = "application/licence.html")]
+struct Licence {
+    app: ApplicationStatus,
+    session: Session,
+}
+
+pub async fn licence(Extension(session): Extension<Session>) -> Shown {
+    let app = session.application().await?;
+    Page::new("Licence", &Licence { app, session })
+}
+
+pub async fn save_licence(
+    Extension(session): Extension<Session>,
+    Form(mut posted): Form<Posted>,
+) -> Result<Redirect, PageError> {
+    let request = ConfigureApplicationRequest {
+        licence: posted.remove("licence").unwrap_or_default(),
+        ..Default::default()
+    };
+    session.api().configure_application(request).await?;
+    Ok(Redirect::to(
+        match session.application().await?.is_installed() {
+            true => REVIEW,
+            false => "/application/settings",
+        },
+    ))
+}
+
+struct Input {
+    /// `CHART.PATH`.
+    name: String,
+    chart: String,
+    field: Field,
+    /// Null for a secret.
+    value: Value,
+    /// It is a secret that has a value.
+    is_set: bool,
+}
+
+impl Input {
+    fn text(&self) -> String {
+        match self.value.is_null() && !self.field.secret {
+            true => self.field.text(&self.field.suggested),
+            false => self.field.text(&self.value),
+        }
+    }
+
+    fn has_lines(&self) -> bool {
+        matches!(self.field.kind, Kind::Paragraph | Kind::Lines | Kind::Yaml)
+            || self.text().contains('\n')
+    }
+
+    /// The values and labels of a list to choose from. It always has the current value, so that saving the form does not change that.
+    fn options(&self) -> Option<Vec<(String, String)>> {
+        let Kind::Choice(choices) = &self.field.kind else {
+            return None;
+        };
+        let mut all = Vec::from_iter(
+            choices
+                .iter()
+                .map(|(value, label)| (self.field.text(value), label.clone())),
+        );
+        for text in [self.field.text(&self.field.default), self.text()] {
+            if !all.iter().any(|option| option.0 == text) {
+                all.insert(0, (text.clone(), text));
+            }
+        }
+        Some(all)
+    }
+}
+
+fn is_within(path: &str, outer: &str) -> bool {
+    path.strip_prefix(outer)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+fn inputs(app: &ApplicationStatus) -> Result<Vec<Input>, Problem> {
+    let mut all = Vec::new();
+    for chart in &app.forms {
+        let [mut values, settings] = [&chart.defaults, &chart.settings]
+            .map(|text| serde_json::from_str(text).unwrap_or(json!({})));
+        let fields =
+            form::Form::new(&chart.schema, &values).and_then(|form| form.fields(&chart.fields));
+        let fields = fields.map_err(|what| {
+            Problem::new(Code::InvalidForm, what)
+                .at(chart.chart.as_str())
+                .next("ask the vendor for a corrected file")
+        })?;
+        form::merge(&mut values, &settings);
+        for mut field in fields
+            .into_iter()
+            .filter(|field| !is_within(&field.name(), &chart.licence_path))
+        {
+            let is_set = chart
+                .secrets
+                .iter()
+                .any(|path| is_within(&field.name(), path));
+            field.secret |= is_set;
+            all.push(Input {
+                name: format!("{}.{}", chart.chart, field.name()),
+                chart: chart.chart.clone(),
+                value: field.within(&values).clone(),
+                field,
+                is_set,
+            });
+        }
+    }
+    Ok(all)
+}
+
+#[derive(Template)]
+#[template(path = "application/settings.html")]
+struct Settings {
+    groups: Vec<(String, Vec<Input>)>,
+    app: ApplicationStatus,
+    session: Session,
+}
+
+pub async fn settings(Extension(session): Extension<Session>) -> Shown {
+    let app = session.application().await?;
+    let all = inputs(&app)?;
+    let several = all.iter().any(|input| input.chart != all[0].chart);
+    let groups = crate::text::group_by(all, |input| match (several, input.field.group.as_str()) {
+        (false, "") => "General".to_owned(),
+        (false, group) => group.to_owned(),
+        (true, "") => input.chart.clone(),
+        (true, group) => format!("{} / {group}", input.chart),
+    });
+    Page::new(
+        "Settings",
+        &Settings {
+            groups,
+            app,
+            session,
+        },
+    )
+}
+
+/// Each text with the name of its input, if the form has one.
+#[derive(Template)]
+#[template(
+    ext = "html",
+    source = r#"{% for (name, text) in all %}<div class="note bad" data-field="{{ name }}"><p>{{ text }}</p></div>{% endfor %}"#
+)]
+struct Mistakes {
+    all: Vec<(String, String)>,
+}
+
+pub async fn save_settings(
+    Extension(session): Extension<Session>,
+    Form(posted): Form<Posted>,
+) -> Result<Response, PageError> {
+    let inputs = inputs(&session.application().await?)?;
+    let (mut patches, mut mistakes) = (BTreeMap::new(), Vec::new());
+    for input in &inputs {
+        let patch = patches.entry(input.chart.clone()).or_insert(json!({}));
+        if posted.contains_key(&format!("clear:{}", input.name)) {
+            input.field.set(Value::Null, patch);
+        }
+        if let Some(typed) = posted.get(&input.name)
+            && let Err(message) = input.field.answer(&input.value, typed, patch)
+        {
+            mistakes.push((input.name.clone(), message.to_owned()));
+        }
+    }
+    if mistakes.is_empty() {
+        let settings = patches
+            .into_iter()
+            .map(|(chart, patch)| (chart, patch.to_string()))
+            .collect();
+        let request = ConfigureApplicationRequest {
+            settings,
+            ..Default::default()
+        };
+        let problems = session
+            .api()
+            .configure_application(request)
+            .await?
+            .into_inner()
+            .problems;
+        mistakes.extend(problems.into_iter().map(|problem| {
+            (
+                format!("{}.{}", problem.chart, problem.path),
+                problem.message,
+            )
+        }));
+    }
+    if mistakes.is_empty() {
+        return Ok(Redirect::to(REVIEW).into_response());
+    }
+    let place = |(path, message): (String, String)| match inputs
+        .iter()
+        .find(|input| is_within(&path, &input.name))
+    {
+        Some(input) => (
+            input.name.clone(),
+            format!(
+                "{} {message}.",
+                path.replacen(&input.name, &input.field.title, 1)
+            ),
+        ),
+        None => (
+            String::new(),
+            format!("{} {message}.", path.trim_end_matches('.')),
+        ),
+    };
+    let all = mistakes.into_iter().map(place).collect();
+    Ok((
+        StatusCode::BAD_REQUEST,
+        Page::new("Settings", &Mistakes { all }),
+    )
+        .into_response())
+}

@@ -1,0 +1,118 @@
+//! Shows the checks and the plan of an installation, an update or the step to high availability, and starts it.
+
+use crate::console::page::{Page, PageError, Shown};
+use crate::console::session::Session;
+use crate::console::view::*;
+use askama::Template;
+use axum::Extension;
+use axum::extract::{Form, Query};
+use axum::response::Redirect;
+use quorate_proto::v1::*;
+use serde::Deserialize;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Options {
+    /// Only for high availability: the virtual IP, or the user's load balancer if `external`.
+    address: String,
+    external: bool,
+    ignore_requirements: bool,
+    /// Of the plan that was shown.
+    revision: u64,
+}
+
+impl Options {
+    async fn deploy(
+        &self,
+        session: &Session,
+        dry_run: bool,
+    ) -> Result<DeployApplicationResponse, PageError> {
+        let mut request = DeployApplicationRequest {
+            dry_run,
+            expected_revision: self.revision,
+            ignore_requirements: self.ignore_requirements,
+            ..Default::default()
+        };
+        match self.external {
+            true => request.load_balancer = self.address.clone(),
+            false => request.virtual_ip = self.address.clone(),
+        }
+        Ok(session
+            .api()
+            .deploy_application(request)
+            .await?
+            .into_inner())
+    }
+}
+
+#[derive(Template)]
+#[template(path = "application/review.html")]
+struct Review {
+    title: String,
+    app: ApplicationStatus,
+    plan: DeployApplicationResponse,
+    /// Those that no check shows.
+    refusals: Vec<Problem>,
+    fails_checks: bool,
+    options: Options,
+    session: Session,
+}
+
+pub async fn plan(
+    Extension(session): Extension<Session>,
+    Query(mut options): Query<Options>,
+) -> Shown {
+    options.address = options.address.trim().to_owned();
+    let app = session.application().await?;
+    let plan = options
+        .deploy(&session, true)
+        .await
+        .unwrap_or_else(|PageError(problem)| DeployApplicationResponse {
+            refusals: vec![problem],
+            ..Default::default()
+        });
+    let mut refusals = plan.refusals.clone();
+    refusals.retain(|refusal| {
+        !plan
+            .checks
+            .iter()
+            .filter_map(CheckLine::problem)
+            .any(|shown| shown.what == refusal.what)
+    });
+    let title = match app.staged_version.as_str() {
+        _ if !options.address.is_empty() => "Make highly available".to_owned(),
+        _ if !app.is_installed() => format!("Install {}", app.label()),
+        "" => "Apply the changes".to_owned(),
+        version => format!("Update to {version}"),
+    };
+    let fails_checks = plan
+        .checks
+        .iter()
+        .any(|line| line.severity() == Severity::Fatal);
+    let page = Review {
+        title,
+        app,
+        plan,
+        refusals,
+        fails_checks,
+        options,
+        session,
+    };
+    Page::new(&page.title, &page)
+}
+
+pub async fn run(
+    Extension(session): Extension<Session>,
+    Form(options): Form<Options>,
+) -> Result<Redirect, PageError> {
+    match options
+        .deploy(&session, false)
+        .await?
+        .refusals
+        .into_iter()
+        .next()
+    {
+        Some(refusal) => Err(refusal.into()),
+        None => Ok(Redirect::to("/application")),
+    }
+}
