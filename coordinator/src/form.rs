@@ -104,7 +104,8 @@ impl Form {
                 key,
                 shape: level.shape.property(key),
                 default,
-                expected: default.is_some() || level.expected && level.shape.requires(key),
+                expected: default.is_some_and(|value| !value.is_null())
+                    || level.expected && level.shape.requires(key),
             };
             Some((child, rest))
         });
@@ -138,8 +139,6 @@ impl Form {
                 .certain()
                 .any(|part| !validate::problems(&self.schema, part, value).is_empty())
         };
-        let mut default = level.default.cloned().unwrap_or_default();
-        let hidden = withhold(shape, level.key, &mut default, "", &mut Vec::new());
         Field {
             path: parents
                 .clone()
@@ -149,13 +148,15 @@ impl Form {
             group: Vec::from_iter(parents.clone().map(title)).join(" / "),
             title: title(level),
             description: shape.text("description").unwrap_or_default().to_owned(),
-            required: level.default.map_or(level.expected, refused),
+            // A null may stand for a default that was withheld.
+            required: level
+                .default
+                .map_or(level.expected, |value| !value.is_null() && refused(value)),
             secret: secret
-                || hidden
                 || parents
                     .clone()
                     .any(|outer| outer.shape.is_secret(outer.key, false)),
-            default,
+            default: level.default.cloned().unwrap_or_default(),
             suggested: suggested.cloned().unwrap_or_default(),
             kind,
         }
@@ -170,47 +171,38 @@ impl Form {
         validate::problems(&self.schema, &self.schema.root, &all)
     }
 
-    /// Removes the secrets from `values`, and returns their dotted paths. A list that holds one is removed whole.
+    /// Replaces the secrets in `values` by nulls, and returns their dotted paths. A list that holds one is replaced whole.
     pub fn withhold(&self, values: &mut Value) -> Vec<String> {
         let mut paths = Vec::new();
-        if withhold(&self.schema.shape(), "", values, "", &mut paths) {
-            *values = Value::Object(Map::new());
-        }
+        withhold(&self.schema.shape(), "", values, "", &mut paths);
         paths
     }
 }
 
-/// Returns whether the caller must remove all of `value`.
-fn withhold(
-    shape: &Shape<'_>,
-    key: &str,
-    value: &mut Value,
-    path: &str,
-    paths: &mut Vec<String>,
-) -> bool {
-    if shape.is_secret(key, value.is_string() || value.is_number()) {
-        return true;
-    }
-    if let Value::Object(entries) = value {
-        // An environment variable has its name beside its value.
-        let name = entries
-            .get("name")
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-            .to_owned();
-        entries.retain(|key, value| {
-            let (path, name) = (
-                validate::beneath(path, key),
-                if key == "value" { &name } else { key },
-            );
-            let secret = withhold(&shape.property(key), name, value, &path, paths);
-            paths.extend(secret.then_some(path));
-            !secret
-        });
-    }
+fn withhold(shape: &Shape<'_>, key: &str, value: &mut Value, path: &str, paths: &mut Vec<String>) {
     let mut inner = Vec::new();
-    let mut items = value.as_array_mut().into_iter().flatten();
-    items.any(|item| withhold(&shape.items(), key, item, path, &mut inner)) || !inner.is_empty()
+    for item in value.as_array_mut().into_iter().flatten() {
+        withhold(&shape.items(), key, item, path, &mut inner);
+    }
+    let is_empty = value.is_null() || value.as_str() == Some("");
+    if !inner.is_empty()
+        || !is_empty && shape.is_secret(key, value.is_string() || value.is_number())
+    {
+        *value = Value::Null;
+        paths.push(path.to_owned());
+    }
+    // An environment variable has its name beside its value.
+    let name = value["name"].as_str().unwrap_or_default().to_owned();
+    for (key, value) in value.as_object_mut().into_iter().flatten() {
+        let name = if key == "value" { &name } else { key };
+        withhold(
+            &shape.property(key),
+            name,
+            value,
+            &validate::beneath(path, key),
+            paths,
+        );
+    }
 }
 
 /// Merges mappings key by key, and replaces anything else. A null removes its key, and with it a mapping that it leaves empty.

@@ -101,6 +101,6 @@ fn secrets_are_withheld_by_their_mark_or_their_name() {
     );
     assert_eq!(
         values,
-        json!({"db": {}, "pod": {"mountToken": true, "existingSecret": "a"}})
+        json!({"db": {"pin": null}, "pod": {"api_key": null, "env": null, "mountToken": true, "existingSecret": "a"}})
     );
 }
