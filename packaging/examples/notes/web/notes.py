@@ -1,0 +1,75 @@
+"""One page of notes in PostgreSQL, which it finds through the PG* variables."""
+
+import signal
+import sys
+from contextlib import closing
+from html import escape
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from os import environ
+from urllib.parse import parse_qs
+
+import psycopg2
+
+MAX_BODY = 8192
+PAGE = """<!doctype html>
+<html lang="en" style="color-scheme: {THEME}">
+<meta name="viewport" content="width=device-width"><title>{HEADING}</title>
+<body style="font: 1.1rem/1.6 system-ui; max-width: 36rem; margin: 3rem auto; padding: 0 1rem">
+<h1>{HEADING}</h1>
+<form method="post"><input name="note" aria-label="Note" maxlength="500" required autofocus> <button>Add</button></form>
+<main>{notes}</main>
+<footer><small>Notes {VERSION} on {NODE}, licensed to {CUSTOMER}</small></footer>
+"""
+SETTINGS = {name: escape(environ[name]) for name in ("HEADING", "THEME", "VERSION", "NODE", "CUSTOMER")}
+
+
+def query(statement, *parameters):
+    with closing(psycopg2.connect(connect_timeout=2, tcp_user_timeout=5000)) as database, database, database.cursor() as cursor:
+        cursor.execute(statement, parameters)
+        return cursor.fetchall()
+
+
+class Handler(BaseHTTPRequestHandler):
+    timeout = 30
+
+    def do_GET(self):
+        # A pod stays ready without the database, so that visitors get an explanation.
+        if self.path == "/healthz":
+            return self.answer(200, "")
+        try:
+            rows = query("SELECT note FROM notes ORDER BY id DESC LIMIT %s", int(environ["PAGE_SIZE"]))
+        except psycopg2.Error as error:
+            return self.unavailable(error)
+        self.answer(200, "".join(f"<p>{escape(note)}</p>" for (note,) in rows) or "<p>No notes yet.</p>")
+
+    def do_POST(self):
+        length = self.headers.get("Content-Length", "")
+        if not length.isdecimal() or int(length) > MAX_BODY:
+            return self.send_error(413)
+        note = parse_qs(self.rfile.read(int(length)).decode(errors="replace")).get("note", [""])[0]
+        if not note or "\0" in note:
+            return self.send_error(400)
+        try:
+            query("INSERT INTO notes (note) VALUES (%s) RETURNING id", note)
+        except psycopg2.Error as error:
+            return self.unavailable(error)
+        self.send_response(303)
+        self.send_header("Location", "/")
+        self.end_headers()
+
+    def unavailable(self, error):
+        self.log_error("%s", error)
+        self.answer(503, "<p>The database does not answer. Try again in a minute.</p>")
+
+    def answer(self, status, notes):
+        self.send_response(status)
+        self.send_header("Content-Type", "text/html; charset=utf-8")
+        self.end_headers()
+        self.wfile.write(PAGE.format(notes=notes, **SETTINGS).encode())
+
+    def log_request(self, *_):
+        """Only errors are logged."""
+
+
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+ThreadingHTTPServer(("", 8080), Handler).serve_forever()
