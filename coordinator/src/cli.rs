@@ -31,9 +31,9 @@ mod watch;
 use args::{Cli, Command};
 use clap::Parser;
 use commands::{
-    Session, adopt, apply, artifacts, backup, certificates, cluster, console, coordinator,
-    credentials, drill, endpoint, import, local, logs, node, operation, recover, removal, repair,
-    snapshot, status, support_bundle, token, user,
+    Session, adopt, application, apply, artifacts, backup, certificates, cluster, console,
+    coordinator, credentials, drill, endpoint, import, installer, local, logs, node, operation,
+    recover, removal, repair, snapshot, status, support_bundle, token, user,
 };
 use context::ContextPaths;
 use exit::Exit;
@@ -111,6 +111,8 @@ async fn run(command: Command, streams: &Streams, paths: &ContextPaths) -> Outco
         Command::Drill(command) => drill::run(session, command).await,
         Command::Kubeconfig(args) => credentials::run(session, args).await,
         Command::Artifacts(command) => artifacts::run(session, command).await,
+        Command::Installer(command) => installer::run(session, command).await,
+        Command::Application(command) => application::run(session, command).await,
         Command::User(command) => user::run(session, command).await,
         Command::Endpoint(command) => endpoint::run(session, command).await,
         Command::Certificates(args) => certificates::run(session, args).await,

@@ -37,7 +37,7 @@ mod subnets;
 mod syntax;
 
 pub use resolve::{Spec, SpecNode, access, kubelet_names};
-pub use syntax::{is_label_value, split_url};
+pub use syntax::{is_dns_label, is_label_value, split_url};
 
 /// Starts the path of a file that an installer has brought. The coordinator keeps such files, so the command line does not read them.
 pub const INSTALLER: &str = "installer:/";

@@ -9,6 +9,7 @@ mod common;
 mod coordinator;
 mod drill;
 mod endpoint;
+mod installer;
 mod logs;
 mod node;
 mod recovery;
@@ -21,7 +22,7 @@ use std::path::PathBuf;
 pub use {
     access::*, apply::*, artifacts::*, certificates::*, cluster::*, common::*, coordinator::*,
 };
-pub use {drill::*, endpoint::*, logs::*, node::*, recovery::*, repair::*};
+pub use {drill::*, endpoint::*, installer::*, logs::*, node::*, recovery::*, repair::*};
 
 #[derive(Debug, Parser)]
 #[command(
@@ -277,6 +278,12 @@ pub enum Command {
     /// Manage the packages, binaries, images and charts that nodes install
     #[command(subcommand, alias = "artifact")]
     Artifacts(ArtifactsCommand),
+    /// Ship an application with its cluster as one signed file
+    #[command(subcommand)]
+    Installer(InstallerCommand),
+    /// Manage the application that an installer has brought
+    #[command(subcommand, alias = "app")]
+    Application(ApplicationCommand),
     /// Manage users of the coordinator
     #[command(subcommand)]
     User(UserCommand),

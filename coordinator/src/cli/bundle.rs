@@ -5,10 +5,12 @@ use crate::files::problem;
 use quorate_proto::v1::{ArtifactRef, Code, Problem};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, BufWriter, Read, Seek, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 const INDEX: &str = "quorate-bundle.json";
+const MAGIC: &[u8] = b"quorate-bundle.json\0";
 const FORMAT: u32 = 1;
 const MAX_INDEX_BYTES: u64 = 64 * 1024 * 1024;
 
@@ -20,6 +22,31 @@ pub struct LocalArtifact {
     pub offset: u64,
 }
 
+impl LocalArtifact {
+    pub fn open(&self) -> Result<io::Take<File>, Problem> {
+        let fail = |error: io::Error| problem("read", &self.path, &error);
+        let mut file = File::open(&self.path).map_err(fail)?;
+        file.seek(io::SeekFrom::Start(self.offset)).map_err(fail)?;
+        Ok(file.take(self.artifact.size))
+    }
+
+    /// Returns the path of the copy, which is executable.
+    pub fn copy_into(&self, folder: &Path) -> Result<PathBuf, Problem> {
+        let (path, mut content) = (
+            folder.join(self.artifact.name.replace('/', "_")),
+            self.open()?,
+        );
+        let file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o700)
+            .open(&path);
+        let copied = file.and_then(|mut file| io::copy(&mut content, &mut file));
+        copied.map_err(|error| problem("write", &path, &error))?;
+        Ok(path)
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 struct Index {
     format: u32,
@@ -28,17 +55,11 @@ struct Index {
 }
 
 pub fn is_bundle(path: &Path) -> bool {
-    let mut start = [0; INDEX.len() + 1];
-    let read = File::open(path).and_then(|mut it| it.read_exact(&mut start));
-    read.is_ok() && start.strip_suffix(b"\0") == Some(INDEX.as_bytes())
+    files::starts_with(path, MAGIC)
 }
 
-/// Only an earlier bundle is overwritten.
 pub fn create(path: &Path) -> Result<PrivateFile, Problem> {
-    if path.exists() && !is_bundle(path) {
-        return Err(files::exists(path).next("choose another path"));
-    }
-    PrivateFile::create(path, path.exists())
+    files::replace_like(path, MAGIC)
 }
 
 pub fn write(mut file: PrivateFile, all: &[LocalArtifact]) -> Result<(), Problem> {

@@ -1,6 +1,7 @@
 //! The implementation of each command.
 
 pub mod adopt;
+pub mod application;
 pub mod apply;
 mod archives;
 pub mod artifacts;
@@ -14,6 +15,7 @@ pub mod credentials;
 pub mod drill;
 pub mod endpoint;
 pub mod import;
+pub mod installer;
 pub mod local;
 pub mod logs;
 mod maintenance;

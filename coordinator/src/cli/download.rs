@@ -15,4 +15,4 @@ pub mod render;
 pub mod repository;
 #[cfg(test)]
 mod tests;
-mod tool;
+pub mod tool;

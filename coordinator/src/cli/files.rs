@@ -113,6 +113,20 @@ impl PrivateFile {
     }
 }
 
+pub fn starts_with(path: &Path, magic: &[u8]) -> bool {
+    let mut start = vec![0; magic.len()];
+    let read = File::open(path).and_then(|mut file| file.read_exact(&mut start));
+    read.is_ok() && start == magic
+}
+
+/// Overwrites only an earlier file of the same format.
+pub fn replace_like(path: &Path, magic: &[u8]) -> Result<PrivateFile, Problem> {
+    if path.exists() && !starts_with(path, magic) {
+        return Err(exists(path).next("choose another path"));
+    }
+    PrivateFile::create(path, path.exists())
+}
+
 pub fn write_private(path: &Path, content: &[u8], force: bool) -> Result<(), Problem> {
     let mut file = PrivateFile::create(path, force)?;
     file.write(content)?;

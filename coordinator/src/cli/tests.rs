@@ -10,6 +10,7 @@ mod credentials;
 mod drill;
 mod endpoint;
 mod harness;
+mod installer;
 mod logs;
 mod paging;
 mod queries;

@@ -54,6 +54,12 @@ pub struct PullArgs {
     /// Platforms of the nodes, such as ubuntu-24.04/arm64 [default: those that the nodes report]
     #[arg(long, value_name = "RELEASE/ARCH", value_delimiter = ',', value_parser = parse_platform)]
     pub platform: Vec<Platform>,
+    #[command(flatten)]
+    pub download: DownloadArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct DownloadArgs {
     /// Mirror of the nodes' distribution; can be repeated [default: this machine's apt sources, if it runs the same release]
     #[arg(long, value_name = "[RELEASE[/ARCH]=]URL")]
     pub mirror: Vec<String>,
@@ -68,7 +74,7 @@ pub struct PullArgs {
     pub helm_downloads: String,
 }
 
-fn parse_platform(text: &str) -> Result<Platform, String> {
+pub fn parse_platform(text: &str) -> Result<Platform, String> {
     let releases = RELEASES.map(|it| it.0);
     match text.split_once('/') {
         Some((release, architecture @ ("amd64" | "arm64"))) if releases.contains(&release) => {

@@ -1,6 +1,6 @@
 //! `quorate artifacts`.
 
-mod pull;
+pub mod pull;
 
 use super::{Session, list_artifacts, upload};
 use crate::artifacts::describe;
@@ -12,6 +12,7 @@ use crate::cli::failure::Outcome;
 use crate::cli::files;
 use crate::cli::output::show;
 use crate::cli::render::count;
+use crate::cli::streams::Streams;
 use crate::files::problem;
 use crate::text::{clean, clean_path};
 use quorate_proto::v1::{ArtifactRef, Code, ListArtifactsRequest, Problem, RemoveArtifactRequest};
@@ -60,10 +61,20 @@ fn find_one(wanted: &str, mut all: Vec<ArtifactRef>) -> Result<ArtifactRef, Prob
 
 async fn add(session: &Session<'_>, paths: &[PathBuf]) -> Outcome<Exit> {
     let streams = session.streams;
-    let candidates = candidates(paths)?;
+    let (all, skipped) = read(streams, paths).await?;
     let (context, mut client) = session.open().await?;
+    let mut line = upload::all(streams, &context, &mut client, &all).await?;
+    if skipped > 0 {
+        line.push_str(&format!(", {} skipped", count(skipped, "file", "files")));
+    }
+    streams.note(line);
+    Ok(Exit::Ok)
+}
+
+/// The artifacts in files, bundles and directories, and the number of other files in those directories.
+pub async fn read(streams: &Streams, paths: &[PathBuf]) -> Outcome<(Vec<LocalArtifact>, usize)> {
     let (mut all, mut skipped) = (Vec::new(), 0);
-    for Candidate { path, named } in candidates {
+    for Candidate { path, named } in candidates(paths)? {
         if bundle::is_bundle(&path) {
             all.extend(bundle::read(&path)?);
             continue;
@@ -85,12 +96,7 @@ async fn add(session: &Session<'_>, paths: &[PathBuf]) -> Outcome<Exit> {
             Err(problem) => return Err(problem.into()),
         }
     }
-    let mut line = upload::all(streams, &context, &mut client, &all).await?;
-    if skipped > 0 {
-        line.push_str(&format!(", {} skipped", count(skipped, "file", "files")));
-    }
-    streams.note(line);
-    Ok(Exit::Ok)
+    Ok((all, skipped))
 }
 
 #[derive(Debug, PartialEq, Eq)]

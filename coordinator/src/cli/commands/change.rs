@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use tonic::{Response, Status};
 
 /// The wait without `--timeout`. The coordinator fails a stalled operation within a day.
-const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
+pub const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 
 type Started = Result<Response<ApplyResponse>, Status>;
 

@@ -19,7 +19,7 @@ use tracing_subscriber::EnvFilter;
 
 pub(super) const UNIT: &str = "quorate-coordinator.service";
 /// Exists if systemd is the init system; see sd_booted(3).
-const SYSTEMD: &str = "/run/systemd/system";
+pub(super) const SYSTEMD: &str = "/run/systemd/system";
 
 pub async fn init(streams: &Streams, args: &InitArgs) -> Outcome<Exit> {
     let report = initialize(

@@ -12,13 +12,21 @@ const QUOTED_LINES: usize = 8;
 
 /// Returns the standard output, and passes each line of it to `on_line` as it arrives.
 pub async fn run(command: &mut Command, on_line: impl Fn(&str)) -> Result<String, Problem> {
+    run_with(command, Stdio::null(), on_line).await
+}
+
+pub async fn run_with(
+    command: &mut Command,
+    input: Stdio,
+    on_line: impl Fn(&str),
+) -> Result<String, Problem> {
     let program = command.as_std().get_program().display().to_string();
     let name = program.rsplit('/').next().unwrap_or_default();
     let failed =
         |cause: String| Problem::new(Code::ToolFailed, format!("{name} failed")).because(cause);
     let piped = command
         .env("LC_ALL", "C.UTF-8")
-        .stdin(Stdio::null())
+        .stdin(input)
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
     let mut child = piped

@@ -1,13 +1,14 @@
 //! `quorate artifacts pull`.
 
 use super::inspect;
-use crate::artifacts::{Platform, merged_releases};
-use crate::cli::args::PullArgs;
+use crate::artifacts::{Platform, merged_releases, supports_architecture};
+use crate::cli::args::{DownloadArgs, PullArgs};
 use crate::cli::bundle::{self, LocalArtifact};
 use crate::cli::commands::{Session, apply, node, upload};
 use crate::cli::download::cache::Cache;
 use crate::cli::download::distribution::{self, Mirrors};
 use crate::cli::download::packages::{self, Sources};
+use crate::cli::download::registry::Registries;
 use crate::cli::download::{addons, helm, images, render, repository};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
@@ -21,7 +22,7 @@ use crate::text::{clean, clean_path};
 use quorate_proto::releases::{self, Minor, parse_version};
 use quorate_proto::v1::{Code, ListNodesRequest, PlanRequest, Problem};
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
     let streams = session.streams;
@@ -41,38 +42,16 @@ pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
     for path in addons::attach(&registries, &mut request, &sources).await? {
         found.add(path, None).await?;
     }
-    let spec = resolve(&request)?;
+    let mut spec = resolve(&request)?;
     let platforms = platforms(session, args, &spec).await?;
 
-    let defaults = add_packages(&mut found, &cache, args, &spec, &platforms).await?;
-    let mut wanted = images_of_nodes(&spec, &defaults);
-    let architectures = BTreeSet::from_iter(platforms.iter().map(|it| it.architecture.as_str()));
     if spec.has_charts() {
-        wanted.extend(images_of_charts(&cache, args, &spec).await?);
-        for architecture in &architectures {
-            let helm = helm::binary(&cache, &args.helm_downloads, architecture).await?;
-            found.add(helm, None).await?;
-        }
+        let architecture = packages::own_platform().architecture;
+        let helm = helm::binary(&cache, &args.download.helm_downloads, &architecture).await?;
+        let images = images_of_charts(&cache, &helm, &spec).await?;
+        spec.images.extend(images);
     }
-    let patch = etcd_patch(&spec).filter(|it| !wanted.contains(it));
-    for image in wanted.iter().chain(&patch) {
-        for architecture in &architectures {
-            let archive = match images::archive(&registries, image, architecture).await {
-                Err(problem) if patch.as_ref() == Some(image) => {
-                    let (image, cause) = (clean(image), problem.to_string());
-                    streams.note(format!("warning: {image} is left out, which only an upgrade from the previous minor version needs: {}", clean(&cause)));
-                    continue;
-                }
-                result => result?,
-            };
-            let size = found.add(archive, None).await?;
-            streams.note(format!(
-                "pulled {} for {architecture} ({})",
-                clean(image),
-                bytes(size)
-            ));
-        }
-    }
+    gather(&mut found, &registries, &args.download, &spec, &platforms).await?;
 
     let Some(output) = output else {
         let (context, mut client) = session.open().await?;
@@ -91,8 +70,56 @@ pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
     Ok(Exit::Ok)
 }
 
+/// Downloads the packages, and Helm and each image unless they are found already.
+pub async fn gather(
+    found: &mut Found,
+    registries: &Registries<'_>,
+    args: &DownloadArgs,
+    spec: &Spec,
+    platforms: &BTreeSet<Platform>,
+) -> Result<(), Problem> {
+    let (cache, streams) = (registries.cache, registries.cache.streams);
+    let defaults = add_packages(found, cache, args, spec, platforms).await?;
+    let wanted = images_of_nodes(spec, &defaults);
+    let architectures = BTreeSet::from_iter(platforms.iter().map(|it| it.architecture.as_str()));
+    if spec.has_charts() {
+        for architecture in &architectures {
+            if found.program("helm", architecture).is_none() {
+                let helm = helm::binary(cache, &args.helm_downloads, architecture).await?;
+                found.add(helm, None).await?;
+            }
+        }
+    }
+    let patch = etcd_patch(spec).filter(|it| !wanted.contains(it));
+    for image in wanted.iter().chain(&patch) {
+        for architecture in &architectures {
+            if found
+                .usable(architecture)
+                .any(|local| local.artifact.images.contains(image))
+            {
+                continue;
+            }
+            let archive = match images::archive(registries, image, architecture).await {
+                Err(problem) if patch.as_ref() == Some(image) => {
+                    let (image, cause) = (clean(image), problem.to_string());
+                    streams.note(format!("warning: {image} is left out, which only an upgrade from the previous minor version needs: {}", clean(&cause)));
+                    continue;
+                }
+                result => result?,
+            };
+            let size = found.add(archive, None).await?;
+            streams.note(format!(
+                "pulled {} for {architecture} ({})",
+                clean(image),
+                bytes(size)
+            ));
+        }
+    }
+    Ok(())
+}
+
 #[derive(Default)]
-struct Found(Vec<LocalArtifact>);
+pub struct Found(pub Vec<LocalArtifact>);
 
 impl Found {
     /// Returns the file's size.
@@ -100,19 +127,35 @@ impl Found {
         let mut artifact = inspect(&path).await?;
         artifact.releases.extend(release.map(str::to_owned));
         let size = artifact.size;
-        match self
-            .0
-            .iter_mut()
-            .find(|it| it.artifact.digest == artifact.digest)
-        {
-            Some(known) => known.artifact.releases = merged_releases(&known.artifact, &artifact),
-            None => self.0.push(LocalArtifact {
-                artifact,
-                path,
-                offset: 0,
-            }),
-        }
+        self.push(LocalArtifact {
+            artifact,
+            path,
+            offset: 0,
+        });
         Ok(size)
+    }
+
+    pub fn push(&mut self, mut new: LocalArtifact) {
+        let mut all = self.0.iter_mut();
+        match all.find(|known| known.artifact.digest == new.artifact.digest) {
+            Some(known) => {
+                new.artifact.releases = merged_releases(&known.artifact, &new.artifact);
+                *known = new;
+            }
+            None => self.0.push(new),
+        }
+    }
+
+    fn usable<'a>(&'a self, architecture: &str) -> impl Iterator<Item = &'a LocalArtifact> {
+        self.0
+            .iter()
+            .filter(move |local| supports_architecture(&local.artifact, architecture))
+    }
+
+    /// `wanted` is `NAME` or `NAME=VERSION`.
+    pub fn program(&self, wanted: &str, architecture: &str) -> Option<&LocalArtifact> {
+        self.usable(architecture)
+            .find(|local| state::artifacts::is_program(&local.artifact, wanted))
     }
 }
 
@@ -125,7 +168,7 @@ fn with_next(mut failure: Failure, next: &str) -> Failure {
 }
 
 /// No artifact depends on a node's address, so one that is not in the file is made up.
-fn resolve(request: &PlanRequest) -> Outcome<Spec> {
+pub fn resolve(request: &PlanRequest) -> Outcome<Spec> {
     let nodes = file::parse(&request.file)
         .map(|it| it.nodes)
         .unwrap_or_default();
@@ -175,7 +218,7 @@ async fn platforms(
 async fn add_packages(
     found: &mut Found,
     cache: &Cache<'_>,
-    args: &PullArgs,
+    args: &DownloadArgs,
     spec: &Spec,
     platforms: &BTreeSet<Platform>,
 ) -> Result<Vec<String>, Problem> {
@@ -276,14 +319,12 @@ fn etcd_patch(spec: &Spec) -> Option<String> {
     state::images::etcd_patch(spec).map(|it| spec::images::full_name(&it))
 }
 
-async fn images_of_charts(
+pub async fn images_of_charts(
     cache: &Cache<'_>,
-    args: &PullArgs,
+    helm: &Path,
     spec: &Spec,
 ) -> Result<Vec<String>, Problem> {
-    let architecture = packages::own_platform().architecture;
-    let helm = helm::binary(cache, &args.helm_downloads, &architecture).await?;
-    let rendered = render::addons(cache, &helm, &spec.manifests, &spec.cluster.version).await?;
+    let rendered = render::addons(cache, helm, &spec.manifests, &spec.cluster.version).await?;
     let nodes = Vec::from_iter(spec.nodes.iter().map(|it| &it.config));
     for warning in spec::addon_subnets::warnings(&rendered, &spec.cluster.pod_subnet, &nodes) {
         cache

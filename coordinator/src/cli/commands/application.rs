@@ -1,0 +1,347 @@
+//! `quorate application`, which does what the application's pages in the console do.
+
+use super::{Session, change, explain_version};
+use crate::cli::args::{AnswerArgs, ApplicationCommand, DeployArgs, ProgressMode, WatchArgs};
+use crate::cli::attachments::MAX_FILE_BYTES;
+use crate::cli::connect::{Client, LONG, SHORT, call};
+use crate::cli::exit::Exit;
+use crate::cli::failure::{Failure, Outcome};
+use crate::cli::output::show;
+use crate::cli::render::Show;
+use crate::cli::streams::Streams;
+use crate::cli::watch::{self, Watcher};
+use crate::cli::{confirm, files};
+use crate::context_file::ContextFile;
+use crate::spec::charts;
+use crate::text::{clean, clean_lines};
+use quorate_proto::v1::*;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+pub const POLL: Duration = Duration::from_millis(500);
+/// An update restarts the coordinators.
+const MAX_SILENCE: Duration = Duration::from_secs(300);
+
+pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<Exit> {
+    let mut application = Application::open(session).await?;
+    if application.before.name.is_empty() {
+        let problem = Problem::new(Code::NotFoundCluster, "the coordinator has no application");
+        return Err(problem
+            .next("run the vendor's installer on its machine")
+            .into());
+    }
+    match command {
+        ApplicationCommand::Status(output) => {
+            show(session.streams, output.output, &application.before)?;
+            Ok(Exit::of_health(application.before.state == "ready"))
+        }
+        ApplicationCommand::Apply {
+            discard,
+            answers,
+            deploy,
+        } => {
+            let answers = Answers::read(&answers)?;
+            if discard {
+                application.discard().await?;
+                application.before.has_draft = false;
+            }
+            application
+                .apply(&answers, Default::default(), &deploy)
+                .await
+        }
+        ApplicationCommand::Ha {
+            virtual_ip,
+            load_balancer,
+            machines,
+            deploy,
+        } => {
+            let request = DeployApplicationRequest {
+                virtual_ip: virtual_ip.map(|ip| ip.to_string()).unwrap_or_default(),
+                load_balancer: load_balancer.unwrap_or_default(),
+                machines,
+                ..Default::default()
+            };
+            application
+                .apply(&Answers::default(), request, &deploy)
+                .await
+        }
+    }
+}
+
+/// What a customer would enter in the console.
+#[derive(Default)]
+pub struct Answers {
+    pub licence: Option<String>,
+    /// Each with its chart's name, which may be empty.
+    values: Vec<(String, Value)>,
+}
+
+impl Answers {
+    pub fn read(args: &AnswerArgs) -> Result<Self, Problem> {
+        let mut values = Vec::new();
+        for given in &args.values {
+            let (chart, path) = given
+                .split_once('=')
+                .filter(|_| !Path::new(given).exists())
+                .unwrap_or(("", given.as_str()));
+            // The parser's message could quote a password.
+            let invalid = |line: Option<String>| {
+                Problem::new(Code::FileSyntax, "the values are not a YAML map")
+                    .at(format!("{path}{}", line.unwrap_or_default()))
+                    .next("write each setting as NAME: VALUE")
+            };
+            let documents = charts::documents(&files::read_text(Path::new(path), MAX_FILE_BYTES)?);
+            let documents = documents.map_err(|error| {
+                invalid(error.location().map(|at| format!(", line {}", at.line())))
+            })?;
+            if !documents.iter().all(Value::is_object) {
+                return Err(invalid(None));
+            }
+            values.extend(
+                documents
+                    .into_iter()
+                    .map(|document| (chart.to_owned(), document)),
+            );
+        }
+        // To the coordinator, no text means no new licence.
+        let licence = args.licence.as_ref().map(|path| {
+            files::read_text(path, MAX_FILE_BYTES).map(|text| text.trim().to_owned() + "\n")
+        });
+        Ok(Answers {
+            licence: licence.transpose()?,
+            values,
+        })
+    }
+}
+
+pub struct Application<'a> {
+    pub streams: &'a Streams,
+    pub context: ContextFile,
+    client: Client,
+    /// As the command found it.
+    pub before: ApplicationStatus,
+}
+
+impl<'a> Application<'a> {
+    pub async fn open(session: &Session<'a>) -> Outcome<Self> {
+        let (context, client) = session.open().await?;
+        let mut application = Application {
+            streams: session.streams,
+            context,
+            client,
+            before: Default::default(),
+        };
+        application.before = application
+            .status()
+            .await
+            .map_err(|failure| explain_version(failure, "application"))?;
+        Ok(application)
+    }
+
+    pub fn client(&self) -> Client {
+        self.client.clone()
+    }
+
+    pub async fn status(&self) -> Outcome<ApplicationStatus> {
+        call(
+            &self.context,
+            SHORT,
+            self.client().show_application(ShowApplicationRequest {}),
+        )
+        .await
+    }
+
+    async fn edit(&self, request: ConfigureApplicationRequest) -> Outcome<()> {
+        call(
+            &self.context,
+            SHORT,
+            self.client().configure_application(request),
+        )
+        .await
+        .map(drop)
+    }
+
+    async fn discard(&self) -> Outcome<()> {
+        self.edit(ConfigureApplicationRequest {
+            discard: true,
+            ..Default::default()
+        })
+        .await
+    }
+
+    /// Invalid settings are reported with the plan.
+    pub async fn configure(&self, answers: &Answers) -> Outcome<()> {
+        if let Some(licence) = answers.licence.clone() {
+            self.edit(ConfigureApplicationRequest {
+                licence,
+                ..Default::default()
+            })
+            .await?;
+        }
+        let forms = self.status().await?.forms;
+        let asking = Vec::from_iter(
+            forms
+                .iter()
+                .filter(|form| forms.len() == 1 || !form.schema.is_empty()),
+        );
+        for (chart, values) in &answers.values {
+            let chart = match (chart.as_str(), &asking[..]) {
+                ("", [only]) => &only.chart,
+                ("", _) if !forms.is_empty() => {
+                    let flags = Vec::from_iter(
+                        forms
+                            .iter()
+                            .map(|form| format!("--values {}=FILE", form.chart)),
+                    );
+                    return Err(Failure::usage(
+                        "the application has several charts",
+                        &flags.join(" or "),
+                    ));
+                }
+                _ => chart,
+            };
+            let settings = [(chart.clone(), values.to_string())].into();
+            self.edit(ConfigureApplicationRequest {
+                settings,
+                ..Default::default()
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// A change that is running already, as after an interrupted command, is followed first.
+    pub async fn apply(
+        &self,
+        answers: &Answers,
+        request: DeployApplicationRequest,
+        args: &DeployArgs,
+    ) -> Outcome<Exit> {
+        if self.before.busy && !args.dry_run {
+            self.follow(&args.watch).await?;
+        }
+        let started = self.start(answers, request, args).await;
+        if matches!(started, Ok(true)) {
+            self.follow(&args.watch).await?;
+        } else if !self.before.has_draft && !self.before.version.is_empty() {
+            // Otherwise the next change would bring along what was only tried or declined.
+            let _ = self.discard().await;
+        }
+        started?;
+        if args.dry_run {
+            return Ok(Exit::Ok);
+        }
+        let ApplicationStatus {
+            title,
+            version,
+            state,
+            link,
+            ..
+        } = self.status().await?;
+        self.streams
+            .note(clean(&format!("{title} {version} is {state}.")));
+        if args.watch.progress != ProgressMode::Json {
+            self.streams.print(&clean_lines(link.lines()))?;
+        }
+        Ok(Exit::Ok)
+    }
+
+    /// Returns whether a change has begun.
+    async fn start(
+        &self,
+        answers: &Answers,
+        mut request: DeployApplicationRequest,
+        args: &DeployArgs,
+    ) -> Outcome<bool> {
+        let streams = self.streams;
+        self.configure(answers).await?;
+        (request.dry_run, request.ignore_requirements) = (true, args.ignore_requirements);
+        let plan = call(
+            &self.context,
+            LONG,
+            self.client().deploy_application(request.clone()),
+        )
+        .await?;
+        let notes = clean_lines(self.status().await?.notes.lines());
+        match args.dry_run {
+            true => streams.print(&(notes + &plan.table(&streams.out_style(false))))?,
+            false if args.yes && plan.refusals.is_empty() => {
+                streams.note(notes + &plan.table(&streams.err_style()))
+            }
+            false => streams.alert(&(notes + &plan.table(&streams.err_style()))),
+        }
+        if let Some(exit) = change::refused(&plan.refusals) {
+            return Err(Failure::all(exit, Vec::new()));
+        }
+        if args.dry_run || plan.nothing_to_do {
+            return Ok(false);
+        }
+        confirm::yes(streams, "Make these changes?", args.yes)?;
+        (request.dry_run, request.expected_revision) = (false, plan.revision);
+        let begun = call(
+            &self.context,
+            LONG,
+            self.client().deploy_application(request),
+        )
+        .await?;
+        match change::refused(&begun.refusals) {
+            Some(exit) => Err(Failure::all(exit, begun.refusals)),
+            None => Ok(!begun.nothing_to_do),
+        }
+    }
+
+    async fn follow(&self, args: &WatchArgs) -> Outcome<()> {
+        tokio::select! {
+            result = self.show_steps(args.progress) => return result,
+            () = watch::interrupt() => {}
+            () = sleep(args.timeout.unwrap_or(change::MAX_WAIT)) => {}
+        }
+        let problem = Problem::new(Code::WatchLost, "stopped watching; the change continues");
+        Err(Failure::new(
+            Exit::StillRunning,
+            problem.next("quorate application status"),
+        ))
+    }
+
+    async fn show_steps(&self, progress: ProgressMode) -> Outcome<()> {
+        let (mut shown, mut heard) = (BTreeSet::new(), Instant::now());
+        loop {
+            sleep(POLL).await;
+            let status = match self.status().await {
+                Err(_) if heard.elapsed() < MAX_SILENCE => continue,
+                status => status?,
+            };
+            if !status.busy {
+                return status.failure.map_or(Ok(()), |problem| Err(problem.into()));
+            }
+            for step in status
+                .steps
+                .into_iter()
+                .filter(|step| step.state == "running")
+            {
+                if shown.insert(step.description.clone()) {
+                    self.streams.note(clean(&step.description));
+                }
+                if !step.operation.is_empty() && shown.insert(step.operation.clone()) {
+                    let watcher = Watcher {
+                        streams: self.streams,
+                        context: &self.context,
+                        client: self.client(),
+                        id: step.operation,
+                        args: WatchArgs {
+                            timeout: None,
+                            progress,
+                        },
+                        detach: Box::pin(std::future::pending()),
+                    };
+                    // The status has the outcome, after a rollback if there is one.
+                    let _ = watcher.until_finished().await;
+                }
+            }
+            heard = Instant::now();
+        }
+    }
+}
