@@ -43,7 +43,10 @@ pub fn desired_state(record: &ClusterRecord) -> DesiredState {
             .map(|node| desired_node(record, node, &mut inputs))
             .collect(),
         manifests: (kubernetes && !spec.manifests.is_empty())
-            .then(|| digest(&spec.manifests))
+            .then(|| match record.addons_changed {
+                Some(revision) => digest(&(&spec.manifests, revision)),
+                None => digest(&spec.manifests),
+            })
             .filter(|it| record.applied_addons.as_ref() != Some(&it.0)),
         endpoint: DesiredEndpoint {
             address: address(spec.cluster.endpoint.as_ref()),

@@ -56,6 +56,9 @@ pub struct ClusterRecord {
     /// them.
     #[serde(default, rename = "applied")]
     pub applied_addons: Option<String>,
+    /// The revision before the add-ons last changed. As a part of their digest, it keeps an earlier set from counting as still applied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addons_changed: Option<u64>,
     /// The digest of the image archives that the nodes should have. It follows the artifacts while no operation runs.
     #[serde(default)]
     pub images: String,
@@ -100,6 +103,7 @@ impl ClusterRecord {
             out_of_service: BTreeMap::new(),
             isolation: IsolationRecord::default(),
             applied_addons: None,
+            addons_changed: None,
             images: String::new(),
             removed_at_revision: BTreeMap::new(),
             in_effect: InEffect::default(),

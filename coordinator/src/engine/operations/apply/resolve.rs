@@ -131,6 +131,9 @@ pub fn evaluate(
             restore::record(shared, it, spec, lost.as_ref())
         }
         (Some(old), None) => ClusterRecord {
+            addons_changed: (old.spec.manifests != spec.manifests)
+                .then_some(old.revision)
+                .or(old.addons_changed),
             spec,
             uploaded_documents: (old.uploaded_documents)
                 .or(Some(old.spec.cluster.kubeadm_documents)),
