@@ -34,9 +34,32 @@ impl Helm {
     }
 }
 
+/// Whether Helm has failed because it could not fetch a `$ref` of a chart's schema. It has changed nothing by then.
+pub fn lacks_remote_schema(error: &str) -> bool {
+    let signs = [
+        "failing loading \"http",
+        "Get \"http",
+        "Could not read schema from HTTP",
+    ];
+    error.contains("specifications of the schema") && signs.iter().any(|sign| error.contains(sign))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unreachable_schema_is_told_from_invalid_values() {
+        let lacks = |cause: &str| {
+            lacks_remote_schema(&format!(
+                "values don't meet the specifications of the schema(s):\n{cause}"
+            ))
+        };
+        assert!(lacks(
+            "failing loading \"https://example.com/a.json\": HTTP request failed"
+        ));
+        assert!(!lacks("- at '/size': got string, want integer"));
+    }
 
     #[test]
     fn only_known_versions_are_used() {

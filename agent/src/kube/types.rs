@@ -151,6 +151,8 @@ lenient_structs! {
         replicas: u64,
         available_replicas: u64,
         updated_replicas: u64,
+        current_revision: String,
+        update_revision: String,
         desired_number_scheduled: u64,
         number_available: u64,
         updated_number_scheduled: u64,

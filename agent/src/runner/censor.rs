@@ -2,6 +2,7 @@
 
 use crate::context::Progress;
 use crate::host::logs::redact;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use quorate_proto::v1::{Activity, JoinMaterial, OrderResult};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -39,6 +40,16 @@ impl Censor {
             }
             for chart in charts() {
                 values.remove(&chart.namespace);
+            }
+            // Helm quotes a value as Go does, and the API server as a Secret has it.
+            for value in values
+                .iter()
+                .filter(|value| value.len() >= MIN_SECRET_BYTES)
+            {
+                known.extend([
+                    value.replace('\\', "\\\\").replace('"', "\\\""),
+                    BASE64_STANDARD.encode(value),
+                ]);
             }
             known.append(&mut values);
         }

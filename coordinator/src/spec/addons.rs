@@ -207,6 +207,7 @@ pub fn resolve(
         archive: content,
         namespace: namespace.to_owned(),
         values: values(addon, attachments)?,
+        keep_data: addon.keep_data == Some(true),
     };
     Ok(Manifest {
         name: name.to_owned(),

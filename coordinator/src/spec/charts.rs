@@ -145,6 +145,7 @@ pub mod testing {
             archive: BASE64.encode(&archive(files)),
             namespace: "default".to_owned(),
             values: vec![values.to_owned()],
+            keep_data: false,
         }
     }
 }

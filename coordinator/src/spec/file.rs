@@ -101,6 +101,8 @@ pub struct Addon {
     pub values_files: Vec<String>,
     pub wait: Option<bool>,
     pub pod_security: Option<PodSecurity>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_data: Option<bool>,
     /// It was written as a path alone.
     #[serde(skip)]
     pub plain: bool,

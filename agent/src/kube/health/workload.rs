@@ -58,6 +58,8 @@ pub struct Rollout {
     /// The controller's reason for not creating pods, such as a quota or a missing service account.
     pub message: String,
     pub pods: Vec<PodHealth>,
+    /// Of a StatefulSet that replaces all its pods by itself: the last revision that has rolled out, and the newest.
+    pub revisions: Option<[String; 2]>,
     pub selector: String,
     pub uid: String,
 }
@@ -167,6 +169,16 @@ impl Rollout {
                 && (manual || (updated + held_back >= desired && !old_pods_remain)),
             message: failure.map(|it| it.message.clone()).unwrap_or_default(),
             pods: Vec::new(),
+            revisions: (object.is_observed()
+                && !manual
+                && held_back == 0
+                && !status.update_revision.is_empty())
+            .then(|| {
+                [
+                    status.current_revision.clone(),
+                    status.update_revision.clone(),
+                ]
+            }),
             uid: object.metadata.uid.clone(),
             selector: selector(&spec.selector),
         }

@@ -1,5 +1,6 @@
 //! Applies the add-ons, and waits until their workloads have rolled out and the cluster DNS resolves a Service.
 
+mod data;
 mod helm;
 mod objects;
 mod pod_security;

@@ -17,7 +17,7 @@ use crate::net::http::authority;
 use crate::orders::install::binaries;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use quorate_proto::helm::Helm;
+use quorate_proto::helm::{Helm, lacks_remote_schema};
 use quorate_proto::v1::{ApplyManifests, Chart, Code, Problem};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -39,6 +39,9 @@ pub async fn install(
     let mut digest = files::sha256(json!(chart).to_string().as_bytes()).unwrap_or_default();
     digest.truncate(DIGEST_LENGTH);
     if let Some(revision) = next_revision(context, api, name, &chart.namespace, &digest).await? {
+        if chart.keep_data && revision > 1 {
+            super::data::keep(api, objects(context, action, name, chart, false).await?).await?;
+        }
         let labels = format!("{DIGEST_LABEL}={digest},{REVISION_LABEL}={revision}");
         // The values may be secret, so Helm reads them from /run.
         let folder = context.paths.runtime().join("helm");
@@ -103,28 +106,39 @@ async fn upgrade(
         let file = folder.join(name);
         files::write_atomic(&file, content, 0o600).map(|()| file.display().to_string())
     };
-    let mut tool = program
-        .tool(&[
-            "upgrade",
-            "--install",
-            "--create-namespace",
-            "--reset-values",
-            REVISIONS_KEPT,
-        ])
-        .args(version.upgrade_flags().iter().copied())
-        .arg(format!("--labels={labels}"))
-        .arg(format!("--timeout={}s", action.wait_seconds));
+    let mut flags = vec![
+        format!("--labels={labels}"),
+        format!("--timeout={}s", action.wait_seconds),
+    ];
     for (at, values) in chart.values.iter().enumerate() {
-        tool = tool.arg(format!(
+        flags.push(format!(
             "--values={}",
             write(&format!("values-{at}.yaml"), values.as_bytes())?
         ));
     }
-    let output = tool
-        .args(["--", name, &program.archive])
-        .timeout(context.time_left())
-        .run()
-        .await?;
+    let mut skips_schema = false;
+    let output = loop {
+        let output = program
+            .tool(&[
+                "upgrade",
+                "--install",
+                "--create-namespace",
+                "--reset-values",
+                REVISIONS_KEPT,
+            ])
+            .args(version.upgrade_flags().iter().copied())
+            .args(flags.clone())
+            .args(skips_schema.then_some("--skip-schema-validation"))
+            .args(["--", name, &program.archive])
+            .timeout(context.time_left())
+            .run()
+            .await?;
+        if output.success() || skips_schema || !lacks_remote_schema(&output.stderr) {
+            break output;
+        }
+        context.say(format!("the schema of the chart {name} refers to a URL that cannot be loaded, so Helm 3.16 or later skips it"));
+        skips_schema = true;
+    };
     if output.success() {
         return Ok(());
     }

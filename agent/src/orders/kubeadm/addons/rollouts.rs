@@ -45,6 +45,30 @@ pub async fn replace_failing(api: &mut Api, seen: &WorkloadStatus) -> Result<(),
     Ok(())
 }
 
+/// Deletes the pods of a StatefulSet's abandoned revision. It would wait for ever for them to become ready before it replaces them.
+pub async fn replace_abandoned(api: &mut Api, seen: &WorkloadStatus) -> Result<(), Problem> {
+    for (_, rollout) in seen {
+        for pod in rollout.pods.iter().filter(|pod| is_abandoned(pod, rollout)) {
+            // The list is cached, and the replacement has the same name.
+            let options = serde_json::json!({"preconditions": {"uid": pod.uid}});
+            api.delete_with_options(&pod.path(), &options).await?;
+        }
+    }
+    Ok(())
+}
+
+fn is_abandoned(pod: &PodHealth, rollout: &Rollout) -> bool {
+    rollout.revisions.iter().any(|[current, newest]| {
+        // The selector may match other pods too. A StatefulSet's revisions start with its name.
+        let [own, set] =
+            [&pod.revision, newest].map(|revision| revision.rsplit_once('-').map(|(name, _)| name));
+        own == set
+            && !pod.is_ready()
+            && pod.revision != *newest
+            && (pod.revision != *current || pod.failure().is_some())
+    })
+}
+
 /// The observed failures, by pod UID.
 #[derive(Default)]
 pub struct Failures(BTreeMap<String, Record>);
@@ -200,6 +224,27 @@ mod tests {
         let pull = || waiting("ImagePullBackOff");
         assert!(!persists(&[(0, pull(), false), (20, pull(), false)]));
         assert!(persists(&[(0, pull(), false), (30, pull(), false)]));
+    }
+
+    #[test]
+    fn only_an_unready_pod_of_an_abandoned_revision_is_replaced() {
+        let rollout = Rollout {
+            revisions: Some(["db-1", "db-3"].map(String::from)),
+            ..Rollout::default()
+        };
+        let judge = |revision: &str, container| {
+            is_abandoned(
+                &PodHealth {
+                    revision: revision.into(),
+                    ..read(container)
+                },
+                &rollout,
+            )
+        };
+        let unready = ["db-1", "db-2", "db-3", "web-2"]
+            .map(|revision| judge(revision, waiting("ContainerCreating")));
+        assert_eq!(unready, [false, true, false, false]);
+        assert!(!judge("db-2", running(60)));
     }
 
     #[tokio::test]

@@ -75,6 +75,7 @@ impl<'a> AddonWaiter<'a> {
         // A poll that ends early, as with an overloaded API server, restarts the grace period.
         let dns_fails = self.dns_failing_since.take();
         let seen = rollouts::read_workloads(&mut self.api, &self.workloads).await?;
+        rollouts::replace_abandoned(&mut self.api, &seen).await?;
         let nodes: Vec<Node> = self.api.list(&cached(NODES)).await?;
         let nodes_missing = nodes.len() < self.expected_nodes;
         if let Some(problem) = self
