@@ -6,10 +6,12 @@
 //! - [`server`] has the listeners and gRPC services, [`auth`] decides who may call them, and [`sessions`] tracks connected agents.
 //! - [`store`] holds durable state, [`backup`] saves and restores it, and [`epoch`] fences a superseded coordinator.
 //! - [`coordinators`] adds and removes standby coordinators, which share their store through [`etcd`].
+//! - [`application`] installs and updates a vendor's application.
 //! - `uploads` sends encrypted backups away from the site.
 //! - [`artifacts`] stores the packages and images that nodes download, and [`installer`] is a vendor's signed file of them.
 //! - [`instruments`] records metrics, and [`metrics`] serves them.
 
+pub mod application;
 pub mod artifacts;
 pub mod auth;
 pub mod backup;

@@ -5,6 +5,7 @@ mod mirror;
 mod notify;
 pub mod standby;
 
+use crate::application::Application;
 use crate::artifacts::Artifacts;
 use crate::auth::Auth;
 use crate::config::Config;
@@ -168,6 +169,12 @@ impl Daemon {
             state: State::new(leading),
         });
         let parts = Components {
+            application: Application::new(
+                Arc::clone(&engine),
+                Arc::clone(&artifacts),
+                coordinators.clone(),
+                state,
+            ),
             store,
             auth,
             sessions,
@@ -263,6 +270,7 @@ async fn lead(parts: Components) {
     let mut tasks = tokio::task::JoinSet::new();
     let _operating = parts.epoch.newer().is_none().then(|| {
         tasks.spawn(Arc::clone(&parts.coordinators).pulse());
+        tasks.spawn(Arc::clone(&parts.application).run());
         parts.engine.operate(parts.coordinators.clone())
     });
     parts.epoch.superseded().await;

@@ -23,6 +23,7 @@ pub use connection::{Caller, Connection, Peer};
 pub use listener::bind;
 pub use status::{problem, to_status};
 
+use crate::application::Application;
 use crate::artifacts::Artifacts;
 use crate::auth::Auth;
 use crate::backup::Installation;
@@ -82,6 +83,7 @@ pub struct Components {
     pub transfers: Arc<Transfers>,
     pub console: Arc<ConsoleAccess>,
     pub coordinators: Arc<Coordinators>,
+    pub application: Arc<Application>,
 }
 
 impl Components {

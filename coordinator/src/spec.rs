@@ -41,6 +41,8 @@ pub use syntax::{is_dns_label, is_label_value, split_url};
 
 /// Starts the path of a file that an installer has brought. The coordinator keeps such files, so the command line does not read them.
 pub const INSTALLER: &str = "installer:/";
+/// The attachment with the release, settings and licence of a vendor's application. Those of its charts are below it.
+pub const APPLICATION: &str = "installer:/application";
 
 /// The path of an invalid field, and the error message.
 type FieldError = (&'static str, String);

@@ -447,6 +447,7 @@ pub enum Code {
     RefusedAgentTooOld,
     RefusedAlive,
     RefusedAlone,
+    RefusedApplication,
     RefusedAway,
     RefusedBetterCopy,
     RefusedBusy,

@@ -32,6 +32,10 @@ fn the_page_lists_every_value_and_no_other() {
             table("A coordinator's `state`"),
             crate::v1::CoordinatorState::VARIANTS,
         ),
+        (
+            table("An application's `state`"),
+            crate::v1::ApplicationState::VARIANTS,
+        ),
         (table("### Cures"), Cure::VARIANTS),
         (checks.collect(), CheckName::VARIANTS),
         (table("## Error codes"), Code::VARIANTS),

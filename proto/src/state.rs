@@ -147,3 +147,27 @@ pub enum Category {
     Cluster,
     Node,
 }
+
+/// The state of a vendor's application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum ApplicationState {
+    NotInstalled,
+    Installing,
+    Updating,
+    RollingBack,
+    Ready,
+    Degraded,
+    Unknown,
+    Failed,
+}
+
+/// The state of a step in a change of that application.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum StepState {
+    Waiting,
+    Running,
+    Done,
+    Failed,
+}

@@ -23,7 +23,8 @@
 //! | [`health`]      | which nodes have joined, serve and can be reached                                |
 //! | [`model`]       | facts, desired state, steps and the table of their properties                    |
 //!
-//! [`coordinators`] stands beside these layers, and decides the operations on the coordinators themselves.
+//! [`coordinators`] stands beside these layers, and decides the operations on the coordinators themselves. [`application`] orders
+//! the operations that change a vendor's application.
 //!
 //! These rules hold throughout:
 //! - Decisions follow from observations, so a restarted coordinator resumes without a log of past steps. Unknown counts as unsafe.
@@ -32,6 +33,7 @@
 //! - An orphaned member or Node object is removed if nothing can be lost with it, and is reported otherwise.
 //! - [`safety::quorum`] contains all arithmetic on voters.
 
+pub mod application;
 pub mod controllers;
 pub mod coordinators;
 pub mod etcd_servers;

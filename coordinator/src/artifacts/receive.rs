@@ -103,6 +103,23 @@ impl Artifacts {
         Ok(())
     }
 
+    /// Writes an upload of unknown size to a temporary file.
+    pub async fn spool(&self, mut chunks: Chunks<'_>) -> Result<NamedTempFile, Problem> {
+        let fail = |error: std::io::Error| file_problem("write", &self.folder, &error);
+        let incoming = NamedTempFile::with_prefix_in(INCOMING, &self.folder).map_err(fail)?;
+        let mut file = tokio::fs::File::from_std(incoming.reopen().map_err(fail)?);
+        while let Some(chunk) = timeout(STALL_TIMEOUT, chunks.next())
+            .await
+            .map_err(|_| stalled())?
+            .transpose()?
+        {
+            self.check_space(chunk.len() as u64)?;
+            file.write_all(&chunk).await.map_err(fail)?;
+        }
+        file.flush().await.map_err(fail)?;
+        Ok(incoming)
+    }
+
     /// Records the artifact as the newest.
     async fn record(&self, who: &str, mut artifact: ArtifactRef) -> Result<(), Problem> {
         let newest = self.list()?.iter().map(|it| it.sequence).max();

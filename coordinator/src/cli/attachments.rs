@@ -2,6 +2,7 @@
 //! this module only finds the paths.
 
 use super::{bundle, files};
+use crate::spec::INSTALLER;
 use crate::spec::addons::{self, Location};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -96,7 +97,7 @@ pub fn collect_over(
     attachments.retain(|path, _| !folder.join(path).exists());
     let mut problems = Vec::new();
     for PathField { field, path } in path_fields(&text) {
-        if attachments.contains_key(&path) {
+        if attachments.contains_key(&path) || path.starts_with(INSTALLER) {
             continue;
         }
         let full = folder.join(&path);
@@ -121,6 +122,7 @@ pub fn collect_over(
     for source in addons::sources(&text).iter().filter(|it| it.is_chart) {
         if let Location::Path(path) = &source.location
             && !attachments.contains_key(path)
+            && !path.starts_with(INSTALLER)
         {
             match read_chart(&folder.join(path)) {
                 Ok(archive) => attachments.extend(source.attachment(archive).map(|it| (path.clone(), it))),

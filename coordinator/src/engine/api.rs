@@ -105,7 +105,16 @@ impl Engine {
     }
 
     pub async fn plan(&self, caller: &str, request: PlanRequest) -> Result<PlanResponse, Problem> {
+        let request = apply::installer::with_files(&self.admission(caller), request)?;
         apply::describe::plan(&self.admission(caller), &request).await
+    }
+
+    pub async fn preflight(
+        &self,
+        caller: &str,
+        request: PlanRequest,
+    ) -> Result<Vec<CheckLine>, Problem> {
+        apply::installer::preflight(&self.admission(caller), &request).await
     }
 
     pub async fn apply(

@@ -78,6 +78,8 @@ pub struct Agent {
     pub dials: u32,
     /// Findings about the cluster's components, and about the node's own.
     pub components: (Vec<Finding>, Vec<Finding>),
+    pub addons: Vec<Finding>,
+    pub host: HostFacts,
 }
 
 /// Dereferences to the model.
@@ -221,6 +223,10 @@ impl State {
         };
         let (mut report, now) = (model.report(name, &node.pace), model.now_ms);
         report.isolation = node.isolation.clone().filter(|it| it.fence_ms > 0);
+        report.host = report.host.map(|host| HostFacts {
+            boot_id: host.boot_id,
+            ..node.host.clone()
+        });
         report.etcd.take_if(|_| node.etcd_exits);
         if let Some(etcd) = report.etcd.as_mut().filter(|it| it.running) {
             etcd.revision = 1_000;
@@ -233,6 +239,7 @@ impl State {
         }
         if let Some(kube) = report.kube.as_mut().filter(|it| it.api_ready) {
             (kube.cluster_components, kube.own_components) = node.components.clone();
+            kube.addons.extend(node.addons.clone());
         }
         if let Some(count) = report.endpoint.as_mut().and_then(|it| it.dials.first_mut()) {
             count.established += node.dials;

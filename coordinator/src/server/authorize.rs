@@ -38,7 +38,7 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 const RENEW: &str = "/quorate.v1.Agent/Renew";
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 70] = [
+pub const METHODS: [(&str, Allowed); 74] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
@@ -117,6 +117,11 @@ pub const METHODS: [(&str, Allowed); 70] = [
     // A rotation locks out every holder of the old keys, and its plan names Secrets and pods.
     ("/quorate.v1.Operator/PlanKeyRotation", Allowed::Admins),
     ("/quorate.v1.Operator/RotateClusterKeys", Allowed::Admins),
+    ("/quorate.v1.Operator/ShowApplication", Allowed::Readers),
+    // An installer upgrades the coordinators, and high availability adds standbys.
+    ("/quorate.v1.Operator/StageApplication", Allowed::Admins),
+    ("/quorate.v1.Operator/ConfigureApplication", Allowed::Admins),
+    ("/quorate.v1.Operator/DeployApplication", Allowed::Admins),
     // Recovery discards data that other members may hold.
     ("/quorate.v1.Operator/Recover", Allowed::Admins),
 ];
@@ -331,6 +336,9 @@ pub(crate) mod tests {
             "PlanAdoption",
             "PlanKeyRotation",
             "Close",
+            "Stage",
+            "Configure",
+            "Deploy",
             "SupportBundle",
         ];
         for path in described() {
@@ -363,6 +371,7 @@ pub(crate) mod tests {
             "Check",
             "ListTokens",
             "ShowEndpoint",
+            "ShowApplication",
             "PlanRotation",
             "ShowCertificates",
             "PlanRemoval",

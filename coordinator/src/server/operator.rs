@@ -12,7 +12,7 @@ mod support_bundle;
 mod tokens;
 
 use super::agent::caller;
-use super::status::to_status;
+use super::status::{problem, to_status};
 use super::{Components, run_to_completion};
 use quorate_proto::v1::operator_server::Operator;
 use quorate_proto::v1::*;
@@ -214,6 +214,43 @@ impl Operator for OperatorService {
         Ok(Response::new(Box::pin(
             events.map(|event| event.map_err(to_status)),
         )))
+    }
+
+    async fn show_application(
+        &self,
+        request: Request<ShowApplicationRequest>,
+    ) -> Answer<ApplicationStatus> {
+        answer(self.parts.application.show(&open(request)?.0))
+    }
+
+    async fn stage_application(
+        &self,
+        request: Request<Streaming<FileChunk>>,
+    ) -> Answer<ApplicationStatus> {
+        let (who, incoming) = open(request)?;
+        let chunks = incoming.map(|chunk| {
+            chunk
+                .map(|chunk| bytes::Bytes::from(chunk.data))
+                .map_err(|status| problem(&status))
+        });
+        let staged = self.parts.application.stage(&who, Box::pin(chunks)).await;
+        answer(staged.and_then(|()| self.parts.application.show(&who)))
+    }
+
+    async fn configure_application(
+        &self,
+        request: Request<ConfigureApplicationRequest>,
+    ) -> Answer<ConfigureApplicationResponse> {
+        let (who, request) = open(request)?;
+        answer(self.parts.application.configure(&who, request).await)
+    }
+
+    async fn deploy_application(
+        &self,
+        request: Request<DeployApplicationRequest>,
+    ) -> Answer<DeployApplicationResponse> {
+        let (who, request) = open(request)?;
+        answer(self.parts.application.deploy(&who, request).await)
     }
 
     async fn add_artifact(

@@ -64,6 +64,11 @@ impl Key {
         Key(text)
     }
 
+    /// The name of the cluster that has a vendor's application.
+    pub fn application_cluster() -> Self {
+        Key::meta("application-cluster")
+    }
+
     pub fn artifact(digest: &str) -> Self {
         Key::new(Kind::Artifact, &[digest])
     }
@@ -133,7 +138,7 @@ impl Key {
         Key::new(Kind::Source, &[cluster, "author"])
     }
 
-    /// The files that the text under [`Self::source`] references. They are stored only for a cluster with `backups`.
+    /// The files that the text under [`Self::source`] references. They are stored only for a cluster with `backups` or an application.
     pub fn source_attachments(cluster: &str) -> Self {
         Key::new(Kind::Source, &[cluster, "attachments"])
     }

@@ -7,6 +7,7 @@ mod architectures;
 mod changes;
 pub mod describe;
 mod etcd;
+pub mod installer;
 mod resolve;
 mod restore;
 mod security;

@@ -143,6 +143,14 @@ impl State {
         let (node, kind) = (self.nodes.get(name)?, action.kind());
         let config = match matches!(action, Action::JoinWorker(_)) {
             true => self.kubernetes.config.clone(),
+            false if action.withheld().is_some() && matches!(action, Action::ApplyManifests(_)) => {
+                let (_, sealed) = self
+                    .deliveries
+                    .iter()
+                    .rfind(|(sent, _)| sent.id == order.id)?;
+                order.cluster.as_ref()?.kubeadm_documents.concat()
+                    + &String::from_utf8_lossy(sealed)
+            }
             false => order.cluster.as_ref()?.kubeadm_documents.concat(),
         };
         let (status, problem) =

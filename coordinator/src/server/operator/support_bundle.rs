@@ -52,7 +52,8 @@ pub async fn create(
     evidence.not_asked = others;
     let audit = Transaction::new().audit(who, "support-bundle", format!("{} nodes", asked.len()));
     parts.store.commit(audit).await?;
-    let secrets = parts.engine.known_secrets()?;
+    let mut secrets = parts.engine.known_secrets()?;
+    secrets.extend(parts.application.secrets()?);
     files = files.finish(&secrets, COORDINATOR_BYTES);
 
     let budget = NODE_BYTES.min(ALL_NODES_BYTES / asked.len().max(1));

@@ -1,9 +1,10 @@
 //! Stores a cluster file as the desired state, unless the cluster has changed since the plan was made.
 
-use super::resolve;
+use super::{installer, resolve};
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::{combine_for_file, outdated_plan};
 use crate::engine::state::{ClusterRecord, OperationKind, store_error};
+use crate::spec::APPLICATION;
 use crate::spec::storage::{Check, Storage};
 use crate::store::{Key, Kind, Prefix, Transaction};
 use quorate_planner::model::{ActiveOperation, Balancing, Outcome};
@@ -14,7 +15,8 @@ pub async fn begin(
     admission: &Admission<'_>,
     request: ApplyRequest,
 ) -> Result<ApplyResponse, Problem> {
-    let plan = request.plan.unwrap_or_default();
+    let plan = installer::with_files(admission, request.plan.unwrap_or_default())?;
+    let has_application = plan.attachments.contains_key(APPLICATION);
     let shared = admission.shared;
     let proposal = resolve::evaluate(admission, &plan)?.map_err(combine_for_file)?;
     if !proposal.refusals.is_empty() {
@@ -55,9 +57,12 @@ pub async fn begin(
     // A change of only the version keeps a text that the caller has not seen.
     if plan.cluster.is_empty() {
         source = source.put(Key::source_author(name), admission.caller);
-        source = match backups {
-            Some(_) => source.put(Key::source_attachments(name), &plan.attachments),
-            None => source.delete(Key::source_attachments(name)),
+        if has_application {
+            source = source.put(Key::application_cluster(), name);
+        }
+        source = match backups.is_some() || has_application {
+            true => source.put(Key::source_attachments(name), &plan.attachments),
+            false => source.delete(Key::source_attachments(name)),
         };
     }
     if let Some(it) = plan.restore.filter(|_| proposal.restores) {
@@ -81,8 +86,9 @@ pub async fn begin(
         let outcome = round::next(&seen.facts, &seen.desired, seen.now).outcome;
         if outcome == Outcome::Settled && !proposal.record.awaits_apply() {
             let stored = |key| shared.store.read::<String>(&key).map_err(store_error);
-            // The comments or the author may be new, or an earlier release has applied the file.
-            if stored(Key::source(name))?.as_ref() != Some(&proposal.text)
+            // The comments, the author or an application's version may be new, or an earlier release has applied the file.
+            if has_application
+                || stored(Key::source(name))?.as_ref() != Some(&proposal.text)
                 || stored(Key::source_author(name))?.as_deref() != Some(admission.caller)
             {
                 shared.commit(source).await?;

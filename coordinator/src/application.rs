@@ -1,0 +1,96 @@
+//! A vendor's application: add-ons with a form.
+//!
+//! What runs is a `deployment`, which is stored with the cluster's desired state by the same apply. The `record` has only the draft and
+//! the change in progress. `draft` takes files, settings and licences, `plan` admits a change, `steps` requests its operations one after
+//! the other, and `status` describes it all.
+
+mod cluster_file;
+mod deployment;
+mod draft;
+mod plan;
+mod record;
+mod status;
+mod steps;
+#[cfg(test)]
+mod tests;
+
+use crate::artifacts::Artifacts;
+use crate::coordinators::Coordinators;
+use crate::engine::Engine;
+use crate::store::Store;
+use quorate_proto::v1::{ChangeCoordinatorsRequest, Code, Problem, UpgradeQuorateRequest};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::sync::Mutex;
+
+pub struct Application {
+    store: Arc<Store>,
+    engine: Arc<Engine>,
+    artifacts: Arc<Artifacts>,
+    leader: Arc<dyn Leader>,
+    /// The file of an update, until it is deployed. As artifacts, its images and packages would take effect at once.
+    staged: PathBuf,
+    uploading: Mutex<()>,
+}
+
+impl Application {
+    pub fn new(
+        engine: Arc<Engine>,
+        artifacts: Arc<Artifacts>,
+        leader: Arc<dyn Leader>,
+        state_dir: &Path,
+    ) -> Arc<Self> {
+        Arc::new(Application {
+            store: Arc::clone(&engine.shared.store),
+            engine,
+            artifacts,
+            leader,
+            staged: state_dir.join("installer.staged"),
+            uploading: Mutex::default(),
+        })
+    }
+}
+
+/// What the application needs of the coordinators. A request returns the ID of its operation, which is empty if it has nothing to do.
+#[tonic::async_trait]
+pub trait Leader: Send + Sync {
+    fn machine(&self) -> Option<String>;
+    async fn upgrade_quorate(
+        &self,
+        who: &str,
+        request: UpgradeQuorateRequest,
+    ) -> Result<String, Problem>;
+    async fn add_standbys(&self, who: &str, add: Vec<String>) -> Result<String, Problem>;
+    async fn await_copies(&self) -> Result<(), Problem>;
+}
+
+#[tonic::async_trait]
+impl Leader for Coordinators {
+    fn machine(&self) -> Option<String> {
+        Some(self.list().ok()?.coordinators.first()?.node.clone()).filter(|node| !node.is_empty())
+    }
+
+    async fn upgrade_quorate(
+        &self,
+        who: &str,
+        request: UpgradeQuorateRequest,
+    ) -> Result<String, Problem> {
+        Ok(self.upgrade(who, request).await?.operation)
+    }
+
+    async fn add_standbys(&self, who: &str, add: Vec<String>) -> Result<String, Problem> {
+        let request = ChangeCoordinatorsRequest {
+            add,
+            ..Default::default()
+        };
+        Ok(self.change(who, &request).await?.operation)
+    }
+
+    async fn await_copies(&self) -> Result<(), Problem> {
+        self.artifacts_copied().await
+    }
+}
+
+fn refused(what: impl Into<String>, next: impl Into<String>) -> Problem {
+    Problem::new(Code::RefusedApplication, what).next(next)
+}

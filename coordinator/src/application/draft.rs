@@ -1,0 +1,232 @@
+//! Takes an installer file, settings and a licence into the draft.
+
+use super::deployment;
+use super::record::{Change, Draft, State, draft_key};
+use super::{Application, refused};
+use crate::artifacts::Chunks;
+use crate::store::{Key, Transaction};
+use crate::{files, form, installer};
+use quorate_proto::v1::{
+    ApplicationRelease, ArtifactRef, Code, ConfigureApplicationRequest,
+    ConfigureApplicationResponse, Problem,
+};
+use serde_json::Value;
+use std::io::SeekFrom;
+use std::path::Path;
+use tokio::io::{AsyncReadExt, AsyncSeekExt};
+use tokio_stream::StreamExt;
+use tokio_util::io::ReaderStream;
+
+const READ_BYTES: usize = 1024 * 1024;
+/// They share a message of 4 MiB with the charts.
+const MAX_SETTINGS_BYTES: usize = 256 * 1024;
+
+impl Application {
+    pub async fn stage(&self, who: &str, chunks: Chunks<'_>) -> Result<(), Problem> {
+        let file = self.artifacts.spool(chunks).await?;
+        let path = file.path().to_owned();
+        let opened = tokio::task::spawn_blocking(move || installer::open(&path)).await;
+        let opened = opened.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
+        let opened = opened.map_err(|problem| problem.at("the installer file"))?;
+        let (release, _turn) = (&opened.release, self.uploading.lock().await);
+        let mut state = self.load()?;
+        self.check_release(&state, release)?;
+        let is_installed = state
+            .installed
+            .iter()
+            .any(|old| old.release.version == release.version);
+        if state.change.step().is_some()
+            && (is_installed || state.draft.release.as_ref() == Some(release))
+        {
+            return Ok(());
+        }
+        state.ensure_idle()?;
+        if is_installed || state.applied.is_none() {
+            // A coordinator that was restored has the records without the files.
+            let present = self.artifacts.files()?;
+            for (artifact, offset) in release.artifacts.iter().zip(&opened.offsets) {
+                if !is_installed
+                    || !present.contains(&artifact.digest)
+                    || self.artifacts.get(&artifact.digest)?.is_none()
+                {
+                    self.add_artifact(who, artifact, file.path(), *offset)
+                        .await?;
+                }
+            }
+            files::remove(&self.staged)?;
+        } else {
+            file.persist(&self.staged)
+                .map_err(|failed| files::problem("write", &self.staged, &failed.error))?;
+        }
+        state.draft.release = match state
+            .installed
+            .clone()
+            .filter(|_| is_installed)
+            .zip(state.applied.as_ref())
+        {
+            Some((installed, applied)) => {
+                Some(installed.on(&applied.release).release).filter(|same| *same != applied.release)
+            }
+            None => Some(release.clone()),
+        };
+        state.draft.offsets.clone_from(&opened.offsets);
+        state.change = Change::default();
+        drop_obsolete_settings(&mut state)?;
+        let detail = format!(
+            "{} {} of {}",
+            release.name, release.version, release.vendor_key
+        );
+        let written = Transaction::new().put(draft_key(), &state.draft).audit(
+            who,
+            "stage-application",
+            detail,
+        );
+        self.save(&state, written).await
+    }
+
+    /// The first file decides whose files the coordinator accepts.
+    pub(super) fn check_release(
+        &self,
+        state: &State,
+        new: &ApplicationRelease,
+    ) -> Result<(), Problem> {
+        let known = state
+            .applied
+            .as_ref()
+            .map(|applied| &applied.release)
+            .or(state.draft.release.as_ref());
+        let installed = state
+            .installed
+            .as_ref()
+            .map_or(new, |installed| &installed.release);
+        let known = ApplicationRelease {
+            version: installed.version.clone(),
+            ..known.unwrap_or(new).clone()
+        };
+        installer::check_succeeds(new, &known)?;
+        let (name, version) = (&new.name, &new.version);
+        if installed.version == *version
+            && (installed.charts != new.charts || installed.artifacts != new.artifacts)
+        {
+            return Err(refused(
+                format!("the file differs from the one that has installed version {version}"),
+                "get a file with a newer version from the vendor",
+            ));
+        }
+        if state.applied.is_none() && self.store.revision_of(&Key::cluster(name)).is_some() {
+            return Err(refused(
+                format!("the cluster {name} exists, and no installer has made it"),
+                "run the file on another machine",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Makes the artifact the newest of its kind. The file is needed only if the coordinator lacks the content.
+    pub(super) async fn add_artifact(
+        &self,
+        who: &str,
+        artifact: &ArtifactRef,
+        file: &Path,
+        offset: u64,
+    ) -> Result<(), Problem> {
+        let lost = |error: std::io::Error| {
+            refused(
+                "this coordinator does not have the installer file",
+                "run or upload the file again",
+            )
+            .because(error.to_string())
+        };
+        let chunks: Chunks<'_> = match tokio::fs::File::open(file).await {
+            Ok(mut file) => {
+                file.seek(SeekFrom::Start(offset)).await.map_err(lost)?;
+                Box::pin(
+                    ReaderStream::with_capacity(file.take(artifact.size), READ_BYTES)
+                        .map(move |chunk| chunk.map_err(lost)),
+                )
+            }
+            Err(error) => Box::pin(tokio_stream::once(Err(lost(error)))),
+        };
+        self.artifacts
+            .receive(who, artifact.clone(), chunks)
+            .await
+            .map(drop)
+    }
+
+    pub async fn configure(
+        &self,
+        who: &str,
+        request: ConfigureApplicationRequest,
+    ) -> Result<ConfigureApplicationResponse, Problem> {
+        let mut state = self.load()?;
+        state.ensure_idle()?;
+        if request.discard && state.applied.is_some() {
+            (state.draft, state.change) = (Draft::default(), Change::default());
+            files::remove(&self.staged)?;
+        }
+        if !request.licence.is_empty() {
+            state.draft.licence = Some(request.licence);
+        }
+        let (drafted, mut problems) = (state.drafted()?, Vec::new());
+        drafted.licence()?;
+        for (name, patch) in request.settings {
+            let invalid = |what: &str| refused(what, "correct the values").at(&name);
+            let chart = drafted
+                .release
+                .charts
+                .iter()
+                .find(|chart| chart.name == name);
+            let chart = chart.ok_or_else(|| invalid("the application has no such chart"))?;
+            let patch = serde_json::from_str::<Value>(&patch)
+                .ok()
+                .filter(Value::is_object);
+            let mut patch = patch.ok_or_else(|| invalid("the settings are not a map"))?;
+            // The valid part is kept, so that nobody has to type a secret again.
+            for problem in drafted.patched(chart, &patch)?.problems(chart)? {
+                deployment::remove(&mut patch, &problem.path);
+                problems.push(problem);
+            }
+            let mut valid = drafted.patched(chart, &patch)?;
+            if valid.settings_of(&name).to_string().len() > MAX_SETTINGS_BYTES {
+                return Err(invalid("the settings are larger than 256 KiB"));
+            }
+            state
+                .draft
+                .settings
+                .extend(valid.settings.remove_entry(&name));
+        }
+        let written = Transaction::new().put(draft_key(), &state.draft).audit(
+            who,
+            "configure-application",
+            drafted.release.name,
+        );
+        self.save(&state, written).await?;
+        Ok(ConfigureApplicationResponse { problems })
+    }
+}
+
+/// Drops the settings that the new schema refuses and has no field for, because no form could remove them.
+fn drop_obsolete_settings(state: &mut State) -> Result<(), Problem> {
+    let drafted = state.drafted()?;
+    for chart in &drafted.release.charts {
+        let (form, mut settings) = (
+            drafted.form(chart)?.0,
+            drafted
+                .settings
+                .get(&chart.name)
+                .cloned()
+                .unwrap_or_default(),
+        );
+        for problem in drafted.problems(chart)? {
+            if form.fields(std::slice::from_ref(&problem.path)).is_err()
+                && deployment::remove(&mut settings.values, &problem.path)
+            {
+                state
+                    .draft
+                    .settings
+                    .insert(chart.name.clone(), settings.clone());
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,204 @@
+//! Requests the operation of each step of a change, when the planner says so. The clusters' own loops do the work.
+
+use super::plan::quorate_version;
+use super::record::{Change, State, change_key, draft_key};
+use super::{Application, refused};
+use crate::files;
+use crate::store::Transaction;
+use quorate_planner::application::{self as planner, Attempt, Decision, Facts, Step};
+use quorate_planner::model::Time;
+use quorate_proto::v1::{
+    ApplyRequest, ArtifactRef, OperationState, Problem, RotateEndpointRequest,
+    UpgradeQuorateRequest,
+};
+use std::sync::Arc;
+use std::time::Duration;
+
+const POLL: Duration = Duration::from_secs(1);
+/// The nodes use their own proxies, and the old endpoint keeps working as that control plane's address.
+const SOAK_SECONDS: u32 = 1;
+
+/// What has kept the current step from starting, and since when.
+#[derive(Default)]
+struct Obstacles {
+    busy: Option<Time>,
+    refusal: Option<(Time, Problem)>,
+}
+
+impl Application {
+    /// Runs while this coordinator leads.
+    pub async fn run(self: Arc<Self>) {
+        let mut obstacles = Obstacles::default();
+        loop {
+            tokio::time::sleep(POLL).await;
+            if let Err(problem) = self.advance(&mut obstacles).await {
+                tracing::warn!(%problem, "cannot advance the change of the application");
+            }
+        }
+    }
+
+    async fn advance(&self, obstacles: &mut Obstacles) -> Result<(), Problem> {
+        let (shared, change) = (
+            &self.engine.shared,
+            self.store
+                .read::<Change>(&change_key())?
+                .unwrap_or_default(),
+        );
+        let Some(step) = change.step() else {
+            return Ok(());
+        };
+        let (operation, now) = (shared.operation(&change.operation)?, shared.now());
+        let is_busy = shared
+            .cached_cluster(&change.cluster)?
+            .is_some_and(|cluster| cluster.record.operation.is_some());
+        obstacles.busy = is_busy.then_some(obstacles.busy.unwrap_or(now));
+        obstacles.refusal.take_if(|_| is_busy);
+        let decision = planner::next(Facts {
+            attempt: match operation.as_ref().map(|operation| operation.state) {
+                None | Some(OperationState::Superseded) => Attempt::None,
+                Some(OperationState::Running) => Attempt::Running,
+                Some(OperationState::Done) => Attempt::Done,
+                Some(OperationState::Failed | OperationState::Cancelled) => Attempt::Failed,
+            },
+            busy_ms: obstacles.busy.map(|since| now.since(since)),
+            refused_ms: obstacles
+                .refusal
+                .as_ref()
+                .map(|(since, _)| now.since(*since)),
+        });
+        let failure = match decision {
+            Decision::Wait => return Ok(()),
+            Decision::Proceed => None,
+            Decision::Fail => operation
+                .and_then(|operation| operation.problem)
+                .or(obstacles.refusal.take().map(|(_, problem)| problem))
+                .or(Some(refused(
+                    "another operation has not ended",
+                    "quorate operation list",
+                ))),
+            Decision::Start => {
+                let mut state = self.load()?;
+                match self.start(step, &state).await {
+                    Ok(id) if id.is_empty() => None,
+                    Ok(id) => {
+                        state.change.operation = id;
+                        return self.save(&state, Transaction::new()).await;
+                    }
+                    Err(problem) => {
+                        let since = obstacles
+                            .refusal
+                            .take()
+                            .map_or(shared.now(), |(since, _)| since);
+                        obstacles.refusal = Some((since, problem));
+                        return Ok(());
+                    }
+                }
+            }
+        };
+        *obstacles = Obstacles::default();
+        self.end(step, failure).await
+    }
+
+    /// Returns the ID of the step's operation, which is empty if the step is done.
+    async fn start(&self, step: Step, state: &State) -> Result<String, Problem> {
+        let (change, release) = (&state.change, state.target()?.release);
+        let who = &change.ordered_by;
+        match step {
+            Step::AddArtifacts => {
+                for (artifact, offset) in release.artifacts.iter().zip(&state.draft.offsets) {
+                    self.add_artifact(who, artifact, &self.staged, *offset)
+                        .await?;
+                }
+                files::remove(&self.staged).map(|()| String::new())
+            }
+            Step::RestoreImages => {
+                let old = state
+                    .installed
+                    .clone()
+                    .unwrap_or_default()
+                    .release
+                    .artifacts;
+                for artifact in &old {
+                    let hides = |new: &ArtifactRef| {
+                        !old.contains(new)
+                            && new.images.iter().any(|tag| artifact.images.contains(tag))
+                    };
+                    if release.artifacts.iter().any(hides) {
+                        self.add_artifact(who, artifact, &self.staged, 0).await?;
+                    }
+                }
+                Ok(String::new())
+            }
+            Step::UpgradeQuorate => {
+                let request = UpgradeQuorateRequest {
+                    version: quorate_version(&release).unwrap_or_default(),
+                    digests: release
+                        .artifacts
+                        .iter()
+                        .map(|artifact| artifact.digest.clone())
+                        .collect(),
+                };
+                self.leader.upgrade_quorate(who, request).await
+            }
+            Step::AddStandbys => self.leader.add_standbys(who, change.machines.clone()).await,
+            Step::MoveEndpoint => {
+                let request = RotateEndpointRequest {
+                    cluster: release.name,
+                    to: change.endpoint.clone(),
+                    external: !change.has_virtual_ip,
+                    soak_seconds: SOAK_SECONDS,
+                    ..RotateEndpointRequest::default()
+                };
+                Ok(self.engine.rotate_endpoint(who, request).await?.operation)
+            }
+            Step::Install
+            | Step::UpdateCluster
+            | Step::UpdateApplication
+            | Step::JoinControlPlanes
+            | Step::AddVirtualIp
+            | Step::RollBack => {
+                if step != Step::RollBack {
+                    self.leader.await_copies().await?;
+                }
+                let request = ApplyRequest {
+                    plan: Some(state.request(step)?),
+                    expected_revision: state.cluster.as_ref().map_or(0, |cluster| cluster.revision),
+                };
+                Ok(self.engine.apply(who, request).await?.operation)
+            }
+        }
+    }
+
+    async fn end(&self, step: Step, failure: Option<Problem>) -> Result<(), Problem> {
+        let mut state = self.load()?;
+        // An apply also fails for a machine that is down. A version that has become ready stays, because it may have migrated the data.
+        let has_arrived = state.installed.is_some() && state.installed == state.target().ok();
+        let change = &mut state.change;
+        change
+            .ended
+            .push((std::mem::take(&mut change.operation), failure.is_none()));
+        if let Some(problem) = failure {
+            change.steps.truncate(change.ended.len());
+            let undoing =
+                planner::after_failure(&change.steps, state.installed.is_some() && !has_arrived);
+            change.steps.extend(undoing);
+            change.failure.get_or_insert(Problem {
+                what: format!(
+                    "the step \"{}\" has failed: {}",
+                    step.description(),
+                    problem.what
+                ),
+                next: problem.next.replace("apply the file again", "try again"),
+                ..problem
+            });
+        }
+        let mut written = Transaction::new();
+        if state.change.step().is_none() {
+            written = state.remember_installed();
+            if has_arrived && state.change.endpoint.is_none() {
+                written = written.delete(draft_key());
+            }
+        }
+        self.save(&state, written).await
+    }
+}

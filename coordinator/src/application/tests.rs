@@ -1,0 +1,440 @@
+//! The customer's flows, with the real engine on the model.
+
+use super::*;
+use crate::engine::agents::AgentEvent;
+use crate::engine::state::artifacts::ArtifactChooser;
+use crate::engine::testing::World;
+use crate::engine::tests::{
+    THREE, WHO, assert_contains, cluster_record, converge, count_orders, edit_node, reconnect,
+    shared_with, sleep_secs, until, voters,
+};
+use crate::installer::testing;
+use crate::spec::charts;
+use crate::store::Key;
+use quorate_proto::v1::*;
+use serde_json::{Value, json};
+
+const SECRET: &str = "{{ .hunter2 }}\u{85}: \"x\"";
+const SCHEMA: &[u8] = br#"{"required": ["pin"], "properties": {"pin": {"type": "string", "writeOnly": true}, "size": {"type": "integer"}}}"#;
+/// The model's clock starts at 1,000 seconds.
+const EXPIRY: i64 = 1_300;
+
+#[derive(Default)]
+struct Requests(Mutex<Vec<String>>);
+
+#[tonic::async_trait]
+impl Leader for Requests {
+    fn machine(&self) -> Option<String> {
+        Some("n1".into())
+    }
+
+    async fn upgrade_quorate(
+        &self,
+        _: &str,
+        request: UpgradeQuorateRequest,
+    ) -> Result<String, Problem> {
+        self.add_standbys("", vec![request.version]).await
+    }
+
+    async fn add_standbys(&self, _: &str, add: Vec<String>) -> Result<String, Problem> {
+        self.0.lock().await.extend(add);
+        Ok(String::new())
+    }
+
+    async fn await_copies(&self) -> Result<(), Problem> {
+        Ok(())
+    }
+}
+
+/// The model's pods crash if their values have the word "broken".
+fn file(vendor: u8, version: &str, kubernetes: &str) -> Vec<u8> {
+    let artifact = |name: &str, kind: ArtifactKind| ArtifactRef {
+        name: name.into(),
+        kind: kind.into(),
+        ..Default::default()
+    };
+    let chart = ApplicationChart {
+        name: "web".into(),
+        chart: Some(charts::testing::chart(
+            &[("values.schema.json", SCHEMA)],
+            &format!("tag: '{version}'"),
+        )),
+        licence_path: "global.licence".into(),
+        ha_values: "replicas: 3".into(),
+        ..Default::default()
+    };
+    let release = ApplicationRelease {
+        name: "c".into(),
+        version: version.into(),
+        link: "http://{host}:30080/".into(),
+        needs_licence: true,
+        cluster_file: format!(
+            "{{name: c, distribution: kubeadm, version: {kubernetes}, nodes: [], kubernetes: {{addons: ['installer:/cni.yaml']}}}}"
+        ),
+        attachments: [(
+            "installer:/cni.yaml".into(),
+            "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}".into(),
+        )]
+        .into(),
+        charts: vec![chart],
+        requirements: Some(Requirements {
+            cpus: 2,
+            ..Default::default()
+        }),
+        artifacts: vec![
+            artifact("helm", ArtifactKind::Binary),
+            ArtifactRef {
+                images: vec!["example.com/web:latest".into()],
+                ..artifact(version, ArtifactKind::Image)
+            },
+            ArtifactRef {
+                package: "quorate-coordinator".into(),
+                version: "99".into(),
+                ..artifact("quorate.deb", ArtifactKind::Deb)
+            },
+        ],
+        ..Default::default()
+    };
+    testing::file(vendor, release, &[b"helm", version.as_bytes(), b"deb"])
+}
+
+struct Site {
+    world: Arc<World>,
+    app: Arc<Application>,
+    requests: Arc<Requests>,
+    folder: tempfile::TempDir,
+}
+
+impl Site {
+    fn start(world: Arc<World>, store: Arc<Store>, folder: tempfile::TempDir) -> Self {
+        let (sender, events) = tokio::sync::mpsc::channel::<AgentEvent>(1_024);
+        world.state().events = Some(sender);
+        let artifacts =
+            Arc::new(Artifacts::open(folder.path().join("artifacts"), store.clone()).unwrap());
+        let choice = Arc::new(ArtifactChooser::new(artifacts.clone(), store.clone()));
+        let engine = Engine::start_with(shared_with(&world, &store, choice), events).unwrap();
+        let requests = Arc::new(Requests::default());
+        let app = Application::new(engine, artifacts, requests.clone(), folder.path());
+        app.engine.shared.spawn(app.clone().run());
+        Site {
+            world,
+            app,
+            requests,
+            folder,
+        }
+    }
+
+    /// n3 is too small.
+    async fn staged() -> Self {
+        let site = Site::start(
+            World::new(&THREE),
+            Arc::new(Store::in_memory()),
+            tempfile::tempdir().unwrap(),
+        );
+        for (name, cpus) in THREE.into_iter().zip([2, 2, 1]) {
+            edit_node(&site.world, name, |node| {
+                node.host = HostFacts {
+                    cpus,
+                    addresses: vec![name.replace('n', "10.0.0.")],
+                    ..Default::default()
+                };
+                node.addons = vec![Finding {
+                    name: "web".into(),
+                    severity: Severity::Ok.into(),
+                    ..Default::default()
+                }];
+                node.crashes_at = Some("apply-manifests");
+            });
+        }
+        sleep_secs(1).await;
+        site.stage(file(1, "1.0.0", "v1.33.4")).await.unwrap();
+        site
+    }
+
+    async fn installed(expires: i64) -> Self {
+        let site = Site::staged().await;
+        site.configure(json!({"pin": SECRET}), testing::licence(1, "c", expires))
+            .await
+            .unwrap();
+        assert_eq!(site.deploy(Default::default()).await.failure, None);
+        site
+    }
+
+    async fn stage(&self, file: Vec<u8>) -> Result<(), Problem> {
+        self.app
+            .stage(
+                WHO,
+                Box::pin(tokio_stream::once(Ok(bytes::Bytes::from(file)))),
+            )
+            .await
+    }
+
+    async fn configure(
+        &self,
+        values: Value,
+        licence: String,
+    ) -> Result<Vec<SettingProblem>, Problem> {
+        let settings = [("web".to_owned(), values.to_string())].into();
+        Ok(self
+            .app
+            .configure(
+                WHO,
+                ConfigureApplicationRequest {
+                    settings,
+                    licence,
+                    discard: false,
+                },
+            )
+            .await?
+            .problems)
+    }
+
+    async fn refusals(&self, request: DeployApplicationRequest) -> String {
+        let plan = self.app.deploy(WHO, request).await.unwrap();
+        assert!(!format!("{plan:?}").contains("hunter2"));
+        plan.refusals.iter().map(Problem::to_string).collect()
+    }
+
+    async fn deploy(&self, request: DeployApplicationRequest) -> ApplicationStatus {
+        assert_eq!(self.refusals(request).await, "");
+        self.ended().await
+    }
+
+    async fn ended(&self) -> ApplicationStatus {
+        for _ in 0..300 {
+            sleep_secs(3).await;
+            if let Some(status) = self.app.show(WHO).ok().filter(|status| !status.busy) {
+                return status;
+            }
+        }
+        panic!("{:#?}", self.app.show(WHO));
+    }
+
+    fn values(&self) -> Value {
+        let chart = cluster_record(&self.app.engine)
+            .spec
+            .manifests
+            .pop()
+            .unwrap()
+            .chart
+            .unwrap();
+        charts::values(&chart).pop().unwrap().1
+    }
+
+    async fn export(&self) -> String {
+        let request = ExportClusterRequest {
+            cluster: "c".into(),
+        };
+        self.app
+            .engine
+            .export_cluster(WHO, request)
+            .await
+            .unwrap()
+            .file
+    }
+
+    fn newest_artifact(&self) -> String {
+        self.app
+            .artifacts
+            .oldest_first()
+            .unwrap()
+            .pop()
+            .unwrap()
+            .name
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_installation_needs_its_licence_settings_and_checks_and_shows_no_secret() {
+    let site = Site::staged().await;
+    let refusals = site.refusals(Default::default()).await;
+    assert!(
+        refusals.contains("needs a licence") && refusals.contains("pin"),
+        "{refusals}"
+    );
+    assert!(
+        site.configure(json!({}), testing::licence(2, "c", 0))
+            .await
+            .is_err()
+    );
+    let values = json!({"pin": SECRET, "size": "big", "global": {"licence": {"seats": 9}}});
+    assert_eq!(
+        site.configure(values, testing::licence(1, "c", 0))
+            .await
+            .unwrap()[0]
+            .path,
+        "size"
+    );
+    edit_node(&site.world, "n1", |node| node.unfit = true);
+    assert_contains(&site.refusals(Default::default()).await, "n1");
+    edit_node(&site.world, "n1", |node| node.unfit = false);
+
+    let (status, values) = (site.deploy(Default::default()).await, site.values());
+    assert_eq!(
+        (&*status.state, &*status.link),
+        ("ready", "http://10.0.0.1:30080/"),
+        "{status:?}"
+    );
+    assert_eq!(values["pin"], SECRET);
+    assert_eq!(
+        values["global"]["licence"],
+        json!({"customer": "ACME", "expires": "", "fields": {}})
+    );
+    assert_eq!(status.forms[0].secrets, ["pin"]);
+    assert!(
+        !format!(
+            "{status:?} {} {:?}",
+            site.export().await,
+            site.app.store.audit(99)
+        )
+        .contains("hunter2")
+    );
+    assert!(site.app.secrets().unwrap().contains(&SECRET.to_owned()));
+    assert!(site.app.show("operator/bob").unwrap().forms.is_empty());
+
+    site.stage(file(1, "1.0.0", "v1.33.4")).await.unwrap();
+    assert!(
+        site.app
+            .deploy(WHO, Default::default())
+            .await
+            .unwrap()
+            .nothing_to_do
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn wrong_files_and_an_expired_licence_change_nothing() {
+    let site = Site::installed(EXPIRY).await;
+    let (newer, before) = (file(1, "2.0.0", "v1.33.4"), site.newest_artifact());
+    let cut = newer[..newer.len() - 1].to_vec();
+    for wrong in [
+        file(2, "2.0.0", "v1.33.4"),
+        file(1, "0.9.0", "v1.33.4"),
+        [cut.clone(), vec![0]].concat(),
+        cut,
+    ] {
+        assert!(site.stage(wrong).await.is_err());
+    }
+    sleep_secs(300).await;
+    site.configure(json!({"size": 2}), String::new())
+        .await
+        .unwrap();
+    assert_eq!(site.deploy(Default::default()).await.state, "ready");
+    assert_eq!(site.values()["size"], 2);
+    site.stage(newer).await.unwrap();
+    assert_contains(&site.refusals(Default::default()).await, "expired");
+    assert_eq!(site.newest_artifact(), before);
+    site.configure(json!({}), testing::licence(1, "c", 0))
+        .await
+        .unwrap();
+    assert_eq!(site.deploy(Default::default()).await.version, "2.0.0");
+    assert_eq!(*site.requests.0.lock().await, ["99"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_update_is_put_back_across_a_restart_and_keeps_the_customers_edits() {
+    let site = Site::installed(0).await;
+    converge(
+        &site.app.engine,
+        site.export().await + "snapshots: {keep: 9}\n",
+    )
+    .await;
+    let before = site.values();
+    site.stage(file(1, "2.0.0-broken", "v1.33.5"))
+        .await
+        .unwrap();
+    site.configure(json!({"size": 2}), String::new())
+        .await
+        .unwrap();
+    assert_eq!(site.refusals(Default::default()).await, "");
+    until("the new chart is applied", || site.values() != before).await;
+    site.app.engine.stop();
+    let site = Site::start(site.world, site.app.store.clone(), site.folder);
+    reconnect(&site.world, &THREE).await;
+
+    let status = site.ended().await;
+    assert_eq!(
+        [&status.state, &status.version, &status.kubernetes_version],
+        ["ready", "1.0.0", "v1.33.5"],
+        "{status:?}"
+    );
+    assert_contains(&status.failure.unwrap().cause, "keeps crashing");
+    assert_eq!(
+        (site.values(), site.newest_artifact()),
+        (before, "1.0.0".to_owned())
+    );
+    assert_eq!(
+        count_orders(&site.world, "apply-manifests"),
+        2,
+        "the old chart is applied again"
+    );
+    site.stage(file(1, "2.0.0", "v1.33.5")).await.unwrap();
+    assert_eq!(site.deploy(Default::default()).await.version, "2.0.0");
+    assert_eq!(cluster_record(&site.app.engine).spec.snapshots.keep, 9);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_request_makes_three_machines_highly_available() {
+    for (virtual_ip, load_balancer) in [("10.0.0.100", ""), ("", "10.0.0.100")] {
+        let site = Site::installed(0).await;
+        let mut request = DeployApplicationRequest {
+            virtual_ip: virtual_ip.into(),
+            load_balancer: load_balancer.into(),
+            ..Default::default()
+        };
+        assert_contains(
+            &site.refusals(request.clone()).await,
+            "needs 2 CPUs, and the machine has 1",
+        );
+        request.ignore_requirements = true;
+        let status = site.deploy(request).await;
+        assert_eq!(
+            (status.failure, status.highly_available, &*status.link),
+            (None, true, "http://10.0.0.100:30080/")
+        );
+        assert_eq!(voters(&site.world), THREE);
+        assert_eq!(*site.requests.0.lock().await, THREE);
+        site.stage(file(1, "2.0.0", "v1.33.4")).await.unwrap();
+        let updated = site
+            .deploy(DeployApplicationRequest {
+                ignore_requirements: true,
+                ..Default::default()
+            })
+            .await;
+        assert_eq!((updated.failure, updated.link), (None, status.link));
+        assert_eq!(site.values()["replicas"], 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_file_and_attachments_of_a_backup_bring_the_application_to_a_new_coordinator() {
+    let (lost, new) = (Site::installed(0).await, Site::staged().await);
+    let attachments = lost
+        .app
+        .store
+        .read(&Key::source_attachments("c"))
+        .unwrap()
+        .unwrap();
+    let plan = Some(PlanRequest {
+        file: lost.export().await,
+        attachments,
+        ..Default::default()
+    });
+    let begun = new
+        .app
+        .engine
+        .apply(
+            WHO,
+            ApplyRequest {
+                plan,
+                expected_revision: 0,
+            },
+        )
+        .await;
+    crate::engine::tests::done(&new.app.engine, &begun.unwrap().operation).await;
+    let [before, after] = [&lost, &new].map(|site| site.app.show(WHO).unwrap());
+    assert_eq!(
+        (after.version, after.licence, after.forms, new.values()),
+        (before.version, before.licence, before.forms, lost.values())
+    );
+}
