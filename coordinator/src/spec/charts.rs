@@ -112,7 +112,7 @@ fn yaml(archive: &[u8], path: &str) -> Option<Value> {
     documents(&text).ok()?.into_iter().next()
 }
 
-fn merge(under: &mut Value, over: &Value) {
+pub fn merge(under: &mut Value, over: &Value) {
     match (under, over) {
         (Value::Object(under), Value::Object(over)) => {
             for (key, value) in over {

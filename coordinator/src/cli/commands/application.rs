@@ -16,7 +16,7 @@ use crate::spec::charts;
 use crate::text::{clean, clean_lines};
 use quorate_proto::v1::*;
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -80,6 +80,10 @@ pub struct Answers {
 }
 
 impl Answers {
+    pub fn is_empty(&self) -> bool {
+        self.licence.is_none() && self.values.is_empty()
+    }
+
     pub fn read(args: &AnswerArgs) -> Result<Self, Problem> {
         let mut values = Vec::new();
         for given in &args.values {
@@ -154,14 +158,19 @@ impl<'a> Application<'a> {
         .await
     }
 
+    /// The coordinator leaves invalid settings out, so a change must not go on without them.
     async fn edit(&self, request: ConfigureApplicationRequest) -> Outcome<()> {
-        call(
-            &self.context,
-            SHORT,
-            self.client().configure_application(request),
-        )
-        .await
-        .map(drop)
+        let mut client = self.client();
+        let response = call(&self.context, SHORT, client.configure_application(request)).await?;
+        let problems = Vec::from_iter(response.problems.into_iter().map(|setting| {
+            Problem::new(Code::FileInvalid, setting.message)
+                .at(format!("the values of {}, {}", setting.chart, setting.path))
+                .next("correct the values, and repeat the command")
+        }));
+        match problems.is_empty() {
+            true => Ok(()),
+            false => Err(Failure::all(Exit::Failure, problems)),
+        }
     }
 
     async fn discard(&self) -> Outcome<()> {
@@ -172,15 +181,11 @@ impl<'a> Application<'a> {
         .await
     }
 
-    /// Invalid settings are reported with the plan.
     pub async fn configure(&self, answers: &Answers) -> Outcome<()> {
-        if let Some(licence) = answers.licence.clone() {
-            self.edit(ConfigureApplicationRequest {
-                licence,
-                ..Default::default()
-            })
-            .await?;
+        if answers.is_empty() {
+            return Ok(());
         }
+        let mut settings = BTreeMap::<String, Value>::new();
         let forms = self.status().await?.forms;
         let asking = Vec::from_iter(
             forms
@@ -203,14 +208,17 @@ impl<'a> Application<'a> {
                 }
                 _ => chart,
             };
-            let settings = [(chart.clone(), values.to_string())].into();
-            self.edit(ConfigureApplicationRequest {
-                settings,
-                ..Default::default()
-            })
-            .await?;
+            charts::merge(settings.entry(chart.clone()).or_default(), values);
         }
-        Ok(())
+        let texts = settings
+            .into_iter()
+            .map(|(chart, values)| (chart, values.to_string()));
+        let request = ConfigureApplicationRequest {
+            settings: texts.collect(),
+            licence: answers.licence.clone().unwrap_or_default(),
+            discard: false,
+        };
+        self.edit(request).await
     }
 
     /// A change that is running already, as after an interrupted command, is followed first.

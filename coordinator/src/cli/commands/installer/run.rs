@@ -112,9 +112,7 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     drop(lock);
 
     args.deploy.yes |= is_first && !args.answers.values.is_empty();
-    let has_news = !status.staged_version.is_empty()
-        || answers.licence.is_some()
-        || !args.answers.values.is_empty();
+    let has_news = !status.staged_version.is_empty() || !answers.is_empty();
     if args.deploy.yes || args.deploy.dry_run || (has_news && !is_first) {
         return application
             .apply(&answers, Default::default(), &args.deploy)
