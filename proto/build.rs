@@ -9,6 +9,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "Check.disk_pressure",
     "CheckLine.caused_by",
     "ArtifactRef.operator",
+    "ArtifactRef.pushed",
     "ClusterConfig.containerd_version",
     "ClusterConfig.etcd_servers",
     "ClusterConfig.node_local",
@@ -65,6 +66,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".quorate.v1.AgentMessage.message.report")
         .boxed(".quorate.v1.AgentMessage.message.done")
         .boxed(".quorate.v1.AgentMessage.message.log_reply")
+        .boxed(".quorate.v1.ArtifactRef.pushed")
         .boxed(".quorate.v1.CoordinatorMessage.message.delivery")
         .boxed(".quorate.v1.OrderResult.discovered_cluster")
         .boxed(".quorate.v1.OrderResult.discovered_node")

@@ -7,6 +7,7 @@ pub mod containers;
 pub mod cri;
 mod grace;
 pub mod host_config;
+pub mod hosts_file;
 pub mod images;
 pub mod leases;
 pub mod logins;

@@ -11,7 +11,7 @@ use crate::link::dial::Dialer;
 use crate::link::outbox::Outbox;
 use crate::link::renewal::Renewal;
 use crate::observe::Observer;
-use crate::orders::install::images::keeper;
+use crate::orders::install::images::{fallback, keeper};
 use crate::paths::Paths;
 use crate::runner::executor::{Executor, built_in};
 use crate::runner::in_process::InProcess;
@@ -73,6 +73,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
     ));
     let api_proxies = tokio::spawn(api_proxies::run(paths.clone()));
     let image_keeper = tokio::spawn(keeper::run(paths.clone()));
+    let image_fallback = tokio::spawn(fallback::run(paths.clone()));
     let releaser = tokio::spawn(early_connections::run(paths.clone()));
     let flannel = tokio::spawn(flannel::node::run(paths.clone()));
     notify(&[NotifyState::Ready]);
@@ -84,6 +85,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
     traffic.abort();
     api_proxies.abort();
     image_keeper.abort();
+    image_fallback.abort();
     releaser.abort();
     flannel.abort();
     notify(&[NotifyState::Stopping]);
@@ -93,6 +95,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
     {
         tracing::warn!("some orders were still running and will be reported as interrupted");
     }
+    fallback::withdraw(&paths);
     status::discard(&paths);
     Ok(())
 }

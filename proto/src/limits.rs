@@ -46,3 +46,8 @@ pub const ACTIVITY_INTERVAL_MS: u64 = 1_000;
 pub const LOG_LINES: u32 = 5_000;
 /// Logs that are read or followed at the same time. Each reader holds a page of up to 1 MiB.
 pub const LOG_READERS: usize = 16;
+
+/// The bytes of a node's disk that pushed images leave free. By default, the kubelet evicts pods when less than 15% is.
+pub fn eviction_reserve(used: u64, free: u64) -> u64 {
+    used.saturating_add(free) / 6
+}

@@ -194,10 +194,7 @@ pub fn drop_in(
         .values()
         .any(|it| !it.mirrors.is_empty() || !it.ca_pem.is_empty())
     {
-        let own = host
-            .config_path()
-            .filter(|it| !it.is_empty())
-            .unwrap_or(HOSTS_REGISTRIES.to_owned());
+        let own = host.config_path().unwrap_or(HOSTS_REGISTRIES.to_owned());
         let folders = format!("{REGISTRIES}:{own}");
         set(&mut settings, &["registry", "config_path"], folders);
     }

@@ -29,6 +29,11 @@ const SOCKET_SETTINGS: [&[&str]; 2] = [
 const RUNC: &str = "io.containerd.runc.v2";
 const MIRRORS: [&str; 4] = ["plugins", CRI_V1, "registry", "mirrors"];
 const CONFIG_PATH: [&str; 4] = ["plugins", CRI_V1, "registry", "config_path"];
+/// The agent's copies of the settings of the registries that imported images name.
+pub const FALLBACK_HOSTS: &str = "/run/quorate-agent/certs.d";
+/// What containerd 2.2 reads without a `config_path`.
+const DEFAULT_HOSTS: &str = "/etc/containerd/certs.d:/etc/docker/certs.d";
+const TRANSFER: &str = "io.containerd.transfer.v1.local";
 
 /// Which tables a containerd reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,6 +92,8 @@ pub struct Settings {
     /// If empty, containerd's default is used.
     pub sandbox_image: String,
     pub restrict_oom_score_adj: bool,
+    /// Whether to add [`FALLBACK_HOSTS`], unless that would override a setting.
+    pub fallback: bool,
 }
 
 /// A configuration file of the host, with the files that it imports.
@@ -143,9 +150,19 @@ impl HostConfig {
         self.setting(&["plugins", CRI_V1, "containerd", "snapshotter"])
     }
 
-    /// The folders that describe mirrors, separated by colons.
+    /// The folders that describe mirrors, separated by colons, without [`FALLBACK_HOSTS`].
     pub fn config_path(&self) -> Option<String> {
-        self.setting(&CONFIG_PATH)
+        without_fallback(&self.setting(&CONFIG_PATH)?)
+    }
+
+    /// The folder of the programs that approve each pull of the transfer service.
+    pub fn verifiers(&self) -> String {
+        let folder = self.setting(&[
+            "plugins",
+            "io.containerd.image-verifier.v1.bindir",
+            "bin_dir",
+        ]);
+        folder.unwrap_or_else(|| "/opt/containerd/image-verifier/bin".to_owned())
     }
 
     /// The registries that have mirrors in the file itself.
@@ -167,14 +184,15 @@ impl HostConfig {
 
     /// Whether this generated configuration has settings that come neither from `host` nor from quorate itself.
     pub fn has_drop_ins(&self, host: &HostConfig, generation: Generation) -> bool {
-        let with = |systemd_cgroup| Settings {
+        let with = |(systemd_cgroup, fallback)| Settings {
+            fallback,
             generation,
             systemd_cgroup,
             sandbox_image: self.sandbox_image().unwrap_or_default(),
             restrict_oom_score_adj: self.restricts_oom_score_adj(),
         };
-        let plain = [true, false].map(|it| {
-            render(&with(it), host, &BTreeMap::new())
+        let plain = [(true, true), (true, false), (false, true), (false, false)].map(|choice| {
+            render(&with(choice), host, &BTreeMap::new())
                 .ok()?
                 .parse::<DocumentMut>()
                 .ok()
@@ -194,6 +212,7 @@ impl HostConfig {
             systemd_cgroup: true,
             sandbox_image: String::new(),
             restrict_oom_score_adj: false,
+            fallback: false,
         };
         apply_settings(&mut file, &settings);
         let after = leaves(&file);
@@ -242,6 +261,9 @@ pub fn render(
         Generation::One => generation.config_version(),
         Generation::Two { .. } => generation.config_version().max(version(&host.main)),
     };
+    let mut all = host.flatten(&host.imports, file_version);
+    merge(&mut all, &above);
+    let fallback = fallback_settings(&all, settings);
     let layered = |imports: Vec<&Import>| {
         let mut file = host.flatten(imports, file_version);
         apply_settings(&mut file, settings);
@@ -251,6 +273,7 @@ pub fn render(
             take(&mut file, &cni("bin_dirs"));
         }
         merge(&mut file, &above);
+        merge(&mut file, &fallback);
         // containerd 2.2.0 and 2.2.1 have a default for config_path, and then refuse mirrors.
         let registry = |key| ["plugins", IMAGES_V2, "registry", key];
         if !names_below(&file, &registry("mirrors")).is_empty()
@@ -272,6 +295,77 @@ pub fn render(
         set(&mut file, &["imports"], patterns);
     }
     Ok(with_header(file))
+}
+
+/// What puts [`FALLBACK_HOSTS`] first in the `config_path` of this file, or takes it out.
+fn fallback_settings(file: &Table, settings: &Settings) -> Table {
+    let plugin = if settings.generation == Generation::One {
+        CRI_V1
+    } else {
+        IMAGES_V2
+    };
+    let registry = |key| ["plugins", plugin, "registry", key];
+    let local_pull = ["plugins", plugin, "use_local_image_pull"];
+    let has_transfer = settings.generation
+        == Generation::Two {
+            many_cni_folders: true,
+        };
+    // containerd refuses these beside a config_path.
+    let has_tls = |name: &String| {
+        get(
+            file,
+            &[
+                "plugins",
+                plugin,
+                "registry",
+                "configs",
+                name.as_str(),
+                "tls",
+            ],
+        )
+        .is_some()
+    };
+    let is_inline = !names_below(file, &registry("mirrors")).is_empty()
+        || names_below(file, &registry("configs")).iter().any(has_tls);
+    // The transfer service reads only one folder, and local pulls ignore its settings.
+    let transfer = get(file, &["plugins", TRANSFER])
+        .and_then(Item::as_table_like)
+        .map(leaves);
+    let is_tuned =
+        transfer
+            .unwrap_or_default()
+            .iter()
+            .any(|(key, value)| match key.concat().as_str() {
+                "max_concurrent_downloads" | "max_concurrent_uploaded_layers" => value != "3",
+                "max_concurrent_unpacks" => value != "1",
+                _ => !["", "0", "false"].contains(&value.as_str()),
+            });
+    let needs_transfer =
+        has_transfer && is_tuned && get(file, &local_pull).and_then(Item::as_bool) != Some(true);
+    let listed = strings(file, &registry("config_path")).concat();
+    let (own, mut changes) = (without_fallback(&listed), Table::new());
+    if settings.fallback && !is_inline && !needs_transfer {
+        let own = own.as_deref().or(has_transfer.then_some(DEFAULT_HOSTS));
+        let folders = Vec::from_iter([FALLBACK_HOSTS].into_iter().chain(own));
+        set(&mut changes, &registry("config_path"), folders.join(":"));
+        if has_transfer {
+            set(&mut changes, &local_pull, true);
+        }
+    } else if listed.contains(FALLBACK_HOSTS) {
+        set(
+            &mut changes,
+            &registry("config_path"),
+            own.unwrap_or_default(),
+        );
+    }
+    changes
+}
+
+fn without_fallback(folders: &str) -> Option<String> {
+    let others = folders
+        .split(':')
+        .filter(|folder| !["", FALLBACK_HOSTS].contains(folder));
+    Some(Vec::from_iter(others).join(":")).filter(|list| !list.is_empty())
 }
 
 fn with_header(file: Table) -> String {

@@ -14,6 +14,9 @@ const PREFIX: &str = "quorate-image-";
 const TIMEOUT: Duration = Duration::from_secs(10);
 const LIST_IMAGES: &str = "/containerd.services.images.v1.Images/List";
 const CREATE_IMAGE: &str = "/containerd.services.images.v1.Images/Create";
+const GET_IMAGE: &str = "/containerd.services.images.v1.Images/Get";
+const UPDATE_IMAGE: &str = "/containerd.services.images.v1.Images/Update";
+const PINNED: &str = "io.cri-containerd.pinned";
 const LIST_LEASES: &str = "/containerd.services.leases.v1.Leases/List";
 const CREATE_LEASE: &str = "/containerd.services.leases.v1.Leases/Create";
 const DELETE_LEASE: &str = "/containerd.services.leases.v1.Leases/Delete";
@@ -33,6 +36,15 @@ struct Image {
     labels: BTreeMap<String, String>,
     #[prost(message, optional, tag = "3")]
     target: Option<Descriptor>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct UpdateImage {
+    #[prost(message, optional, tag = "1")]
+    image: Option<Image>,
+    /// A field mask with one path has the same encoding as a wrapped string.
+    #[prost(message, optional, tag = "2")]
+    field: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -83,7 +95,7 @@ pub struct Missing {
     pub lost: Vec<String>,
 }
 
-/// Holds the `wanted` images, which map a name to a digest, and releases all others. With `verify`, a lease that an interrupted call has left
+/// Holds and pins the `wanted` images, which map a name to a digest, and releases all others. With `verify`, a lease that an interrupted call has left
 /// empty is filled. A name that has other content by now, for example after a pull, is left alone.
 pub async fn keep(
     client: &mut Cri,
@@ -95,10 +107,7 @@ pub async fn keep(
     leases.retain(|it| it.id.starts_with(PREFIX));
     let mut missing = Missing::default();
     for (name, digest) in wanted {
-        let id = format!(
-            "{PREFIX}{}",
-            hex::encode(&Sha256::digest(format!("{name} {digest}"))[..12])
-        );
+        let id = lease_id(name, digest);
         let lease = leases.extract_if(.., |it| it.id == id).next();
         let image = images.iter().find(|it| it.name == *name);
         match (image.map(|it| it.target.as_ref()), lease) {
@@ -118,12 +127,54 @@ pub async fn keep(
             (None, None) => missing.lost.push(name.clone()),
         }
     }
+    for image in &images {
+        let digest = image.target.as_ref().map(|target| &target.digest);
+        let is_released = |digest: &String| {
+            leases
+                .iter()
+                .any(|lease| lease.id == lease_id(&image.name, digest))
+        };
+        // Each pull replaces the labels.
+        match image.labels.contains_key(PINNED) {
+            false if wanted.get(&image.name) == digest => set_pin(client, image, "pinned").await?,
+            true if digest.is_some_and(is_released) => set_pin(client, image, "").await?,
+            true | false => {}
+        }
+    }
     for Lease { id, .. } in leases {
         let labels = BTreeMap::new();
         let request = Lease { id, labels };
         client.call::<_, ()>(DELETE_LEASE, request, TIMEOUT).await?;
     }
     Ok(missing)
+}
+
+/// The digest that a name has now.
+pub async fn digest_of(client: &mut Cri, name: &str) -> Option<String> {
+    let Images { mut images } = client
+        .call(GET_IMAGE, name.to_owned(), TIMEOUT)
+        .await
+        .ok()?;
+    Some(images.pop()?.target?.digest)
+}
+
+fn lease_id(name: &str, digest: &str) -> String {
+    format!(
+        "{PREFIX}{}",
+        hex::encode(&Sha256::digest(format!("{name} {digest}"))[..12])
+    )
+}
+
+async fn set_pin(client: &mut Cri, image: &Image, value: &str) -> Result<(), String> {
+    let labels = BTreeMap::from([(PINNED.to_owned(), value.to_owned())]);
+    let request = UpdateImage {
+        image: Some(Image {
+            labels,
+            ..image.clone()
+        }),
+        field: Some(format!("labels.{PINNED}")),
+    };
+    client.call(UPDATE_IMAGE, request, TIMEOUT).await
 }
 
 async fn hold(
@@ -157,7 +208,7 @@ async fn hold(
 fn restored(name: &str, digest: &str, lease: &Lease) -> Option<Image> {
     Some(Image {
         name: name.to_owned(),
-        labels: BTreeMap::from([("io.cri-containerd.pinned".to_owned(), "pinned".to_owned())]),
+        labels: BTreeMap::from([(PINNED.to_owned(), "pinned".to_owned())]),
         target: Some(Descriptor {
             media_type: lease.labels.get("mediaType")?.clone(),
             digest: digest.to_owned(),

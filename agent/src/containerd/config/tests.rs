@@ -179,3 +179,46 @@ fn only_the_clusters_passwords_are_removed() {
     let edited = format!("{before}# edited\n");
     assert_eq!(without_passwords(edited.as_bytes(), &host), None);
 }
+
+#[test]
+fn the_fallback_comes_first_unless_it_would_override_a_setting() {
+    let registry = |rest: &str| format!("[plugins.'{CRI_V1}'.registry]\n{rest}");
+    let transfer =
+        |downloads: u8| format!("[plugins.'{TRANSFER}']\nmax_concurrent_downloads = {downloads}");
+    for (version, own, expected) in [
+        ("1.6.20", String::new(), "ours"),
+        ("1.6.20", registry("config_path = '/mine'"), "ours:/mine"),
+        (
+            "1.6.20",
+            registry(&format!("config_path = '{FALLBACK_HOSTS}:/mine'")),
+            "ours:/mine",
+        ),
+        ("1.6.20", registry("mirrors.a.endpoint = ['https://m']"), ""),
+        ("1.6.20", registry("configs.a.tls.ca_file = '/ca'"), ""),
+        (
+            "2.1.9",
+            transfer(3),
+            "ours:/etc/containerd/certs.d:/etc/docker/certs.d",
+        ),
+        ("2.1.9", transfer(9), ""),
+    ] {
+        let settings = Settings {
+            fallback: true,
+            ..settings(version)
+        };
+        let text = render(&settings, &drop_ins(&[("own", own.as_str())])).unwrap();
+        let file = convert(text.parse::<DocumentMut>().unwrap().as_table(), 2);
+        assert_eq!(
+            strings(&file, &CONFIG_PATH)
+                .concat()
+                .replace(FALLBACK_HOSTS, "ours"),
+            expected,
+            "{text}"
+        );
+        assert_eq!(
+            text.contains("use_local_image_pull = true"),
+            expected.contains("docker"),
+            "{text}"
+        );
+    }
+}

@@ -174,7 +174,7 @@ async fn imported_images(paths: &Paths) -> Option<Finding> {
     );
     let problem = Problem::new(Code::ImagesLost, what)
         .because(
-            "the kubelet deleted them to free disk space, or they were removed or replaced by hand",
+            "the kubelet deleted them to free disk space, they were removed or replaced by hand, or a pushed image is damaged or too large for the disk",
         )
         .next("they are imported again in the background; if this warning stays, apply the cluster file to see why");
     Some(warning(NAME, problem))

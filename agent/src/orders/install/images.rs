@@ -2,6 +2,7 @@
 //! that it had when the right archive was imported. Of several archives with the same tag, the last one in the order wins.
 
 mod backoff;
+pub mod fallback;
 pub mod keeper;
 
 use super::downloads::Downloads;
@@ -14,6 +15,9 @@ use crate::etcd::writeback;
 use crate::host::files;
 use crate::host::tool::Tool;
 use crate::paths::Paths;
+use crate::state::markers;
+use quorate_proto::limits::eviction_reserve;
+use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef, Code, Problem};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +34,8 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
 /// The kubelet's garbage collection skips images with this label, from containerd 1.6.22 and 1.7.3.
 const PINNED: &str = "io.cri-containerd.pinned=pinned";
 const UNPINNED: &str = "io.cri-containerd.pinned=";
+/// An import needs room for the download, containerd's copy and the unpacked layers.
+const BYTES_PER_ARCHIVE_BYTE: u64 = 5;
 
 /// What was imported on this node, by tag.
 type Imports = BTreeMap<String, Imported>;
@@ -38,7 +44,7 @@ type Imports = BTreeMap<String, Imported>;
 struct Imported {
     /// The digest of the artifact.
     archive: String,
-    /// The digest that containerd gave the tag.
+    /// The digest that containerd gave the tag. Empty for a pushed image that the node has skipped.
     digest: String,
 }
 
@@ -52,6 +58,20 @@ fn imports(paths: &Paths) -> Imports {
     serde_json::from_slice(&bytes).unwrap_or_default()
 }
 
+/// The images that the node has to keep available. `None` if nothing was imported.
+fn kept(paths: &Paths) -> Option<ImageDigests> {
+    let mut imports = Some(imports(paths)).filter(|all| !all.is_empty())?;
+    // A machine that is in no cluster is its owner's again.
+    let has_cluster = !markers::load(paths).ok()?.cluster_id.is_empty();
+    imports.retain(|_, imported| has_cluster && !imported.digest.is_empty());
+    Some(
+        imports
+            .into_iter()
+            .map(|(name, imported)| (name, imported.digest))
+            .collect(),
+    )
+}
+
 /// The archives for this node's role, in the order of the list.
 pub fn for_role(artifacts: &[ArtifactRef], member: bool) -> Vec<&ArtifactRef> {
     of_kind(artifacts, ArtifactKind::Image)
@@ -59,9 +79,11 @@ pub fn for_role(artifacts: &[ArtifactRef], member: bool) -> Vec<&ArtifactRef> {
         .collect()
 }
 
-/// The archives that have to be imported.
+/// The archives that have to be imported, except the pushed ones, which are downloaded only if there is room.
 pub async fn needed(paths: &Paths, archives: &[&ArtifactRef]) -> Vec<ArtifactRef> {
-    outdated(archives, &imports(paths), &list().await.unwrap_or_default())
+    let mut needed = outdated(archives, &imports(paths), &list().await.unwrap_or_default());
+    needed.retain(|archive| archive.pushed.is_none());
+    needed
 }
 
 /// Maps each tag to the digest of the archive that should provide it.
@@ -134,11 +156,35 @@ pub async fn ensure_imported(
         return record(paths, &kept);
     }
     let needed = outdated(archives, &recorded, &before);
-    fetches.add(&needed);
-    import_all(context, &needed, fetches).await?;
+    let mut skipped = BTreeSet::new();
+    for batch in needed.chunk_by(|one, next| one.pushed.is_none() && next.pushed.is_none()) {
+        match import_all(context, batch, fetches).await {
+            // Whoever may push must not be able to stop a join, an upgrade or the other imports.
+            Err(problem) if batch[0].pushed.is_some() && problem.code == Code::ImageImport => {
+                context.say(format!(
+                    "{WARNING}skipped the pushed image {}: {}",
+                    batch[0].name, problem.what
+                ));
+                skipped.insert(&batch[0].digest);
+            }
+            other => other?,
+        }
+    }
     let after = list().await?;
     let (mut imports, mut replaced) = (Imports::new(), Vec::new());
     for (tag, archive) in sources(archives) {
+        if skipped.contains(archive) {
+            let (archive, digest) = (archive.clone(), String::new());
+            // The tag's earlier image stays in use, if the import has left it alone.
+            let earlier = recorded
+                .get(tag)
+                .filter(|earlier| after.get(tag) == Some(&earlier.digest));
+            imports.insert(
+                tag.clone(),
+                earlier.cloned().unwrap_or(Imported { archive, digest }),
+            );
+            continue;
+        }
         let digest = after.get(tag).ok_or_else(|| absent(tag))?.clone();
         let previous = recorded.get(tag).map(|it| &it.digest).or(before.get(tag));
         if previous.is_some_and(|previous| *previous != digest) {
@@ -176,7 +222,12 @@ async fn import_all(
     needed: &[ArtifactRef],
     fetches: &mut Downloads,
 ) -> Result<(), Problem> {
-    let snapshotter = host_config::current(&context.paths).snapshotter();
+    let config = host_config::current(&context.paths);
+    let snapshotter = config.snapshotter();
+    for archive in needed.iter().filter(|archive| archive.pushed.is_some()) {
+        check_room(&context.paths.at(&config.root()), archive)?;
+    }
+    fetches.add(needed);
     let mut running = Running {
         imports: JoinSet::new(),
         archives: Vec::new(),
@@ -205,6 +256,20 @@ async fn import_all(
             .push((running.imports.spawn(import).id(), archive));
     }
     wait(context, &mut running, 0).await
+}
+
+/// The kubelet cannot collect an imported image, so it would evict pods instead.
+fn check_room(root: &Path, archive: &ArtifactRef) -> Result<(), Problem> {
+    let disk = nix::sys::statvfs::statvfs(root).map_err(stopped)?;
+    let [used, free] = [disk.blocks() - disk.blocks_free(), disk.blocks_available()]
+        .map(|blocks| blocks * disk.fragment_size());
+    match free < eviction_reserve(used, free) + BYTES_PER_ARCHIVE_BYTE * archive.size {
+        true => Err(stopped(format!(
+            "the disk of {} would be so full that pods are evicted",
+            root.display()
+        ))),
+        false => Ok(()),
+    }
 }
 
 /// The imports in progress, oldest first, and how many images are done.

@@ -3,7 +3,8 @@
 pub mod sandbox_image;
 
 use crate::containerd::config::{
-    CNI_ADDONS_DIR, CNI_DEBIAN_DIR, Generation, HostConfig, Settings, is_generated, render,
+    CNI_ADDONS_DIR, CNI_DEBIAN_DIR, FALLBACK_HOSTS, Generation, HostConfig, Settings, is_generated,
+    render,
 };
 use crate::containerd::{CONFIG, DRAFT, UNIT, access, logins};
 use crate::context::Context;
@@ -30,7 +31,16 @@ pub async fn configure(
     host: &HostConfig,
 ) -> Result<(), Problem> {
     let generation = generation().await?;
+    // The fallback needs local pulls, which run no verifier.
+    let has_verifiers = files::readable_entries(&context.paths.at(&host.verifiers()))
+        .next()
+        .is_some()
+        || config
+            .drop_ins
+            .values()
+            .any(|text| text.contains("image-verifier"));
     let settings = Settings {
+        fallback: !has_verifiers,
         generation,
         systemd_cgroup: config.systemd_cgroup,
         sandbox_image: config.sandbox_image.clone(),
@@ -41,6 +51,9 @@ pub async fn configure(
     // The empty name sorts first, so the user's drop-ins override it.
     drop_ins.extend(access::drop_in(&wanted, generation, host).map(|it| (String::new(), it)));
     let text = render(&settings, host, &drop_ins)?;
+    if !text.contains(FALLBACK_HOSTS) {
+        context.say(format!("{WARNING}pods with imagePullPolicy: Always need their registry on this node, because containerd has registry.mirrors, registry.configs.tls, image verifiers or settings of the transfer service"));
+    }
     // A drop-in may have a login too.
     let has_password = logins::record(&context.paths, &text, host)?;
     let mode = if host.private || has_password {

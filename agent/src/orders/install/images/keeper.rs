@@ -1,6 +1,5 @@
 //! Brings back imported images that were deleted. It runs in the daemon, and needs the coordinator only if their content is gone too.
 
-use super::imports;
 use crate::containerd::cri::Cri;
 use crate::containerd::leases;
 use crate::paths::Paths;
@@ -15,17 +14,9 @@ pub async fn run(paths: Paths) {
     let mut verify = true;
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let (imports, Ok(markers)) = (imports(&paths), markers::load(&paths)) else {
+        let (Some(wanted), Ok(markers)) = (super::kept(&paths), markers::load(&paths)) else {
             continue;
         };
-        if imports.is_empty() {
-            continue;
-        }
-        // A machine that is in no cluster is its owner's again.
-        let wanted = imports
-            .into_iter()
-            .filter(|_| !markers.cluster_id.is_empty());
-        let wanted = wanted.map(|(name, it)| (name, it.digest)).collect();
         let kept = leases::keep(&mut Cri::new(&paths), &wanted, verify).await;
         verify = kept.is_err();
         let Ok(missing) =
