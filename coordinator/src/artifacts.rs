@@ -6,23 +6,24 @@ mod charts;
 mod closure;
 mod describe;
 mod images;
+pub mod oci;
 mod platform;
 mod receive;
 
-pub use architecture::supports_architecture;
+pub use architecture::{of_images, supports_architecture};
 pub use charts::find_addon;
 pub use closure::{Closure, closure, several_versions};
 pub use describe::describe;
 pub use platform::Platform;
 pub use quorate_proto::debian::version::compare as compare_versions;
-pub use receive::{Chunks, Upload, merged_releases};
+pub use receive::{Chunks, STALL_TIMEOUT, Upload, merged_releases};
 
 use crate::files::{self, problem as file_problem};
 use crate::spec::addons::Source;
 use crate::store::{Key, Kind, Prefix, Store, StoreError, Transaction};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::{ArtifactRef, Code, Problem};
-use std::io::SeekFrom;
+use std::io::{Read, SeekFrom};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -94,8 +95,19 @@ impl Artifacts {
     /// The content of an add-on, if it is among the artifacts and small enough to be applied.
     pub fn read_addon(&self, source: &Source) -> Option<Vec<u8>> {
         let all = self.oldest_first().ok()?;
-        let found = find_addon(&all, source).filter(|it| it.size <= MAX_MESSAGE_BYTES as u64)?;
-        std::fs::read(self.path(&found.digest).ok()?).ok()
+        let found = find_addon(&all, source)?;
+        let mut addon = match &found.pushed {
+            Some(pushed) => self.blob(&found.digest, &pushed.chart)?,
+            None => oci::open(&self.path(&found.digest).ok()?).ok()?,
+        };
+        let mut content = Vec::new();
+        (addon.limit() <= MAX_MESSAGE_BYTES as u64 && addon.read_to_end(&mut content).is_ok())
+            .then_some(content)
+    }
+
+    /// A manifest or a blob in the archive of a push.
+    pub fn blob(&self, archive: &str, digest: &str) -> Option<oci::Blob> {
+        oci::find(&self.path(archive).ok()?, digest)
     }
 
     /// Downloads in progress complete. Later requests fail with a next step.

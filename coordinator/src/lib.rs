@@ -9,6 +9,7 @@
 //! - [`application`] installs and updates a vendor's application.
 //! - `uploads` sends encrypted backups away from the site.
 //! - [`artifacts`] stores the packages and images that nodes download, and [`installer`] is a vendor's signed file of them.
+//! - `registry` turns pushes into artifacts.
 //! - [`instruments`] records metrics, and [`metrics`] serves them.
 
 pub mod application;
@@ -34,6 +35,7 @@ pub mod installer;
 pub mod instruments;
 pub mod metrics;
 pub mod pagination;
+mod registry;
 pub mod serve;
 pub mod server;
 pub mod sessions;

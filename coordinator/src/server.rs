@@ -9,6 +9,7 @@ pub mod authorize;
 mod connection;
 pub mod console_access;
 mod enrollment;
+mod http1;
 mod http2;
 pub(crate) mod limits;
 pub(crate) mod listener;
@@ -138,7 +139,7 @@ pub fn api(parts: Components, shutdown: &CancellationToken) -> Authorized<Routes
     Authorized::new(parts.auth, parts.epoch, routes)
 }
 
-/// Serves machines that have no certificate yet.
+/// Serves machines that have no certificate yet, and the registry.
 pub async fn serve_enrollment(
     parts: Components,
     listener: TcpListener,
@@ -154,7 +155,7 @@ pub async fn serve_enrollment(
         shutdown.clone(),
     );
     let service = EnrollmentService(parts.clone());
-    let incoming = agent_package::serve_downloads(incoming, parts.artifacts, shutdown.clone());
+    let incoming = http1::serve(incoming, parts.clone(), shutdown.clone());
     let enrollment = EnrollmentServer::new(service)
         .max_decoding_message_size(MAX_ENROLL_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);

@@ -11,6 +11,7 @@ mod health;
 mod keys;
 mod lifecycle;
 mod quick_start;
+mod registry;
 mod released;
 mod removal;
 mod repair;

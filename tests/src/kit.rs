@@ -115,6 +115,10 @@ pub fn busybox_image() -> Result<PathBuf> {
     })
 }
 
+pub fn crane() -> Result<PathBuf> {
+    program("crane", "crane=0.21")
+}
+
 /// The helm binary.
 pub fn helm(version: &str) -> Result<PathBuf> {
     program("helm", &format!("kubernetes-helm={version}"))

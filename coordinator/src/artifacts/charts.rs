@@ -26,9 +26,20 @@ pub fn find_addon<'a>(all: &'a [ArtifactRef], source: &Source) -> Option<&'a Art
         Location::Url { digest, .. } => it.digest == *digest,
         Location::Repository { version, .. } | Location::Registry { version, .. } => {
             it.kind() == ArtifactKind::Chart
-                && it.package == source.base_name()
+                && has_name(it, source)
                 && it.version.trim_start_matches('v') == version.trim_start_matches('v')
         }
     };
     all.iter().filter(holds).max_by_key(|it| it.sequence)
+}
+
+/// A pushed chart has only its own repository's name. Otherwise a push token could replace any add-on.
+fn has_name(chart: &ArtifactRef, source: &Source) -> bool {
+    match (&chart.pushed, &source.location) {
+        (None, _) => chart.package == source.base_name(),
+        (Some(pushed), Location::Registry { repository, .. }) => {
+            pushed.chart_repositories.contains(repository)
+        }
+        (Some(_), _) => false,
+    }
 }

@@ -4,10 +4,12 @@ use super::{Artifacts, INCOMING, MAX_ARTIFACT_BYTES, file_problem};
 use crate::files::free_bytes;
 use crate::store::{Key, Transaction};
 use bytes::Bytes;
+use quorate_proto::limits::eviction_reserve;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef, Code, Problem};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::path::Path;
 use std::pin::Pin;
 use std::time::Duration;
 use tempfile::NamedTempFile;
@@ -17,8 +19,9 @@ use tokio_stream::{Stream, StreamExt};
 
 /// Disk space that uploads must leave free for the store and the system.
 const RESERVE: u64 = 256 * 1024 * 1024;
+const KUBELET: &str = "/var/lib/kubelet";
 /// An upload that sends nothing for this long is aborted to free its permit.
-const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const ADDED: &str = "add-artifact";
 /// The file name limit of common file systems.
 const MAX_NAME: usize = 255;
@@ -61,13 +64,29 @@ impl Artifacts {
             Problem::new(Code::ExhaustedUploads, "too many concurrent uploads")
                 .next("try again when another upload has finished")
         })?;
-        self.check_space(header.size)?;
-        let incoming = tempfile::Builder::new()
+        self.check_space(header.size, RESERVE)?;
+        let incoming = fill(self.incoming()?, &header, chunks).await?;
+        self.keep(who, header, incoming).await?;
+        Ok(Upload::Stored)
+    }
+
+    /// A file for content that is no artifact yet. If a crash leaves it, the next start deletes it.
+    pub fn incoming(&self) -> Result<NamedTempFile, Problem> {
+        let file = tempfile::Builder::new()
             .prefix(INCOMING)
-            .tempfile_in(&self.folder)
-            .map_err(|error| file_problem("create", &self.folder, &error))?;
-        let incoming = fill(incoming, &header, chunks).await?;
-        let folder = self.folder.clone();
+            .tempfile_in(&self.folder);
+        file.map_err(|error| file_problem("create", &self.folder, &error))
+    }
+
+    /// Makes an [`incoming`](Self::incoming) file, which has the header's digest, the newest artifact.
+    pub async fn keep(
+        &self,
+        who: &str,
+        header: ArtifactRef,
+        incoming: NamedTempFile,
+    ) -> Result<(), Problem> {
+        check(&header)?;
+        let (folder, target) = (self.folder.clone(), self.path(&header.digest)?);
         tokio::task::spawn_blocking(move || {
             incoming.as_file().sync_all()?;
             incoming.persist(&target).map_err(|error| error.error)?;
@@ -76,8 +95,7 @@ impl Artifacts {
         .await
         .map_err(|error| Problem::new(Code::File, format!("the upload task failed: {error}")))?
         .map_err(|error| file_problem("write", &self.folder, &error))?;
-        self.record(who, header).await?;
-        Ok(Upload::Stored)
+        self.record(who, header).await
     }
 
     /// Marks the operators' artifacts that a release before 0.4.0 has stored. Only its audit log says who added them.
@@ -132,16 +150,28 @@ impl Artifacts {
         Ok(())
     }
 
-    fn check_space(&self, size: u64) -> Result<(), Problem> {
+    /// Nobody watches a pipeline's pushes, so they must not make a kubelet on this machine evict pods.
+    pub fn check_space_for_push(&self, size: u64) -> Result<(), Problem> {
+        let disk = nix::sys::statvfs::statvfs(&self.folder)
+            .ok()
+            .filter(|_| Path::new(KUBELET).exists());
+        let reserve = disk.map_or(0, |disk| {
+            eviction_reserve(disk.blocks() - disk.blocks_free(), disk.blocks_available())
+                * disk.fragment_size()
+        });
+        self.check_space(size, reserve.max(RESERVE))
+    }
+
+    fn check_space(&self, size: u64, reserve: u64) -> Result<(), Problem> {
         let free =
             free_bytes(&self.folder).map_err(|error| file_problem("stat", &self.folder, &error))?;
-        if free < size.saturating_add(RESERVE) {
+        if free < size.saturating_add(reserve) {
             return Err(Problem::new(
                 Code::ExhaustedDisk,
-                format!("not enough disk space for {size} bytes: {free} are free, of which {RESERVE} are reserved"),
+                format!("not enough disk space for {size} bytes: {free} are free, of which {reserve} are reserved"),
             )
             .at(self.folder.display().to_string())
-            .next("free up disk space on the coordinator"));
+            .next("free up disk space on the coordinator, for example with quorate artifacts remove"));
         }
         Ok(())
     }

@@ -99,6 +99,7 @@ mod tests {
             expires_unix: 1000,
             revoked_unix: None,
             used: None,
+            push: String::new(),
             earlier_uses: Vec::new(),
             count: None,
             placement: None,

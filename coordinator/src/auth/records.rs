@@ -75,6 +75,9 @@ pub struct TokenRecord {
     pub count: Option<u32>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
+    /// The prefix of the names that a push token covers. Empty for a join token.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub push: String,
 }
 
 /// Where the machines that enroll with a token go.

@@ -1,7 +1,8 @@
-//! Join tokens. A token is shown once and stored only as a hash.
+//! Join tokens and push tokens. A token is shown once and stored only as a hash.
 
 use super::{Auth, JoinRecord, JoinState, Placement, TokenRecord, join_refusal};
 use crate::clock;
+use crate::spec::images::is_repository;
 use crate::store::{Key, Kind, Prefix, StoreError, Transaction};
 use data_encoding::BASE64URL_NOPAD;
 use quorate_proto::coordinators::NODE_SUFFIX;
@@ -11,12 +12,15 @@ use rand::TryRngCore;
 use rand::rngs::OsRng;
 use sha2::{Digest, Sha256};
 use std::time::Duration;
+use subtle::ConstantTimeEq;
 use ulid::Ulid;
 use zeroize::Zeroizing;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(3600);
 /// A token lets its holder become a node, so it must be short-lived. A week covers the delivery of machines.
 const MAX_TTL: Duration = Duration::from_secs(7 * 24 * 3600);
+/// A push token is kept in a build system.
+const MAX_PUSH_TTL: Duration = Duration::from_secs(365 * 24 * 3600);
 const SECRET_BYTES: usize = 32;
 /// The token's record holds the certificate of each machine, and is rewritten for each.
 const MAX_COUNT: u32 = 250;
@@ -29,6 +33,8 @@ pub struct TokenScope {
     /// 0 means one.
     pub count: u32,
     pub placement: Option<Placement>,
+    /// Unless it is empty, no machine may enroll, and the token pushes under this prefix.
+    pub push: String,
 }
 
 /// `text` is shown to the operator; only the record is stored.
@@ -46,6 +52,7 @@ impl Auth {
             node,
             count,
             placement,
+            push,
         }: TokenScope,
         ttl: Option<Duration>,
         addresses: &[Address],
@@ -62,11 +69,18 @@ impl Auth {
             );
             return Err(Problem::new(Code::InvalidCount, what).next("create several tokens"));
         }
+        let pushes = !push.is_empty();
+        if pushes && !is_repository(&push) {
+            let what = "a prefix is the start of an image's name in lower case, without a port, a tag or a wildcard";
+            return Err(Problem::new(Code::InvalidName, what)
+                .next("quorate token create --push apps.internal/shop"));
+        }
+        let max_ttl = if pushes { MAX_PUSH_TTL } else { MAX_TTL };
         let ttl = ttl.unwrap_or(DEFAULT_TTL);
-        if ttl.is_zero() || ttl > MAX_TTL {
+        if ttl.is_zero() || ttl > max_ttl {
             return Err(Problem::new(
                 Code::InvalidTtl,
-                "a token's TTL must be between 1 second and 7 days",
+                "a token's TTL must be between 1 second and 7 days, or 365 days for a push token",
             )
             .next("quorate token create --ttl 1h"));
         }
@@ -74,7 +88,11 @@ impl Auth {
         let now = clock::unix();
         let record = TokenRecord {
             id: Ulid::new().to_string().to_lowercase(),
-            secret_sha256: hash(&secret),
+            secret_sha256: if pushes {
+                push_hash(&secret)
+            } else {
+                hash(&secret)
+            },
             node,
             created_by: who.to_owned(),
             created_unix: now,
@@ -84,6 +102,7 @@ impl Auth {
             earlier_uses: Vec::new(),
             count: Some(count).filter(|it| *it > 1),
             placement,
+            push,
         };
         let token = JoinToken {
             id: record.id.clone(),
@@ -94,9 +113,13 @@ impl Auth {
             further: further.to_vec(),
             node: record.node.clone(),
         };
-        let text = Zeroizing::new(token.encode()?);
+        let text = Zeroizing::new(match pushes {
+            true => format!("{}.{}", token.id, *token.secret),
+            false => token.encode()?,
+        });
         let key = Key::token(&record.id);
         let mut detail = format!("{} node {:?}", record.id, record.node);
+        detail.extend(pushes.then(|| format!(" push {}", record.push)));
         detail.extend(record.count.map(|it| format!(" count {it}")));
         detail.extend(record.placement.as_ref().map(|it| {
             format!(
@@ -155,6 +178,17 @@ impl Auth {
         Ok(transaction)
     }
 
+    /// The live push token that has this text.
+    pub fn push_token(&self, text: &str) -> Option<TokenRecord> {
+        let (id, secret) = text.trim().split_once('.')?;
+        let token: TokenRecord = self.store.read(&Key::token(id)).ok()??;
+        let is_same = push_hash(secret)
+            .as_bytes()
+            .ct_eq(token.secret_sha256.as_bytes());
+        (bool::from(is_same) && token.state(clock::unix()) == CredentialState::Live)
+            .then_some(token)
+    }
+
     /// Oldest first.
     pub fn tokens(&self) -> Result<Vec<TokenRecord>, StoreError> {
         self.store.all(Kind::Token)
@@ -197,6 +231,11 @@ fn new_secret() -> Result<Zeroizing<String>, Problem> {
 
 pub(super) fn hash(secret: &str) -> String {
     hex::encode(Sha256::digest(secret))
+}
+
+/// It equals the [`hash`] of no secret, so not even an older release, which takes every token for a join token, enrolls a machine with it.
+fn push_hash(secret: &str) -> String {
+    format!("push:{}", hash(secret))
 }
 
 pub(super) fn check_node_name(name: &str) -> Result<(), Problem> {

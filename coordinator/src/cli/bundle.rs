@@ -1,6 +1,7 @@
 //! The bundle, which carries artifacts into an air gap. It is a tar file: an index, and then the artifacts in the index's order.
 
 use super::files::{self, PrivateFile};
+pub use crate::artifacts::oci::append;
 use crate::files::problem;
 use quorate_proto::v1::{ArtifactRef, Code, Problem};
 use serde::{Deserialize, Serialize};
@@ -79,22 +80,6 @@ pub fn write(mut file: PrivateFile, all: &[LocalArtifact]) -> Result<(), Problem
     };
     write().map_err(|error| problem("write", file.path(), &error))?;
     file.commit()
-}
-
-/// The entry has no time and no owner, so the same content always gives the same archive.
-pub fn append(
-    archive: &mut tar::Builder<impl Write>,
-    name: &str,
-    size: u64,
-    content: impl Read,
-) -> io::Result<()> {
-    let mut header = tar::Header::new_gnu();
-    header.set_size(size);
-    header.set_mode(0o644);
-    header.set_mtime(0);
-    header.set_uid(0);
-    header.set_gid(0);
-    archive.append_data(&mut header, name, content)
 }
 
 /// Lists the artifacts without reading them. The coordinator verifies their digests.

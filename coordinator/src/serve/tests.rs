@@ -7,6 +7,7 @@ pub mod harness;
 pub mod logs;
 mod metrics;
 mod nodes;
+mod registry;
 mod security;
 mod takeover;
 mod transfers;

@@ -3,26 +3,17 @@
 //! Such a machine does not know the coordinator's CA, so it verifies the package by the digest in the command instead of verifying the
 //! connection. The package is no secret. The token is sent only by the installed agent, which does verify the coordinator.
 
-use super::connection::Connection;
 use crate::artifacts::{Artifacts, closure};
-use http::{Method, Request, Response, StatusCode, header};
-use http_body_util::{Either, Empty, StreamBody};
-use hyper::body::{Frame, Incoming};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use http::{Method, Request, StatusCode, header};
+use hyper::body::Incoming;
 use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::token::Address;
 use quorate_proto::v1::ArtifactRef;
-use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::mpsc;
-use tokio_stream::StreamExt;
 use tokio_util::io::ReaderStream;
-use tokio_util::sync::CancellationToken;
 
 const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
-/// The package has a few megabytes.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(300);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const CHUNK_BYTES: usize = 32 * 1024;
 
 /// One line for any POSIX shell, or `None` if the artifacts have no agent package. Every part of it is validated or generated.
@@ -69,55 +60,12 @@ pub fn cloud_init(command: &str) -> String {
     )
 }
 
-/// Serves the connections that do not speak HTTP/2, and passes the others on.
-pub fn serve_downloads(
-    mut connections: mpsc::Receiver<Connection>,
-    artifacts: Arc<Artifacts>,
-    shutdown: CancellationToken,
-) -> mpsc::Receiver<Connection> {
-    let (others, passed_on) = mpsc::channel(1);
-    tokio::spawn(async move {
-        while let Some(connection) = connections.recv().await {
-            if connection.stream.get_ref().1.alpn_protocol().is_none() {
-                let served = tokio::time::timeout(
-                    DOWNLOAD_TIMEOUT,
-                    serve(connection, Arc::clone(&artifacts)),
-                );
-                tokio::spawn(shutdown.child_token().run_until_cancelled_owned(served));
-            } else if others.send(connection).await.is_err() {
-                return;
-            }
-        }
-    });
-    passed_on
-}
-
-async fn serve(Connection { stream, permit, .. }: Connection, artifacts: Arc<Artifacts>) {
-    let _permit = permit;
-    let respond = async |request: Request<Incoming>| {
-        let response = Response::builder();
-        match open(&artifacts, &request).await {
-            Some((file, size)) => {
-                let frames =
-                    ReaderStream::with_capacity(file, CHUNK_BYTES).map(|it| it.map(Frame::data));
-                response
-                    .header(header::CONTENT_LENGTH, size)
-                    .body(Either::Left(StreamBody::new(frames)))
-            }
-            None => response
-                .status(StatusCode::NOT_FOUND)
-                .body(Either::Right(Empty::new())),
-        }
+pub async fn download(artifacts: &Artifacts, request: &Request<Incoming>) -> Response {
+    let Some((file, size)) = open(artifacts, request).await else {
+        return StatusCode::NOT_FOUND.into_response();
     };
-    let served = hyper::server::conn::http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(REQUEST_TIMEOUT)
-        .max_buf_size(2 * CHUNK_BYTES)
-        .keep_alive(false)
-        .serve_connection(TokioIo::new(stream), hyper::service::service_fn(respond));
-    if let Err(error) = served.await {
-        tracing::debug!(%error, "a download of the agent's package failed");
-    }
+    let content = Body::from_stream(ReaderStream::with_capacity(file, CHUNK_BYTES));
+    ([(header::CONTENT_LENGTH, size)], content).into_response()
 }
 
 /// No other artifact is served without a certificate.

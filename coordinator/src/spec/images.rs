@@ -61,6 +61,24 @@ pub fn full_name(image: &str) -> String {
     format!("{registry}/{library}{path}{tag}")
 }
 
+/// Whether this is a repository's name in the registry. The limit leaves room for a host within the 255 bytes of an image's name.
+pub fn is_repository(name: &str) -> bool {
+    let is_plain = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit();
+    let is_separator =
+        |text: &str| [".", "_", "__"].contains(&text) || text.bytes().all(|byte| byte == b'-');
+    let is_part = |part: &str| {
+        part.starts_with(is_plain)
+            && part.ends_with(is_plain)
+            && part.split(is_plain).all(is_separator)
+    };
+    name.len() <= 180 && name.split('/').all(is_part)
+}
+
+pub fn is_tag(tag: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    (1..=128).contains(&tag.len()) && !tag.starts_with(['.', '-']) && tag.bytes().all(is_allowed)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

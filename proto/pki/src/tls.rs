@@ -96,7 +96,10 @@ pub fn enroll_server_config(material: &TlsMaterial) -> Result<ServerConfig> {
         .with_no_client_auth()
         .with_single_cert(chain, key::read("server key", &material.key_pem)?)
         .map_err(|e| PkiError::tls("server certificate", e))?;
-    Ok(harden_server(config))
+    let mut config = harden_server(config);
+    // Agents offer only HTTP/2. The registry's clients offer both.
+    config.alpn_protocols.insert(0, b"http/1.1".to_vec());
+    Ok(config)
 }
 
 /// A server for browsers, which speaks HTTP/1.1 and asks for no client certificate.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Create a join token and print the command that enrolls a machine
+    /// Create a join token and print the command that enrolls a machine, or create a push token
     ///
     /// If the artifacts have the quorate-agent package, the command can install it too.
     ///
@@ -18,11 +18,14 @@ pub enum TokenCommand {
     ///
     ///   # Print user data with which ten new machines join prod as workers
     ///   quorate token create --count 10 --cluster prod --role worker --cloud-init
+    ///
+    ///   # Print a password with which a pipeline pushes images and charts under apps.internal/shop
+    ///   quorate token create --push apps.internal/shop --ttl 90d --save-ca ca.crt
     #[command(verbatim_doc_comment)]
     Create(CreateTokenArgs),
-    /// List join tokens, without their secrets
+    /// List tokens, without their secrets
     List(TokensArgs),
-    /// Revoke a join token
+    /// Revoke a token
     Revoke {
         /// Token ID, from `quorate token list`
         id: String,
@@ -55,6 +58,12 @@ pub struct CreateTokenArgs {
     /// Print that line as cloud-init user data
     #[arg(long, conflicts_with = "install")]
     pub cloud_init: bool,
+    /// Create a password for the coordinator's registry instead, which covers the names under this prefix
+    #[arg(long, value_name = "PREFIX", conflicts_with_all = ["node", "count", "cluster", "install", "cloud_init"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub push: Option<String>,
+    /// Write the CA that the registry's clients have to trust to this file
+    #[arg(long, value_name = "FILE", requires = "push")]
+    pub save_ca: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]

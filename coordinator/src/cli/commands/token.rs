@@ -5,7 +5,7 @@ use crate::cli::args::{CreateTokenArgs, TokenCommand, TokensArgs};
 use crate::cli::connect::{SHORT, call};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
-use crate::cli::paging;
+use crate::cli::{files, paging};
 use crate::text::units::{duration, ms, rfc3339, seconds};
 use crate::text::{clean, clean_lines};
 use quorate_proto::v1::{
@@ -49,7 +49,22 @@ async fn list(session: &Session<'_>, args: TokensArgs) -> Outcome<Exit> {
 
 async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
     let (context, mut client) = session.open().await?;
+    let ca = context.ca_pem.as_bytes();
+    if let Some(file) = args
+        .save_ca
+        .as_ref()
+        .filter(|file| !std::fs::read(file).is_ok_and(|text| text == ca))
+    {
+        files::write_private(file, ca, false)
+            .map_err(|problem| problem.next("name a new file in a directory that exists"))?;
+    }
+    let push = args.push.as_deref().unwrap_or_default();
+    let push = push
+        .strip_suffix('/')
+        .filter(|rest| !rest.is_empty())
+        .unwrap_or(push);
     let request = CreateTokenRequest {
+        push: push.to_owned(),
         node: args.node.clone().unwrap_or_default(),
         ttl_seconds: seconds(args.ttl),
         count: args.count,
@@ -64,6 +79,19 @@ async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
         return Err(failure);
     }
     let streams = session.streams;
+    let (id, expires) = (clean(&response.id), rfc3339(ms(response.expires_unix)));
+    if !push.is_empty() {
+        streams.print(&format!("{}\n", clean(&response.token)))?;
+        streams.note(format!(
+            "With this password and any user name, push to {}/{push}/NAME:TAG.",
+            clean(&response.registry)
+        ));
+        streams.note(format!(
+            "Token {id} expires in {} ({expires}).",
+            duration(args.ttl)
+        ));
+        return Ok(Exit::Ok);
+    }
     let location = match (&args.node, args.count) {
         (Some(node), _) => clean(node).into_owned(),
         (None, 1) => "the new node".to_owned(),
@@ -90,7 +118,6 @@ async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
     } else {
         format!("{} times", args.count)
     };
-    let (id, expires) = (clean(&response.id), rfc3339(ms(response.expires_unix)));
     streams.note(format!(
         "Token {id} can be used {uses} and expires in {} ({expires}).",
         duration(args.ttl)
@@ -112,6 +139,9 @@ async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
 
 /// What was asked for and the coordinator has not provided.
 fn unmet(args: &CreateTokenArgs, response: &CreateTokenResponse) -> Option<Failure> {
+    if args.push.is_some() && response.registry.is_empty() {
+        return Some(too_old("token create --push"));
+    }
     let installs = args.install || args.cloud_init;
     if response.count == 0 && (installs || args.count > 1 || args.cluster.is_some()) {
         return Some(too_old(

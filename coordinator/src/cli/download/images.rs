@@ -1,16 +1,15 @@
 //! Downloads an image, and writes it as an OCI archive. The same image always gives the same archive.
 
 use super::cache::{self, failed};
-use super::registry::{Document, Registries, digest};
-use crate::cli::bundle::append;
+use super::registry::{Registries, digest};
+use crate::artifacts::oci;
 use crate::files::problem;
-use oci_client::manifest::{OCI_IMAGE_INDEX_MEDIA_TYPE, OCI_IMAGE_MEDIA_TYPE};
 use quorate_proto::v1::Problem;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufWriter, Write};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::PathBuf;
 
 pub async fn archive(
     registries: &Registries<'_>,
@@ -55,7 +54,13 @@ pub async fn archive(
     let path = registries
         .cache
         .scratch_file(&format!("{name}_{architecture}.tar"))?;
-    write(&path, image, &documents, &blobs).map_err(|error| problem("write", &path, &error))?;
+    let opened = blobs
+        .into_iter()
+        .map(|(digest, file)| Ok((digest.to_owned(), oci::open(&file)?)));
+    opened
+        .collect::<io::Result<Vec<_>>>()
+        .and_then(|blobs| oci::write(File::create(&path)?, &names(image), &documents, blobs))
+        .map_err(|error| problem("write", &path, &error))?;
     Ok(path)
 }
 
@@ -68,46 +73,4 @@ fn names(image: &str) -> Vec<String> {
         Some(format!("{repository}@{digest}"))
     });
     std::iter::once(image.to_owned()).chain(untagged).collect()
-}
-
-/// The image is the first of the documents.
-fn write(
-    path: &Path,
-    image: &str,
-    documents: &[Document],
-    blobs: &BTreeMap<&str, PathBuf>,
-) -> io::Result<()> {
-    let top = &documents[0];
-    let implied = if documents.len() > 1 {
-        OCI_IMAGE_INDEX_MEDIA_TYPE
-    } else {
-        OCI_IMAGE_MEDIA_TYPE
-    };
-    let descriptor = |name| {
-        json!({
-            "mediaType": top.json["mediaType"].as_str().unwrap_or(implied),
-            "digest": top.digest,
-            "size": top.bytes.len(),
-            "annotations": {"io.containerd.image.name": name},
-        })
-    };
-    let index = json!({"schemaVersion": 2, "manifests": Value::from_iter(names(image).into_iter().map(descriptor))});
-    let mut archive = tar::Builder::new(BufWriter::new(File::create(path)?));
-    for (name, content) in [
-        ("oci-layout", json!({"imageLayoutVersion": "1.0.0"})),
-        ("index.json", index),
-    ] {
-        let content = content.to_string();
-        append(&mut archive, name, content.len() as u64, content.as_bytes())?;
-    }
-    let entry = |digest: &str| format!("blobs/{}", digest.replace(':', "/"));
-    for it in documents {
-        let size = it.bytes.len() as u64;
-        append(&mut archive, &entry(&it.digest), size, &it.bytes[..])?;
-    }
-    for (digest, blob) in blobs {
-        let size = blob.metadata()?.len();
-        append(&mut archive, &entry(digest), size, File::open(blob)?)?;
-    }
-    archive.into_inner()?.flush()
 }

@@ -1,9 +1,9 @@
 //! Reads manifests and blobs from OCI registries, with the mirrors, CAs and credentials of the cluster file.
 
 use super::cache::{Body, CONNECT_TIMEOUT, Cache, READ_TIMEOUT, failed};
+use crate::artifacts::oci::Document;
 use crate::spec::split_url;
 use crate::text::error_chain;
-use bytes::Bytes;
 use data_encoding::BASE64;
 use oci_client::client::{
     BlobResponse, Certificate, CertificateEncoding, ClientConfig, ClientProtocol,
@@ -43,13 +43,6 @@ pub struct Repository<'a> {
     reference: Reference,
     auth: RegistryAuth,
     name: String,
-}
-
-/// A manifest or an index, as the registry has sent it.
-pub struct Document {
-    pub bytes: Bytes,
-    pub digest: String,
-    pub json: Value,
 }
 
 impl<'a> Registries<'a> {

@@ -24,6 +24,7 @@ impl Show for ListTokensResponse {
         let mut table = Table::new(COLUMNS);
         for token in &self.tokens {
             let node = match (token.node.as_str(), token.count) {
+                _ if !token.push.is_empty() => format!("none (pushes {})", token.push),
                 ("", 0 | 1) => "any".to_owned(),
                 ("", count) => format!("any {count}"),
                 (node, _) => node.to_owned(),
@@ -267,7 +268,7 @@ impl Show for ListArtifactsResponse {
         ];
         let mut table = Table::new(COLUMNS);
         for one in &self.artifacts {
-            let content = if one.images.is_empty() {
+            let content = if one.images.is_empty() || one.pushed.is_some() {
                 one.package.clone()
             } else {
                 one.images.join(", ")

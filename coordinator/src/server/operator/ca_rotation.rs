@@ -69,7 +69,8 @@ fn at_completion(parts: &Components) -> Result<Vec<String>, Problem> {
     let live = tokens
         .iter()
         .filter(|it| it.state(now) == CredentialState::Live);
-    let live = Vec::from_iter(live.map(|it| it.id.as_str()));
+    let (joins, pushes): (Vec<_>, Vec<_>) = live.partition(|token| token.push.is_empty());
+    let live = Vec::from_iter(joins.iter().map(|token| token.id.as_str()));
     let mut lines = vec![
         "Other copies of your own context, if they are older than the rotation, must be replaced too.".to_owned(),
     ];
@@ -78,6 +79,9 @@ fn at_completion(parts: &Components) -> Result<Vec<String>, Problem> {
             "These join tokens pin the old CA, and stop working at the completion: {}. Create new ones after it.",
             few(&live)
         ));
+    }
+    if !pushes.is_empty() {
+        lines.push("The registry's clients need the new CA after the completion: quorate token create --push PREFIX --save-ca FILE".to_owned());
     }
     lines.extend([
         "The console gets a certificate of the new CA at the completion, unless it has its own. Browsers have to accept it again.".to_owned(),

@@ -1,4 +1,4 @@
-//! Creates, lists and revokes join tokens.
+//! Creates, lists and revokes tokens.
 
 use crate::auth::TokenScope;
 use crate::clock;
@@ -20,6 +20,7 @@ pub async fn create(
     let scope = TokenScope {
         node: request.node.clone(),
         count: request.count,
+        push: request.push.clone(),
         placement: parts
             .engine
             .placement(&caller.identity.to_string(), request)?,
@@ -48,9 +49,14 @@ pub async fn create(
     if caller.identity.role == quorate_pki::Role::Admin && !joins {
         artifacts.retain(|artifact| artifact.operator.is_empty());
     }
-    let command = agent_package::install_command(&artifacts, &addresses, &made.text);
+    let command = agent_package::install_command(&artifacts, &addresses, &made.text)
+        .filter(|_| request.push.is_empty());
+    let registry = addresses.first().filter(|_| !request.push.is_empty());
     Ok(CreateTokenResponse {
         token: made.text.to_string(),
+        registry: registry
+            .map(|address| address.enroll.clone())
+            .unwrap_or_default(),
         id: made.record.id,
         expires_unix: made.record.expires_unix,
         count: made.record.count.unwrap_or(1),
@@ -80,6 +86,7 @@ pub fn list(
         cluster: token.placement.map(|it| it.cluster).unwrap_or_default(),
         id: token.id,
         node: token.node,
+        push: token.push,
         created_by: token.created_by,
         created_unix: token.created_unix,
         expires_unix: token.expires_unix,
