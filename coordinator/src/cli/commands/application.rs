@@ -36,7 +36,9 @@ pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<
     match command {
         ApplicationCommand::Status(output) => {
             show(session.streams, output.output, &application.before)?;
-            Ok(Exit::of_health(application.before.state == "ready"))
+            Ok(Exit::of_health(
+                application.before.state.parse() == Ok(ApplicationState::Ready),
+            ))
         }
         ApplicationCommand::Apply {
             discard,
@@ -328,7 +330,7 @@ impl<'a> Application<'a> {
             for step in status
                 .steps
                 .into_iter()
-                .filter(|step| step.state == "running")
+                .filter(|step| step.state.parse() == Ok(StepState::Running))
             {
                 if shown.insert(step.description.clone()) {
                     self.streams.note(clean(&step.description));
