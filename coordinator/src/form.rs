@@ -225,14 +225,3 @@ pub fn merge(under: &mut Value, over: &Value) {
     }
     *under = Value::Object(entries);
 }
-
-/// The references that Helm would try to fetch.
-pub fn remote_refs(schema: &str) -> Vec<String> {
-    let root = Schema::parse(schema)
-        .map(|schema| schema.root)
-        .unwrap_or_default();
-    let all = schema::descendants(&root).filter_map(|value| value["$ref"].as_str());
-    all.filter(|target| !target.starts_with('#'))
-        .map(str::to_owned)
-        .collect()
-}

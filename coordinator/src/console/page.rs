@@ -144,7 +144,9 @@ impl Layout<'_> {
     /// The name and the icon in the header.
     fn brand(&self) -> (&str, &str) {
         let application = self.user.and_then(|user| user.application.as_ref());
-        application.map_or(("quorate", "/icon.svg"), |app| (app.label(), app.picture()))
+        application.map_or(("quorate", "/icon.svg"), |app| {
+            (app.title.as_str(), app.picture())
+        })
     }
 }
 

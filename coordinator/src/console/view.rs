@@ -236,7 +236,6 @@ impl ClusterView for ClusterStatus {
 }
 
 pub trait ApplicationView {
-    fn label(&self) -> &str;
     /// In an `<img>`, not even an SVG runs a script or loads anything.
     fn picture(&self) -> &str;
     fn web_link(&self) -> Option<&str>;
@@ -245,14 +244,6 @@ pub trait ApplicationView {
 }
 
 impl ApplicationView for ApplicationStatus {
-    fn label(&self) -> &str {
-        if self.title.is_empty() {
-            &self.name
-        } else {
-            &self.title
-        }
-    }
-
     fn picture(&self) -> &str {
         Some(self.icon.as_str())
             .filter(|icon| icon.starts_with("data:image/"))

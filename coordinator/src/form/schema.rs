@@ -230,7 +230,7 @@ pub fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
     value.as_object().into_iter().flatten()
 }
 
-pub fn descendants(root: &Value) -> impl Iterator<Item = &Value> {
+fn descendants(root: &Value) -> impl Iterator<Item = &Value> {
     let mut left = vec![root];
     std::iter::from_fn(move || {
         let value = left.pop()?;

@@ -43,7 +43,6 @@ fn fields_keep_the_vendors_order_and_end_at_a_cycle() {
         ("Site name", "Database")
     );
     assert!(fields[5].required && fields[5].secret && !fields[1].required);
-    assert_eq!(remote_refs(SCHEMA), ["https://example.invalid/pod.json"]);
 }
 
 #[test]

@@ -10,6 +10,8 @@ use axum::response::Redirect;
 use quorate_proto::v1::*;
 use serde::Deserialize;
 
+const REQUIREMENTS: [CheckName; 3] = [CheckName::NumCPU, CheckName::Mem, CheckName::DiskSpace];
+
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Options {
@@ -53,7 +55,9 @@ struct Review {
     plan: DeployApplicationResponse,
     /// Those that no check shows.
     refusals: Vec<Problem>,
-    fails_checks: bool,
+    /// The vendor's requirements, and the other checks that have not passed.
+    checks: Vec<Note>,
+    lacks_requirements: bool,
     options: Options,
     session: Session,
 }
@@ -81,20 +85,36 @@ pub async fn plan(
     });
     let title = match app.staged_version.as_str() {
         _ if !options.address.is_empty() => "Make highly available".to_owned(),
-        _ if !app.is_installed() => format!("Install {}", app.label()),
+        _ if !app.is_installed() => format!("Install {}", app.title),
         "" => "Apply the changes".to_owned(),
         version => format!("Update to {version}"),
     };
-    let fails_checks = plan
-        .checks
-        .iter()
-        .any(|line| line.severity() == Severity::Fatal);
+    let (mut checks, mut lacks_requirements) = (Vec::new(), false);
+    for line in &plan.checks {
+        let Some((finding, problem)) = line.finding.as_ref().zip(line.problem()) else {
+            continue;
+        };
+        let is_requirement = REQUIREMENTS
+            .into_iter()
+            .any(|check| finding.subject(check) == Some(app.name.as_str()));
+        lacks_requirements |= is_requirement && line.severity() == Severity::Fatal;
+        if is_requirement || line.severity() != Severity::Ok {
+            let place = if problem.r#where == line.node {
+                ""
+            } else {
+                &problem.r#where
+            };
+            let problem = problem.clone().at(format!("{} {place}", line.node).trim());
+            checks.push(problem.note(finding.badge().tone));
+        }
+    }
     let page = Review {
         title,
         app,
         plan,
         refusals,
-        fails_checks,
+        checks,
+        lacks_requirements,
         options,
         session,
     };

@@ -36,7 +36,7 @@ async function refresh(element, part) {
   Object.assign(part, { busy: true, due: Infinity });
   try {
     const response = await fetch(asked, { signal: AbortSignal.timeout(live ? STALE_MS : 120000) });
-    if (response.status === 401) return location.replace(location.pathname + location.search);
+    if (response.status === 401 || response.redirected) return location.replace(location.pathname + location.search);
     const main = new DOMParser().parseFromString(await response.text(), "text/html").querySelector("main");
     if (asked === source()) morph(element, main);
     if (live) heard = Date.now();

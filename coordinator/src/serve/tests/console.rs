@@ -104,6 +104,7 @@ impl Tab {
             .post(format!("{}{path}", self.origin))
             .header("cookie", &self.cookie);
         request
+            .header("x-csrf", &self.csrf)
             .header("content-type", "application/x-www-form-urlencoded")
             .body(format!("{form}&csrf={}", self.csrf))
     }
@@ -244,4 +245,64 @@ async fn the_console_stays_on_across_a_restart_until_it_is_turned_off() {
         ..Tab::new(&env, &env.admin).await
     };
     assert_eq!(again.get("/").await.0, 401);
+}
+
+#[tokio::test]
+async fn an_application_is_uploaded_and_configured_without_showing_a_secret_or_markup() {
+    use crate::installer::testing;
+    const SCHEMA: &[u8] = br#"{"properties": {"pin": {"title": "<script>", "writeOnly": true}, "name": {}, "size": {"type": "integer", "minimum": 1}}}"#;
+    let release = ApplicationRelease {
+        name: "a".into(),
+        title: "<script>".into(),
+        icon: "/support-bundle".into(),
+        version: "1.0.0".into(),
+        cluster_file: "{name: a, distribution: kubeadm, version: v1.33.4, nodes: []}".into(),
+        charts: vec![ApplicationChart {
+            name: "web".into(),
+            chart: Some(crate::spec::charts::testing::chart(
+                &[("values.schema.json", SCHEMA)],
+                "size: 1",
+            )),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    // Larger than a form and than a gRPC message.
+    let file = testing::file(1, release, &[&vec![b'#'; 5 << 20]]);
+    let env = TestEnv::new().await;
+    let tab = Tab::signed_in(&env, &env.admin).await;
+    let upload =
+        |tab: &Tab, bytes: &[u8]| status(tab.post("/application/update", "").body(bytes.to_vec()));
+    let forged = Tab {
+        csrf: String::new(),
+        ..tab.clone()
+    };
+    assert_eq!(upload(&forged, b"").await, 403);
+    assert_eq!(upload(&tab, &file[..file.len() - 1]).await, 400);
+    assert_eq!(tab.get("/application").await.0, 404);
+    assert_eq!(upload(&tab, &file).await, 303);
+    assert_eq!(tab.get("/").await.0, 303);
+
+    let refused = tab.post("/application/settings", "web.pin=hunter2&web.size=0");
+    let page = refused.send().await.unwrap().text().await.unwrap();
+    assert!(
+        page.contains("Size must be at least 1.") && !page.contains("hunter2"),
+        "{page}"
+    );
+    for form in ["web.pin=hunter2", "web.pin=&web.name=%22><script>"] {
+        assert_eq!(status(tab.post("/application/settings", form)).await, 303);
+    }
+    assert!(
+        tab.get("/application/settings")
+            .await
+            .1
+            .contains("A value is saved")
+    );
+    for path in ["licence", "settings", "review", "update", "machines"] {
+        let (code, page) = tab.get(&format!("/application/{path}")).await;
+        let leaks = ["hunter2", "<script>", "/support-bundle"]
+            .iter()
+            .any(|text| page.contains(text));
+        assert!(code == 200 && !leaks, "{page}");
+    }
 }
