@@ -1,6 +1,6 @@
 //! Takes an installer file, settings and a licence into the draft.
 
-use super::deployment;
+use super::deployment::{self, Deployment};
 use super::record::{Change, Draft, State, draft_key};
 use super::{Application, refused};
 use crate::artifacts::Chunks;
@@ -35,9 +35,8 @@ impl Application {
             .installed
             .iter()
             .any(|old| old.release.version == release.version);
-        if state.change.step().is_some()
-            && (is_installed || state.draft.release.as_ref() == Some(release))
-        {
+        let is_known = is_installed || state.draft.release.as_ref() == Some(release);
+        if is_known && state.change.step().is_some() {
             return Ok(());
         }
         state.ensure_idle()?;
@@ -45,7 +44,7 @@ impl Application {
             // A coordinator that was restored has the records without the files.
             let present = self.artifacts.files()?;
             for (artifact, offset) in release.artifacts.iter().zip(&opened.offsets) {
-                if !is_installed
+                if !is_known
                     || !present.contains(&artifact.digest)
                     || self.artifacts.get(&artifact.digest)?.is_none()
                 {
@@ -53,22 +52,14 @@ impl Application {
                         .await?;
                 }
             }
-            files::remove(&self.staged)?;
         } else {
             file.persist(&self.staged)
                 .map_err(|failed| files::problem("write", &self.staged, &failed.error))?;
         }
-        state.draft.release = match state
-            .installed
-            .clone()
-            .filter(|_| is_installed)
-            .zip(state.applied.as_ref())
-        {
-            Some((installed, applied)) => {
-                Some(installed.on(&applied.release).release).filter(|same| *same != applied.release)
-            }
-            None => Some(release.clone()),
-        };
+        if is_known {
+            return Ok(());
+        }
+        state.draft.release = Some(release.clone());
         state.draft.offsets.clone_from(&opened.offsets);
         state.change = Change::default();
         drop_obsolete_settings(&mut state)?;
@@ -160,8 +151,27 @@ impl Application {
     ) -> Result<ConfigureApplicationResponse, Problem> {
         let mut state = self.load()?;
         state.ensure_idle()?;
-        if request.discard && state.applied.is_some() {
+        if let Some(applied) = state.applied.as_ref().filter(|_| request.discard) {
             (state.draft, state.change) = (Draft::default(), Change::default());
+            // A version that could not be put back is what the next change tries again.
+            if let Some(installed) = state
+                .installed
+                .clone()
+                .filter(|installed| installed != applied)
+            {
+                let Deployment {
+                    release,
+                    settings,
+                    licence,
+                    ..
+                } = installed.on(&applied.release);
+                state.draft = Draft {
+                    release: Some(release),
+                    settings,
+                    licence,
+                    offsets: Vec::new(),
+                };
+            }
             files::remove(&self.staged)?;
         }
         if !request.licence.is_empty() {

@@ -322,6 +322,7 @@ async fn wrong_files_and_an_expired_licence_change_nothing() {
     assert_eq!(site.deploy(Default::default()).await.state, "ready");
     assert_eq!(site.values()["size"], 2);
     site.stage(newer).await.unwrap();
+    site.stage(file(1, "1.0.0", "v1.33.4")).await.unwrap();
     assert_contains(&site.refusals(Default::default()).await, "expired");
     assert_eq!(site.newest_artifact(), before);
     site.configure(json!({}), testing::licence(1, "c", 0))
