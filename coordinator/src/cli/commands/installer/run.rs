@@ -112,8 +112,20 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     drop(lock);
 
     args.deploy.yes |= is_first && !args.answers.values.is_empty();
-    let has_news = !status.staged_version.is_empty() || !answers.is_empty();
-    if args.deploy.yes || args.deploy.dry_run || (has_news && !is_first) {
+    let is_staged = status.staged_version == release.version;
+    let another_waits = !is_staged && !status.staged_version.is_empty();
+    if another_waits && !answers.is_empty() {
+        let what = format!(
+            "an update to {} waits, and would be installed with these answers",
+            status.staged_version
+        );
+        let next = "pass them to that version's file, or drop the update: quorate application apply --discard";
+        return Err(failure(
+            Problem::new(Code::RefusedInstaller, what).next(next),
+        ));
+    }
+    let is_update = !is_first && (is_staged || !answers.is_empty());
+    if !another_waits && (args.deploy.yes || args.deploy.dry_run || is_update) {
         return application
             .apply(&answers, Default::default(), &args.deploy)
             .await;
