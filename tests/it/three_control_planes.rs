@@ -8,6 +8,7 @@ mod formation;
 mod formed;
 mod harm;
 mod health;
+mod installer;
 mod keys;
 mod lifecycle;
 mod quick_start;

@@ -1,0 +1,421 @@
+//! A customer installs the example application from one file, makes it highly available, updates it and loses the first machine.
+//!
+//! The lab's shared directory stands in for a file server, and quorate 9.0.0 is today's under another version.
+
+mod vendor;
+
+use crate::support::expect::ensure_says;
+use crate::support::fleets::{FORM, SOON, sh};
+use crate::support::production::visitors::visit;
+use crate::support::steps::{selected_steps, timed};
+use anyhow::{Context, Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, Lab, Output, each, eventually};
+use quorate_tests::product::browser::Browser;
+use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::product::{saved, virtual_ip};
+use std::cell::RefCell;
+use std::net::Ipv4Addr;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
+use vendor::{Release, installer};
+
+/// A visit looks for `shop-`.
+const HEADING: &str = "<i>shop-floor</i> $(notes)";
+const PASSWORD: &str = "it's-a-$ecret-7391";
+const SECRET_PART: &str = "ecret-7391";
+const FIRST_NOTE: &str = "Written on one machine";
+
+#[test]
+#[ignore = "runs in tests/run full"]
+fn an_application_ships_as_one_file() -> Result<()> {
+    let lab = match std::env::var_os("QUORATE_LAB_ATTACH") {
+        Some(_) => saved::kept()?.lab,
+        None => {
+            let lab = Lab::open()?;
+            lab.hosts(&["n1", "n2", "n3", "solo"])?;
+            lab
+        }
+    };
+    let customer = Customer {
+        lab: &lab,
+        browser: Browser::start(&lab)?,
+        harm: RefCell::default(),
+    };
+    let outcome = selected_steps!(&customer => damaged_files, interrupted_start, fills_in_the_form, runs_it_again, foreign_file,
+        adds_two_machines, expired_licence, uploaded_update, failed_update, loses_the_first_machine, installs_by_flags, updates_by_flags);
+    if outcome.is_err() {
+        let _ = customer.page("failure", "body", "");
+    }
+    outcome?;
+    let harm = customer.harm.take();
+    ensure!(harm.is_empty(), "visits have failed: {harm:#?}");
+    customer.browser.ensure_no_errors()
+}
+
+struct Customer<'a> {
+    lab: &'a Lab,
+    browser: Browser<'a>,
+    /// It fails the test only after the last step.
+    harm: RefCell<Vec<String>>,
+}
+
+impl Customer<'_> {
+    fn host(&self, name: &str) -> Result<Host> {
+        let mut all = self.lab.all().into_iter();
+        all.find(|host| host.name() == name).context("no such host")
+    }
+
+    /// Types a line in the directory of the vendor's files.
+    fn types(&self, host: &str, line: &str) -> Result<Output> {
+        let script = format!("cd {}; {line}", Lab::STORAGE);
+        let output = self.host(host)?.run_within(FORM, ["sh", "-ec", &script])?;
+        println!("{host}# {line}\n{}", output.printed());
+        ensure!(!output.printed().contains(SECRET_PART), "it shows a secret");
+        Ok(output)
+    }
+
+    fn is_refused(&self, host: &str, line: &str, cause: &str) -> Result<()> {
+        let output = self.types(host, line)?;
+        ensure!(
+            !output.success() && output.printed().contains(cause),
+            "expected: {cause}"
+        );
+        Ok(())
+    }
+
+    fn signs_in(&self) -> Result<&Browser<'_>> {
+        self.browser
+            .open(&sh(&self.host("n1")?, "quorate console")?)?;
+        self.browser.shows("header", "admin", SOON)?;
+        Ok(&self.browser)
+    }
+
+    /// Waits for the text, and records the page.
+    fn page(&self, name: &str, selector: &str, text: &str) -> Result<String> {
+        self.browser.shows(selector, text, 2 * SOON)?;
+        self.browser.screenshot(&format!("installer-{name}"))?;
+        let shown = self.browser.shows("body", "", SOON)?;
+        println!("--- {name}\n{shown}");
+        Ok(shown)
+    }
+
+    fn gives_licence(&self, file: &str) -> Result<()> {
+        self.browser.fill(
+            "licence",
+            &std::fs::read_to_string(self.lab.storage().join(file))?,
+        )?;
+        self.browser.click("Continue")
+    }
+
+    fn uploads(&self, file: &str) -> Result<()> {
+        self.signs_in()?.click("Update")?;
+        self.browser
+            .fill("upload", &self.lab.storage().join(file).to_string_lossy())?;
+        self.browser.click("Upload")
+    }
+
+    /// Confirms a plan, and follows the change without reloading the page.
+    fn confirms(&self, name: &str, button: &str) -> Result<()> {
+        self.page(&format!("{name}-plan"), "#confirm", button)?;
+        self.browser
+            .shows("#confirm .primary:enabled", button, Duration::from_secs(1))?;
+        timed(name, || {
+            self.browser.click(button)?;
+            self.page(&format!("{name}-progress"), "#steps h2", "")?;
+            self.browser
+                .shows("#steps h2", "Last change", FORM)
+                .map(drop)
+        })?;
+        ensure!(!self.browser.shows("#steps", "", SOON)?.contains("failed"));
+        self.page(&format!("{name}-done"), "#state", "ready")
+            .map(drop)
+    }
+
+    /// The address of the first link that the selector finds.
+    fn link(&self, selector: &str) -> Result<String> {
+        self.browser.shows(selector, "", SOON)?;
+        let script = "return document.querySelector(arguments[0]).href";
+        Ok(serde_json::from_value(
+            self.browser.script(script, selector)?,
+        )?)
+    }
+
+    /// Adds a note in the application, which must have this version and the first note.
+    fn writes(&self, link: &str, version: &str, note: &str) -> Result<()> {
+        self.browser.open(link)?;
+        self.browser.fill("note", note)?;
+        self.browser.click("Add")?;
+        let shown = self.page("notes", "main", note)?;
+        for text in [HEADING, FIRST_NOTE, version, "Smith & <Sons>"] {
+            ensure!(shown.contains(text), "the page lacks {text}");
+        }
+        Ok(())
+    }
+
+    /// Loads the application's page from its database twice a second meanwhile.
+    fn under_visits(&self, at: Ipv4Addr, change: impl FnOnce() -> Result<()>) -> Result<()> {
+        let ((stop, stopped), begun) = (mpsc::channel::<()>(), Instant::now());
+        let visits = move || {
+            let mut failed = Vec::new();
+            while stopped.recv_timeout(Duration::from_millis(500)) == Err(RecvTimeoutError::Timeout)
+            {
+                if let Err(error) = visit((at, 30080).into()) {
+                    failed.push(format!(
+                        "{:.0?}: {:.60}",
+                        begun.elapsed(),
+                        error.to_string()
+                    ));
+                }
+            }
+            failed
+        };
+        let visitor = self.lab.beside_hosts(|| std::thread::spawn(visits))?;
+        let outcome = change();
+        drop(stop);
+        let failed = visitor.join().expect("no panic");
+        println!("failed visits: {failed:#?}");
+        self.harm.borrow_mut().extend(failed);
+        outcome
+    }
+}
+
+fn damaged_files(customer: &Customer<'_>) -> Result<()> {
+    let file = installer(customer.lab, Release::First)?;
+    let alter = "printf changed | dd of=bad.run bs=1M seek=300 conv=notrunc status=none";
+    customer.is_refused(
+        "n1",
+        &format!("cp {file} bad.run; {alter}; ./bad.run"),
+        "altered",
+    )?;
+    customer.is_refused("n1", "truncate -s 20M bad.run; ./bad.run", "incomplete")?;
+    sh(
+        &customer.host("n1")?,
+        "test ! -e /usr/bin/quorate; test ! -e /var/lib/quorate",
+    )
+    .map(drop)
+}
+
+fn interrupted_start(customer: &Customer<'_>) -> Result<()> {
+    let file = installer(customer.lab, Release::First)?;
+    let kill = "until grep -qs Copying /root/log; do kill -0 $! || break; sleep 0.5; done; cat /root/log; kill -9 $!; wait";
+    ensure_says(
+        &customer.types("n1", &format!("./{file} >/root/log 2>&1 & {kill}"))?,
+        0,
+        &["Copying"],
+    )?;
+    let link = customer.types("n1", &format!("./{file}"))?.or_fail(&file)?;
+    customer.browser.open(&link)?;
+    customer.page("licence", "main", "Your licence").map(drop)
+}
+
+fn fills_in_the_form(customer: &Customer<'_>) -> Result<()> {
+    let browser = customer.signs_in()?;
+    browser.open("/application/licence")?;
+    browser.fill("licence", "the invoice")?;
+    browser.click("Continue")?;
+    customer.page("wrong-licence", ".note.bad", "not valid")?;
+    customer.gives_licence("vendor.licence")?;
+    customer.page("settings", "main", "Data directory")?;
+    std::fs::create_dir_all(customer.lab.storage().join("data"))?;
+    browser.fill("'notes.heading'", HEADING)?;
+    browser.fill(
+        "'notes.database.directory'",
+        &format!("{}/data", Lab::STORAGE),
+    )?;
+    browser.script(
+        "document.getElementById(arguments[0]).checked = true",
+        "notes.database.shared",
+    )?;
+    browser.fill("'notes.database.password'", "short")?;
+    browser.click("Continue")?;
+    customer.page("wrong-setting", ".note.bad", "8")?;
+    browser.fill("'notes.database.password'", PASSWORD)?;
+    browser.click("Continue")?;
+    customer.confirms("install", "Install Notes")?;
+    customer.writes(&customer.link("#open")?, "1.0.0", FIRST_NOTE)
+}
+
+fn runs_it_again(customer: &Customer<'_>) -> Result<()> {
+    let file = installer(customer.lab, Release::First)?;
+    let line =
+        format!("./{file} --yes; quorate application status -o json; quorate cluster export notes");
+    ensure_says(
+        &customer.types("n1", &line)?,
+        0,
+        &["othing to do", "1.0.0 is ready"],
+    )?;
+    customer.signs_in()?.click("Settings")?;
+    customer.page("saved-settings", "main", "A value is saved")?;
+    let source = customer
+        .browser
+        .script("return document.body.outerHTML", "")?;
+    ensure!(!source.to_string().contains(SECRET_PART));
+    Ok(())
+}
+
+fn foreign_file(customer: &Customer<'_>) -> Result<()> {
+    let (file, n1) = (
+        installer(customer.lab, Release::Foreign)?,
+        customer.host("n1")?,
+    );
+    let state = || {
+        sh(
+            &n1,
+            "dpkg-query --show 'quorate*'; quorate artifacts list -o name",
+        )
+    };
+    let before = state()?;
+    customer.is_refused("n1", &format!("./{file} --yes"), "another vendor")?;
+    customer.is_refused(
+        "n1",
+        "quorate application apply --licence stranger.licence --yes",
+        "another vendor",
+    )?;
+    customer.uploads(&file)?;
+    customer.page("foreign-file", ".note.bad", "another vendor")?;
+    customer.uploads("bad.run")?;
+    customer.page("truncated-file", ".note.bad", "incomplete")?;
+    ensure!(state()? == before);
+    Ok(std::fs::remove_file(customer.lab.storage().join(file))?)
+}
+
+fn adds_two_machines(customer: &Customer<'_>) -> Result<()> {
+    let (browser, n1) = (customer.signs_in()?, customer.host("n1")?);
+    browser.open(&customer.link("#machines .button")?)?;
+    browser.click("Create the line")?;
+    let line = browser.shows("#line", "enroll", SOON)?;
+    each(&[customer.host("n2")?, customer.host("n3")?], |host| {
+        sh(
+            host,
+            &format!("test -e /var/lib/quorate-agent/identity || {line}"),
+        )
+        .map(drop)
+    })?;
+    customer.page("machines", "#machines", "3 of 3")?;
+    browser.fill("address", &virtual_ip::ADDRESS.to_string())?;
+    browser.click("Continue")?;
+    customer.under_visits(n1.ip(), || {
+        customer.confirms("high-availability", "Make highly available")
+    })?;
+    let pods = kubectl(&n1, &["get", "pods", "-n=notes", "-l=app=web", "-o=wide"])?;
+    ensure!(pods.contains(" n2 ") && pods.contains(" n3 "), "{pods}");
+    customer.writes(&customer.link("#open")?, "1.0.0", "Written on three")
+}
+
+fn expired_licence(customer: &Customer<'_>) -> Result<()> {
+    let file = installer(customer.lab, Release::Update)?;
+    customer.signs_in()?.open("/application/licence")?;
+    customer.gives_licence("vendor.expired")?;
+    customer.under_visits(virtual_ip::ADDRESS, || {
+        customer.confirms("expired", "Apply the changes")
+    })?;
+    customer.uploads(&file)?;
+    customer.page("blocked", "#refusals", "expired").map(drop)
+}
+
+fn uploaded_update(customer: &Customer<'_>) -> Result<()> {
+    customer.signs_in()?.open("/application/licence")?;
+    customer.gives_licence("vendor.licence")?;
+    customer.browser.shows("main", "1.1.0 is <b>faster", SOON)?;
+    customer.under_visits(virtual_ip::ADDRESS, || {
+        customer.confirms("update", "Update to 1.1.0")
+    })?;
+    customer.browser.shows("#versions", "9.0.0", SOON)?;
+    customer.writes(
+        &customer.link("#open")?,
+        "1.1.0",
+        "Written after the update",
+    )
+}
+
+/// The file is run on a machine that was added later.
+fn failed_update(customer: &Customer<'_>) -> Result<()> {
+    let file = installer(customer.lab, Release::Crashing)?;
+    let line = format!("quorate coordinator list; ./{file} --yes");
+    customer.under_visits(virtual_ip::ADDRESS, || {
+        customer.is_refused("n3", &line, "the migration has a bug")
+    })?;
+    customer.signs_in()?;
+    customer.page("rolled-back", "#failure", "1.1.0 is running")?;
+    let image = kubectl(
+        &customer.host("n1")?,
+        &["get", "deployment/web", "-n=notes", "-o=jsonpath={..image}"],
+    )?;
+    ensure!(image.ends_with(":1.1.0"), "{image}");
+    kubectl(&customer.host("n1")?, &["get", "pvc/uploads", "-n=notes"])?;
+    customer.writes(
+        &customer.link("#open")?,
+        "1.1.0",
+        "Written after the rollback",
+    )
+}
+
+fn loses_the_first_machine(customer: &Customer<'_>) -> Result<()> {
+    let (browser, n2) = (customer.signs_in()?, customer.host("n2")?);
+    browser.click("Sign in on each")?;
+    customer.page("consoles", "main", "Sign in on n2")?;
+    browser.open(&customer.link(&format!("a[href*='//{}:']", n2.ip()))?)?;
+    browser.shows("#state", "ready", SOON)?;
+    let database = kubectl(&n2, &["get", "pod/database-0", "-n=notes", "-o=wide"])?;
+    println!("{database}{}", sh(&n2, "quorate coordinator list")?);
+    customer.host("n1")?.power_cut()?;
+    timed("the notes are back", || {
+        eventually(3 * SOON, "the database to follow", || {
+            customer
+                .lab
+                .beside_hosts(|| visit((virtual_ip::ADDRESS, 30080).into()))?
+                .map(Some)
+        })
+    })?;
+    browser.open("/application")?;
+    customer.page("first-machine-lost", "#versions", "1.1.0")?;
+    customer.writes(
+        &customer.link("#open")?,
+        "1.1.0",
+        "Written without the first machine",
+    )?;
+    let pull = "kubectl --kubeconfig /etc/kubernetes/admin.conf run pull --rm --attach --restart=Never --image-pull-policy=Always \
+        --image=registry.example/notes:1.1.0 --command -- python3.11 --version; quorate artifacts list -o json | grep notes:1.1.0";
+    ensure_says(&customer.types("n2", pull)?, 0, &[])
+}
+
+/// On another machine, with the database on its own disk.
+fn installs_by_flags(customer: &Customer<'_>) -> Result<()> {
+    for host in customer.lab.all() {
+        if host.name() != "solo" && host.running() {
+            host.power_cut()?;
+        }
+    }
+    let file = installer(customer.lab, Release::First)?;
+    let values = format!("heading: {HEADING}\ndatabase:\n  password: {PASSWORD}\n");
+    customer
+        .host("solo")?
+        .write("/root/settings.yaml", values, 0o600)?;
+    timed("from a bare machine to the first note", || {
+        let line = format!("./{file} --licence vendor.licence --values /root/settings.yaml --yes");
+        let printed = customer.types("solo", &line)?.or_fail(&file)?;
+        customer.writes(
+            printed.lines().last().unwrap_or_default(),
+            "1.0.0",
+            FIRST_NOTE,
+        )
+    })
+}
+
+fn updates_by_flags(customer: &Customer<'_>) -> Result<()> {
+    let file = installer(customer.lab, Release::NewerKubernetes)?;
+    let printed = customer
+        .types("solo", &format!("./{file} --yes"))?
+        .or_fail(&file)?;
+    ensure_says(
+        &customer.types("solo", "quorate application status")?,
+        0,
+        &["9.0.0", kit::NEWEST],
+    )?;
+    customer.writes(
+        printed.lines().last().unwrap_or_default(),
+        "2.0.0",
+        "Written on a newer Kubernetes",
+    )
+}

@@ -1,0 +1,111 @@
+//! Builds installers of the example, in the storage that all hosts share. The host that builds them gets nothing installed.
+
+use crate::support::fleets::{sh, with_lab_settings};
+use crate::support::steps::timed;
+use anyhow::{Context, Result};
+use quorate_tests::kit;
+use quorate_tests::lab::Lab;
+use quorate_tests::product::packages::{packages, root};
+use std::fs;
+
+/// It also makes the keys and the licences. Every later version has a newer quorate.
+const BUILD: &str = r#"export HOME=/root PATH=$PWD/coordinator/usr/bin:$PATH
+for name in agent coordinator; do
+    dpkg-deb --raw-extract artifacts/$name.deb $name
+    sed -i 's/^Version: .*/Version: 9.0.0/' $name/DEBIAN/control
+    [ $version = 1.0.0 ] || dpkg-deb -Znone --build $name artifacts/$name.deb
+done
+[ -e ../$key.key ] || quorate installer key -o ../$key.key
+licence="quorate installer licence --key ../$key.key --application notes"
+$licence --customer 'Smith & <Sons>' >../$key.licence
+$licence --customer 'Smith & <Sons>' --expires 2020-01-01 >../$key.expired
+sed -i "s/1\.0\.0/$version/; s/The first release/Version $version is <b>faster/" installer.yaml chart/Chart.yaml
+quorate installer build -f installer.yaml --key ../$key.key -o ../$key-$version.run --offline artifacts 2>&1"#;
+/// The crashing version adds it, and the rollback must keep it.
+const CLAIM: &str = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: uploads}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n";
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Release {
+    First,
+    Foreign,
+    Update,
+    Crashing,
+    NewerKubernetes,
+}
+
+/// Returns the file's name. A kept lab keeps its files.
+pub fn installer(lab: &Lab, release: Release) -> Result<String> {
+    let (key, version) = match release {
+        Release::First => ("vendor", "1.0.0"),
+        Release::Foreign => ("stranger", "1.1.0"),
+        Release::Update => ("vendor", "1.1.0"),
+        Release::Crashing => ("vendor", "1.2.0"),
+        Release::NewerKubernetes => ("vendor", "2.0.0"),
+    };
+    let name = format!("{key}-{version}.run");
+    if !lab.storage().join(&name).exists() {
+        timed(&name, || build(lab, release, key, version))?;
+    }
+    Ok(name)
+}
+
+fn build(lab: &Lab, release: Release, key: &str, version: &str) -> Result<()> {
+    let host = lab.all().pop().context("no host")?;
+    let (inside, outside) = (
+        format!("{}/build", Lab::STORAGE),
+        lab.storage().join("build"),
+    );
+    host.ok(["rm", "-rf", &inside])?;
+    host.push_dir(&root().join("packaging/examples/notes"), &inside)?;
+    let kubernetes = if release == Release::NewerKubernetes {
+        kit::release(kit::NEWEST)?
+    } else {
+        kit::folder()?
+    };
+    let cluster = format!(
+        "version: {}\nkubernetes:\n  addons: [cni.yaml]\n",
+        kit::version(&kubernetes)?
+    );
+    fs::write(outside.join("cluster.yaml"), with_lab_settings(&cluster)?)?;
+    fs::write(outside.join("cni.yaml"), kit::POD_NETWORK)?;
+
+    let artifacts = outside.join("artifacts");
+    fs::create_dir(&artifacts)?;
+    let debs = lab.debs(
+        &[
+            &kit::NODE_PACKAGES[..],
+            &["haproxy", "keepalived", "etcd-server"],
+        ]
+        .concat(),
+    )?;
+    for folder in [
+        kubernetes.join("bin"),
+        kubernetes.join("images"),
+        kit::busybox_image()?,
+        debs,
+    ] {
+        for entry in fs::read_dir(folder)? {
+            let entry = entry?;
+            let (from, to) = (entry.path(), artifacts.join(entry.file_name()));
+            fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop))?;
+        }
+    }
+    fs::copy(kit::helm("3.19")?, artifacts.join("helm"))?;
+    fs::copy(&packages()?.agent, artifacts.join("agent.deb"))?;
+    fs::copy(&packages()?.coordinator, artifacts.join("coordinator.deb"))?;
+    let mut program = fs::read_to_string(outside.join("web/notes.py"))?;
+    if release == Release::Crashing {
+        program.insert_str(0, "raise SystemExit('the migration has a bug')\n");
+        fs::write(outside.join("chart/templates/claim.yaml"), CLAIM)?;
+    }
+    kit::notes::pack(version, &program, &artifacts)?;
+    println!(
+        "{}",
+        sh(
+            &host,
+            &format!("cd {inside}; key={key} version={version}; {BUILD}")
+        )?
+    );
+    Ok(())
+}
