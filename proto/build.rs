@@ -21,6 +21,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "Markers.patch",
     "NodeConfig.coordinator",
     "NodeConfig.etcd",
+    "NodeConfig.provider_id",
     "NodeConfig.secondary_address",
 ];
 

@@ -61,12 +61,8 @@ enum Command {
     Enroll {
         /// Join token from `quorate token create`. Use "-" to read it from standard input, which hides it from `ps`.
         token: String,
-        /// Name of the node (default: the name in the token, or the hostname)
-        #[arg(long)]
-        name: Option<String>,
-        /// Replace the existing identity and delete its order journal
-        #[arg(long)]
-        force: bool,
+        #[command(flatten)]
+        options: Options,
     },
     /// Add coordinator addresses, to be tried before the known ones
     Coordinator {
@@ -167,9 +163,9 @@ fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
         Command::Fence => in_runtime(isolation::service::run(paths))?,
         Command::Execute { id } => in_runtime(daemon::execute(paths, &id))?,
         Command::CompletePairs => key_pair::complete_all(&paths)?,
-        Command::Enroll { token, name, force } => {
+        Command::Enroll { token, options } => {
             let token = read_token(token)?;
-            in_runtime(enroll_node(&paths, &token, Options { name, force }))?;
+            in_runtime(enroll_node(&paths, &token, options))?;
         }
         Command::Coordinator { addresses } => in_runtime(add_endpoints(&paths, &addresses))?,
         Command::Snapshot { file } => in_runtime(add_snapshot(&paths, &file))?,

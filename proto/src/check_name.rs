@@ -56,6 +56,7 @@ pub enum CheckName {
     Check,
     ClockOffset,
     ClockSync,
+    CloudProvider,
     ClusterObjects,
     CNIConfig,
     CNIInterfaces,

@@ -11,7 +11,7 @@ pub mod kubelet_names;
 pub mod ours;
 pub mod security;
 
-use crate::v1::{ClusterConfig, Endpoint};
+use crate::v1::{ClusterConfig, Endpoint, NodeConfig};
 use std::net::IpAddr;
 
 /// containerd's socket, in the form that kubeadm expects.
@@ -30,6 +30,25 @@ pub fn node_endpoint(cluster: &ClusterConfig) -> Option<Endpoint> {
         }),
         false => cluster.endpoint.clone(),
     }
+}
+
+/// The entry of `kubeletExtraArgs` with which a Node waits for a cloud controller manager.
+pub fn external_cloud_provider() -> serde_json::Value {
+    serde_json::json!({"name": "cloud-provider", "value": "external"})
+}
+
+/// Whether the node's kubelet gets [`external_cloud_provider`].
+pub fn has_cloud_provider(cluster: &ClusterConfig, node: &NodeConfig) -> bool {
+    let own = if node.member {
+        documents::Kind::Init
+    } else {
+        documents::Kind::Join
+    };
+    let all = documents::parse(&cluster.kubeadm_documents).unwrap_or_default();
+    all.iter()
+        .filter(|(kind, _)| *kind == own)
+        .filter_map(|(_, document)| document["nodeRegistration"]["kubeletExtraArgs"].as_array())
+        .any(|arguments| arguments.contains(&external_cloud_provider()))
 }
 
 /// Whether `image` matches `wanted`. If `wanted` has no tag, any tag matches.

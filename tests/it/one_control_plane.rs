@@ -3,6 +3,7 @@
 mod adoption;
 mod adoption_faults;
 mod bring_up;
+mod cloud_controller;
 mod console;
 mod fresh_machines;
 mod keys;

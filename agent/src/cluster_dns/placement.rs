@@ -2,6 +2,7 @@
 
 use super::snapshot::{RECORD, Snapshot};
 use crate::kube::matching::{covers, selects_node, tolerates};
+use crate::kube::objects::cloud::UNINITIALIZED;
 use crate::kube::types::{Budget, ConfigMap, Metadata, Node, Pod, PodSpec, Taint, WorkloadObject};
 use jiff::Timestamp;
 use quorate_proto::v1::DnsView;
@@ -245,7 +246,9 @@ fn obstacles<'a>(spec: &'a PodSpec, node: &'a Node) -> impl Iterator<Item = &'a 
 }
 
 fn is_temporary(taint: &Taint) -> bool {
-    taint.key.starts_with("node.kubernetes.io/") || taint.key.ends_with("agent-not-ready")
+    taint.key.starts_with("node.kubernetes.io/")
+        || taint.key == UNINITIALIZED
+        || taint.key.ends_with("agent-not-ready")
 }
 
 fn digest(nodes: &[&Node]) -> String {

@@ -2,6 +2,7 @@
 //!
 //! An endpoint change updates [`kubeadm_config`], [`cluster_info`] and [`kube_proxy`], in that order.
 
+pub mod cloud;
 pub mod cluster_info;
 pub mod cni_settings;
 pub mod kube_proxy;

@@ -45,8 +45,9 @@ pub fn find(name: &str, baseline: &str, current: &str) -> Result<Vec<String>, Pr
     let (baseline, current) = (unmanaged(name, baseline)?, unmanaged(name, current)?);
     let mut edits = Vec::new();
     differences(&[], Some(&baseline), Some(&current), &mut edits);
-    // quorate sets this flag, which kubeadm alone does not.
-    edits.retain(|it| !it.starts_with("removes --node-ip="));
+    // quorate sets these flags, which kubeadm alone does not.
+    let ours = ["removes --node-ip=", "removes --provider-id="];
+    edits.retain(|edit| !ours.iter().any(|start| edit.starts_with(start)));
     Ok(edits)
 }
 

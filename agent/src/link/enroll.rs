@@ -24,9 +24,19 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SERVICE: &str = "quorate-agent.service";
 
+#[derive(Default, clap::Args)]
 pub struct Options {
+    /// Name of the node (default: the name in the token, or the hostname)
+    #[arg(long)]
     pub name: Option<String>,
-    /// Replace an existing identity, and delete its journal and fence.
+    /// The machine's zone, if the token is for a cluster and names no zone
+    #[arg(long)]
+    pub zone: Option<String>,
+    /// The cloud's ID of the machine, if the token is for a cluster
+    #[arg(long, value_name = "ID")]
+    pub provider_id: Option<String>,
+    /// Replace the existing identity and delete its order journal
+    #[arg(long)]
     pub force: bool,
 }
 
@@ -50,8 +60,15 @@ pub async fn enroll(
     }
     let name = node_name(paths, token, options.name)?;
     let request = pending_key(paths, token)?;
-    let machine_id = crate::host::machine::machine_id(paths);
-    let answer = request_with_retries(token, &name, &machine_id, &request.csr_pem).await?;
+    let machine = EnrollRequest {
+        node_name: name,
+        csr_pem: request.csr_pem.clone(),
+        machine_id: crate::host::machine::machine_id(paths),
+        zone: options.zone.unwrap_or_default(),
+        provider_id: options.provider_id.unwrap_or_default(),
+        ..EnrollRequest::default()
+    };
+    let answer = request_with_retries(token, &machine).await?;
     let identity = identity_of(token, request, answer)?;
     if options.force {
         stop_daemon().await?;
@@ -115,9 +132,7 @@ pub fn identity_of(
 /// Sends the enrollment request, with retries. This is the only part of enrollment that uses the network.
 pub async fn request_with_retries(
     token: &JoinToken,
-    name: &str,
-    machine_id: &str,
-    csr_pem: &str,
+    machine: &EnrollRequest,
 ) -> Result<EnrollResponse, Problem> {
     let mut last = None;
     for attempt in 0..ATTEMPTS {
@@ -127,9 +142,7 @@ pub async fn request_with_retries(
         let request = EnrollRequest {
             token_id: token.id.clone(),
             token_secret: token.secret.to_string(),
-            csr_pem: csr_pem.to_owned(),
-            node_name: name.to_owned(),
-            machine_id: machine_id.to_owned(),
+            ..machine.clone()
         };
         // All addresses lead to the same coordinator, so use the first that responds.
         for address in token.addresses() {

@@ -9,6 +9,7 @@ use super::{
 use crate::clock;
 use crate::sessions::Node;
 use crate::spec::file::Role;
+use crate::spec::syntax::{is_label_value, is_provider_id};
 use crate::store::{Entry, Key, Transaction};
 use quorate_pki::spki_pin_of_cert_pem;
 use quorate_proto::coordinators::CLUSTER;
@@ -132,6 +133,7 @@ impl Auth {
         };
         let token = self.matching_token(request)?;
         let name = requested_name(&token.value, request)?;
+        check_location(request)?;
         let holder = self.node_by_name(name)?;
         let id = Ulid::new().to_string().to_lowercase();
         let (issued, certificate) = self.sign(
@@ -162,8 +164,15 @@ impl Auth {
                     node_name: name.to_owned(),
                     certificate_pem: issued.cert_pem,
                 };
-                self.record(token, used.clone(), &node, &certificate, holder.as_ref())
-                    .await?;
+                self.record(
+                    request,
+                    token,
+                    used.clone(),
+                    &node,
+                    &certificate,
+                    holder.as_ref(),
+                )
+                .await?;
                 let replaced = holder.map(|old| old.value);
                 if let Some(old) = &replaced {
                     self.deny_node(&old.id)?;
@@ -203,6 +212,7 @@ impl Auth {
 
     async fn record(
         &self,
+        request: &EnrollRequest,
         token: Entry<TokenRecord>,
         used: TokenUse,
         node: &NodeRecord,
@@ -225,12 +235,16 @@ impl Auth {
                     node.name, consumed.id, consumed.created_by
                 ),
             );
-        if let Some(placement) = consumed.placement {
+        if let Some(mut placement) = consumed.placement {
+            if placement.zone.is_empty() {
+                placement.zone.clone_from(&request.zone);
+            }
             let join = JoinRecord {
                 node_id: node.id.clone(),
                 placement,
                 requested_by: consumed.created_by,
                 state: JoinState::Waiting,
+                provider_id: request.provider_id.clone(),
             };
             transaction = transaction.put(Key::join(&node.name), &join);
         }
@@ -279,6 +293,23 @@ fn new_node(
             is_confirmed: true,
         }),
     }
+}
+
+fn check_location(request: &EnrollRequest) -> Result<(), Problem> {
+    if !is_label_value(&request.zone) {
+        return Err(
+            Problem::new(Code::InvalidZone, "the zone is not a valid label value")
+                .next("set --zone or QUORATE_ZONE to a name such as eu-west-1a"),
+        );
+    }
+    if !is_provider_id(&request.provider_id) {
+        return Err(Problem::new(
+            Code::InvalidProviderId,
+            "the provider ID is too long, or has spaces or special characters",
+        )
+        .next("set --provider-id or QUORATE_PROVIDER_ID to an ID such as aws:///ZONE/INSTANCE"));
+    }
+    Ok(())
 }
 
 /// Returns the requested node name, or the token's if the request has none.

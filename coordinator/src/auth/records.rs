@@ -117,6 +117,9 @@ pub struct JoinRecord {
     /// Who created the token.
     pub requested_by: String,
     pub state: JoinState,
+    /// What the machine has said of itself.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub provider_id: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

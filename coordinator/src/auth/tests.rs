@@ -97,6 +97,7 @@ fn request(token: &JoinToken, node: &str, machine: &str, key: &KeyRequest) -> En
         csr_pem: key.csr_pem.clone(),
         node_name: node.to_owned(),
         machine_id: machine.to_owned(),
+        ..EnrollRequest::default()
     }
 }
 
@@ -106,5 +107,37 @@ fn user(name: &str, role: &str) -> CreateUserRequest {
         role: role.to_owned(),
         csr_pem: KeyRequest::generate().unwrap().csr_pem,
         validity_seconds: 0,
+    }
+}
+
+#[tokio::test]
+async fn a_machine_brings_its_provider_id_and_a_zone_that_its_token_leaves_open() {
+    for (of_token, expected) in [("", "own"), ("given", "given")] {
+        let (env, mut scope) = (setup(), TokenScope::default());
+        scope.placement = Some(Placement {
+            cluster: "c".into(),
+            cluster_id: "1".into(),
+            roles: Vec::new(),
+            zone: of_token.into(),
+        });
+        let at = addresses("c:7444", "c:7443");
+        let made = env.auth.create_token("admin/root", scope, None, &at).await;
+        let token = JoinToken::decode(&made.unwrap().text).unwrap();
+        let mut asked = request(&token, "w1", "m1", &KeyRequest::generate().unwrap());
+        for (zone, id, refusal) in [
+            ("zones/own", "", Some("invalid-zone")),
+            ("own", "a --v=9", Some("invalid-provider-id")),
+            ("own", "gce://p/own/w1", None),
+        ] {
+            (asked.zone, asked.provider_id) = (zone.into(), id.into());
+            assert_eq!(env.enroll(&asked).await.err().as_deref(), refusal);
+        }
+        let join = env
+            .store
+            .read::<JoinRecord>(&crate::store::Key::join("w1"))
+            .unwrap()
+            .unwrap();
+        assert_eq!(join.placement.zone, expected);
+        assert_eq!(join.provider_id, asked.provider_id);
     }
 }

@@ -24,6 +24,8 @@ const ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(300);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const CHUNK_BYTES: usize = 32 * 1024;
+/// The shell expands these, because sudo drops the environment. Without the variables, the line also suits an older agent.
+const LOCATION: &str = r#"${QUORATE_ZONE:+"--zone=$QUORATE_ZONE"} ${QUORATE_PROVIDER_ID:+"--provider-id=$QUORATE_PROVIDER_ID"}"#;
 
 /// One line for any POSIX shell, or `None` if the artifacts have no agent package. Every part of it is validated or generated.
 pub fn install_command(
@@ -57,7 +59,7 @@ pub fn install_command(
         ),
         r#"echo "$h  $f" | sha256sum --check --quiet"#,
         r#"$s apt-get $o -o DPkg::Lock::Timeout=300 install --no-install-recommends "$f" </dev/null"#,
-        &format!("$s quorate-agent enroll {token}"),
+        &format!("$s quorate-agent enroll {token} {LOCATION}"),
     ];
     Some(format!("({})", steps.join("; ")))
 }

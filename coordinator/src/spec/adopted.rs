@@ -8,6 +8,7 @@ use super::file::{Mode, Role, Target};
 use super::kubeadm::take;
 use super::resolve::{API_PORT, STATS_PORT};
 use super::subnets;
+use super::syntax::is_provider_id;
 use quorate_proto::kubeadm::documents::Kind;
 use quorate_proto::kubeadm::{LOCAL_PROXY, first_service};
 use quorate_proto::v1::{
@@ -30,8 +31,8 @@ pub struct Running<'a> {
 }
 
 pub fn file(running: &Running<'_>) -> String {
-    let [mut cluster, kubelet, proxy] = [Kind::Cluster, Kind::Kubelet, Kind::KubeProxy]
-        .map(|it| documents::of(running.cluster, it));
+    let [init, mut cluster, join, kubelet, proxy] =
+        Kind::ALL.map(|it| documents::of(running.cluster, it));
     let version = take(&mut cluster, "/kubernetesVersion");
     let networking = take(&mut cluster, "/networking").unwrap_or_default();
     take(&mut cluster, "/controlPlaneEndpoint");
@@ -59,7 +60,7 @@ pub fn file(running: &Running<'_>) -> String {
         "serviceSubnet": text("serviceSubnet"),
         "dnsDomain": text("dnsDomain"),
         "containerd": {"systemdCgroup": is_cgroupfs.then_some(false), "restrictOomScoreAdj": restricts.then_some(true)},
-        "config": Value::from_iter([cluster, kubelet, proxy].into_iter().filter_map(documents::without_defaults)),
+        "config": Value::from_iter([cluster, kubelet, proxy, init, join].into_iter().filter_map(documents::without_defaults)),
     });
     let is_packaged = running.answers.iter().any(|it| it.packaged);
     let fields = |fields: &[(&str, Value)]| {
@@ -90,7 +91,18 @@ pub fn file(running: &Running<'_>) -> String {
             json!({"hostSources": is_packaged.then_some(true)}),
         ),
     ]);
-    let item = |it| node_item(it, Role::ControlPlane, "  ");
+    // A Node keeps a provider ID that the file cannot have.
+    let item = |node: &NodeConfig| {
+        let mut node = node.clone();
+        let holders = running
+            .nodes
+            .iter()
+            .filter(|other| other.provider_id == node.provider_id);
+        if holders.count() > 1 || !is_provider_id(&node.provider_id) {
+            node.provider_id.clear();
+        }
+        node_item(&node, Role::ControlPlane, "  ")
+    };
     let nodes = String::from_iter(running.nodes.iter().map(item));
     let kubernetes = fields(&[("kubernetes", kubernetes)]);
     format!("# Written by `quorate adopt`.\n{head}nodes:\n{nodes}{kubernetes}")

@@ -141,6 +141,7 @@ fn describes(written: &file::Node, node: &NodeConfig) -> bool {
         && (has(Role::ControlPlane) || has(Role::Etcd)) == (node.member || node.etcd)
         && (has(Role::Worker), has(Role::LoadBalancer)) == (node.worker, node.load_balancer)
         && written.zone.as_deref().unwrap_or_default() == node.zone
+        && written.provider_id.as_deref().unwrap_or_default() == node.provider_id
         && (&written.labels, written.taints.len()) == (&node.labels, node.taints.len())
 }
 

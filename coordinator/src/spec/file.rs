@@ -321,6 +321,8 @@ pub struct Node {
     #[serde(deserialize_with = "forms::one_or_list")]
     pub roles: Vec<Role>,
     pub zone: Option<String>,
+    #[serde(rename = "providerID", alias = "providerId")]
+    pub provider_id: Option<String>,
     #[serde(default, deserialize_with = "forms::labels")]
     pub labels: BTreeMap<String, String>,
     #[serde(default, deserialize_with = "forms::taints")]

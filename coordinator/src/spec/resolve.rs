@@ -1,6 +1,7 @@
 //! Validates a cluster file and fills in its defaults. All errors are reported, not only the first.
 
 pub mod access;
+mod cloud;
 mod cluster;
 mod documents;
 mod endpoint;
@@ -266,7 +267,7 @@ pub fn examine(
     resolver
         .findings
         .warnings
-        .extend(kubelet_names::warnings(&spec));
+        .extend([kubelet_names::warnings(&spec), cloud::warnings(&spec)].concat());
     let Findings { mistakes, warnings } = resolver.findings;
     if !resolver.problems.is_empty() {
         return Err([resolver.problems, mistakes].concat());

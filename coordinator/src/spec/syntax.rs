@@ -44,6 +44,14 @@ pub fn is_label_value(text: &str) -> bool {
             && text.ends_with(|c: char| c.is_ascii_alphanumeric()))
 }
 
+/// Kubernetes prescribes no form. This one is safe in the kubelet's file of flags, and long enough for Azure.
+pub fn is_provider_id(text: &str) -> bool {
+    text.len() <= 512
+        && text
+            .bytes()
+            .all(|b| b.is_ascii_graphic() && !b"\"'`\\$".contains(&b))
+}
+
 /// The authority and the path of an HTTP URL that is safe in an environment file and in TOML.
 pub fn split_url(url: &str) -> Option<(&str, &str)> {
     let rest = url

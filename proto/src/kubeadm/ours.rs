@@ -42,10 +42,14 @@ fn join_config(cluster: &ClusterConfig, node: &NodeConfig) -> Value {
 }
 
 fn registration(node: &NodeConfig) -> Value {
+    let mut arguments = vec![json!({"name": "node-ip", "value": node.address_list()})];
+    if !node.provider_id.is_empty() {
+        arguments.push(json!({"name": "provider-id", "value": node.provider_id}));
+    }
     json!({
         "name": node.name,
         "criSocket": CRI_SOCKET,
-        "kubeletExtraArgs": [{"name": "node-ip", "value": node.address_list()}],
+        "kubeletExtraArgs": arguments,
     })
 }
 

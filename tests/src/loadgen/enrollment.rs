@@ -6,6 +6,7 @@ use anyhow::Result;
 use quorate_agent::link::enroll;
 use quorate_agent::state::identity::AgentIdentity;
 use quorate_pki::KeyRequest;
+use quorate_proto::v1::EnrollRequest;
 use tokio::task::JoinSet;
 
 /// Stays well below the number of half-open connections that the enrollment port accepts from one address.
@@ -30,6 +31,12 @@ pub async fn enroll_all(operator: &Operator, nodes: &[Node]) -> Result<Vec<Agent
 async fn enroll_one(operator: Operator, name: String) -> Result<AgentIdentity> {
     let (token, key) = (operator.token(&name).await?, KeyRequest::generate()?);
     // Each machine needs a unique machine ID, and the token's ID serves as one.
-    let answer = enroll::request_with_retries(&token, &token.node, &token.id, &key.csr_pem).await?;
+    let machine = EnrollRequest {
+        node_name: token.node.clone(),
+        machine_id: token.id.clone(),
+        csr_pem: key.csr_pem.clone(),
+        ..EnrollRequest::default()
+    };
+    let answer = enroll::request_with_retries(&token, &machine).await?;
     Ok(enroll::identity_of(&token, key, answer)?)
 }

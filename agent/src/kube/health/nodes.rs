@@ -4,6 +4,7 @@ use super::pod::FailureKind;
 use super::workload::{explain, read_pods};
 use crate::findings::fatal;
 use crate::kube::api::{Api, cached};
+use crate::kube::objects::cloud;
 use crate::kube::objects::nodes::{NODES, pods_path};
 use crate::kube::types::{ConditionStatus, ConditionType, Node, Pod};
 use jiff::Timestamp;
@@ -13,14 +14,28 @@ use std::collections::BTreeMap;
 /// The pods that have a node, and no sandbox yet.
 const WAITING: &str =
     "/api/v1/pods?fieldSelector=status.phase%3DPending,spec.nodeName%21%3D,status.podIP%3D";
-/// Sandboxes fail for a moment while a node's pod network starts.
+/// Sandboxes fail for a moment while a node's pod network starts, and a new Node waits a moment for its cloud.
 const STUCK_SECONDS: i64 = 30;
 /// If more nodes than this fail, they share a cause.
 const MAX_NODES: usize = 50;
 
 pub async fn pressures(api: &mut Api) -> Result<(Vec<Finding>, usize), Problem> {
     let nodes: Vec<Node> = api.list(&cached(NODES)).await?;
-    Ok((nodes.iter().filter_map(pressure).collect(), nodes.len()))
+    let findings = nodes
+        .iter()
+        .flat_map(|node| [pressure(node), uninitialized(node)]);
+    Ok((findings.flatten().collect(), nodes.len()))
+}
+
+fn uninitialized(node: &Node) -> Option<Finding> {
+    let name = &node.metadata.name;
+    let age = Timestamp::now().duration_since(node.metadata.creation_timestamp?);
+    (cloud::is_uninitialized(node) && age.as_secs() >= STUCK_SECONDS).then(|| {
+        fatal(
+            CheckName::CloudProvider,
+            cloud::uninitialized(name).at(name),
+        )
+    })
 }
 
 /// `None` if the kubelet does not report, which the node's readiness shows.

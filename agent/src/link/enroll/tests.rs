@@ -43,7 +43,10 @@ async fn fixture(answers: Answers) -> Fixture {
 
 impl Fixture {
     async fn enroll(&self, force: bool) -> Result<AgentIdentity, Problem> {
-        let options = Options { name: None, force };
+        let options = Options {
+            force,
+            ..Options::default()
+        };
         soon("the enrollment", enroll(&self.paths, &self.token, options)).await
     }
 

@@ -74,10 +74,11 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
     let pins_flannel = !flannel::runs_without_variable(&mut api).await?;
     let (manifests, mut done) = (pinned(&action.manifests, pins_flannel), 0);
     pod_security::label_namespaces(&mut api, &manifests, true).await?;
+    let mut workloads = Vec::new();
     for stage in manifests.split_inclusive(ends_stage) {
         let range = done..done + stage.len();
         done = range.end;
-        let (mut contents, mut workloads) = (Vec::new(), Vec::new());
+        let mut contents = Vec::new();
         for (manifest, record) in stage.iter().zip(&mut records[range.clone()]) {
             if let Some(chart) = &manifest.chart {
                 helm::install(context, &mut api, action, &manifest.name, chart).await?;
@@ -95,7 +96,7 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
             contents.push(all);
         }
         workload::record_addons(&mut api, &records).await?;
-        roll_out(
+        workloads = roll_out(
             context,
             action,
             &parse(stage)?,
@@ -141,13 +142,15 @@ async fn objects_in(
 }
 
 /// Applies the files, and waits for the workloads. The last stage also waits for DNS.
+///
+/// Returns the workloads if they cannot start without a cloud controller manager, which a later stage may bring.
 async fn roll_out(
     context: &Context,
     action: &ApplyManifests,
     files: &[&Manifest],
     addons: Vec<Workload>,
     is_last: bool,
-) -> Result<(), Problem> {
+) -> Result<Vec<Workload>, Problem> {
     let end =
         Instant::now() + Duration::from_secs(action.wait_seconds.into()).min(context.time_left());
     let mut wait = AddonWaiter::new(context, action.nodes as usize, addons)?;
@@ -167,7 +170,7 @@ async fn roll_out(
             (Some((_, refusal)), _) if wait.grace_is_over() => return Err(refusal.clone()),
             (Some((_, refusal)), _) => refusal.clone(),
             (None, Some(problem)) => problem,
-            (None, None) => return Ok(()),
+            (None, None) => return Ok(wait.postponed()),
         };
         if Instant::now() >= end {
             // A permanent failure would have ended the wait earlier.

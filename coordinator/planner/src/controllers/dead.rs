@@ -64,13 +64,14 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
                 .push((node.name.clone(), NodeLiveness::OutOfService));
             match comeback(facts, node, out) {
                 Comeback::Absent => {
-                    let object = facts.node(&node.name).liveness.object.known();
+                    let life = &facts.node(&node.name).liveness;
+                    let object = life.object.known().filter(|_| !life.has_no_object);
                     let unfinished = object.is_some_and(|it| !it.tainted || it.to_force_delete > 0);
                     let still_dead =
                         is_enabled(desired) && doubts(facts, desired, node, now).is_empty();
                     if unfinished && still_dead {
                         to_taint.push(node);
-                    } else if object.is_some() && still_dead {
+                    } else if (object.is_some() || life.has_no_object) && still_dead {
                         tainted.push(node);
                     }
                 }

@@ -146,6 +146,8 @@ pub struct Liveness {
     pub unheard_since: Vec<Time>,
     /// Whether the node says that pods which were deleted during its isolation may still run.
     pub has_old_pods: bool,
+    /// The control planes list the Nodes, and none has this one. Its lease is deleted with it.
+    pub has_no_object: bool,
 }
 
 /// The kubelet's lease. Its renewal time comes from the node's clock, and is only compared with earlier renewals.

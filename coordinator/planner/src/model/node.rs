@@ -46,6 +46,7 @@ pub enum Capability {
     StagedAddons,
     /// Label the namespaces of an add-on with its Pod Security level.
     AddonSecurity,
+    ProviderId,
     Adoption,
     /// Changes only the image of a control plane's etcd.
     UpdateEtcd,

@@ -4,7 +4,7 @@
 //! They share one operation, which machines that arrive meanwhile become part of. A machine that fails its preflight checks is taken out
 //! again, because it would keep all others from being installed.
 
-use crate::auth::{JoinRecord, JoinState, Placement, join_refusal};
+use crate::auth::{JoinRecord, JoinState, join_refusal};
 use crate::engine::agents::AgentState;
 use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
@@ -138,7 +138,7 @@ async fn admit(
     for (agent, join) in &agents {
         // The machine may have become a coordinator while it waited.
         let allowed = holders.check_addition(&join.requested_by, &agent.name);
-        let state = match allowed.and_then(|()| new_node(&record, agent, &join.placement)) {
+        let state = match allowed.and_then(|()| new_node(&record, agent, join)) {
             Ok(config) => {
                 record.spec.nodes.push(SpecNode { config });
                 JoinState::Admitted
@@ -197,8 +197,9 @@ fn with_state(
 fn new_node(
     record: &ClusterRecord,
     agent: &AgentState,
-    placement: &Placement,
+    join: &JoinRecord,
 ) -> Result<NodeConfig, Problem> {
+    let placement = &join.placement;
     let (spec, has) = (&record.spec, |role| placement.roles.contains(&role));
     let member = has(Role::ControlPlane) || has(spec.member_role());
     let first = spec.members().next().map_or("", |it| &it.config.address);
@@ -210,6 +211,7 @@ fn new_node(
         load_balancer: has(Role::LoadBalancer),
         etcd: has(Role::Etcd) && !member,
         zone: placement.zone.clone(),
+        provider_id: join.provider_id.clone(),
         ..NodeConfig::default()
     };
     node.secondary_address = dual_stack::detect(&spec.cluster, &node, Some(agent));

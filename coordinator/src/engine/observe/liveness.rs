@@ -64,6 +64,9 @@ pub fn observe(
         let isolation = agent.and_then(|agent| agent.report.as_deref()?.isolation.as_ref());
         facts.liveness = Liveness {
             has_old_pods: isolation.is_some_and(|reported| reported.has_old_pods),
+            has_no_object: ready
+                .as_ref()
+                .is_some_and(|listed| !listed.contains_key(node.name.0.as_str())),
             silent_since: silent_since(facts, sources.now),
             ..witnesses.liveness(&node.name, &views, sources)
         };

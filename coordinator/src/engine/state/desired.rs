@@ -166,14 +166,17 @@ pub fn is_outdated(record: &ClusterRecord, node: &NodeName, marker: &str) -> boo
     marker != prepare_marker(record, node) && marker != once_marker(record, node)
 }
 
-/// The digest of a Kubernetes node's labels, taints and zone. `None` if it has none.
+/// The digest of a Kubernetes node's labels, taints, zone and provider ID. `None` if it has none.
 fn configure_digest(record: &ClusterRecord, node: &SpecNode) -> Option<Digest> {
     let (spec, config) = (&record.spec, &node.config);
     let any = !config.labels.is_empty() || !config.taints.is_empty() || !config.zone.is_empty();
     let wanted = (&config.labels, &config.taints, &config.zone);
-    (spec.has_kubelet(config) && any).then(|| match record.removed_at_revision.get(&config.name) {
-        None => digest(&wanted),
-        Some(left) => digest(&(wanted, left)),
+    let has_id = !config.provider_id.is_empty();
+    let removed = record.removed_at_revision.get(&config.name);
+    (spec.has_kubelet(config) && (any || has_id)).then(|| match (removed, has_id) {
+        (None, false) => digest(&wanted),
+        (Some(left), false) => digest(&(wanted, left)),
+        (_, true) => digest(&(wanted, removed, &config.provider_id)),
     })
 }
 
@@ -184,6 +187,7 @@ pub fn capabilities(spec: &Spec, node: &NodeConfig) -> impl Iterator<Item = Capa
         (spec.virtual_ip.is_some() && node.load_balancer) || (spec.cluster.node_local && runs_pods);
     let has_access =
         spec.access.proxy.is_some() || (runs_pods && !spec.access.registries.is_empty());
+    let has_id = |node: &NodeConfig| !node.provider_id.is_empty();
     let stages = spec
         .manifests
         .iter()
@@ -198,6 +202,11 @@ pub fn capabilities(spec: &Spec, node: &NodeConfig) -> impl Iterator<Item = Capa
             runs_pods && !node.secondary_address.is_empty(),
         ),
         (Capability::NetworkAccess, has_access),
+        (
+            Capability::ProviderId,
+            (runs_pods && has_id(node))
+                || (node.member && spec.nodes.iter().any(|other| has_id(&other.config))),
+        ),
         (
             Capability::AddonSecurity,
             node.member

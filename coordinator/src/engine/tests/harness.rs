@@ -420,6 +420,7 @@ pub async fn enrolled_for(engine: &Engine, name: &str, cluster: &str, role: Role
         placement,
         requested_by: WHO.into(),
         state: JoinState::Waiting,
+        provider_id: String::new(),
     };
     let records = Transaction::new()
         .put(Key::node_name(name), name)

@@ -286,6 +286,7 @@ pub fn enroll_request(token: &JoinToken, name: &str, key: &KeyRequest) -> Enroll
         csr_pem: key.csr_pem.clone(),
         node_name: name.to_owned(),
         machine_id: format!("machine-{name}"),
+        ..EnrollRequest::default()
     }
 }
 

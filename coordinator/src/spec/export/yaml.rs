@@ -24,6 +24,11 @@ pub fn node_item(node: &NodeConfig, member: Role, indent: &str) -> String {
     text += &format!("roles: [{}]\n", Role::list(&Role::of(node, member)));
     for (key, value, is_set) in [
         ("zone", json!(node.zone), !node.zone.is_empty()),
+        (
+            "providerID",
+            json!(node.provider_id),
+            !node.provider_id.is_empty(),
+        ),
         ("labels", json!(node.labels), !node.labels.is_empty()),
         ("taints", json!(node.taints), !node.taints.is_empty()),
     ] {

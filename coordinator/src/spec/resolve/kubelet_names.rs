@@ -31,13 +31,17 @@ pub fn approval(spec: &Spec) -> ApproveServing {
     }
 }
 
+/// Whether kubelets request their serving certificates from the cluster's CA.
+pub fn are_requested(spec: &Spec) -> bool {
+    let documents = parse(&spec.cluster.kubeadm_documents).unwrap_or_default();
+    documents
+        .iter()
+        .any(|(_, document)| document["serverTLSBootstrap"] == true)
+}
+
 /// One warning for each name of a worker that its kubelet will request in vain.
 pub fn warnings(spec: &Spec) -> Vec<String> {
-    let documents = parse(&spec.cluster.kubeadm_documents).unwrap_or_default();
-    if !documents
-        .iter()
-        .any(|(_, it)| it["serverTLSBootstrap"] == true)
-    {
+    if !are_requested(spec) {
         return Vec::new();
     }
     let order = approval(spec);

@@ -2,7 +2,7 @@
 
 use super::{Resolver, SpecNode};
 use crate::spec::file::{self, Mode, Role};
-use crate::spec::syntax::{is_label_key, is_label_value};
+use crate::spec::syntax::{is_label_key, is_label_value, is_provider_id};
 use quorate_proto::kubeadm::documents::parse;
 use quorate_proto::token::is_dns_name;
 use quorate_proto::v1::{ClusterConfig, NodeConfig, Taint};
@@ -34,6 +34,7 @@ impl Resolver<'_> {
     pub(super) fn nodes(&mut self) -> Vec<SpecNode> {
         let mut names = BTreeSet::new();
         let mut addresses = BTreeSet::new();
+        let mut provider_ids = BTreeSet::new();
         let mut nodes = Vec::new();
         for (at, node) in self.file.nodes.iter().enumerate() {
             let field = format!("nodes[{at}] ({})", node.name);
@@ -55,6 +56,15 @@ impl Resolver<'_> {
             }
             let (member, worker, load_balancer) = self.roles(&field, node);
             self.check_labels(&field, node);
+            let provider_id = node.provider_id.clone().unwrap_or_default();
+            if !is_provider_id(&provider_id) {
+                self.report(&field, "the providerID may have up to 512 ASCII characters, without spaces, quotes, backslashes and dollar signs");
+            } else if !provider_id.is_empty() && !provider_ids.insert(provider_id.clone()) {
+                self.report(
+                    &field,
+                    format!("the providerID {provider_id} is used more than once"),
+                );
+            }
             nodes.push(SpecNode {
                 config: NodeConfig {
                     name: node.name.clone(),
@@ -66,6 +76,7 @@ impl Resolver<'_> {
                     coordinator: self.file.name == quorate_proto::coordinators::CLUSTER,
                     etcd: !member && node.roles.contains(&Role::Etcd),
                     zone: node.zone.clone().unwrap_or_default(),
+                    provider_id,
                     labels: node.labels.clone(),
                     taints: node
                         .taints

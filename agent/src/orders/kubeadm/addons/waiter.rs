@@ -9,13 +9,14 @@ use crate::kube::health::findings::{lacks_network, no_network};
 use crate::kube::health::pod::{PodHealth, State};
 use crate::kube::health::quote;
 use crate::kube::health::workload::{self, Controller, Workload};
+use crate::kube::objects::cloud;
 use crate::kube::objects::nodes::NODES;
 use crate::kube::types::{Node, Pod};
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
 
-/// How long an operator that has rolled out may take to install its kinds, serve its webhook or create a pod network.
+/// How long an operator that has rolled out may take to install its kinds, serve its webhook, create a pod network or initialize a Node.
 const OPERATOR_GRACE: Duration = Duration::from_secs(45);
 /// How long kube-proxy may take to route the DNS Service's address to a pod that already answers.
 const ROUTING_GRACE: Duration = Duration::from_secs(20);
@@ -39,6 +40,8 @@ pub struct AddonWaiter<'a> {
     pub dns_failing_since: Option<Instant>,
     /// When Pod Security first refused a pod.
     refused_since: Option<Instant>,
+    /// Since when nothing but a cloud controller manager has been missing.
+    uninitialized_since: Option<Instant>,
 }
 
 impl<'a> AddonWaiter<'a> {
@@ -62,7 +65,15 @@ impl<'a> AddonWaiter<'a> {
             pod_responds_since: None,
             dns_failing_since: None,
             refused_since: None,
+            uninitialized_since: None,
         })
+    }
+
+    /// The workloads for which the next stage has to wait too.
+    pub fn postponed(self) -> Vec<Workload> {
+        self.uninitialized_since
+            .map(|_| self.addons)
+            .unwrap_or_default()
     }
 
     pub fn grace_is_over(&self) -> bool {
@@ -83,6 +94,15 @@ impl<'a> AddonWaiter<'a> {
             .await?
         {
             return Err(problem);
+        }
+        self.uninitialized_since = (!nodes_missing && waits_for_cloud(&seen, &nodes))
+            .then(|| self.uninitialized_since.unwrap_or_else(Instant::now));
+        if self
+            .uninitialized_since
+            .is_some_and(|since| since.elapsed() >= OPERATOR_GRACE)
+        {
+            self.rolled_out.get_or_insert_with(Instant::now);
+            return Ok(self.finish(format!("{WARNING}{}", cloud::uninitialized("the nodes"))));
         }
         for (workload, rollout) in &seen {
             // kube-proxy on a node that is down must not keep an add-on from being changed, so it is waited for only while it crashes.
@@ -214,6 +234,18 @@ impl<'a> AddonWaiter<'a> {
     }
 }
 
+/// Whether the nodes take no ordinary pods until they are initialized, and each workload is ready or lacks only a node.
+fn waits_for_cloud(seen: &WorkloadStatus, nodes: &[Node]) -> bool {
+    let lacks_node = |pod: &PodHealth| matches!(pod.state, State::Unschedulable(_));
+    nodes.iter().any(cloud::is_uninitialized)
+        && nodes
+            .iter()
+            .all(|node| cloud::is_uninitialized(node) || excludes_coredns(node))
+        && seen
+            .iter()
+            .all(|(_, rollout)| rollout.is_complete() || rollout.pods.iter().any(lacks_node))
+}
+
 /// `None` if the cluster has no CoreDNS.
 fn coredns_pods(seen: &WorkloadStatus) -> Option<&[PodHealth]> {
     let (_, rollout) = seen.iter().find(|(it, _)| *it == Workload::coredns())?;
@@ -254,6 +286,7 @@ pub fn excludes_coredns(node: &Node) -> bool {
         "node.kubernetes.io/not-ready",
         "node.kubernetes.io/network-unavailable",
         crate::kubeadm::control_plane_role::CONTROL_PLANE,
+        cloud::UNINITIALIZED,
         "CriticalAddonsOnly",
     ];
     node.spec.taints.iter().any(|taint| {
@@ -262,4 +295,18 @@ pub fn excludes_coredns(node: &Node) -> bool {
             && !harmless.contains(&key)
             && !key.ends_with("agent-not-ready")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_wait_for_a_cloud_controller_ends_with_the_first_initialized_node() {
+        let waiting = || Node::from(json!({"spec": {"taints": [{"key": cloud::UNINITIALIZED}]}}));
+        assert!(!excludes_coredns(&waiting()));
+        assert!(waits_for_cloud(&Vec::new(), &[waiting(), waiting()]));
+        assert!(!waits_for_cloud(&Vec::new(), &[waiting(), Node::default()]));
+    }
 }

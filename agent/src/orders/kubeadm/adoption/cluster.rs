@@ -57,6 +57,7 @@ pub async fn discover(paths: &Paths) -> Result<DiscoveredCluster, Problem> {
             .refusals
             .push(problem.next("restore it: kubeadm init phase upload-config all --config FILE"));
     }
+    documents.extend(node::cloud_documents(paths));
     found.documents = documents
         .iter()
         .filter(|it| it.is_object())

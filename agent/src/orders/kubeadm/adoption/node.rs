@@ -17,7 +17,7 @@ use crate::orders::install::packages::installed::Installed;
 use crate::orders::install::packages::required;
 use crate::orders::install::{prepare_host, runtime};
 use crate::paths::Paths;
-use quorate_proto::kubeadm::API_PORT;
+use quorate_proto::kubeadm::{API_PORT, documents::Kind, external_cloud_provider};
 use quorate_proto::v1::{ClusterConfig, DiscoveredNode, NodeConfig, Problem};
 use serde_json::Value;
 
@@ -120,6 +120,19 @@ pub fn identify(paths: &Paths, assumed: &NodeConfig) -> NodeConfig {
         worker: assumed.worker || !member,
         ..assumed.clone()
     }
+}
+
+/// The documents that make new nodes wait for a cloud controller manager, if this node does. The cluster stores no kubelet flags.
+pub fn cloud_documents(paths: &Paths) -> Vec<Value> {
+    let flags = KUBELET_FLAGS.map(|file| flags_in(paths, file)).concat();
+    if !flags.iter().any(|flag| flag == "--cloud-provider=external") {
+        return Vec::new();
+    }
+    let mut documents = vec![Kind::Init.document(), Kind::Join.document()];
+    for document in &mut documents {
+        document["nodeRegistration"]["kubeletExtraArgs"] = vec![external_cloud_provider()].into();
+    }
+    documents
 }
 
 /// The files that kubeadm generates for this node from the cluster's configuration.

@@ -1,6 +1,8 @@
-//! Computes the patch that gives a Node the labels and taints of the cluster file. It removes only those that quorate has set.
+//! Computes the patch that gives a Node the labels and taints of the cluster file. It removes only those that quorate has set,
+//! and leaves alone those of a cloud controller manager.
 
 use crate::json::Verbatim;
+use crate::kube::objects::cloud;
 pub use crate::kube::objects::nodes::APPLIED;
 use crate::kube::types::{Node, Taint};
 use quorate_proto::v1::{self, NodeConfig};
@@ -74,7 +76,7 @@ pub fn restore(node: &Node, target: &NodeConfig) -> Option<Value> {
         .then(|| node.metadata.unless_changed(patch))
 }
 
-/// The zone of a Node, and the labels and taints that quorate has given it.
+/// The zone and provider ID of a Node, and the labels and taints that quorate has given it.
 pub fn read(node: &Node) -> NodeConfig {
     let (ours, labels) = (last_applied(node), &node.metadata.labels);
     let keys = ours.labels.iter().filter(|it| *it != ZONE);
@@ -91,6 +93,7 @@ pub fn read(node: &Node) -> NodeConfig {
     NodeConfig {
         name: node.metadata.name.clone(),
         zone: labels.text(ZONE).to_owned(),
+        provider_id: node.spec.provider_id.clone(),
         labels: keys
             .filter_map(|it| Some((it.clone(), labels.get(it)?.to_owned())))
             .collect(),
@@ -126,7 +129,9 @@ fn label_changes(
         .iter()
         .filter(|(name, value)| present.get(name) != Some(value))
         .map(|(name, value)| (name.clone(), json!(value)));
-    gone.chain(set).collect()
+    gone.chain(set)
+        .filter(|(name, _)| !cloud::owns_label(node, name))
+        .collect()
 }
 
 /// Returns the whole list, because a merge patch replaces it, or `None` if it is unchanged.

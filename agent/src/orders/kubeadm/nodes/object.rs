@@ -1,4 +1,4 @@
-//! Sets the labels, taints and zone of a Node object, or deletes it.
+//! Sets the labels, taints, zone and provider ID of a Node object, or deletes it.
 
 use super::labels;
 use crate::context::{Context, Done, Outcome, malformed};
@@ -7,8 +7,8 @@ use crate::kube::objects::nodes;
 use crate::kube::types::Node;
 use crate::kubeadm::ownership;
 use crate::state::markers;
-use quorate_proto::v1::{Code, ConfigureNode, DeleteNode, Problem};
-use serde_json::json;
+use quorate_proto::v1::{Code, ConfigureNode, DeleteNode, NodeConfig, Problem};
+use serde_json::{Value, json};
 
 pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
     ownership::require(context)?;
@@ -25,6 +25,10 @@ pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
                 .because("its kubelet has not registered it yet"),
         );
     }
+    if !target.provider_id.is_empty() {
+        api.update(&path, |node| provider_id_patch(node, target))
+            .await?;
+    }
     markers::update(&context.paths, |markers| {
         let nodes = &mut markers.configured_nodes;
         match action.digest.is_empty() {
@@ -34,6 +38,22 @@ pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
         };
     })?;
     Ok(Outcome::done())
+}
+
+/// A kubelet sets the ID only when it registers, and Kubernetes lets no one change it.
+fn provider_id_patch(node: &Node, target: &NodeConfig) -> Result<Option<Value>, Problem> {
+    let (name, wanted) = (&target.name, &target.provider_id);
+    match node.spec.provider_id.as_str() {
+        "" => Ok(Some(json!({"spec": {"providerID": wanted}}))),
+        present if present == wanted => Ok(None),
+        present => {
+            let what = format!(
+                "the providerID of {name} cannot be changed from {present:?} to {wanted:?}"
+            );
+            Err(Problem::new(Code::UpdateRefused, what)
+                .next("correct the cluster file, or remove the node and add it again"))
+        }
+    }
 }
 
 /// Deletes a Node that no kubelet has written to. The preconditions protect a kubelet that registers in the meantime.

@@ -6,10 +6,12 @@ use crate::context::Context;
 use crate::json::array;
 use crate::kube::api::Api;
 use crate::kube::inventory::{missing_mark, missing_object};
+use crate::kube::objects::cloud::UNINITIALIZED;
 use crate::kube::objects::nodes::{NODES, node_path};
 use crate::kube::types::Node;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::control_plane_role::{self, CONTROL_PLANE};
+use quorate_proto::kubeadm::has_cloud_provider;
 use quorate_proto::v1::{MissingObject, NodeConfig, ObjectOwner, Problem};
 use serde_json::{Value, json};
 
@@ -47,11 +49,17 @@ pub async fn run(
     let (name, path) = (&target.name, node_path(&target.name));
     if !api.exists(&path).await? {
         let others: Vec<Value> = api.list(NODES).await?;
-        let node = from_copy(
-            copy.cloned()
-                .unwrap_or_else(|| json!({"metadata": {"name": name}})),
-            &others,
-        );
+        let mut node = json!({"metadata": {"name": name}});
+        if let Some(copy) = copy {
+            node = from_copy(copy.clone(), &others);
+        } else if has_cloud_provider(context.cluster()?, target) {
+            // The cloud's controller initializes only a Node with this taint.
+            node["spec"]["taints"] =
+                json!([{"key": UNINITIALIZED, "value": "true", "effect": "NoSchedule"}]);
+        }
+        if !target.provider_id.is_empty() {
+            node["spec"]["providerID"] = json!(target.provider_id);
+        }
         api.create(NODES, &node).await?;
         context.say(format!("put back Node {name}"));
     }

@@ -20,7 +20,15 @@ pub fn doubts(
     let kubelet = (Signal::Kubelet, kubelet(&known.liveness));
     let etcd = etcd(facts, node).map(|it| (Signal::Etcd, it));
     let calls = fence_ms(desired).map(|_| (Signal::Witnesses, calls(desired, &known.liveness)));
-    for (signal, since) in [agent, kubelet].into_iter().chain(etcd).chain(calls) {
+    // A cloud controller manager deletes the Node of a destroyed machine. That proves no death, but it casts no doubt on a proven one.
+    let is_gone = known.liveness.has_no_object && facts.out_of_service.contains_key(&node.name);
+    let signals = [
+        Some(agent),
+        (!is_gone).then_some(kubelet),
+        etcd,
+        calls.filter(|_| !is_gone),
+    ];
+    for (signal, since) in signals.into_iter().flatten() {
         let name = node.name.clone();
         match since {
             Observed::Unknown => reasons.push(WaitReason::SignalUnknown { node: name, signal }),

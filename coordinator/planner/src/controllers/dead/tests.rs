@@ -50,7 +50,7 @@ fn dies(facts: &mut Facts, node: &str) {
         peer_disconnected_since: Observed::Known(Some(long_ago)),
         object: Observed::Known(NodeObject::default()),
         unheard_since: vec![long_ago; 2],
-        has_old_pods: false,
+        ..Liveness::default()
     };
 }
 
@@ -363,11 +363,23 @@ fn each_rule_blocks_a_purge() {
             verdict: StorageVerdict::Approved,
         });
     };
-    let free: [Edit; 2] = [|_, _| {}, agreed];
+    fn delete_object(facts: &mut Facts, _: &mut DesiredState) {
+        let life = life(facts, "n5");
+        *life = Liveness {
+            silent_since: life.silent_since.clone(),
+            has_no_object: true,
+            ..Liveness::default()
+        };
+    }
+    let free: [Edit; 3] = [|_, _| {}, agreed, delete_object];
     for change in free {
         assert_eq!(purged(change), Some(name("n5")));
     }
-    let rows: [(&str, Edit); 13] = [
+    let rows: [(&str, Edit); 14] = [
+        ("its Node was deleted before it was dead", |f, i| {
+            delete_object(f, i);
+            f.out_of_service.clear()
+        }),
         ("its fencing was stopped", |f, _| {
             object(f, "n5").fencing_stopped = true
         }),

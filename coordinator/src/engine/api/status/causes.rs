@@ -36,6 +36,7 @@ const BY_NAME: &[(Part, &[CheckName])] = {
         (Part::Controller, &[ControllerManager, Scheduler, Writes]),
         (Part::Kernel, &[KernelModule, FileContent]),
         (Part::NetworkPlugin, &[CNIInterfaces]),
+        (Part::Scheduling, &[CloudProvider]),
         (Part::PodStart, &[PodStart]),
         (Part::Logs, &[PodLogs]),
         (Part::Workload, &[Addons]),

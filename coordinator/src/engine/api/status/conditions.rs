@@ -232,7 +232,8 @@ fn node_finding(name: &str, object: Option<Option<&KubeNode>>) -> Finding {
         Some(None) => fatal(
             NAME,
             problem(format!("the Node object {name} does not exist"))
-                .because("it was deleted, or the kubelet registered under another name"),
+                .because("it was deleted, or the kubelet registered under another name")
+                .next(format!("if the machine is gone: quorate node remove {name} --dead; otherwise: quorate repair {NAME}")),
         )
         .with_cure(Cure::RestartKubelet),
         Some(Some(node)) if !node.ready => fatal(

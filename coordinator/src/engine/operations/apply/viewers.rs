@@ -20,6 +20,7 @@ pub fn comparable(file: Spec, stored: &Spec) -> Spec {
     for node in nodes.iter_mut().map(|it| &mut it.config) {
         if let Some(old) = stored.node(&node.name) {
             node.labels.clone_from(&old.config.labels);
+            node.provider_id.clone_from(&old.config.provider_id);
             node.taints.clone_from(&old.config.taints);
         }
     }

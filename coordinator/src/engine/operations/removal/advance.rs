@@ -98,13 +98,14 @@ fn without_node(mut record: ClusterRecord, removal: &Removal) -> ClusterRecord {
         }
         record.endpoint.retired.remove(node);
     }
-    if let Some(Rejoin::AtAddress(address)) = &removal.rejoin {
-        let nodes = record
-            .spec
-            .nodes
-            .iter_mut()
-            .filter(|it| &it.config.name == node);
-        nodes.for_each(|it| it.config.address.clone_from(address));
+    let mut nodes = record.spec.nodes.iter_mut();
+    if let Some(kept) = nodes.find(|kept| &kept.config.name == node) {
+        if let Some(Rejoin::AtAddress(address)) = &removal.rejoin {
+            kept.config.address.clone_from(address);
+        } else if removal.rejoin.is_none() {
+            // A cloud controller manager would delete a Node with the ID of the earlier machine.
+            kept.config.provider_id.clear();
+        }
     }
     record.endpoint.missed_rotation.remove(node);
     record.end_adoption_of(node);

@@ -142,6 +142,7 @@ pub fn add_replacement(
         return Ok(());
     }
     let mut new = old.clone();
+    new.config.provider_id.clear();
     new.config.name = validated_name(&request.successor)?;
     new.config.address = address(shared, updated, request)?;
     let agent = shared.agents.get(&new.config.name);

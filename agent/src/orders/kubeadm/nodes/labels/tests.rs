@@ -90,3 +90,14 @@ fn an_already_removed_label_is_only_dropped_from_the_annotation() {
         "{\"labels\":[],\"taints\":[]}"
     );
 }
+
+#[test]
+fn the_zone_of_a_cloud_controller_is_neither_changed_nor_removed() {
+    let labels = json!({ZONE: "cloud", "failure-domain.beta.kubernetes.io/zone": "cloud"});
+    let mut node = json!({"metadata": {"labels": labels}, "spec": {"providerID": "a://1"}});
+    for zone in ["file", ""] {
+        let change = patch(&node.clone().into(), &target(zone, &[], &[]));
+        apply(&mut node, &change.unwrap());
+        assert_eq!(node["metadata"]["labels"], labels);
+    }
+}

@@ -1,0 +1,35 @@
+//! Reads from a Node what a cloud controller manager has done with it.
+
+use crate::kube::types::Node;
+use quorate_proto::v1::{Code, Problem};
+
+/// A kubelet with `--cloud-provider=external` registers with this taint, and the controller removes it.
+pub const UNINITIALIZED: &str = "node.cloudprovider.kubernetes.io/uninitialized";
+/// The controller sets both labels of a pair, and from then on copies the second to the first whenever they differ.
+#[rustfmt::skip]
+const COPIED_LABELS: [(&str, &str); 3] = [
+    ("topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"),
+    ("topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region"),
+    ("node.kubernetes.io/instance-type", "beta.kubernetes.io/instance-type"),
+];
+
+pub fn is_uninitialized(node: &Node) -> bool {
+    node.spec
+        .taints
+        .iter()
+        .any(|taint| taint.key == UNINITIALIZED)
+}
+
+pub fn owns_label(node: &Node, key: &str) -> bool {
+    let has = |source: &str| node.metadata.labels.get(source).is_some();
+    !node.spec.provider_id.is_empty()
+        && COPIED_LABELS
+            .iter()
+            .any(|(copy, source)| *copy == key && has(source))
+}
+
+pub fn uninitialized(nodes: &str) -> Problem {
+    Problem::new(Code::NodeUninitialized, format!("no cloud controller manager has initialized {nodes}"))
+        .because(format!("until then, the taint {UNINITIALIZED} keeps ordinary pods away"))
+        .next("list the controller first in kubernetes.addons; if it runs, read its log, and compare the node's name, address and providerID with the cloud's")
+}
