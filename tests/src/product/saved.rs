@@ -63,7 +63,7 @@ pub fn fleet(
 }
 
 /// The hosts that an earlier test has kept, with power and on the network. They are kept again.
-fn kept() -> Result<Fleet> {
+pub fn kept() -> Result<Fleet> {
     let mut lab = Lab::attach()?;
     lab.keep();
     let mut nodes = lab.all();
