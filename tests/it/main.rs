@@ -8,6 +8,7 @@ mod etcd;
 mod etcd_under_load;
 mod many_machines;
 mod one_control_plane;
+mod opentofu;
 mod smoke;
 mod support;
 mod three_control_planes;

@@ -17,3 +17,4 @@ mod repair;
 mod rotation;
 mod site_loss;
 mod upgrade;
+mod zones;

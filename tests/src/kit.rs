@@ -6,6 +6,7 @@
 pub(crate) mod conda;
 pub mod etcd;
 pub mod image;
+pub mod opentofu;
 
 use crate::lab::apt::{self, Debian};
 use crate::lab::{cache, machine};

@@ -10,7 +10,7 @@
 pub mod containers;
 mod form;
 pub mod ledger;
-mod visitors;
+pub mod visitors;
 mod watch;
 
 use super::fleets::{CLUSTER, FORM, SOON, edit, saved_cluster, without_node};

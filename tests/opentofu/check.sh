@@ -1,0 +1,69 @@
+#!/bin/bash
+# Validates the examples, and checks the order of the module's calls. The argument is a directory with bin/tofu and plugins.
+set -euo pipefail
+# A cloud's provider must reach nothing, so all of this runs in a network namespace without an interface.
+[ "${2:-}" = isolated ] || exec unshare --net bash "$0" "$1" isolated
+
+here=$(dirname "$(realpath "$0")")
+work=$(mktemp -d -t "open tofu's.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+cp -r "$here/../../packaging/opentofu/." "$here/main.tf" "$work"
+cd "$work"
+mkdir bin agents members tokens
+touch busy tofurc
+for program in quorate cloud; do install "$here/stand-in.sh" "bin/$program"; done
+export PATH=$work/bin:$1/bin:$PATH TF_CLI_CONFIG_FILE=$work/tofurc TF_VAR_enroll_seconds=1
+
+tofu fmt -check -recursive
+for folder in google aws .; do
+    tofu -chdir=$folder init -plugin-dir="$1/plugins" >/dev/null
+    tofu -chdir=$folder validate -no-color
+done
+
+# Takes a title, a text that OpenTofu has to print, the kinds of call in their order, and the arguments.
+expect() {
+    : >calls
+    tofu "${@:4}" -auto-approve -no-color >printed 2>&1 || true
+    calls=$(cut -d ' ' -f 1 calls | uniq | xargs)
+    echo "$1: $calls"
+    [[ $(tr -s '\n ' ' ' <printed) = *"$2"* && $calls = "$3" ]] && return
+    cat printed calls
+    echo "expected \"$2\", and the calls: $3"
+    exit 1
+}
+replace() { echo "-replace=module.cluster.terraform_data.token[\"$1\"]"; }
+
+FAIL=apply expect "a failed apply" "command 'apply'" "token create attach" apply
+expect "its retry" complete! apply apply
+expect "no change" "No changes" "" apply
+expect "growth" complete! "token create attach apply" apply -var control_planes=3
+export TF_VAR_control_planes=3
+expect "a new image" "still a node of prod" "" apply -var image=new
+expect "its retry" "still a node of prod" "" apply -var image=new
+expect "a new token for a node" "still a node of prod" "" apply "$(replace w1)"
+expect "a swap" "Add nodes in one apply" "" apply -var control_planes=1 -var workers=3
+expect "no control plane" "needs a node with the role" "" apply -var control_planes=0
+expect "an unconfirmed destroy" QUORATE_DESTROY=prod "" destroy
+expect "a targeted destroy" QUORATE_DESTROY=prod "" destroy '-target=terraform_data.machine["w1"]'
+FAIL=status expect "no coordinator" Error "" apply -var workers=1
+mkdir elsewhere && mv agents members elsewhere && mkdir agents members
+expect "another coordinator" QUORATE_CONTEXT "" apply -var image=new
+mv elsewhere/* .
+expect "the earlier values" complete! apply apply
+
+export TF_VAR_control_planes=1
+FAIL="remove n2" expect "a refused removal" Error remove apply
+FAIL="remove n2" expect "its retry" Error "" apply
+echo renewal >busy
+expect "parallel removals on a busy cluster" complete! "watch remove detach destroy apply" apply -var workers=0
+FAIL="create w1" expect "a machine that the cloud refuses" Error token apply -var workers=1
+rm tokens/*
+expect "its expired token" "has not enrolled" create apply -var workers=1
+expect "a new token" complete! "destroy token create apply" apply -var workers=1 "$(replace w1)"
+quorate node remove w1
+expect "a replacement" complete! "destroy token create apply" apply -var workers=1 "$(replace w1)"
+
+export QUORATE_DESTROY=prod
+COORDINATOR=n1 expect "a coordinator on a node" "runs a coordinator" "" destroy
+expect "destroy" complete! "forget detach destroy" destroy
+rmdir agents members tokens .terraform/quorate

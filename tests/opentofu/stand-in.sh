@@ -1,0 +1,35 @@
+#!/bin/bash
+# Stands in for `quorate` and `cloud`. It keeps their state in files, records each change in `calls`, and fails the call in $FAIL.
+set -eu
+[ "$1" != --quiet ] || shift
+name=${*: -1}
+listed() { find "$1" -type f -name "$2" -printf '%f\n' | jq -Rn '[{name: inputs}]'; }
+record() { [ "$*" != "${FAIL:-}" ] || exit 5; echo "$*" >>calls; }
+
+case "$*" in
+create*) record create "$2"; if rm "$USER_DATA"; then touch "agents/$2"; fi ;;
+attach*) record "$@" ;;
+destroy* | detach*) record "$@"; [ ! -e "members/$2" ] ;;
+status*)
+    [ "${FAIL:-}" != status ] || exit 4
+    listed members '*' | jq --rawfile busy busy '{clusters: [{name: "prod", nodes: ., operation: $busy}]}'
+    exit 3
+    ;;
+"nodes -o json") listed agents '*' | jq '{nodes: .}' ;;
+"nodes -o json"*) listed agents "$name" | jq '{nodes: .}' ;;
+nodes*) find agents -name "$name" ;;
+"token create"*) record token; printf %s "$(mktemp tokens/XXXXXX)" ;;
+"token list"*) echo '{"tokens": []}' ;;
+"coordinator list"*) echo "${COORDINATOR:-co}" ;;
+"operation watch"*) record watch; : >busy ;;
+"node remove"*)
+    [ ! -s busy ] || exit 5
+    record remove "$name"
+    mkdir removing; sleep 0.2; rm -r removing "members/$name"
+    ;;
+"node revoke"*) rm "agents/$name" ;;
+"cluster forget --yes -- prod") record forget; rm members/* ;;
+apply*) sed -n 's|.*"name":"\([^"]*\)".*|members/\1|p' "${name#--file=}" | xargs touch; record apply ;;
+kubeconfig*) ;;
+*) exit 2 ;;
+esac
