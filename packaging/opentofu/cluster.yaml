@@ -1,7 +1,11 @@
-# The cluster file of both examples. The module adds `nodes` and `endpoint`.
+# The cluster file of both examples.
 name: prod
 distribution: kubeadm
-version: v1.34.3
+version: v1.36.3
+# The module overrides `endpoint` and `nodes`. They are here for `quorate artifacts pull`.
+endpoint: api.example.com
+nodes:
+  - {name: example, roles: [control-plane, worker]}
 loadBalancer:
   mode: external
   nodeLocal: true

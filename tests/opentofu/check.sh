@@ -62,6 +62,13 @@ expect "its expired token" "has not enrolled" create apply -var workers=1
 expect "a new token" complete! "destroy token create apply" apply -var workers=1 "$(replace w1)"
 quorate node remove w1
 expect "a replacement" complete! "destroy token create apply" apply -var workers=1 "$(replace w1)"
+cp terraform.tfstate earlier
+echo '{"resource": {"terraform_data": {"app": {"depends_on": ["module.cluster"], "lifecycle": {"create_before_destroy": true}}}}}' >app.tf.json
+for calls in "create attach" ""; do
+    expect "create_before_destroy" "still a node of prod" "$calls" apply -var workers=1 -var image=new
+    if grep -E '^terraform_data.*Destroying' printed; then exit 1; fi
+done
+rm app.tf.json && mv earlier terraform.tfstate
 
 export QUORATE_DESTROY=prod
 COORDINATOR=n1 expect "a coordinator on a node" "runs a coordinator" "" destroy

@@ -34,6 +34,12 @@ cluster_of_node() {
     membership | jq -r '.[env.NODE] // empty'
 }
 
+ensure_no_node() {
+    cluster=$(cluster_of_node)
+    [ -z "$cluster" ] || fail "The plan replaces the machine of $NODE, which is still a node of $cluster. No machine was destroyed." \
+        "If its image has changed, add that argument to ignore_changes. To replace this one machine, see quorate-cloud(7)."
+}
+
 connected_agent() {
     ask nodes --state connected -o name -- "$NODE"
 }
@@ -47,6 +53,8 @@ create_token() {
 }
 
 await_agent() {
+    # If it inherits create_before_destroy, a replaced resource runs only this hook.
+    ensure_no_node
     # The coordinator may be restarting, so errors are retried too.
     until [ -n "$(connected_agent)" ]; do
         [ "$SECONDS" -lt "$LIMIT" ] ||
@@ -62,7 +70,7 @@ apply() {
     # The paths in a cluster file are relative to its directory.
     whole=$(mktemp -- "$FILE.XXXXXX")
     trap 'rm -f -- "$whole"' EXIT
-    cat -- "$FILE" - <<<$'\n'"$FIELDS" >"$whole"
+    awk '/^[A-Za-z]/ { overridden = /^(nodes|endpoint):/ } !overridden; END { print ENVIRON["FIELDS"] }' <"$FILE" >"$whole"
     quorate apply --yes --file="$whole"
     quorate kubeconfig --force --file="$OUTPUT" -- "$CLUSTER"
 }
@@ -98,9 +106,7 @@ ensure_no_coordinator() {
 
 # The machine is destroyed only if this succeeds.
 ensure_unused() {
-    cluster=$(cluster_of_node)
-    [ -z "$cluster" ] || fail "The plan replaces the machine of $NODE, which is still a node of $cluster. No machine was destroyed." \
-        "If its image has changed, add that argument to ignore_changes. To replace this one machine, see quorate-cloud(7)."
+    ensure_no_node
     known=$(ask nodes -o name -- "$NODE")
     [ -n "$known" ] || fail "This coordinator does not know $NODE, which may be in use elsewhere. Check QUORATE_CONTEXT." \
         "If the node was removed over 30 days ago, run: tofu state rm 'module.MODULE.terraform_data.machine[\"$NODE\"]'"

@@ -1,10 +1,6 @@
 variable "cluster_file" {
-  description = "The path of a cluster file without `nodes` and `endpoint`. Its content stays out of the state."
+  description = "The path of a cluster file, whose `nodes` and `endpoint` the module overrides. Its content stays out of the state."
   type        = string
-  validation {
-    condition     = length(regexall("(?m)^(nodes|endpoint):", file(var.cluster_file))) == 0
-    error_message = "Delete `nodes` and `endpoint` from the cluster file. The module adds them."
-  }
 }
 
 variable "endpoint" {

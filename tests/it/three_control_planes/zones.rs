@@ -9,7 +9,7 @@ use crate::support::expect::{all_ready, ensure_nodes, ensure_says, ensure_voters
 use crate::support::fleets::{CLUSTER, MEMBERS, SOON, sh};
 use crate::support::production::WITHDRAWAL;
 use crate::support::production::visitors::Visitors;
-use crate::support::steps::timed;
+use crate::support::steps::{is_selected, timed};
 use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::kit::BUSYBOX;
@@ -36,10 +36,6 @@ fn opentofu_grows_a_cluster_to_three_zones_and_back() -> Result<()> {
         ("fewer_workers", |fleet| resize(fleet, 1, 2)),
         ("destroy", destroy),
     ];
-    let wanted = std::env::var("QUORATE_STEPS").unwrap_or_default();
-    let mut steps = steps.to_vec();
-    steps.retain(|step| wanted.split(',').any(|part| step.0.contains(part)));
-    ensure!(!steps.is_empty(), "QUORATE_STEPS={wanted} selects no step");
     let mut fleet = match std::env::var("QUORATE_LAB_ATTACH").is_ok_and(|value| value == "1") {
         true => saved::kept()?,
         false => cloud::open()?,
@@ -47,6 +43,7 @@ fn opentofu_grows_a_cluster_to_three_zones_and_back() -> Result<()> {
     cloud::configure(&fleet)?;
     steps
         .into_iter()
+        .filter(|step| is_selected(step.0))
         .try_for_each(|(name, step)| timed(name, || step(&mut fleet)))
 }
 

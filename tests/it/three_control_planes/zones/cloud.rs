@@ -60,7 +60,7 @@ pub fn configure(fleet: &Fleet) -> Result<()> {
 
 /// Runs a command line that ends with `tofu apply` or `tofu destroy` and their flags.
 pub fn run(fleet: &mut Fleet, line: &str) -> Result<Output> {
-    let script = format!("cd /root; {line} -auto-approve -no-color -concise");
+    let script = format!("cd /root; {line} -auto-approve -no-color");
     let (mut tofu, start) = (
         fleet.coordinator.spawn(["sh", "-c", &script])?,
         Instant::now(),
@@ -82,10 +82,13 @@ pub fn run(fleet: &mut Fleet, line: &str) -> Result<Output> {
     };
     let status = serve_all();
     let stdout = tofu.printed()?;
-    let log = stdout
-        .split_once("\nPlan: ")
-        .map_or(&*stdout, |parts| parts.1);
-    println!("{log}\n{line}: {:.0?}", start.elapsed());
+    for (_, printed) in stdout
+        .lines()
+        .filter_map(|line| line.split_once("(local-exec): "))
+    {
+        println!("{printed}");
+    }
+    println!("{line}: {:.0?}", start.elapsed());
     ensure!(!stdout.contains("q1."), "OpenTofu has printed a token");
     Ok(Output {
         status: status?,
