@@ -184,14 +184,22 @@ fn failure(container: &ContainerStatus, now: Timestamp) -> Option<PodFailure> {
 
 /// The failure that the newest event of a pod reports. Older warnings no longer apply.
 pub fn failure_in_events(events: &[Event]) -> Option<PodFailure> {
+    // While the kubelet cannot remove a failed sandbox, it repeats only this. The event with the cause expires after an hour.
+    const REPLACING: &str = "SandboxChanged";
     let newest = events
         .iter()
         .filter(|it| it.reason != "Scheduled" && it.reason != "DNSConfigForming")
-        .max_by_key(|it| (it.last_timestamp, it.r#type == "Normal"))?;
+        .max_by_key(|event| {
+            (
+                event.reason != REPLACING,
+                event.last_timestamp,
+                event.r#type == "Normal",
+            )
+        })?;
     let reason = newest.reason.as_str();
     let kind = match reason {
         "FailedMount" => FailureKind::Mount,
-        "FailedCreatePodSandBox" => FailureKind::Sandbox,
+        "FailedCreatePodSandBox" | REPLACING => FailureKind::Sandbox,
         _ => return None,
     };
     // Each sandbox has a new ID, so its events are not always merged into one with a count.
@@ -262,6 +270,20 @@ mod tests {
         assert_eq!(state_of(waiting("ContainerCreating")), State::Creating);
         let state = state_of(waiting("ImagePullBackOff"));
         assert!(matches!(state, State::Failing(it) if it.kind == FailureKind::Image));
+    }
+
+    #[test]
+    fn a_failed_sandbox_that_cannot_be_removed_stays_a_failure() {
+        let events = [("FailedCreatePodSandBox", 200), ("SandboxChanged", 1)]
+            .map(|(reason, age)| Event::from(json!({"reason": reason, "lastTimestamp": ago(age)})));
+        for left in [&events[..], &events[1..]] {
+            assert!(
+                failure_in_events(left)
+                    .unwrap()
+                    .message
+                    .starts_with(&left[0].reason)
+            );
+        }
     }
 
     #[test]
