@@ -38,6 +38,10 @@ pub async fn label_namespaces(
                 && other != level.to_string()
                 && metadata.annotations.get(ANNOTATION) != Some(other)
             {
+                // The user has chosen it after the file's level was applied.
+                if metadata.annotations.text(ANNOTATION) == level.to_string() {
+                    continue;
+                }
                 return Err(Problem::new(Code::ManifestsRefused, format!("the namespace {name} has the Pod Security level {other}, which quorate has not set"))
                     .next(format!("give the add-on a namespace of its own, or allow {level} there: kubectl label namespace {name} {ENFORCE_LABEL}-; then apply again")));
             }
