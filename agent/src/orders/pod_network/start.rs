@@ -9,7 +9,7 @@ use crate::kube::api::{Api, cached};
 use crate::kube::objects::nodes::NODES;
 use crate::kube::types::{ConditionStatus, ConditionType, Metadata, Node, Pod};
 use jiff::Timestamp;
-use quorate_proto::check::{fatal, ok, untried};
+use quorate_proto::check::{fatal, inconclusive, ok, untried};
 use quorate_proto::v1::{
     CheckName, Code, Finding, NetworkNode, OrderResult, Problem, Severity, StartTrial,
 };
@@ -252,7 +252,7 @@ fn verdict(
     let waiting = state.waiting.unwrap_or_default();
     let cause = if waiting.reason.contains("Pull") {
         // AlwaysPullImages asks a registry, which may have the user's images and lack this one.
-        return Some(untried(
+        return Some(inconclusive(
             START,
             node,
             format!("{}: {}", waiting.reason, waiting.message),

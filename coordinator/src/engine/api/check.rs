@@ -72,7 +72,9 @@ async fn check_cluster(
     if wants_pods && is_viewer {
         lines.extend(pod_network::not_for_viewers(record));
     }
-    Ok(conditions::combine(record, lines, &checked))
+    let mut lines = conditions::combine(record, lines, &checked);
+    pod_network::sum_up(&record.name, &mut lines);
+    Ok(lines)
 }
 
 /// Has each control plane look for deleted objects now, and waits for the report that brings its answer to every view.

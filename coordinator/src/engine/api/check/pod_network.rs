@@ -9,7 +9,7 @@ use crate::engine::state::ClusterRecord;
 use blame::Answers;
 use quorate_planner::health::{api_control_plane, api_member_where};
 use quorate_planner::model::{Capability, NodeName};
-use quorate_proto::check::{untried, warning};
+use quorate_proto::check::{fatal, untried, warning};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -61,11 +61,46 @@ pub fn not_for_viewers(record: &ClusterRecord) -> Option<CheckLine> {
     record.spec.has_kubernetes().then(|| line(record, finding))
 }
 
+fn is_about_network(finding: &Finding) -> bool {
+    finding.name == CheckName::PodNetwork || finding.name == CheckName::PodServices
+}
+
+/// Programs written for 0.3.0 look for each fault of the network under the cluster's `PodNetwork`, so that fails as a consequence.
+pub fn sum_up(cluster: &str, lines: &mut Vec<CheckLine>) {
+    let is_sum =
+        |line: &CheckLine| line.node == cluster && line.check() == Some(CheckName::PodNetwork);
+    let faults = lines.iter().filter(|line| {
+        line.severity() == Severity::Fatal
+            && line.finding.as_ref().is_some_and(is_about_network)
+            && !is_sum(line)
+    });
+    let sums = Vec::from_iter(faults.map(|fault| {
+        let problem = Problem {
+            what: "some connections of pods fail".to_owned(),
+            ..fault.problem().cloned().unwrap_or_default()
+        };
+        CheckLine {
+            caused_by: if fault.caused_by.is_empty() {
+                fault.key()
+            } else {
+                fault.caused_by.clone()
+            },
+            ..components::line(
+                Category::Cluster,
+                cluster,
+                fatal(CheckName::PodNetwork, problem),
+            )
+        }
+    }));
+    lines.retain(|line| sums.is_empty() || !is_sum(line) || line.severity() != Severity::Ok);
+    lines.extend(sums);
+}
+
 fn line(record: &ClusterRecord, mut finding: Finding) -> CheckLine {
     // `all` has always covered PodNetwork. Other checks of health are ignored by name only.
     let mut ignored = record.spec.cluster.ignore_preflight_errors.iter();
     let is_ignored = ignored.any(|name| name.eq_ignore_ascii_case(&finding.name))
-        || (finding.name == CheckName::PodNetwork && record.spec.ignores(CheckName::PodNetwork));
+        || (is_about_network(&finding) && record.spec.ignores(CheckName::PodNetwork));
     if is_ignored && finding.severity() != Severity::Ok {
         finding.set_severity(Severity::Ignored);
     }
@@ -154,10 +189,14 @@ impl Trial {
         }
         if nodes.len() > MAX_NODES {
             nodes.truncate(MAX_NODES);
-            skipped.push(untried(
-                CheckName::PodStart,
-                "",
+            let problem = Problem::new(
+                Code::Untried,
                 format!("only the first {MAX_NODES} nodes get a pod"),
+            );
+            skipped.push(Finding::new(
+                CheckName::PodStart,
+                Severity::Ignored,
+                Some(problem),
             ));
         }
         (nodes, skipped)
@@ -237,11 +276,33 @@ impl Trial {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::engine::testing::World;
     use crate::engine::tests::{
         apply_and_wait, check_problems, edit_node, kubeadm_file, start_empty,
     };
-    use quorate_proto::v1::Code;
+
+    #[test]
+    fn an_unreachable_service_fails_the_clusters_pod_network_as_in_0_3_0() {
+        let fault = fatal(
+            CheckName::PodServices,
+            Problem::new(Code::ServicesUnreachable, ""),
+        );
+        let passed = Finding::new(CheckName::PodNetwork, Severity::Ok, None);
+        let mut lines = vec![
+            components::line(Category::Node, "n2", fault),
+            components::line(Category::Cluster, "c", passed),
+        ];
+        sum_up("c", &mut lines);
+        let [_, sum] = &lines[..] else {
+            panic!("{lines:?}")
+        };
+        assert_eq!(
+            [sum.key(), sum.caused_by.clone()],
+            ["c/PodNetwork", "n2/PodServices"]
+        );
+        assert!(sum.has_code(&[Code::ServicesUnreachable]));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_does_not_probe_is_unknown_and_its_peers_pass() {
