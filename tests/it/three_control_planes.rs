@@ -19,3 +19,4 @@ mod repair;
 mod rotation;
 mod site_loss;
 mod upgrade;
+mod zones;
