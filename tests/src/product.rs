@@ -9,6 +9,7 @@ pub mod browser;
 pub mod budget;
 pub mod by_hand;
 pub mod ceph;
+pub mod cloud_balancer;
 pub mod endpoint;
 pub mod etcd;
 pub mod file;
