@@ -10,6 +10,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "ArtifactRef.operator",
     "ClusterConfig.containerd_version",
     "ClusterConfig.etcd_servers",
+    "ClusterConfig.external_balancer",
     "ClusterConfig.node_local",
     "ClusterConfig.out_of_service",
     "ClusterConfig.restore",

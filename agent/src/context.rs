@@ -61,6 +61,11 @@ impl Context {
         Some(self.cluster().ok()?.restore.as_str()).filter(|it| !it.is_empty())
     }
 
+    pub fn has_external_balancer(&self) -> bool {
+        self.cluster()
+            .is_ok_and(|cluster| cluster.external_balancer)
+    }
+
     pub fn cluster(&self) -> Result<&ClusterConfig, Problem> {
         self.order
             .cluster

@@ -2,6 +2,7 @@
 
 pub mod connections;
 pub mod dial;
+pub mod forward;
 pub mod http;
 pub mod interfaces;
 pub mod kill_connections;

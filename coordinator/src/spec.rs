@@ -31,6 +31,7 @@ pub mod resolve;
 pub mod rollout;
 pub mod security;
 pub mod settings;
+pub mod shutdown_delay;
 pub mod snapshots;
 pub mod storage;
 mod subnets;

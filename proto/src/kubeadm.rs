@@ -18,6 +18,8 @@ use std::net::IpAddr;
 pub const CRI_SOCKET: &str = "unix:///run/containerd/containerd.sock";
 /// The API server's port. The load balancer's backends, preflight and the endpoint's health check depend on it.
 pub const API_PORT: u16 = 6443;
+/// The shutdown delays of an API server that a health check can notice, and that fit into an order's timeout.
+pub const SHUTDOWN_DELAY_SECONDS: std::ops::RangeInclusive<u32> = 5..=120;
 /// Where the node-local proxy listens.
 pub const LOCAL_PROXY: (&str, u16) = ("127.0.0.1", 6444);
 

@@ -3,6 +3,7 @@
 mod any_machine;
 mod coordinators;
 mod dead_nodes;
+mod external_balancers;
 mod external_etcd;
 mod formation;
 mod formed;

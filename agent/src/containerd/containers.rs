@@ -179,7 +179,7 @@ async fn running(filters: &[String]) -> Result<BTreeSet<String>, Problem> {
 }
 
 /// Errors are only logged, since a container may have exited already. The caller checks what is still running.
-async fn signal(containers: &BTreeSet<String>, signal: &str) {
+pub async fn signal(containers: &BTreeSet<String>, signal: &str) {
     for id in containers {
         if let Err(problem) = ctr(&["tasks", "kill", "--signal", signal, id]).await {
             tracing::debug!(%problem, %id, "cannot signal a container");

@@ -10,6 +10,7 @@ use crate::kube::api::{self, Api};
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes::node_path;
 use crate::kube::types::Node;
+use crate::net::forward;
 use crate::net::http::{Call, Connection, Response, Target};
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, Problem};
@@ -60,7 +61,7 @@ pub async fn until_started<T>(
     crash_loop::guard(context, pods, until(context, what, START_TIMEOUT, probe)).await
 }
 
-/// Waits until this node's API server reports that it is ready.
+/// Waits until this node's API server reports that it is ready, and then lets it have its own connections again.
 pub async fn api_ready(context: &Context) -> Result<(), Problem> {
     let target = api::target(&context.paths)?;
     let what = "kube-apiserver on this node to become ready";
@@ -75,7 +76,11 @@ pub async fn api_ready(context: &Context) -> Result<(), Problem> {
             .at(target.url())),
         }
     })
-    .await
+    .await?;
+    if context.has_external_balancer() {
+        forward::end().await;
+    }
+    Ok(())
 }
 
 /// Waits until this node's API server responds, even if it is not ready.
@@ -97,7 +102,13 @@ async fn readyz(target: &Target) -> Result<Response, Problem> {
 pub async fn registered(context: &Context) -> Result<Node, Problem> {
     let path = node_path(&context.node()?.name);
     let mut api = Api::new(&context.paths)?;
-    let what = "the kubelet to register its node";
+    // Older releases of kubeadm point a control plane's kubelet to the endpoint.
+    let what = match context.has_external_balancer() && !context.cluster()?.node_local {
+        true => {
+            "the kubelet to register its node (if the load balancer drops a backend's own connections, set loadBalancer.nodeLocal: true)"
+        }
+        false => "the kubelet to register its node",
+    };
     until_started(context, what, &[ETCD, API_SERVER], async || {
         let node = api.get(&path).await?;
         node.ok_or_else(|| Problem::new(Code::NotReady, "the Node object does not exist").at(&path))

@@ -232,7 +232,7 @@ fn signal_script(port: u16, sign: PeerSignal, lasts: Duration) -> String {
 }
 
 /// Each agent of the machine has its own table.
-async fn nft(script: &str) -> Result<(), Problem> {
+pub(super) async fn nft(script: &str) -> Result<(), Problem> {
     let script = script.replace(
         "inet quorate",
         &format!("inet {}", Instance::current().filter_table()),

@@ -2,13 +2,15 @@
 
 mod client;
 mod dial;
+mod hairpin;
 #[cfg(test)]
 mod tests;
 mod verdict;
 pub mod virtual_ip;
 
-use crate::context::{self, Context, Done, Outcome};
+use crate::context::{self, Context, Distro, Done, Outcome};
 use client::ProbeClient;
+use hairpin::Hairpin;
 use quorate_proto::v1::{Code, ProbeEndpoint, Problem, ServingMember};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -35,10 +37,25 @@ pub async fn run(context: &Context, order: &ProbeEndpoint) -> Done {
     let target = (endpoint.host.clone(), port);
     let addresses = resolve(&target).await?;
     let caller = ProbeClient::of(context, &target, order.names_pending).await?;
-    let attempts = dial_all(&caller, &addresses, &order.servers).await;
-    let names = verdict::evaluate(&attempts, &order.servers, caller.identifies_servers())
+    let (own, mut servers) = (&context.node()?.name, order.servers.clone());
+    let mut attempts = dial_all(&caller, &addresses, &servers).await;
+    // To the only member, a dead address looks like a hairpin. That is not enough to move clients there.
+    let is_plausible =
+        servers.len() > 1 || (context.has_external_balancer() && !order.names_pending);
+    let hairpin = Hairpin::of(&attempts, &servers, own).filter(|_| is_plausible);
+    let uses_endpoint = context.distro()? == Distro::Kubeadm && !context.cluster()?.node_local;
+    if let Some(hairpin) = hairpin.filter(|_| !uses_endpoint) {
+        hairpin.excuse(&mut attempts, &mut servers, own);
+    }
+    let names = verdict::evaluate(&attempts, &servers, caller.identifies_servers())
+        .map_err(|problem| match hairpin.filter(|_| uses_endpoint) {
+            Some(hairpin) => hairpin.ask_for_node_local(problem),
+            None => problem,
+        })
         .map_err(|problem| problem.at(crate::kube::endpoint::format_host_port(&target)))?;
-    caller.verify_cluster_id(&target).await?;
+    if hairpin != Some(Hairpin::Dropped) {
+        caller.verify_cluster_id(&target).await?;
+    }
     let mut outcome = Outcome::done();
     outcome.result.servers_seen = names;
     Ok(outcome)

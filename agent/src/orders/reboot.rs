@@ -6,6 +6,7 @@ use crate::host::tool::Tool;
 use crate::host::{machine, service};
 use crate::keepalived::hand_over;
 use crate::kubeadm::kubelet;
+use crate::orders::kubeadm::control_plane::stop::announce;
 use quorate_proto::v1::Reboot;
 use std::time::Duration;
 
@@ -49,6 +50,7 @@ pub async fn run(context: &Context, order: &Reboot) -> Done {
 /// This cannot fail, because a reboot is a common remedy for a container runtime or a volume that hangs.
 async fn stop_pods(context: &Context) {
     let stop = async {
+        announce(context).await;
         kubelet::stop().await?;
         containers::stop_for_shutdown(context).await
     };

@@ -25,6 +25,8 @@ pub struct Starter<'a> {
     /// Sorted by name.
     pub machines: &'a [NodeInfo],
     pub virtual_ip: Option<IpAddr>,
+    /// The address of an external load balancer.
+    pub endpoint: Option<&'a str>,
     /// The path of the pod network's manifest. `None` selects Flannel.
     pub network: Option<String>,
     pub software: Software,
@@ -127,8 +129,13 @@ fn nodes(starter: &Starter<'_>) -> Vec<NodeConfig> {
 }
 
 fn endpoint(starter: &Starter<'_>, nodes: &[NodeConfig]) -> String {
-    let (comment, endpoint, mode) = match starter.virtual_ip {
-        Some(ip) => (
+    let (comment, endpoint, mode) = match (starter.endpoint, starter.virtual_ip) {
+        (Some(endpoint), _) => (
+            "Your load balancer. It must forward TCP to port 6443 of each control plane, and check HTTPS GET /readyz there.",
+            endpoint.to_owned(),
+            EXTERNAL.to_owned(),
+        ),
+        (None, Some(ip)) => (
             "The address of the Kubernetes API. The virtual IP moves between the load balancers; most clouds do not support that.",
             format!("{}:8443", bracketed(&ip.to_string())),
             format!(
@@ -136,9 +143,9 @@ fn endpoint(starter: &Starter<'_>, nodes: &[NodeConfig]) -> String {
                 field("virtualIP", &json!(ip.to_string()))
             ),
         ),
-        None => (
+        (None, None) => (
             "The address of the Kubernetes API. It is one machine's, so kubectl needs that machine, but the nodes do not.\n\
-             # To remove that limit, see \"quorate cluster init --virtual-ip\" and \"man quorate-endpoint\".",
+             # To remove that limit, see \"quorate cluster init --virtual-ip\" or \"--endpoint\", and \"man quorate-endpoint\".",
             format!("{}:6443", bracketed(&nodes[0].address)),
             String::new(),
         ),
@@ -205,6 +212,14 @@ fn install(starter: &Starter<'_>) -> String {
     sources + "  # packages: [open-iscsi, nfs-common]\n"
 }
 
+const EXTERNAL: &str = "  mode: external
+  # An API server fails the health check for this long before it stops. That suits two checks 30s apart, the default on AWS.
+  # With a faster check, a shorter delay speeds up upgrades: 15s suits the default on Google Cloud.
+  shutdownDelay: 75s
+  # How long the load balancer may take to admit a new control plane.
+  proveWithin: 5m
+";
+
 const DEAD_NODES: &str = "
 # Moves the pods and volumes of a dead node to the others. A node that is cut off first freezes the pods that must not
 # run twice, such as those of StatefulSets. \"man quorate-stateful\" has the details.
@@ -253,6 +268,7 @@ mod tests {
             version: "v1.33.4".into(),
             machines: &Vec::from_iter(names.iter().enumerate().map(machine)),
             virtual_ip: virtual_ip.map(|it| it.parse().unwrap()),
+            endpoint: None,
             network: network.map(str::to_owned),
             software: Software::Missing,
         })

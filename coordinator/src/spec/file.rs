@@ -267,6 +267,9 @@ pub struct LoadBalancer {
     pub stats_port: Option<u16>,
     /// How long an external load balancer may take to route to all control planes or etcd members.
     pub prove_within: Option<String>,
+    /// How long an API server fails its health check, but still serves, before a planned stop.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shutdown_delay: Option<String>,
     /// Additional TCP frontends.
     pub frontends: Vec<Frontend>,
 }

@@ -8,21 +8,22 @@ use std::ops::RangeInclusive;
 /// The engine's pause between two probes.
 pub const PAUSE_SECONDS: u32 = 10;
 /// A health check reacts within seconds, but a backend that is slow for a minute stays out for that long.
+const DEFAULT_PROBES: u32 = 12;
 const WITHIN: RangeInclusive<u32> = PAUSE_SECONDS..=MAX_PROBES * PAUSE_SECONDS;
 
 /// Returns the number of probes.
 pub fn resolve(within: Option<&str>) -> Result<u32, FieldError> {
     let Some(text) = within else {
-        return Ok(MAX_PROBES);
+        return Ok(DEFAULT_PROBES);
     };
-    let expected = "from 10s to 2m, such as 30s";
+    let expected = "from 10s to 5m, such as 30s";
     let within = seconds_in("loadBalancer.proveWithin", text, WITHIN, expected)?;
     Ok(within / PAUSE_SECONDS)
 }
 
 /// The default for records that were written before this setting existed.
 pub fn default_probes() -> u32 {
-    MAX_PROBES
+    DEFAULT_PROBES
 }
 
 #[cfg(test)]

@@ -312,6 +312,11 @@ impl Resolver<'_> {
         self.check_virtual_ip_subnets(virtual_ip.as_deref(), &cluster);
         cluster.kubeadm_documents = self.check_documents(documents, &cluster, &nodes);
         self.check_external_etcd(&nodes, &cluster);
+        let delay = self.or_report(super::shutdown_delay::generate(
+            self.file,
+            &cluster.kubeadm_documents,
+        ));
+        cluster.kubeadm_documents.extend(delay);
         let secured = self.security(&cluster.kubeadm_documents);
         cluster.kubeadm_documents.extend(secured);
         let manifests = self.manifests();

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::FieldError;
+use super::{FieldError, shutdown_delay};
 use quorate_proto::kubeadm::documents::{Kind, parse};
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::kubeadm::security::{
@@ -55,7 +55,9 @@ pub fn generate(section: &Security, texts: &[String]) -> Result<Generated, Field
         return Err(("security", what.to_owned()));
     }
     // Pods reach an API server through its Service until kube-proxy has noticed that it stops.
-    it.argument(API_SERVER, "shutdown-delay-duration", "3s");
+    if shutdown_delay::split(texts).1.is_none() {
+        it.argument(API_SERVER, shutdown_delay::FLAG, "3s");
+    }
     if section.encrypt_secrets {
         it.argument(API_SERVER, "encryption-provider-config", ENCRYPTION_CONFIG);
     }

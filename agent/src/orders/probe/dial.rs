@@ -17,15 +17,17 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// The timeout for connecting and for each response. A slower server would fail real clients too.
+/// Allows for one lost packet. Behind some load balancers, most batches have a connection that is never answered.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for the handshake and for each response. A slower server would fail real clients too.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// etcd's health check, which performs a linearizable read.
 const ETCD_HEALTH: &str = "/health";
 
 /// Also returns the connection, so that the caller can keep it open.
 pub async fn dial(caller: &ProbeClient, address: SocketAddr) -> (Attempt, Option<Connection>) {
-    let tcp = match timeout(TIMEOUT, TcpStream::connect(address)).await {
-        Err(_) => return (Attempt::Unreachable(timed_out()), None),
+    let tcp = match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+        Err(_) => return (Attempt::Lost, None),
         Ok(Err(error)) => return (Attempt::Unreachable(connect_failure(&error)), None),
         Ok(Ok(tcp)) => tcp,
     };

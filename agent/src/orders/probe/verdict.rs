@@ -2,11 +2,16 @@
 
 use quorate_proto::v1::{Code, Problem, ServingMember};
 
+/// A load balancer with two backends may lose every other connection of one of them.
+const LOST_IN_A_ROW: usize = 18;
+
 /// The result of one connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Attempt {
     /// The TCP connection failed.
     Unreachable(String),
+    /// The TCP connection was neither accepted nor refused.
+    Lost,
     /// The TCP connection succeeded. Nothing more can be checked without credentials.
     Connected,
     /// The TLS handshake failed.
@@ -41,7 +46,8 @@ pub struct RejectedCertificate {
 pub fn is_conclusive(attempts: &[Attempt], servers: &[ServingMember], enough: usize) -> bool {
     let good = attempts.iter().filter(|it| is_good(it)).count();
     let misconfiguration = attempts.iter().any(|it| misconfiguration(it).is_some());
-    let dead = !attempts.is_empty() && good == 0;
+    let may_be_chance = attempts.contains(&Attempt::Lost) && attempts.len() < LOST_IN_A_ROW;
+    let dead = !attempts.is_empty() && good == 0 && !may_be_chance;
     misconfiguration || dead || (good >= enough && missing(attempts, servers).is_empty())
 }
 
@@ -83,6 +89,7 @@ fn misconfiguration(attempt: &Attempt) -> Option<Problem> {
             "its kube-system namespace has a different UID",
         )),
         Attempt::Unreachable(_)
+        | Attempt::Lost
         | Attempt::Connected
         | Attempt::NoTls(_)
         | Attempt::Broken(_)
@@ -95,6 +102,7 @@ fn misconfiguration(attempt: &Attempt) -> Option<Problem> {
 fn failure(attempt: &Attempt) -> Option<String> {
     match attempt {
         Attempt::Unreachable(cause) | Attempt::Broken(cause) => Some(cause.clone()),
+        Attempt::Lost => Some("no answer to the connection attempt".to_owned()),
         Attempt::NoTls(cause) => Some(format!("the TLS handshake failed: {cause}")),
         Attempt::Unready(status) => {
             Some(format!("a server is not ready and responds with {status}"))
@@ -107,7 +115,7 @@ fn failure(attempt: &Attempt) -> Option<String> {
     }
 }
 
-fn was_reached(attempts: &[Attempt], server: &ServingMember) -> bool {
+pub fn was_reached(attempts: &[Attempt], server: &ServingMember) -> bool {
     let is_its = |fingerprint: &str| fingerprint.eq_ignore_ascii_case(&server.fingerprint);
     let mut attempts = attempts.iter();
     attempts.any(|it| matches!(it, Attempt::Member(fingerprint) if is_its(fingerprint)))

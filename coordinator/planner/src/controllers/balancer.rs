@@ -117,12 +117,14 @@ pub fn verification(facts: &Facts, desired: &DesiredState) -> Vec<Step> {
         .collect()
 }
 
-/// The control planes that have yet to probe the external load balancer.
+/// The nodes that have yet to probe the external load balancer: the control planes, and one worker if they cannot see the backends.
 pub fn unproven<'a>(
     facts: &'a Facts,
     desired: &'a DesiredState,
 ) -> impl Iterator<Item = &'a DesiredNode> {
     let verify = facts.verify_balancer && desired.balancing == Balancing::External;
-    let members = desired.control_planes().filter(move |_| verify);
-    members.filter(|node| !facts.probed.contains(&node.name))
+    let mut others = desired.nodes.iter().take_while(|_| facts.probe_was_blind);
+    let worker = others.find(|node| node.worker && !node.control_plane && joined(facts, node));
+    let nodes = desired.control_planes().chain(worker);
+    nodes.filter(move |node| verify && !facts.probed.contains(&node.name))
 }

@@ -195,6 +195,25 @@ fn an_apply_waits_until_the_external_balancer_is_verified() {
     assert_eq!(outcome(&facts, &desired), Outcome::Settled);
 }
 
+#[test]
+fn one_worker_probes_a_load_balancer_that_its_backends_cannot_verify() {
+    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
+    (desired.balancing, facts.verify_balancer) = (Balancing::External, true);
+    facts.probed = names(&["n1", "n2", "n3"]);
+    for node in [worker(4), worker(5)] {
+        let mut known = installed_node();
+        markers_mut(&mut known).worker = true;
+        facts.nodes.insert(node.name.clone(), known);
+        desired.nodes.push(node);
+    }
+    let left = |facts: &Facts| super::balancer::unproven(facts, &desired).count();
+    assert_eq!(left(&facts), 0);
+    facts.probe_was_blind = true;
+    assert_eq!(left(&facts), 1);
+    facts.probed.insert(worker(4).name);
+    assert_eq!(left(&facts), 0);
+}
+
 /// Each row has the markers of two control planes, the desired digest, and the control plane that runs the step.
 #[test]
 fn labels_can_be_reverted_and_removed() {

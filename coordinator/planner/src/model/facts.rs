@@ -39,6 +39,8 @@ pub struct Facts {
     pub verify_balancer: bool,
     /// Nodes from which a probe of the endpoint, or of the rotation's target, has reached this cluster.
     pub probed: BTreeSet<NodeName>,
+    /// Whether a control plane's probe could not see the backends, because the load balancer treats their connections differently.
+    pub probe_was_blind: bool,
     /// Since when no client has used the old endpoint. `None` while one does.
     pub old_endpoint_unused_since: Option<Time>,
     /// The clients that use the old endpoint.

@@ -81,6 +81,9 @@ pub struct StarterArgs {
     /// Unused address in the nodes' subnet, at which clients reach the API whichever machine fails
     #[arg(long, value_name = "IP")]
     pub virtual_ip: Option<IpAddr>,
+    /// Address of your own load balancer, such as a cloud's, which forwards TCP to port 6443 of the control planes
+    #[arg(long, value_name = "HOST[:PORT]", conflicts_with = "virtual_ip")]
+    pub endpoint: Option<String>,
     /// Kubernetes version, or a minor release such as 1.37 for its newest patch [default: the newest among the artifacts, or else in the repository]
     #[arg(long, value_name = "VERSION")]
     pub kubernetes_version: Option<String>,

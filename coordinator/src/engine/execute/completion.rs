@@ -105,6 +105,7 @@ pub async fn store(
         exhausted || (it.permanent && it.kind.properties().starts_control_plane)
     });
     cx.observer.past.probed.clear();
+    cx.observer.past.probe_was_blind = false;
     Ok(())
 }
 

@@ -60,6 +60,7 @@ pub fn standalone(
     let mut cluster = record.spec.cluster.clone();
     cluster.id = record.id.clone();
     cluster.out_of_service = record.out_of_service.keys().cloned().collect();
+    cluster.external_balancer = record.has_external_balancer();
     cluster.restore = record.restore.clone().unwrap_or_default();
     let mut node = record.spec.node(on).map(|node| node.config.clone());
     if let Some(node) = &mut node {
@@ -378,7 +379,7 @@ impl<'a> OrderBuilder<'a> {
             }),
             Step::Probe { node } => Action::ProbeEndpoint(ProbeEndpoint {
                 endpoint: Some(desired::endpoint(&self.target())),
-                servers: if spec.node(&node.0)?.config.member {
+                servers: if spec.node(&node.0)?.config.member || self.facts.probe_was_blind {
                     servers_behind_target(self.facts, desired)
                 } else {
                     Vec::new()

@@ -292,8 +292,21 @@ fn succeeded(
                     cluster.map(|it| it.kubeadm_documents.clone());
             }
         }
-        (StepKind::Probe | StepKind::ProbeVirtualIp, _) => {
+        (StepKind::Probe | StepKind::ProbeVirtualIp, action) => {
             cx.observer.past.probed.insert(NodeName(subject.clone()));
+            if let Some(Action::ProbeEndpoint(order)) = action
+                && result.servers_seen.len() < order.servers.len()
+                && result.servers_seen.iter().all(|name| name == subject)
+                && !std::mem::replace(&mut cx.observer.past.probe_was_blind, true)
+                && view
+                    .desired
+                    .nodes
+                    .iter()
+                    .all(|node| node.control_plane || !node.worker)
+            {
+                let line = "warning: only a machine that is no backend can verify this load balancer, and the cluster has no such worker; check in the load balancer that all backends are healthy";
+                cx.log(view, subject, line);
+            }
         }
         (_, Some(Action::TakeSnapshot(order))) => {
             let line = format!("saved the snapshot {} before the update", order.snapshot);

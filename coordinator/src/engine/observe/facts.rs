@@ -62,6 +62,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         missed_endpoint_rotation: names(&sources.record.endpoint.missed_rotation),
         verify_balancer: sources.verify_balancer,
         probed: sources.past.probed.clone(),
+        probe_was_blind: sources.past.probe_was_blind,
         old_endpoint_unused_since: tracker.quiet,
         old_endpoint_clients: dialers.by,
         stale_proxies: endpoint::stale_proxies(sources),

@@ -47,6 +47,7 @@ pub struct PastOrders {
     pub approved_ms: u64,
     /// The nodes that have verified the rotation's target. They verify it again after a restart.
     pub probed: BTreeSet<NodeName>,
+    pub probe_was_blind: bool,
     /// The nodes on which this operation has restarted kube-proxy. A restart of the coordinator allows one more.
     pub restarted_proxies: BTreeSet<NodeName>,
 }

@@ -82,6 +82,10 @@ pub struct ClusterRecord {
 }
 
 impl ClusterRecord {
+    pub fn has_external_balancer(&self) -> bool {
+        self.spec.mode == crate::spec::file::Mode::External || self.endpoint.external
+    }
+
     /// The record of a new cluster.
     pub fn new(id: String, spec: Spec) -> Self {
         ClusterRecord {

@@ -2,10 +2,10 @@
 //! nor a proxy, nor registries.
 
 use super::yaml::{field, nodes};
-use crate::spec::Spec;
 use crate::spec::address::host_port;
 use crate::spec::rollout::Share;
 use crate::spec::storage::Check;
+use crate::spec::{Spec, shutdown_delay};
 use quorate_planner::model::DeadNodePolicy;
 use quorate_proto::kubeadm::security;
 use serde_json::{Value, json};
@@ -68,6 +68,7 @@ fn fields(spec: &Spec, attachments: &mut Attachments) -> Vec<(&'static str, Valu
         "nodeLocal": spec.cluster.node_local,
         "statsPort": spec.stats_port,
         "proveWithin": duration(u64::from(spec.probes * crate::spec::probes::PAUSE_SECONDS)),
+        "shutdownDelay": shutdown_delay::split(&spec.cluster.kubeadm_documents).1,
         "frontends": Value::from_iter(frontends),
     });
     let every = spec
@@ -148,7 +149,7 @@ fn kubernetes(spec: &Spec, attachments: &mut Attachments) -> Value {
         "serviceSubnet": cluster.service_subnet,
         "dnsDomain": cluster.dns_domain,
         "kubeletCertificateNames": spec.kubelet_names,
-        "config": security::split(&cluster.kubeadm_documents).0.join("\n---\n"),
+        "config": shutdown_delay::split(&cluster.kubeadm_documents).0.join("\n---\n"),
         "addons": Vec::from_iter(spec.manifests.iter().map(|it| &it.name)),
         "containerd": {
             "dropIns": drop_ins,

@@ -90,7 +90,7 @@ fn other_styles_of_the_file_give_the_same_desired_state() {
 #[test]
 fn a_file_is_rebuilt_from_the_desired_state() {
     let kubeadm = FILE.replace("snapshots: {keep: 3}\n", "") + "  - {name: lb, address: 10.0.0.9, roles: [load-balancer], labels: {a: b}}
-loadBalancer: {mode: managed, statsPort: 81, proveWithin: 30s, frontends: [{name: web, port: 80, backendPort: 30080, to: all}]}
+loadBalancer: {mode: managed, statsPort: 81, proveWithin: 30s, shutdownDelay: 1m, frontends: [{name: web, port: 80, backendPort: 30080, to: all}]}
 kubernetes:
   podSubnet: 172.16.0.0/16
   addons: [a]

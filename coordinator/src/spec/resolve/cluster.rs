@@ -52,6 +52,7 @@ impl Resolver<'_> {
             etcd_servers: Vec::new(),
             restore: String::new(),
             out_of_service: Vec::new(),
+            external_balancer: false,
             node_local: self.node_local(),
             containerd_version: kubernetes.containerd.version.clone().unwrap_or_default(),
         }

@@ -42,6 +42,14 @@ fn the_name_of_the_section_turns_everything_on() {
 }
 
 #[test]
+fn the_load_balancers_delay_replaces_that_of_the_section() {
+    let both = examined("security:\nloadBalancer: {shutdownDelay: 1m}");
+    let texts = both.spec.cluster.kubeadm_documents.concat();
+    assert!(texts.contains("\"60s\"") && !texts.contains("\"3s\""));
+    assert_eq!(both.warnings, examined("security:").warnings);
+}
+
+#[test]
 fn the_users_settings_win_and_are_named() {
     let it = examined(
         "security: {}

@@ -67,6 +67,11 @@ pub async fn clean(context: &Context, networks: &[String]) {
             run_best_effort("nft", &["delete", "table", family, table]).await;
         }
     }
+    run_best_effort(
+        "nft",
+        &["delete", "table", "inet", crate::net::forward::TABLE],
+    )
+    .await;
     remove_sets().await;
     for interface in INTERFACES {
         let quoted = format!("\"{interface}\"");

@@ -2,7 +2,7 @@
 //! to kubeadm's backups, where a reset deletes it. For a recovery, the whole control plane stops, including etcd, and stays down after
 //! a reboot.
 
-use super::etcd_member;
+use super::{etcd_member, notice};
 use crate::containerd::containers::{self, Stage};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
@@ -12,13 +12,14 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::until;
 use crate::kubeadm::{etcd_manifest, kubelet, ownership};
-use crate::net::http::Connection;
 use crate::paths::Paths;
 use crate::state::markers;
 use quorate_proto::v1::{Code, Problem, StopServing};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 pub const MANIFEST: &str = "kube-apiserver.yaml";
 /// The components that call etcd or cache its data.
@@ -50,13 +51,39 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
         return Ok(Outcome::done());
     }
     context.say(format!("stopping kube-apiserver: {}", order.reason));
-    close_api_server(context).await?;
+    announce(context).await;
+    set_aside(&context.paths, MANIFEST)?;
+    wait_api_server_stopped(context).await?;
     wait_for_requests(context, REMOVAL_DRAIN_TIMEOUT).await;
     Ok(Outcome::done())
 }
 
-/// Sets the API server's manifest aside, and waits until it has closed its port.
+/// Lets the API server serve out its shutdown delay and finish its requests. Returns whether it had one. The caller must stop it next.
+pub async fn announce(context: &Context) -> bool {
+    let Some(delay) = Box::pin(notice::begin(context)).await else {
+        return false;
+    };
+    if wait_closed(context, delay + containers::DRAIN_TIMEOUT)
+        .await
+        .is_ok()
+    {
+        wait_for_requests(context, containers::DRAIN_TIMEOUT).await;
+    }
+    true
+}
+
+/// Like [`announce`], on a machine that stays up and can therefore pass connections on.
+pub async fn announce_restart(context: &Context) -> bool {
+    let had_delay = announce(context).await;
+    if !had_delay {
+        Box::pin(notice::forward_to_peer(context)).await;
+    }
+    had_delay
+}
+
+/// Begins a restart: sets the API server's manifest aside, and waits until it has closed its port.
 pub async fn close_api_server(context: &Context) -> Result<(), Problem> {
+    announce_restart(context).await;
     set_aside(&context.paths, MANIFEST)?;
     wait_api_server_stopped(context).await
 }
@@ -124,20 +151,31 @@ async fn stop_if_kubelet_down(context: &Context, stage: Stage) {
 }
 
 async fn wait_api_server_stopped(context: &Context) -> Result<(), Problem> {
-    stop_if_kubelet_down(context, Stage::ApiServer).await;
+    match notice::delay().await {
+        // The delay has passed, or would only prolong an outage.
+        Some(_) => containers::stop(context, Stage::ApiServer).await?,
+        None => stop_if_kubelet_down(context, Stage::ApiServer).await,
+    }
+    wait_closed(context, STOP_TIMEOUT).await
+}
+
+/// It makes no TLS handshake, because a busy API server that is slow to complete one would count as closed.
+async fn wait_closed(context: &Context, limit: Duration) -> Result<(), Problem> {
     let target = api::target(&context.paths)?;
     let what = "the API server on this node to stop";
-    until(
-        context,
-        what,
-        STOP_TIMEOUT,
-        async || match Connection::open(&target, CONNECT_TIMEOUT).await {
-            Err(_) => Ok(()),
-            Ok(_) => Err(
+    until(context, what, limit, async || {
+        match timeout(
+            CONNECT_TIMEOUT,
+            TcpStream::connect((target.host.as_str(), target.port)),
+        )
+        .await
+        {
+            Ok(Err(_)) | Err(_) => Ok(()),
+            Ok(Ok(_)) => Err(
                 Problem::new(Code::ApiStillServes, "it still accepts connections").at(target.url()),
             ),
-        },
-    )
+        }
+    })
     .await
 }
 

@@ -4,8 +4,8 @@ use super::phase::Phase;
 use super::properties::{AtRest, LostWhen, Properties, row};
 use serde::{Deserialize, Serialize};
 
-/// About two minutes of retries. A probe changes nothing, and a slow control plane may be out of the load balancer for a minute.
-pub const MAX_PROBES: u32 = 12;
+/// About five minutes of retries. A probe changes nothing, and AWS's default health check admits a control plane after 150 s.
+pub const MAX_PROBES: u32 = 30;
 /// How long add-ons may take to become ready.
 pub const MANIFEST_WAIT_SECONDS: u32 = 300;
 /// The timeout of `kubectl drain`.
@@ -452,14 +452,14 @@ impl StepKind {
                 during_endpoint_rotation: true,
                 ..row("hand-over", Phase::Removal, 20)
             },
-            // The timeout covers a pod's grace period and the time that the kubelet takes to notice.
+            // The timeout covers the shutdown delay, a pod's grace period and the time that the kubelet takes to notice.
             StepKind::StopServing => Properties {
                 description: "gracefully stopping its server",
                 lost_when: LostWhen::SilentForLong,
                 occupies_node: true,
                 disrupts_control_plane: true,
                 during_endpoint_rotation: true,
-                ..row("stop", Phase::Removal, 120)
+                ..row("stop", Phase::Removal, 240)
             },
             // Takes two writes for each pod. Retried for as long as the node is dead, since no operation depends on it.
             StepKind::TaintNode => Properties {

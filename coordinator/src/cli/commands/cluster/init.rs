@@ -69,6 +69,7 @@ pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
         version: software::text(version),
         machines: &machines,
         virtual_ip: args.virtual_ip,
+        endpoint: args.endpoint.as_deref(),
         network: network.map(|it| {
             it.strip_prefix(&folder)
                 .unwrap_or(&it)

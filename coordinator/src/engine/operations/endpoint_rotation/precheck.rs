@@ -105,14 +105,27 @@ async fn probe_from_nodes(
     facts: &Facts,
     desired: &DesiredState,
 ) -> Vec<Problem> {
-    let probes: Vec<_> = reachable::nodes(facts, desired)
+    // The backends of some load balancers reach only themselves, so a worker looks for all of them too.
+    let mut nodes = reachable::nodes(facts, desired);
+    let is_worker = |name: &&NodeName| {
+        desired
+            .node(name)
+            .is_some_and(|node| node.worker && !node.control_plane)
+    };
+    let worker = nodes
+        .iter()
+        .find(is_worker)
+        .filter(|_| desired.node_local)
+        .cloned();
+    nodes.sort_by_key(|name| Some(name) != worker.as_ref());
+    let probes: Vec<_> = nodes
         .into_iter()
         .take(MAX_PROBING_NODES)
         .map(|node| {
             let is_control_plane = desired.node(&node).is_some_and(|it| it.control_plane);
             let action = Action::ProbeEndpoint(ProbeEndpoint {
                 endpoint: Some(desired::endpoint(&rotation.target)),
-                servers: if is_control_plane {
+                servers: if is_control_plane || worker.as_ref() == Some(&node) {
                     endpoint::servers(facts, desired)
                 } else {
                     Vec::new()

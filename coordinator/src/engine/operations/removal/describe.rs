@@ -80,10 +80,14 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
             lowest.voters
         ));
     }
-    let external = updated.spec.mode == Mode::External || updated.endpoint.external;
-    if external && config.member {
+    if updated.has_external_balancer() && config.member {
+        let when =
+            match crate::spec::shutdown_delay::split(&updated.spec.cluster.kubeadm_documents).1 {
+                Some(_) => "afterwards",
+                None => "before you continue",
+            };
         warnings.push(format!(
-            "quorate does not manage the load balancer: remove {node} ({}) from it before you continue",
+            "quorate does not manage the load balancer: remove {node} ({}) from it {when}",
             config.address
         ));
     }
