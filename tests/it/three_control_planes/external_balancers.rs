@@ -1,15 +1,13 @@
 //! One cluster behind three kinds of external load balancers at once, all with Google Cloud's default health check.
 
 use crate::support::expect::{all_ready, ensure_says};
-use crate::support::fleets::{
-    CLUSTER, FORM, MEMBERS, SOON, edit, hosts, sh, with_lab_settings, without_node,
-};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, hosts, sh, with_lab_settings};
 use crate::support::nodes::node_command;
 use crate::support::rotation::rotate_to_external;
 use crate::support::steps::selected_steps;
 use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, start_load};
 use crate::support::updates::{UPGRADED, ensure_release};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::cloud_balancer::Kind::{self, NoHairpin, Passthrough, Proxy};
@@ -54,9 +52,11 @@ fn starter(fleet: &Fleet) -> Result<String> {
 
 fn only_n1(fleet: &Fleet) -> Result<String> {
     let text = edit(&starter(fleet)?, "deadNodes:\n  policy: fence\n", "")?;
-    Ok(NODES[1..]
-        .iter()
-        .fold(text, |text, node| without_node(&text, node)))
+    let (head, rest) = text.split_once("  - name: n2\n").context("no n2")?;
+    let (_, tail) = rest
+        .split_once("\n\n")
+        .context("nothing follows the nodes")?;
+    Ok(format!("{head}\n{tail}"))
 }
 
 /// The only control plane loses all its connections to the endpoint.

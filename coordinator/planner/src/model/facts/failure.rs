@@ -24,8 +24,13 @@ impl Keyed for StepFailure {
 impl StepFailure {
     /// Whether the operation ends at once, without waiting for the other nodes.
     pub fn is_fatal(&self) -> bool {
-        // Workers and add-ons would wait for the upload, or for the virtual IP.
-        let blocks = [StepKind::UploadConfig, StepKind::ProbeVirtualIp].contains(&self.kind)
+        // Workers and add-ons would wait for the upload, or for the endpoint.
+        let blocks = [
+            StepKind::UploadConfig,
+            StepKind::Probe,
+            StepKind::ProbeVirtualIp,
+        ]
+        .contains(&self.kind)
             && self.is_exhausted();
         blocks || (self.permanent && self.kind.properties().fails_fast)
     }
