@@ -38,7 +38,7 @@ mod subnets;
 mod syntax;
 
 pub use resolve::{Spec, SpecNode, access, kubelet_names};
-pub use syntax::{is_label_value, split_url};
+pub use syntax::{is_label_value, is_provider_id, split_url};
 
 /// The path of an invalid field, and the error message.
 type FieldError = (&'static str, String);

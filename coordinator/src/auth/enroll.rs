@@ -9,7 +9,7 @@ use super::{
 use crate::clock;
 use crate::sessions::Node;
 use crate::spec::file::Role;
-use crate::spec::syntax::{is_label_value, is_provider_id};
+use crate::spec::{is_label_value, is_provider_id};
 use crate::store::{Entry, Key, Transaction};
 use quorate_pki::spki_pin_of_cert_pem;
 use quorate_proto::coordinators::CLUSTER;
