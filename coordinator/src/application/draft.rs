@@ -5,7 +5,7 @@ use super::record::{Change, Draft, State, draft_key};
 use super::{Application, refused};
 use crate::artifacts::Chunks;
 use crate::store::{Key, Transaction};
-use crate::{files, form, installer};
+use crate::{files, installer};
 use quorate_proto::v1::{
     ApplicationRelease, ArtifactRef, Code, ConfigureApplicationRequest,
     ConfigureApplicationResponse, Problem,

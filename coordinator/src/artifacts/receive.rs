@@ -131,7 +131,7 @@ impl Artifacts {
             .map_err(|_| stalled())?
             .transpose()?
         {
-            self.check_space(chunk.len() as u64)?;
+            self.check_space(chunk.len() as u64, RESERVE)?;
             file.write_all(&chunk).await.map_err(fail)?;
         }
         file.flush().await.map_err(fail)?;
