@@ -38,16 +38,12 @@ mod subnets;
 mod syntax;
 
 pub use resolve::{Spec, SpecNode, access, kubelet_names};
-<<<<<<< HEAD
-pub use syntax::{is_dns_label, is_label_value, split_url};
+pub use syntax::{is_dns_label, is_label_value, is_provider_id, split_url};
 
 /// Starts the path of a file that an installer has brought. The coordinator keeps such files, so the command line does not read them.
 pub const INSTALLER: &str = "installer:/";
 /// The attachment with the release, settings and licence of a vendor's application. Those of its charts are below it.
 pub const APPLICATION: &str = "installer:/application";
-=======
-pub use syntax::{is_label_value, is_provider_id, split_url};
->>>>>>> cloud
 
 /// The path of an invalid field, and the error message.
 type FieldError = (&'static str, String);
