@@ -5,6 +5,7 @@ use crate::support::steps::timed;
 use anyhow::{Context, Result};
 use quorate_tests::kit;
 use quorate_tests::lab::Lab;
+use quorate_tests::lab::apt::{self, Debian};
 use quorate_tests::product::packages::{packages, root};
 use std::fs;
 
@@ -84,6 +85,8 @@ fn build(lab: &Lab, release: Release, key: &str, version: &str) -> Result<()> {
         kubernetes.join("images"),
         kit::busybox_image()?,
         debs,
+        // The hosts have it already, but the build cannot know that.
+        apt::alone(&[Debian::Bookworm], &["iptables"])?,
     ] {
         for entry in fs::read_dir(folder)? {
             let entry = entry?;
