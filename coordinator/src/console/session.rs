@@ -8,7 +8,7 @@ use askama::Template;
 use axum::Extension;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use quorate_pki::Identity;
@@ -141,7 +141,12 @@ pub async fn require(
     let response = tokio::time::timeout(limit, respond)
         .await
         .unwrap_or_else(late);
-    Ok(page::lay_out(response.into_response(), Some(&user)))
+    let mut response = page::lay_out(response.into_response(), Some(&user));
+    // The script goes there itself. Following the redirect too would run a page's checks twice.
+    if by_script && response.status().is_redirection() {
+        *response.status_mut() = StatusCode::NO_CONTENT;
+    }
+    Ok(response)
 }
 
 async fn check_csrf(request: Request, expected: &str) -> Result<Request, PageError> {

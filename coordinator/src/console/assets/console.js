@@ -36,7 +36,7 @@ async function refresh(element, part) {
   Object.assign(part, { busy: true, due: Infinity });
   try {
     const response = await fetch(asked, { signal: AbortSignal.timeout(live ? STALE_MS : 120000) });
-    if (response.status === 401 || response.redirected) return location.replace(location.pathname + location.search);
+    if ([204, 401].includes(response.status)) return location.replace(location.pathname + location.search);
     const main = new DOMParser().parseFromString(await response.text(), "text/html").querySelector("main");
     if (asked === source()) morph(element, main);
     if (live) heard = Date.now();
@@ -95,8 +95,8 @@ function send(form, button) {
       sent.lastChild.value = loaded < total ? `${Math.floor(loaded / 2 ** 20)} of ${Math.ceil(total / 2 ** 20)} MiB` : "Checking the file…";
     };
   request.onloadend = () => {
+    if (request.status === 204) return location.assign(request.getResponseHeader("location"));
     button.disabled = false;
-    if (request.status === 200) return location.assign(request.responseURL);
     if (sent) sent.hidden = true;
     const notes = [...(request.response?.querySelectorAll("main .note") ?? [])];
     if (!notes.length) notes.push(Object.assign(document.createElement("p"), { className: "note bad", textContent: "The coordinator did not answer. Try again." }));
@@ -106,6 +106,7 @@ function send(form, button) {
     document.getElementById(first.dataset.field)?.focus();
   };
   button.disabled = true;
+  addEventListener("pagehide", () => (button.disabled = false));
   request.send(file ?? new URLSearchParams(new FormData(form)));
 }
 
