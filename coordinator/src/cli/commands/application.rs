@@ -165,8 +165,9 @@ impl<'a> Application<'a> {
         let mut client = self.client();
         let response = call(&self.context, SHORT, client.configure_application(request)).await?;
         let problems = Vec::from_iter(response.problems.into_iter().map(|setting| {
-            Problem::new(Code::FileInvalid, setting.message)
-                .at(format!("the values of {}, {}", setting.chart, setting.path))
+            let what = format!("{} {}", setting.path, setting.message);
+            Problem::new(Code::FileInvalid, what.trim())
+                .at(format!("the values of {}", setting.chart))
                 .next("correct the values, and repeat the command")
         }));
         match problems.is_empty() {

@@ -19,7 +19,7 @@ use crate::files::problem;
 use crate::installer::{self, SigningKey};
 use crate::spec::addons::Location;
 use crate::spec::{self, Spec};
-use crate::text::{clean_path, units::bytes, yaml::to_yaml};
+use crate::text::{clean, clean_path, units::bytes, yaml::to_yaml};
 use quorate_proto::coordinators::PACKAGE;
 use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::{
@@ -208,11 +208,15 @@ impl<'a> Build<'a> {
             }
             let shipped = written.with(addon.clone());
             let chart = addon.chart.get_or_insert_default();
-            let sample = written.sample(chart).map_err(wrong)?.to_string();
+            let (sample, refused) = written.sample(chart).map_err(wrong)?;
+            for problem in refused {
+                let warning = format!("warning: by the schema of {}, {problem}", shipped.name);
+                self.cache.streams.alert(&clean(&warning));
+            }
             // Made-up answers need not pass the schema.
             schemas::replace(chart, &mut |_| "{}".to_owned())
                 .map_err(|error| wrong(error.to_string()))?;
-            for values in [sample, shipped.ha_values.clone()]
+            for values in [sample.to_string(), shipped.ha_values.clone()]
                 .into_iter()
                 .filter(|values| !values.is_empty())
             {

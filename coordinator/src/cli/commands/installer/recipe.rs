@@ -184,8 +184,9 @@ impl RecipeChart {
         }
     }
 
-    /// Values that stand in for a customer's answers and licence while the chart is rendered. Fails if the form cannot be shown.
-    pub fn sample(&self, chart: &Chart) -> Result<Value, String> {
+    /// Values that stand in for a customer's answers and licence while the chart is rendered, and what the schema refuses
+    /// although no customer is asked for it. Fails if the form cannot be shown.
+    pub fn sample(&self, chart: &Chart) -> Result<(Value, Vec<form::Problem>), String> {
         let archive = BASE64.decode(chart.archive.as_bytes()).unwrap_or_default();
         let schema =
             charts::file(&archive[..], |path| path == "values.schema.json").unwrap_or_default();
@@ -199,8 +200,11 @@ impl RecipeChart {
                     .rfold(value, |inner, key| json!({key: inner})),
             );
         };
-        for field in Form::new(&String::from_utf8_lossy(&schema), &defaults)?.fields(&self.form)? {
-            if field.required && matches!(field.kind, Kind::Text | Kind::Paragraph) {
+        let schema = Form::new(&String::from_utf8_lossy(&schema), &defaults)?;
+        let mut asked = schema.fields(&self.form)?;
+        asked.retain(|field| field.required);
+        for field in &asked {
+            if matches!(field.kind, Kind::Text | Kind::Paragraph) {
                 set(
                     field.path.iter().map(String::as_str).collect(),
                     json!("sample"),
@@ -215,7 +219,20 @@ impl RecipeChart {
             set(path.split('.').collect(), licence.values());
         }
         form::merge(&mut sample, &json!(self.sample_values));
-        Ok(sample)
+        let mut values = sample.clone();
+        form::merge(
+            &mut values,
+            &json!(self.ha_values.clone().unwrap_or_default()),
+        );
+        let licensed = format!("{}.", self.licence_path.as_deref().unwrap_or_default());
+        let mut refused = schema.validate(&values);
+        refused.retain(|problem| {
+            !problem.path.starts_with(&licensed)
+                && asked
+                    .iter()
+                    .all(|field| field.path.join(".") != problem.path)
+        });
+        Ok((sample, refused))
     }
 }
 
