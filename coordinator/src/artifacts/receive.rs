@@ -3,6 +3,7 @@
 use super::{Artifacts, INCOMING, MAX_ARTIFACT_BYTES, file_problem};
 use crate::files::free_bytes;
 use crate::store::{Key, Transaction};
+use crate::text::units::bytes;
 use bytes::Bytes;
 use quorate_proto::limits::eviction_reserve;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef, Code, Problem};
@@ -168,10 +169,17 @@ impl Artifacts {
         if free < size.saturating_add(reserve) {
             return Err(Problem::new(
                 Code::ExhaustedDisk,
-                format!("not enough disk space for {size} bytes: {free} are free, of which {reserve} are reserved"),
+                format!(
+                    "not enough disk space for {} more: {} is free, of which {} is reserved",
+                    bytes(size),
+                    bytes(free),
+                    bytes(reserve)
+                ),
             )
             .at(self.folder.display().to_string())
-            .next("free up disk space on the coordinator, for example with quorate artifacts remove"));
+            .next(
+                "free up disk space on the coordinator, for example with quorate artifacts remove",
+            ));
         }
         Ok(())
     }

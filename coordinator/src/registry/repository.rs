@@ -156,6 +156,11 @@ impl Repository<'_> {
         }
         let content = self.gather(manifest)?;
         let (names, mut artifact) = self.describe(tag, &content)?;
+        // Helm pushes a chart by digest before it tags it, and all clients do so with the platforms of an index.
+        let (parts, kept) = match artifact.kind() == ArtifactKind::Chart && !tag.is_empty() {
+            true => (&content.documents[..], Duration::ZERO),
+            false => (&content.documents[1..], PARTS_KEPT),
+        };
         let staged = Vec::from_iter(content.blobs.keys().cloned());
         let mut archive = self
             .staging
@@ -168,7 +173,7 @@ impl Repository<'_> {
             self.staging.take(self.name, &blob);
         }
         drop(turn);
-        self.retire_parts(digest, &content.documents[1..])?;
+        self.retire_parts(digest, parts, kept)?;
         let wait = || runtime.block_on(self.coordinators.artifacts_copied());
         let copied =
             (0..size / BYTES_PER_WAIT).fold(wait(), |copied, _| copied.or_else(|_| wait()));
@@ -177,8 +182,13 @@ impl Repository<'_> {
         })?)
     }
 
-    /// Clients push the platforms of an index by digest before it. Its archive makes theirs redundant.
-    fn retire_parts(&self, index: String, parts: &[Document]) -> Result<(), Problem> {
+    /// Removes the untagged artifacts that the archive `whole` has made redundant.
+    fn retire_parts(
+        &self,
+        whole: String,
+        parts: &[Document],
+        kept: Duration,
+    ) -> Result<(), Problem> {
         let is_part = |pushed: &Pushed| {
             pushed.tag.is_empty() && parts.iter().any(|part| part.digest == pushed.digest)
         };
@@ -187,15 +197,15 @@ impl Repository<'_> {
             .into_iter()
             .filter(|(_, pushed)| is_part(pushed))
         {
-            let (artifacts, who, index) = (
+            let (artifacts, who, whole) = (
                 Arc::downgrade(&self.coordinators.artifacts),
                 self.who(),
-                index.clone(),
+                whole.clone(),
             );
             tokio::spawn(async move {
-                tokio::time::sleep(PARTS_KEPT).await;
+                tokio::time::sleep(kept).await;
                 let artifacts = artifacts.upgrade()?;
-                artifacts.get(&index).ok()??;
+                artifacts.get(&whole).ok()??;
                 artifacts.remove(&who, &archive).await.ok()
             });
         }
@@ -292,7 +302,10 @@ impl Repository<'_> {
         // This name keeps the image on the nodes after its tag has moved.
         names.extend((!tag.is_empty()).then(|| own + &by_digest));
         let mut artifact = ArtifactRef {
-            name: format!("{base:.100}{suffix}"),
+            name: match tag {
+                "" => format!("{base:.100}{suffix:.20}"),
+                _ => format!("{base:.100}{suffix}"),
+            },
             package: repositories[0].clone(),
             version: tag.to_owned(),
             // A token is no admin, whoever has made it.

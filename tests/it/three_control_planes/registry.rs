@@ -115,7 +115,9 @@ fn a_push_outlives_the_coordinators(cluster: &Production) -> Result<()> {
     install_crane(client)?;
     run(format!(
         "quorate token create --push apps.internal/shop --save-ca /root/ca.crt | crane auth login {registry} -u ci --password-stdin
+         echo no archive >/root/damaged
          crane push /root/busybox.tar {registry}/{NAME}:base
+         crane append --base {registry}/{NAME}:base --new_layer /root/damaged --new_tag {registry}/{NAME}:damaged
          crane mutate --env EDITION=pushed --tag {registry}/{NAME}:latest {registry}/{NAME}:base"
     ))?;
     let digest = run(format!("crane digest {registry}/{NAME}:latest"))?;
@@ -123,7 +125,11 @@ fn a_push_outlives_the_coordinators(cluster: &Production) -> Result<()> {
         "{}",
         run("quorate artifacts list | grep -e ^NAME -e ^web".into())?
     );
-    wait_pinned(node, &format!("{NAME}:latest"))?;
+    // The damaged image comes first, and must not hold this one back.
+    for host in &cluster.fleet.nodes {
+        wait_pinned(host, &format!("{NAME}:latest"))?;
+    }
+    run(format!("crane delete {registry}/{NAME}:damaged"))?;
 
     let coordinators = |verb: &str| {
         standbys.iter().try_for_each(|host| {

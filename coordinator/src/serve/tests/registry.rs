@@ -189,6 +189,21 @@ async fn a_token_covers_its_prefix_and_nothing_else() {
             &chart,
         )
         .await;
+    let pulled = pusher.ask(200, "GET shop/cni/manifests/1", b"").await;
+    let manifest = pulled.lines().last().unwrap().as_bytes();
+    for reference in [digest(manifest), "1".into()] {
+        pusher
+            .ask(
+                201,
+                &format!("PUT shop/cni/manifests/{reference}"),
+                manifest,
+            )
+            .await;
+    }
+    let listed_once = async { while pusher.env.artifacts().await.len() != 1 {} };
+    tokio::time::timeout(std::time::Duration::from_secs(10), listed_once)
+        .await
+        .unwrap();
     let parts = pusher.env.daemon.parts.clone();
     for (repository, expected) in [
         ("r.test/shop/cni", Some(chart)),
