@@ -30,6 +30,9 @@ pub async fn run(context: &Context, order: &Reboot) -> Done {
     }
     let node = context.node()?;
     let has_kubelet = matches!(context.distro()?, Distro::Kubeadm) && (node.member || node.worker);
+    if has_kubelet && node.member {
+        announce(context).await?;
+    }
     hand_over::run(context).await;
     if has_kubelet {
         stop_pods(context).await;
@@ -50,7 +53,6 @@ pub async fn run(context: &Context, order: &Reboot) -> Done {
 /// This cannot fail, because a reboot is a common remedy for a container runtime or a volume that hangs.
 async fn stop_pods(context: &Context) {
     let stop = async {
-        announce(context).await;
         kubelet::stop().await?;
         containers::stop_for_shutdown(context).await
     };

@@ -30,6 +30,13 @@ pub(crate) async fn require_quorum_of_others(via: &LocalMember) -> Result<(), Pr
         .next("quorate check"))
 }
 
+pub(crate) async fn others_have_quorum(context: &Context) -> bool {
+    match LocalMember::local(context) {
+        Ok(via) => require_quorum_of_others(&via).await.is_ok(),
+        Err(_) => false,
+    }
+}
+
 /// Waits until a restart of the local member would not cost the quorum. With fewer than three voters it always does, as the plan has said.
 pub(crate) async fn wait_until_restart_is_safe(context: &Context) -> Result<(), Problem> {
     let via = LocalMember::local(context)?;

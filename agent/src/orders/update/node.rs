@@ -123,10 +123,6 @@ async fn recreate_static_pods(context: &Context) -> Result<(), Problem> {
         before_stop::wait_until_restart_is_safe(context).await?;
     }
     context.say("restarting the static pods for the kubelet's other minor version");
-    // Another member may have failed during the shutdown delay.
-    if stop::announce_restart(context).await && !context.has_external_etcd() {
-        before_stop::wait_until_restart_is_safe(context).await?;
-    }
     let mut stopped = stop::kubelet_and_api_server(context).await;
     if stopped.is_ok() {
         stopped = containers::stop(context, Stage::Etcd).await;

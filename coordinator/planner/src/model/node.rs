@@ -47,6 +47,7 @@ pub enum Capability {
     /// Label the namespaces of an add-on with its Pod Security level.
     AddonSecurity,
     ProviderId,
+    ShutdownDelay,
     Adoption,
     /// Changes only the image of a control plane's etcd.
     UpdateEtcd,

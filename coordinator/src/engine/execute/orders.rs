@@ -22,7 +22,7 @@ use quorate_planner::model::{
     MANIFEST_WAIT_SECONDS, Maintenance, MembershipStep, NodeName, Step, StepKind,
 };
 use quorate_planner::operations::renewal;
-use quorate_proto::kubeadm::node_endpoint;
+use quorate_proto::kubeadm::{SHUTDOWN_DELAY_SECONDS, node_endpoint};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 
@@ -119,6 +119,13 @@ impl<'a> OrderBuilder<'a> {
         if let Action::DrainNode(drain) = &action {
             seconds += drain.within_seconds + u32::from(drain.force) * FORCED_DRAIN_SECONDS;
             seconds = seconds + drain.ready_seconds - DRAIN_SECONDS;
+        }
+        if step.properties().disrupts_control_plane
+            && self.record.has_external_balancer()
+            && self.desired.node(on).is_some_and(|node| node.control_plane)
+        {
+            // The shutdown delay, and twice as long for the load balancer before it. Only the agent knows the running server's delay.
+            seconds += 3 * SHUTDOWN_DELAY_SECONDS.end();
         }
         if step == StepKind::Bootstrap && self.record.restore.is_some() {
             seconds += RESTORE_SECONDS;

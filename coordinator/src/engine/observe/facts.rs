@@ -216,6 +216,7 @@ const SINCE: &[(Capability, u32)] = &[
     (Capability::StagedAddons, 6),
     (Capability::AddonSecurity, 12),
     (Capability::ProviderId, 12),
+    (Capability::ShutdownDelay, 12),
     (Capability::Adoption, ADOPTION_PROTOCOL),
     (Capability::DualStack, 8),
     (Capability::ProbeNetwork, 12),

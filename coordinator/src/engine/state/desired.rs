@@ -203,6 +203,13 @@ pub fn capabilities(spec: &Spec, node: &NodeConfig) -> impl Iterator<Item = Capa
         ),
         (Capability::NetworkAccess, has_access),
         (
+            Capability::ShutdownDelay,
+            node.member
+                && crate::spec::shutdown_delay::split(&spec.cluster.kubeadm_documents)
+                    .1
+                    .is_some(),
+        ),
+        (
             Capability::ProviderId,
             (runs_pods && has_id(node))
                 || (node.member && spec.nodes.iter().any(|other| has_id(&other.config))),

@@ -9,24 +9,23 @@ use crate::host::flags;
 use crate::kube::api::{self, Api};
 use crate::kube::types::EndpointSlice;
 use crate::kubeadm::crash_loop::API_SERVER;
-use crate::kubeadm::wait::until;
+use crate::kubeadm::wait::{START_TIMEOUT, until};
 use crate::net::http::{Call, Connection};
 use crate::net::{forward, tls_probe};
+use crate::orders::membership::before_stop::others_have_quorum;
 use quorate_proto::kubeadm::SHUTDOWN_DELAY_SECONDS;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, Problem};
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 const SERVERS: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes";
 /// A busy API server answers within this time.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Outlasts an election in etcd, during which no API server is ready.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The part of the order's time that is kept for what follows the delay.
-const MARGIN: Duration = Duration::from_secs(90);
 
 /// The delay of the running API server, if a health check can notice it. Its manifest or the cluster file may have another.
 pub async fn delay() -> Option<Duration> {
@@ -48,47 +47,95 @@ fn delay_in(command: &str) -> Option<Duration> {
     (seconds >= least).then(|| Duration::from_secs(seconds.min(most).into()))
 }
 
-/// Begins the delay and returns it. There is none if clients have no other API server, or if this one serves nobody.
-pub async fn begin(context: &Context) -> Option<Duration> {
-    let delay = delay().await?;
-    ready_peer(context).await?;
+/// Lets the delay pass until the API server has `closed`, and returns whether it did. It is skipped if clients have no other API server, or
+/// if this one serves nobody. It fails if the cluster comes to need this node meanwhile, and the kubelet then keeps the API server running.
+pub async fn give(
+    context: &Context,
+    delay: Duration,
+    closed: impl Future,
+) -> Result<bool, Problem> {
+    let peers = &peers(context).await;
+    if ready_peer(context, peers).await.is_none() {
+        return Ok(false);
+    }
+    // Where the others have no quorum to begin with, the plan has announced the downtime.
+    let keeps_quorum = !context.has_external_etcd() && others_have_quorum(context).await;
+    let is_spare = move || async move {
+        ready_peer(context, peers).await.is_some()
+            && (!keeps_quorum || others_have_quorum(context).await)
+    };
     if !is_shutting_down(context).await.unwrap_or(false) {
         if context.has_external_balancer() {
-            // Health checks take longer to admit a server than to drop it, so those that restarted earlier may still be out.
-            let limit = (2 * delay).min(context.time_left().saturating_sub(delay + MARGIN));
-            let replaced = until(
-                context,
-                "the load balancer to use another control plane",
-                limit,
-                async || match timeout(CALL_TIMEOUT, may_lead_elsewhere(context)).await {
-                    Ok(Some(true)) => Ok(()),
-                    Ok(_) | Err(_) => Err(Problem::new(
-                        Code::NotReady,
-                        "no connection through the endpoint has reached one",
-                    )),
-                },
-            );
-            if let Err(problem) = replaced.await {
-                context.say(format!("{WARNING}{problem}"));
-            }
+            while_spare(is_spare, wait_for_balancer(context, delay)).await?;
         }
-        containers::signal(&containers::ids(API_SERVER).await.ok()?, "SIGTERM").await;
+        containers::signal(&containers::ids(API_SERVER).await?, "SIGTERM").await;
     }
+    let stopping = containers::ids(API_SERVER).await?;
     context.say(format!(
         "kube-apiserver fails /readyz for {} s, so that load balancers stop using it",
         delay.as_secs()
     ));
-    Some(delay)
+    let passed = while_spare(is_spare, closed).await;
+    if passed.is_err() {
+        // Only a restart makes it ready again.
+        containers::signal(&stopping, "SIGTERM").await;
+    }
+    passed.map(|()| true)
+}
+
+/// Fails unless the cluster can do without this node during the wait and after it.
+async fn while_spare<F: Future<Output = bool>>(
+    is_spare: impl Fn() -> F,
+    wait: impl Future,
+) -> Result<(), Problem> {
+    let needed = async {
+        // A busy etcd member may miss one call.
+        while is_spare().await || is_spare().await {
+            sleep(CALL_TIMEOUT).await;
+        }
+    };
+    let has_ended = tokio::select! {
+        _ = wait => true,
+        () = needed => false,
+    };
+    if has_ended && (is_spare().await || is_spare().await) {
+        return Ok(());
+    }
+    Err(Problem::new(
+        Code::NotReady,
+        "this control plane stays in service, because another one has failed",
+    )
+    .because("etcd would lose its quorum, or no other API server is ready")
+    .next("quorate check"))
+}
+
+/// Health checks take longer to admit a server than to drop it, so those that restarted earlier may still be out.
+async fn wait_for_balancer(context: &Context, delay: Duration) {
+    let limit = (2 * delay).min(context.time_left().saturating_sub(delay + START_TIMEOUT));
+    let replaced = until(
+        context,
+        "the load balancer to use another control plane",
+        limit,
+        async || match timeout(CALL_TIMEOUT, may_lead_elsewhere(context)).await {
+            Ok(Some(true)) => Ok(()),
+            Ok(_) | Err(_) => Err(Problem::new(
+                Code::NotReady,
+                "no connection through the endpoint has reached one",
+            )),
+        },
+    );
+    if let Err(problem) = replaced.await {
+        context.say(format!("{WARNING}{problem}"));
+    }
 }
 
 /// An API server without a delay cannot warn anyone. Another one takes its new connections until it is ready again.
 pub async fn forward_to_peer(context: &Context) {
     if context.has_external_balancer()
         && containers::is_running(API_SERVER).await.unwrap_or(false)
-        && let Ok((_, port)) = api::local_endpoint(&context.paths)
-        && let Some(peer) = ready_peer(context).await
+        && let Some(peer) = ready_peer(context, &peers(context).await).await
     {
-        context.say(match forward::begin(port, peer).await {
+        context.say(match forward::begin(peer.port(), peer).await {
             Ok(()) => format!("passing new connections to {peer} while kube-apiserver restarts"),
             Err(problem) => format!(
                 "{WARNING}requests may fail until the load balancer notices the restart: {problem}"
@@ -97,30 +144,35 @@ pub async fn forward_to_peer(context: &Context) {
     }
 }
 
-async fn ready_peer(context: &Context) -> Option<SocketAddr> {
-    let paths = &context.paths;
-    let (own, port) = api::local_endpoint(paths).ok()?;
+/// The other API servers, as this one knows them.
+async fn peers(context: &Context) -> Vec<SocketAddr> {
+    let listed = until(context, "the API servers", PEER_TIMEOUT, async || {
+        let (own, port) = api::local_endpoint(&context.paths)?;
+        let servers: EndpointSlice = Api::new(&context.paths)?.get_or_empty(SERVERS).await?;
+        let hosts = servers
+            .endpoints
+            .iter()
+            .flat_map(|server| &server.addresses);
+        let others = hosts.filter(|host| **host != own);
+        Ok(Vec::from_iter(others.filter_map(|host| {
+            Some(SocketAddr::new(host.parse().ok()?, port))
+        })))
+    });
+    listed.await.unwrap_or_default()
+}
+
+async fn ready_peer(context: &Context, peers: &[SocketAddr]) -> Option<SocketAddr> {
+    peers.first()?;
     let found = until(context, "another API server", PEER_TIMEOUT, async || {
-        let servers: EndpointSlice = Api::new(paths)?.get_or_empty(SERVERS).await?;
-        let mut hosts = Vec::from_iter(
-            servers
-                .endpoints
-                .iter()
-                .flat_map(|server| server.addresses.clone()),
-        );
-        hosts.retain(|host| *host != own);
-        for host in &hosts {
-            let peer = Api::via_endpoint(paths, host, port)?;
-            if peer.text("/readyz", CALL_TIMEOUT).await.is_some() {
-                return Ok(host.parse().ok().map(|ip| SocketAddr::new(ip, port)));
+        for peer in peers {
+            let api = Api::via_endpoint(&context.paths, &peer.ip().to_string(), peer.port())?;
+            if api.text("/readyz", CALL_TIMEOUT).await.is_some() {
+                return Ok(*peer);
             }
         }
-        match hosts.is_empty() {
-            true => Ok(None),
-            false => Err(Problem::new(Code::NotReady, "none is ready")),
-        }
+        Err(Problem::new(Code::NotReady, "none is ready"))
     });
-    found.await.ok()?
+    found.await.ok()
 }
 
 /// Whether an interrupted order has sent the signal.
@@ -152,6 +204,19 @@ async fn may_lead_elsewhere(context: &Context) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_peer_that_fails_during_a_wait_keeps_this_node_in_service() {
+        for (fails_at, ends_at, may_stop) in [(99, 74, true), (8, 9, false), (73, 74, false)] {
+            let start = tokio::time::Instant::now();
+            let is_spare = || std::future::ready(start.elapsed().as_secs() < fails_at);
+            let result = while_spare(is_spare, sleep(Duration::from_secs(74))).await;
+            assert_eq!(
+                (start.elapsed().as_secs(), result.is_ok()),
+                (ends_at, may_stop)
+            );
+        }
+    }
 
     #[test]
     fn the_delay_is_read_as_go_writes_it_and_is_bounded() {

@@ -51,7 +51,7 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
         return Ok(Outcome::done());
     }
     context.say(format!("stopping kube-apiserver: {}", order.reason));
-    announce(context).await;
+    announce(context).await?;
     set_aside(&context.paths, MANIFEST)?;
     wait_api_server_stopped(context).await?;
     wait_for_requests(context, REMOVAL_DRAIN_TIMEOUT).await;
@@ -59,31 +59,29 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
 }
 
 /// Lets the API server serve out its shutdown delay and finish its requests. Returns whether it had one. The caller must stop it next.
-pub async fn announce(context: &Context) -> bool {
-    let Some(delay) = Box::pin(notice::begin(context)).await else {
-        return false;
+pub async fn announce(context: &Context) -> Result<bool, Problem> {
+    let Some(delay) = notice::delay().await else {
+        return Ok(false);
     };
-    if wait_closed(context, delay + containers::DRAIN_TIMEOUT)
-        .await
-        .is_ok()
-    {
+    let closed = wait_closed(context, delay + containers::DRAIN_TIMEOUT);
+    let has_passed = Box::pin(notice::give(context, delay, closed)).await?;
+    if has_passed {
         wait_for_requests(context, containers::DRAIN_TIMEOUT).await;
     }
-    true
+    Ok(has_passed)
 }
 
 /// Like [`announce`], on a machine that stays up and can therefore pass connections on.
-pub async fn announce_restart(context: &Context) -> bool {
-    let had_delay = announce(context).await;
-    if !had_delay {
+async fn announce_restart(context: &Context) -> Result<(), Problem> {
+    if !announce(context).await? {
         Box::pin(notice::forward_to_peer(context)).await;
     }
-    had_delay
+    Ok(())
 }
 
 /// Begins a restart: sets the API server's manifest aside, and waits until it has closed its port.
 pub async fn close_api_server(context: &Context) -> Result<(), Problem> {
-    announce_restart(context).await;
+    announce_restart(context).await?;
     set_aside(&context.paths, MANIFEST)?;
     wait_api_server_stopped(context).await
 }
@@ -97,6 +95,7 @@ pub async fn end_api_server(context: &Context) -> Result<(), Problem> {
 
 /// The manifest stays and the kubelet stays enabled, so the API server returns when the kubelet starts.
 pub async fn kubelet_and_api_server(context: &Context) -> Result<(), Problem> {
+    announce_restart(context).await?;
     kubelet::stop().await?;
     containers::stop(context, Stage::ApiServer).await
 }

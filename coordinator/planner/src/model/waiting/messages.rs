@@ -31,6 +31,7 @@ pub(super) fn ability(skill: Capability) -> &'static str {
         Capability::HighAvailability => "run a virtual IP or a node-local proxy, or add packages",
         Capability::ExternalEtcd => "use an external etcd",
         Capability::NetworkAccess => "use a proxy or registries",
+        Capability::ShutdownDelay => "wait for an API server's shutdown delay",
         Capability::ProviderId => "give a Node its provider ID",
         Capability::AddonSecurity => "give an add-on its Pod Security level",
         Capability::StagedAddons => "install charts or wait between add-ons",
