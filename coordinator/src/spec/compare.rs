@@ -70,6 +70,17 @@ fn of_node(old: &Spec, new: &Spec, node: &SpecNode) -> Vec<Problem> {
     refusals
 }
 
+/// A warning for each existing node that gets another provider ID. After a replacement or a restore, an old file has the wrong one.
+pub fn new_provider_ids(old: &Spec, new: &Spec) -> Vec<String> {
+    let warning = |node: &SpecNode| {
+        let (name, id) = (&node.config.name, &node.config.provider_id);
+        (!id.is_empty() && old.node(name)?.config.provider_id != *id).then(|| {
+            format!("{name} gets the providerID {id}, and a Node's ID can never change; if the node was replaced or restored, check that this is the new machine's")
+        })
+    };
+    new.nodes.iter().filter_map(warning).collect()
+}
+
 pub fn changed_address(old: &NodeConfig, new: &NodeConfig) -> Problem {
     fixed(
         &format!("address of {}", old.name),

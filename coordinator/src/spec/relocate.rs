@@ -80,14 +80,49 @@ pub fn apply(text: &str, moves: &Moves) -> String {
     moved
 }
 
+fn provider_ids(file: &ClusterFile) -> BTreeSet<&str> {
+    let all = file
+        .nodes
+        .iter()
+        .filter_map(|node| node.provider_id.as_deref());
+    all.filter(|id| !id.is_empty()).collect()
+}
+
+/// Empties each `providerID`, because it names a lost machine, or a live one in a rehearsal.
+pub fn without_provider_ids(text: &str, lost: &ClusterFile) -> String {
+    let ids = provider_ids(lost);
+    ["providerID", "providerId"]
+        .into_iter()
+        .fold(text.to_owned(), |text, key| {
+            let parts = text.split(key).enumerate().map(|(at, part)| {
+                let value = part.trim_start_matches(|letter: char| {
+                    letter.is_whitespace() || "\"':>|-".contains(letter)
+                });
+                // Of two IDs that begin alike, the longer comes last.
+                match ids.iter().rfind(|id| at > 0 && value.starts_with(**id)) {
+                    Some(id) => part.replacen(*id, "", 1),
+                    None => part.to_owned(),
+                }
+            });
+            Vec::from_iter(parts).join(key)
+        })
+}
+
 /// One warning for each text that still has a virtual IP or a node's address that `file` has given up. It quotes nothing, because the
-/// texts may be secret.
+/// texts may be secret. Provider IDs that are kept or dropped get one too.
 pub fn leftovers(
     lost: &ClusterFile,
     file: &ClusterFile,
     texts: &BTreeMap<String, String>,
 ) -> Vec<String> {
     let (before, now, mut warnings) = (addresses(lost), addresses(file), Vec::new());
+    let (old_ids, new_ids) = (provider_ids(lost), provider_ids(file));
+    if !old_ids.is_empty() && new_ids.is_empty() {
+        warnings.push("the nodes get no providerID, because the backup's name the earlier machines; if the cloud's controller cannot find a machine by its name, pass a file with the new ones with -f".to_owned());
+    }
+    for id in old_ids.intersection(&new_ids) {
+        warnings.push(format!("the cluster file still has the backup's providerID {id}; unless the new machine has it too, the cloud's controllers will act on the earlier one"));
+    }
     for (owner, old) in before.difference(&now) {
         // A node has only been renamed.
         if now
@@ -240,6 +275,21 @@ mod tests {
             .replace("address: 10.0.0.2", "address: 10.0.0.1")
             .replace("10.0.0.1,fd00", "10.0.0.2,fd01");
         assert_eq!(apply(FILE, &moves), expected);
+    }
+
+    #[test]
+    fn provider_ids_do_not_move() {
+        let text = "name: c\ndistribution: kubeadm\nnodes:
+  - {name: a, providerID: 'aws:///i-1', roles: [control-plane]}
+  - {name: b, providerId: aws:///i-12, roles: [worker]}
+  - name: c
+    providerID: c
+    roles: [worker]\n";
+        let lost = parse(text).unwrap();
+        let moved = parse(&without_provider_ids(text, &lost)).unwrap();
+        assert!(provider_ids(&moved).is_empty() && moved.nodes[2].name == "c");
+        let warnings = |file| leftovers(&lost, file, &BTreeMap::new()).len();
+        assert_eq!((warnings(&moved), warnings(&lost)), (1, 3));
     }
 
     #[test]

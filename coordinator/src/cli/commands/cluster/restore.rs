@@ -65,7 +65,10 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
                     .map(|(old, new)| format!("{old} becomes {new}\n")),
             ));
             PlanRequest {
-                file: relocate::apply(&contents.file, &moves),
+                file: relocate::apply(
+                    &relocate::without_provider_ids(&contents.file, &lost),
+                    &moves,
+                ),
                 // An add-on's URL may have moved too.
                 attachments: attachments
                     .into_iter()

@@ -104,6 +104,11 @@ pub fn evaluate(
         shared.agents.get(it)
     }));
     warnings.extend(dual_stack::warning(&spec));
+    warnings.extend(
+        stored
+            .into_iter()
+            .flat_map(|old| compare::new_provider_ids(old, &spec)),
+    );
     let images = images::digest(&spec, &*shared.artifacts);
     let unchanged = existing.as_ref().is_some_and(|old| {
         let mut stored = old.spec.clone();

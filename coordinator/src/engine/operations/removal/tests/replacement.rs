@@ -171,3 +171,17 @@ async fn a_restarted_engine_completes_the_replacement() {
         engine.stop();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replacement_loses_the_provider_id_and_the_old_file_gets_a_warning() {
+    let (world, _store, engine) = unformed(&["n1", "n2", "n3"]);
+    let text =
+        crate::engine::tests::file(3, false).replace("name: n3,", "name: n3, providerID: i-old,");
+    converge(&engine, text.clone()).await;
+    power_off(&world, &["n3"]).await;
+    world.enroll("n3", "new");
+    sleep_secs(1).await;
+    remove(&engine, replacement("n3", "", "")).await;
+    let warnings = plan_file(&engine, text).await.warnings.join("\n");
+    assert_contains(&warnings, "n3 gets the providerID i-old");
+}
