@@ -46,10 +46,16 @@ expect "no control plane" "needs a node with the role" "" apply -var control_pla
 expect "an unconfirmed destroy" QUORATE_DESTROY=prod "" destroy
 expect "a targeted destroy" QUORATE_DESTROY=prod "" destroy '-target=terraform_data.machine["w1"]'
 FAIL=status expect "no coordinator" Error "" apply -var workers=1
-mkdir elsewhere && mv agents members elsewhere && mkdir agents members
+mkdir elsewhere && mv members elsewhere && mkdir members
 expect "another coordinator" QUORATE_CONTEXT "" apply -var image=new
 mv elsewhere/* .
-expect "the earlier values" complete! apply apply
+EXPORT=cluster.yaml expect "another prod, fewer nodes" "has not created" "" apply -var workers=1
+EXPORT=cluster.yaml expect "another prod, the same nodes" "has not created" "" apply
+EXPORT=cluster.yaml QUORATE_DESTROY=prod expect "another prod, destroy" "has not created" "" destroy
+NAMED=other QUORATE_DESTROY=prod expect "another cluster with these nodes" "and not of prod" "" destroy
+printf '\357\273\277endpoint: old\r\n"name": prod\r"nodes":\n- old\n"security": {}\n---\n' >cluster.yaml
+expect "the earlier values, in unusual YAML" complete! apply apply
+diff <(sed '1,2d; /^  - {/d' applied) - <<<$'"name": prod\n"security": {}\n---'
 
 export TF_VAR_control_planes=1
 FAIL="remove n2" expect "a refused removal" Error remove apply

@@ -12,7 +12,7 @@ attach*) record "$@" ;;
 destroy* | detach*) record "$@"; [ ! -e "members/$2" ] ;;
 status*)
     [ "${FAIL:-}" != status ] || exit 4
-    listed members '*' | jq --rawfile busy busy '{clusters: [{name: "prod", nodes: ., operation: $busy}]}'
+    listed members '*' | jq --rawfile busy busy '{clusters: [{name: (env.NAMED // "prod"), nodes: ., operation: $busy}]}'
     exit 3
     ;;
 "nodes -o json") listed agents '*' | jq '{nodes: .}' ;;
@@ -29,7 +29,8 @@ nodes*) find agents -name "$name" ;;
     ;;
 "node revoke"*) rm "agents/$name" ;;
 "cluster forget --yes -- prod") record forget; rm members/* ;;
-apply*) sed -n 's|.*"name":"\([^"]*\)".*|members/\1|p' "${name#--file=}" | xargs touch; record apply ;;
+"cluster export"*) cat "${EXPORT:-applied}" ;;
+apply*) cp "${name#--file=}" applied; sed -n 's|.*"name":"\([^"]*\)".*|members/\1|p' applied | xargs touch; record apply ;;
 kubeconfig*) ;;
 *) exit 2 ;;
 esac

@@ -34,8 +34,20 @@ cluster_of_node() {
     membership | jq -r '.[env.NODE] // empty'
 }
 
+# Prints the cluster's nodes, if it exists. Fails if this state has not created it.
+own_nodes() {
+    names=$(membership | jq -r 'to_entries[] | select(.value == env.CLUSTER).key')
+    [ -n "$names" ] || return 0
+    exported=$(quorate cluster export -- "$CLUSTER")
+    [[ $exported = *"$STATE"* ]] || fail "This state has not created this coordinator's cluster $CLUSTER. Check QUORATE_CONTEXT." \
+        "If it is the same cluster, export its file, give a control plane the label quorate.dev/opentofu-state: $STATE, and apply it."
+    echo "$names"
+}
+
 ensure_no_node() {
     cluster=$(cluster_of_node)
+    [[ -z $cluster || $cluster = "${CLUSTER:-$cluster}" ]] || fail "$NODE is a node of $cluster, and not of $CLUSTER. Check QUORATE_CONTEXT." \
+        "If another machine has taken the name, run: tofu state rm 'module.MODULE.terraform_data.machine[\"$NODE\"]'"
     [ -z "$cluster" ] || fail "The plan replaces the machine of $NODE, which is still a node of $cluster. No machine was destroyed." \
         "If its image has changed, add that argument to ignore_changes. To replace this one machine, see quorate-cloud(7)."
 }
@@ -63,14 +75,23 @@ await_agent() {
     done
 }
 
+# Replaces two fields as text, because decoding and encoding YAML would change values such as 1.30.
+with_fields() {
+    LC_ALL=C sed '1s/^\xef\xbb\xbf//; s/\r$//; s/\r/\n/g' <"$FILE" | awk '
+        /^[^] \t#%}-]|^---/ { skips = /^["\047]?(nodes|endpoint)["\047]? *:/ }
+        /^["\047A-Za-z]/ && !added++ { print ENVIRON["FIELDS"] }
+        !skips'
+}
+
 apply() {
+    own_nodes >/dev/null
     # `quorate apply` would wait for a node that was removed while its machine stayed.
     absent=$(ask nodes -o json | jq -r '(env.NODES / " ") - [.nodes[] | select(.revoked | not).name] | first // empty')
     [ -z "$absent" ] || NODE=$absent fail_without_agent "$absent is no longer enrolled. Take it out of the nodes, or replace its machine."
     # The paths in a cluster file are relative to its directory.
     whole=$(mktemp -- "$FILE.XXXXXX")
     trap 'rm -f -- "$whole"' EXIT
-    awk '/^[A-Za-z]/ { overridden = /^(nodes|endpoint):/ } !overridden; END { print ENVIRON["FIELDS"] }' <"$FILE" >"$whole"
+    with_fields >"$whole"
     quorate apply --yes --file="$whole"
     quorate kubeconfig --force --file="$OUTPUT" -- "$CLUSTER"
 }
@@ -81,13 +102,13 @@ remove() {
     flock --timeout "$BUSY_SECONDS" 3
     refusals=0
     while true; do
-        cluster=$(cluster_of_node)
-        [ -n "$cluster" ] || return 0
+        names=$(own_nodes)
+        grep -qxF -- "$NODE" <<<"$names" || return 0
         status=0
         quorate node remove --yes -- "$NODE" || status=$?
         [[ $status = [57] && $SECONDS -lt $BUSY_SECONDS ]] || return "$status"
         # The cause may be another operation, such as a renewal or the removal of an interrupted apply.
-        running=$(ask status -o json -- "$cluster" | jq -r '.clusters[0].operation')
+        running=$(ask status -o json -- "$CLUSTER" | jq -r '.clusters[0].operation')
         if [ -n "$running" ]; then
             quorate operation watch -- "$running" || true
         elif ((++refusals == MAX_REFUSALS)); then
@@ -106,10 +127,15 @@ ensure_no_coordinator() {
 
 # The machine is destroyed only if this succeeds.
 ensure_unused() {
+    names=$(own_nodes)
+    if [ -z "$names" ]; then
+        [ "${QUORATE_DESTROY:-}" = "$CLUSTER" ] || fail "This coordinator has no cluster $CLUSTER, so $NODE may be in use. Check QUORATE_CONTEXT." \
+            "If the cluster has never formed or was forgotten, set QUORATE_DESTROY=$CLUSTER."
+        known=$(ask nodes -o name -- "$NODE")
+        [ -n "$known" ] || fail "This coordinator does not know $NODE. Check QUORATE_CONTEXT." \
+            "If the node was removed over 30 days ago, run: tofu state rm 'module.MODULE.terraform_data.machine[\"$NODE\"]'"
+    fi
     ensure_no_node
-    known=$(ask nodes -o name -- "$NODE")
-    [ -n "$known" ] || fail "This coordinator does not know $NODE, which may be in use elsewhere. Check QUORATE_CONTEXT." \
-        "If the node was removed over 30 days ago, run: tofu state rm 'module.MODULE.terraform_data.machine[\"$NODE\"]'"
     ensure_no_coordinator "$NODE"
 }
 
@@ -117,7 +143,7 @@ ensure_unused() {
 forget() {
     [ "${QUORATE_DESTROY:-}" = "$CLUSTER" ] ||
         fail "The plan destroys the whole cluster $CLUSTER. To confirm that, run: QUORATE_DESTROY=$CLUSTER tofu destroy"
-    names=$(membership | jq -r 'to_entries[] | select(.value == env.CLUSTER).key')
+    names=$(own_nodes)
     [ -n "$names" ] || return 0
     mapfile -t members <<<"$names"
     ensure_no_coordinator "${members[@]}"

@@ -16,11 +16,17 @@ data "external" "membership" {
   program = ["bash", "${path.module}/hooks.sh", "membership"]
 }
 
+# The control planes get this ID as a label, because another site may use the same names.
+resource "terraform_data" "state" {}
+
 locals {
-  name       = yamldecode(file(var.cluster_file)).name
+  name       = yamldecode(replace(file(var.cluster_file), "/[\r\n]---\\s*$/", "")).name
   kubeconfig = coalesce(var.kubeconfig, "${local.name}.kubeconfig")
   # A provisioner has no result, so the user data passes through a file.
   handover = "${path.root}/.terraform/quorate"
+
+  label = { "quorate.dev/opentofu-state" = terraform_data.state.id }
+  owner = { CLUSTER = local.name, STATE = terraform_data.state.id }
 
   members = [for node, cluster in data.external.membership.result : node if cluster == local.name]
   joining = setsubtract(keys(var.nodes), local.members)
@@ -31,6 +37,7 @@ locals {
     name       = name
     address    = var.machines[name].address
     providerID = var.machines[name].provider_id
+    labels     = contains(node.roles, "control-plane") ? merge(node.labels, local.label) : node.labels
   })]
   fields = join("\n", concat(
     ["endpoint: ${jsonencode(var.endpoint)}", "nodes:"],
@@ -73,6 +80,7 @@ resource "terraform_data" "user_data" {
 
 resource "terraform_data" "machine" {
   for_each         = var.nodes
+  input            = local.owner
   triggers_replace = [var.machines[each.key].id, terraform_data.token[each.key].id]
   depends_on       = [var.infrastructure, var.endpoint]
 
@@ -85,31 +93,32 @@ resource "terraform_data" "machine" {
     when        = destroy
     interpreter = ["bash", "${path.module}/hooks.sh"]
     command     = "ensure_unused"
-    environment = { NODE = each.key }
+    environment = merge(self.input, { NODE = each.key })
   }
 }
 
 resource "terraform_data" "node" {
   for_each   = var.nodes
+  input      = local.owner
   depends_on = [terraform_data.machine]
 
   provisioner "local-exec" {
     when        = destroy
     interpreter = ["bash", "${path.module}/hooks.sh"]
     command     = "remove"
-    environment = { NODE = each.key }
+    environment = merge(self.input, { NODE = each.key })
   }
 }
 
 resource "terraform_data" "cluster" {
-  input      = local.name
+  input      = local.owner
   depends_on = [terraform_data.node]
 
   provisioner "local-exec" {
     when        = destroy
     interpreter = ["bash", "${path.module}/hooks.sh"]
     command     = "forget"
-    environment = { CLUSTER = self.input }
+    environment = self.input
   }
   lifecycle {
     precondition {
@@ -135,6 +144,7 @@ resource "terraform_data" "applied" {
     command     = "apply"
     environment = {
       CLUSTER = local.name
+      STATE   = terraform_data.state.id
       FILE    = var.cluster_file
       FIELDS  = local.fields
       NODES   = join(" ", keys(var.nodes))

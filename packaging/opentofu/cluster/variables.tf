@@ -1,6 +1,10 @@
 variable "cluster_file" {
   description = "The path of a cluster file, whose `nodes` and `endpoint` the module overrides. Its content stays out of the state."
   type        = string
+  validation {
+    condition     = can(regex("(^\uFEFF?|[\r\n])[\"']?name[\"']? *:", file(var.cluster_file)))
+    error_message = "The cluster file must exist and have a name, and each of its top-level fields must start a line."
+  }
 }
 
 variable "endpoint" {
