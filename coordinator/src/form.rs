@@ -8,7 +8,7 @@ mod schema;
 mod tests;
 mod validate;
 
-pub use field::{Field, Kind};
+pub use field::{Field, Kind, mark_saved};
 use schema::{Schema, Shape};
 use serde_json::{Map, Value};
 pub use validate::Problem;
@@ -131,7 +131,11 @@ impl Form {
         let suggested = shape.first("default").filter(|_| offered);
         let kind = Kind::of(shape, level.default.or(suggested));
         let secret = shape.is_secret(
-            level.key,
+            above
+                .last()
+                .filter(|_| level.key == "value")
+                .unwrap_or(level)
+                .key,
             matches!(kind, Kind::Text | Kind::Paragraph | Kind::TextOrNumber),
         );
         let refused = |value: &Value| {
@@ -171,6 +175,11 @@ impl Form {
         validate::problems(&self.schema, &self.schema.root, &all)
     }
 
+    /// Like [`merge`], but keeps a null where there is a default, because that makes Helm remove it.
+    pub fn patch(&self, settings: &mut Value, patch: &Value) {
+        merge_above(&self.defaults, settings, patch);
+    }
+
     /// Replaces the secrets in `values` by nulls, and returns their dotted paths. A list that holds one is replaced whole.
     pub fn withhold(&self, values: &mut Value) -> Vec<String> {
         let mut paths = Vec::new();
@@ -191,8 +200,11 @@ fn withhold(shape: &Shape<'_>, key: &str, value: &mut Value, path: &str, paths: 
         *value = Value::Null;
         paths.push(path.to_owned());
     }
-    // An environment variable has its name beside its value.
-    let name = value["name"].as_str().unwrap_or_default().to_owned();
+    // The name of a `value` is beside it, as for an environment variable, or above it.
+    let beside = value["name"]
+        .as_str()
+        .filter(|_| !shape.is_secret(key, true));
+    let name = beside.unwrap_or(key).to_owned();
     for (key, value) in value.as_object_mut().into_iter().flatten() {
         let name = if key == "value" { &name } else { key };
         withhold(
@@ -207,6 +219,10 @@ fn withhold(shape: &Shape<'_>, key: &str, value: &mut Value, path: &str, paths: 
 
 /// Merges mappings key by key, and replaces anything else. A null removes its key, and with it a mapping that it leaves empty.
 pub fn merge(under: &mut Value, over: &Value) {
+    merge_above(&Value::Null, under, over);
+}
+
+fn merge_above(defaults: &Value, under: &mut Value, over: &Value) {
     let Some(changes) = over.as_object() else {
         *under = over.clone();
         return;
@@ -217,9 +233,9 @@ pub fn merge(under: &mut Value, over: &Value) {
         .unwrap_or_default();
     for (key, change) in changes {
         let mut value = entries.remove(key).unwrap_or_default();
-        merge(&mut value, change);
+        merge_above(&defaults[key], &mut value, change);
         let emptied = value.as_object().is_some_and(Map::is_empty) && value != *change;
-        if !value.is_null() && !emptied {
+        if !(emptied || value.is_null() && defaults[key].is_null()) {
             entries.insert(key.clone(), value);
         }
     }

@@ -102,13 +102,17 @@ impl Deployment {
 
     pub fn patched(&self, chart: &ApplicationChart, patch: &Value) -> Result<Self, Problem> {
         let (mut patched, mut values) = (self.clone(), self.settings_of(&chart.name));
-        form::merge(&mut values, patch);
+        self.form(chart)?.0.patch(&mut values, patch);
         if values != self.settings_of(&chart.name) {
-            patched
-                .settings
-                .entry(chart.name.clone())
-                .or_default()
-                .values = values;
+            let (all, stored) = (
+                leaves(&values, ""),
+                patched.settings.entry(chart.name.clone()).or_default(),
+            );
+            stored.secrets.retain(|path| {
+                !all.get(path)
+                    .is_some_and(|value| value.is_null() || value == "")
+            });
+            stored.values = values;
             let secrets = BTreeSet::from_iter(patched.form(chart)?.1.secrets);
             patched
                 .settings

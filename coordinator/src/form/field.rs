@@ -4,6 +4,9 @@ use super::schema::{Shape, entries, list};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
+/// Stands for a secret inside a field of YAML.
+const SAVED: &str = "(saved secret)";
+
 #[derive(Clone, Debug, PartialEq)]
 pub enum Kind {
     Text,
@@ -130,7 +133,7 @@ impl Field {
         }
     }
 
-    /// Adds the change from `old` to what was typed to `patch`, which is for [`super::merge`]. An error never quotes the text.
+    /// Adds the change from `old` to what was typed to `patch`, which is for [`super::Form::patch`]. An error never quotes the text.
     pub fn answer(&self, old: &Value, typed: &str, patch: &mut Value) -> Result<(), &'static str> {
         let typed = typed.replace("\r\n", "\n");
         if typed == self.text(old) {
@@ -138,8 +141,7 @@ impl Field {
         }
         let number = typed.trim().parse().map(Value::Number);
         let new = match &self.kind {
-            // Without an answer, the setting follows the default of each later version.
-            _ if !self.secret && typed == self.text(&self.default) => Value::Null,
+            _ if typed.is_empty() && self.default.is_null() => Value::Null,
             Kind::Text | Kind::Paragraph => json!(typed),
             Kind::Lines => typed
                 .lines()
@@ -153,6 +155,8 @@ impl Field {
                 .0
                 .clone(),
             Kind::Yaml if typed.trim().is_empty() && old.is_array() => json!([]),
+            Kind::Yaml if typed.trim().is_empty() && old.is_object() => json!({}),
+            Kind::Number if typed.trim().is_empty() => self.default.clone(),
             _ if typed.trim().is_empty() => Value::Null,
             Kind::Number => number.map_err(|_| "must be a number")?,
             Kind::TextOrNumber => number
@@ -160,9 +164,18 @@ impl Field {
                 .filter(Value::is_i64)
                 .unwrap_or_else(|| json!(typed)),
             Kind::Switch => json!(typed == "true"),
-            Kind::Yaml => serde_saphyr::from_str(&typed).map_err(|_| "is not valid YAML")?,
+            Kind::Yaml => {
+                // Helm reads a file mode such as 0644 as octal.
+                let options = serde_saphyr::options! { legacy_octal_numbers: true };
+                serde_saphyr::from_str_with_options(&typed, options)
+                    .map_err(|_| "is not valid YAML")?
+            }
         };
-        self.set(with_removals(old, new), patch);
+        let change = difference(old, new);
+        if change.to_string().contains(SAVED) {
+            return Err("has a saved secret under a new key, so type its value again");
+        }
+        self.set(change, patch);
         Ok(())
     }
 
@@ -178,14 +191,30 @@ impl Field {
     }
 }
 
-/// Adds a null for each key that only `old` has.
-fn with_removals(old: &Value, mut new: Value) -> Value {
-    if new.is_object() {
+/// Drops the keys that have not changed, and adds a null for each that only `old` has.
+fn difference(old: &Value, mut new: Value) -> Value {
+    if let Some(changes) = new.as_object_mut() {
         for (key, old) in entries(old) {
-            new[key] = with_removals(old, new[key].take());
+            let value = changes.remove(key);
+            if value.as_ref() != Some(old) {
+                changes.insert(key.clone(), difference(old, value.unwrap_or_default()));
+            }
         }
     }
     new
+}
+
+/// Puts a placeholder where a secret was withheld, so that it is removed only by someone who has seen its line.
+pub fn mark_saved(values: &mut Value, path: &str) {
+    let Some(map) = values.as_object_mut() else {
+        return;
+    };
+    for (key, inner) in map.iter_mut().filter(|(_, inner)| inner.is_object()) {
+        if let Some(rest) = path.strip_prefix(&format!("{key}.")) {
+            return mark_saved(inner, rest);
+        }
+    }
+    map.insert(path.to_owned(), json!(SAVED));
 }
 
 fn plain(value: &Value) -> String {

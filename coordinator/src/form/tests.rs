@@ -68,7 +68,7 @@ fn typed_text_gets_its_fields_type() {
     merge(&mut values, &patch);
     assert_eq!(
         values,
-        json!({"siteName": "007", "port": 80, "size": 1, "hosts": ["a", "b"], "db": {"pin": "true"}, "pod": {"new": [1]}})
+        json!({"siteName": "007", "replicas": 2, "port": 80, "size": 1, "hosts": ["a", "b"], "db": {"pin": "true"}, "pod": {"new": [1]}})
     );
     assert_eq!(form().validate(&values), []);
 }
@@ -101,5 +101,36 @@ fn secrets_are_withheld_by_their_mark_or_their_name() {
     assert_eq!(
         values,
         json!({"db": {"pin": null}, "pod": {"api_key": null, "env": null, "mountToken": true, "existingSecret": "a"}})
+    );
+}
+
+#[test]
+fn a_value_is_secret_by_the_key_above_it() {
+    let mut values = json!({"adminPassword": {"name": "admin", "value": "x"}});
+    let form = Form::new("", &values).unwrap();
+    assert!(form.fields(&[]).unwrap()[1].secret);
+    assert_eq!(form.withhold(&mut values), ["adminPassword.value"]);
+}
+
+#[test]
+fn editing_yaml_keeps_its_secrets_removes_defaults_and_reads_octal() {
+    let mut shown = json!({"env": {"LOG": "debug", "OS": "linux"}});
+    let form = Form::new(r#"{"properties": {"env": {"type": "object"}}}"#, &shown).unwrap();
+    let (field, mut patch) = (form.fields(&[]).unwrap().remove(0), json!({}));
+    mark_saved(&mut shown, "env.db.password");
+    let typed = field
+        .text(&shown["env"])
+        .replace("LOG: debug", "MODE: 0644");
+    field.answer(&shown["env"], &typed, &mut patch).unwrap();
+    let mut stored = json!({"env": {"db.password": "x"}});
+    form.patch(&mut stored, &patch);
+    assert_eq!(
+        stored,
+        json!({"env": {"db.password": "x", "LOG": null, "MODE": 420}})
+    );
+    assert!(
+        field
+            .answer(&shown["env"], &typed.replace("db.", "new."), &mut patch)
+            .is_err()
     );
 }

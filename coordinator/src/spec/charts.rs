@@ -17,6 +17,7 @@ const MAX_SUBCHARTS: usize = 32;
 pub fn documents(text: &str) -> Result<Vec<Value>, serde_saphyr::Error> {
     let options = serde_saphyr::options! {
         duplicate_keys: DuplicateKeyPolicy::LastWins,
+        legacy_octal_numbers: true,
         non_finite_float_policy: NonFiniteFloatPolicy::AsString,
     };
     let mut documents: Vec<Value> = serde_saphyr::from_multiple_with_options(text, options)?;

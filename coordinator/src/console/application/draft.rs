@@ -156,7 +156,7 @@ fn is_within(path: &str, outer: &str) -> bool {
 fn inputs(app: &ApplicationStatus) -> Result<Vec<Input>, Problem> {
     let mut all = Vec::new();
     for chart in &app.forms {
-        let [mut values, settings] = [&chart.defaults, &chart.settings]
+        let [mut values, mut settings] = [&chart.defaults, &chart.settings]
             .map(|text| serde_json::from_str(text).unwrap_or(json!({})));
         let fields =
             form::Form::new(&chart.schema, &values).and_then(|form| form.fields(&chart.fields));
@@ -165,6 +165,9 @@ fn inputs(app: &ApplicationStatus) -> Result<Vec<Input>, Problem> {
                 .at(chart.chart.as_str())
                 .next("ask the vendor for a corrected file")
         })?;
+        for path in &chart.secrets {
+            form::mark_saved(&mut settings, path);
+        }
         form::merge(&mut values, &settings);
         for mut field in fields
             .into_iter()
@@ -178,7 +181,11 @@ fn inputs(app: &ApplicationStatus) -> Result<Vec<Input>, Problem> {
             all.push(Input {
                 name: format!("{}.{}", chart.chart, field.name()),
                 chart: chart.chart.clone(),
-                value: field.within(&values).clone(),
+                value: if field.secret {
+                    Value::Null
+                } else {
+                    field.within(&values).clone()
+                },
                 field,
                 is_set,
             });
@@ -234,7 +241,7 @@ pub async fn save_settings(
     for input in &inputs {
         let patch = patches.entry(input.chart.clone()).or_insert(json!({}));
         if posted.contains_key(&format!("clear:{}", input.name)) {
-            input.field.set(Value::Null, patch);
+            input.field.set(input.field.default.clone(), patch);
         }
         if let Some(typed) = posted.get(&input.name)
             && let Err(message) = input.field.answer(&input.value, typed, patch)
