@@ -5,7 +5,7 @@
 //! the other, and `status` describes it all.
 
 mod cluster_file;
-mod deployment;
+pub mod deployment;
 mod draft;
 mod plan;
 mod record;

@@ -48,7 +48,10 @@ pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<
             let answers = Answers::read(&answers)?;
             if discard {
                 application.discard().await?;
-                application.before.has_draft = false;
+                application.before = application.status().await?;
+            }
+            if !answers.is_empty() {
+                check_no_other_update(&application.before, "")?;
             }
             application
                 .apply(&answers, Default::default(), &deploy)
@@ -71,6 +74,21 @@ pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<
                 .await
         }
     }
+}
+
+/// A change deploys the whole draft, which may hold an update that has failed or was only uploaded.
+pub fn check_no_other_update(status: &ApplicationStatus, version: &str) -> Outcome<()> {
+    let staged = status.staged_version.as_str();
+    if status.version.is_empty() || ["", version].contains(&staged) {
+        return Ok(());
+    }
+    let what = format!("an update to {staged} waits, and would be installed with these answers");
+    let next =
+        "pass them to that version's file, or drop the update: quorate application apply --discard";
+    Err(Failure::new(
+        Exit::Refused,
+        Problem::new(Code::RefusedInstaller, what).next(next),
+    ))
 }
 
 /// What a customer would enter in the console.
@@ -353,6 +371,29 @@ impl<'a> Application<'a> {
                 }
             }
             heard = Instant::now();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_bring_along_no_update_but_that_of_their_file() {
+        for (installed, staged, file, passes) in [
+            ("1", "2", "", false),
+            ("1", "2", "1", false),
+            ("1", "2", "2", true),
+            ("1", "", "", true),
+            ("", "1", "", true),
+        ] {
+            let status = ApplicationStatus {
+                version: installed.into(),
+                staged_version: staged.into(),
+                ..Default::default()
+            };
+            assert_eq!(check_no_other_update(&status, file).is_ok(), passes);
         }
     }
 }

@@ -208,7 +208,7 @@ impl<'a> Build<'a> {
             }
             let shipped = written.with(addon.clone());
             let chart = addon.chart.get_or_insert_default();
-            let (sample, refused) = written.sample(chart).map_err(wrong)?;
+            let (sample, refused) = written.sample(&shipped).map_err(wrong)?;
             for problem in refused {
                 let warning = format!("warning: by the schema of {}, {problem}", shipped.name);
                 self.cache.streams.alert(&clean(&warning));

@@ -111,6 +111,9 @@ pub fn ship(
             return entry;
         };
         entry["chart"] = attach(format!("charts/{name}.tgz"), &chart.archive);
+        if chart.keep_data {
+            entry["keepData"] = json!(true);
+        }
         entry["namespace"] = json!(chart.namespace);
         let values = chart.values.iter().enumerate();
         entry["valuesFiles"] = values
@@ -141,6 +144,20 @@ fn each_scalar(value: &mut Value, field: &str, visit: &mut dyn FnMut(&str, &mut 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shipped_addon_resolves_as_the_vendors_does() {
+        let resolve = |text: &str, files: &BTreeMap<String, String>| {
+            let addons = file::parse(text).unwrap().kubernetes.addons;
+            crate::spec::addons::resolve(&addons, 0, files).unwrap()
+        };
+        let addon = json!({"chart": "c", "namespace": "own", "values": {"a": 1}, "wait": false, "podSecurity": "privileged", "keepData": true});
+        let cluster = json!({"name": "a", "distribution": "kubeadm", "nodes": [], "kubernetes": {"addons": [addon]}});
+        let files = BTreeMap::from([("c".to_owned(), "AAAA".to_owned())]);
+        let written = [resolve(&cluster.to_string(), &files)];
+        let (text, files) = ship(cluster, &written, &files);
+        assert_eq!([resolve(&text, &files)], written);
+    }
 
     #[test]
     fn customers_get_the_settings_as_written_and_none_of_the_vendors_credentials() {

@@ -26,8 +26,8 @@ const IDENTITY: &str = "/var/lib/quorate-agent/identity";
 const LOCK: &str = "/run/quorate-installer";
 /// A new VM often runs unattended upgrades.
 const DPKG_LOCK_WAIT: Duration = Duration::from_secs(300);
-/// The coordinator, the agent and containerd each keep the content.
-const COPIES: u64 = 3;
+/// The coordinator, the agent and containerd each keep the content, and unpacked layers take twice as much again.
+const COPIES: u64 = 5;
 
 pub struct Machine<'a> {
     pub streams: &'a Streams,

@@ -1,14 +1,15 @@
 //! The vendor's description of an application.
 
+use crate::application::deployment::Deployment;
 use crate::cli::attachments::MAX_FILE_BYTES;
 use crate::cli::files;
-use crate::form::{self, Form, Kind};
+use crate::form::{self, Kind};
 use crate::installer::{Licence, parse_version};
-use crate::spec::{charts, file, is_dns_label};
+use crate::spec::{file, is_dns_label};
 use data_encoding::BASE64;
 use quorate_proto::kubeadm::security::PodSecurity;
 use quorate_proto::v1::{
-    ApplicationChart, ApplicationRelease, Chart, Code, Manifest, Problem, Requirements,
+    ApplicationChart, ApplicationRelease, Code, Manifest, Problem, Requirements,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -186,11 +187,10 @@ impl RecipeChart {
 
     /// Values that stand in for a customer's answers and licence while the chart is rendered, and what the schema refuses
     /// although no customer is asked for it. Fails if the form cannot be shown.
-    pub fn sample(&self, chart: &Chart) -> Result<(Value, Vec<form::Problem>), String> {
-        let archive = BASE64.decode(chart.archive.as_bytes()).unwrap_or_default();
-        let schema =
-            charts::file(&archive[..], |path| path == "values.schema.json").unwrap_or_default();
-        let (_, defaults) = charts::values(chart).pop().unwrap_or_default();
+    pub fn sample(&self, chart: &ApplicationChart) -> Result<(Value, Vec<form::Problem>), String> {
+        let (schema, _) = Deployment::default()
+            .form(chart)
+            .map_err(|problem| problem.cause)?;
         let mut sample = json!({});
         let mut set = |path: Vec<&str>, value: Value| {
             form::merge(
@@ -200,7 +200,6 @@ impl RecipeChart {
                     .rfold(value, |inner, key| json!({key: inner})),
             );
         };
-        let schema = Form::new(&String::from_utf8_lossy(&schema), &defaults)?;
         let mut asked = schema.fields(&self.form)?;
         asked.retain(|field| field.required);
         for field in &asked {

@@ -3,7 +3,7 @@
 use super::machine::{self, Machine};
 use crate::cli::args::{RunArgs, VendorArgs};
 use crate::cli::bundle::LocalArtifact;
-use crate::cli::commands::application::{Answers, Application, POLL};
+use crate::cli::commands::application::{Answers, Application, POLL, check_no_other_update};
 use crate::cli::commands::{Session, console};
 use crate::cli::connect::{SHORT, call};
 use crate::cli::context::ContextPaths;
@@ -105,6 +105,19 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
         streams.print("The coordinator would get the application and its artifacts.\n")?;
         return Ok(Exit::Ok);
     }
+    let before = &application.before;
+    if args.deploy.dry_run
+        && before.has_draft
+        && ![&before.version, &before.staged_version].contains(&&release.version)
+    {
+        let problem = Problem::new(
+            Code::RefusedInstaller,
+            "a dry run would alter the change that waits in the console",
+        );
+        return Err(failure(
+            problem.next("drop that first: quorate application apply --discard"),
+        ));
+    }
     let status = stage(&application, &args.file).await?;
     if is_local && is_first && !args.deploy.dry_run {
         enroll(&application, &machine, args.name).await?;
@@ -113,17 +126,10 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
 
     args.deploy.yes |= is_first && !args.answers.values.is_empty();
     let is_staged = status.staged_version == release.version;
-    let another_waits = !is_staged && !status.staged_version.is_empty();
-    if another_waits && !answers.is_empty() {
-        let what = format!(
-            "an update to {} waits, and would be installed with these answers",
-            status.staged_version
-        );
-        let next = "pass them to that version's file, or drop the update: quorate application apply --discard";
-        return Err(failure(
-            Problem::new(Code::RefusedInstaller, what).next(next),
-        ));
-    }
+    let another_waits = match check_no_other_update(&status, &release.version) {
+        Err(refusal) if !answers.is_empty() => return Err(refusal),
+        checked => checked.is_err(),
+    };
     let is_update = !is_first && (is_staged || !answers.is_empty());
     if !another_waits && (args.deploy.yes || args.deploy.dry_run || is_update) {
         return application
