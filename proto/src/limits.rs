@@ -49,5 +49,5 @@ pub const LOG_READERS: usize = 16;
 
 /// The bytes of a node's disk that pushed images leave free. By default, the kubelet evicts pods when less than 15% is.
 pub fn eviction_reserve(used: u64, free: u64) -> u64 {
-    used.saturating_add(free) / 6
+    used.saturating_add(free) / 5
 }

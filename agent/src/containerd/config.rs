@@ -92,8 +92,8 @@ pub struct Settings {
     /// If empty, containerd's default is used.
     pub sandbox_image: String,
     pub restrict_oom_score_adj: bool,
-    /// Whether to add [`FALLBACK_HOSTS`], unless that would override a setting.
-    pub fallback: bool,
+    /// Adds [`FALLBACK_HOSTS`], unless that would override a setting. It holds the [`default_hosts`].
+    pub fallback: Option<&'static str>,
 }
 
 /// A configuration file of the host, with the files that it imports.
@@ -191,7 +191,15 @@ impl HostConfig {
             sandbox_image: self.sandbox_image().unwrap_or_default(),
             restrict_oom_score_adj: self.restricts_oom_score_adj(),
         };
-        let plain = [(true, true), (true, false), (false, true), (false, false)].map(|choice| {
+        let plain = [
+            (true, None),
+            (true, Some("")),
+            (true, Some(DEFAULT_HOSTS)),
+            (false, None),
+            (false, Some("")),
+            (false, Some(DEFAULT_HOSTS)),
+        ]
+        .map(|choice| {
             render(&with(choice), host, &BTreeMap::new())
                 .ok()?
                 .parse::<DocumentMut>()
@@ -212,7 +220,7 @@ impl HostConfig {
             systemd_cgroup: true,
             sandbox_image: String::new(),
             restrict_oom_score_adj: false,
-            fallback: false,
+            fallback: None,
         };
         apply_settings(&mut file, &settings);
         let after = leaves(&file);
@@ -344,8 +352,10 @@ fn fallback_settings(file: &Table, settings: &Settings) -> Table {
         has_transfer && is_tuned && get(file, &local_pull).and_then(Item::as_bool) != Some(true);
     let listed = strings(file, &registry("config_path")).concat();
     let (own, mut changes) = (without_fallback(&listed), Table::new());
-    if settings.fallback && !is_inline && !needs_transfer {
-        let own = own.as_deref().or(has_transfer.then_some(DEFAULT_HOSTS));
+    if settings.fallback.is_some() && !is_inline && !needs_transfer {
+        let own = own
+            .as_deref()
+            .or(settings.fallback.filter(|folders| !folders.is_empty()));
         let folders = Vec::from_iter([FALLBACK_HOSTS].into_iter().chain(own));
         set(&mut changes, &registry("config_path"), folders.join(":"));
         if has_transfer {
@@ -359,6 +369,16 @@ fn fallback_settings(file: &Table, settings: &Settings) -> Table {
         );
     }
     changes
+}
+
+/// The folders that containerd reads without a `config_path`, by the output of `containerd --version`.
+pub fn default_hosts(text: &str) -> &'static str {
+    let version = text.split_whitespace().nth(2).and_then(parse_version);
+    if version >= Some((2, 2, 0)) {
+        DEFAULT_HOSTS
+    } else {
+        ""
+    }
 }
 
 fn without_fallback(folders: &str) -> Option<String> {

@@ -16,11 +16,13 @@ use tonic::transport::{Channel, Endpoint};
 
 const IMAGE_STATUS: &str = "/runtime.v1.ImageService/ImageStatus";
 const PULL_IMAGE: &str = "/runtime.v1.ImageService/PullImage";
+const REMOVE_IMAGE: &str = "/runtime.v1.ImageService/RemoveImage";
+pub const LIST_CONTAINERS: &str = "/runtime.v1.RuntimeService/ListContainers";
 /// Registries fail now and then. A pull keeps the layers that an earlier attempt has completed.
 const PULL_ATTEMPTS: u32 = 3;
 const PULL_RETRY: Duration = Duration::from_secs(2);
 
-/// The request of both image calls, and the response of `ImageStatus`.
+/// The request of the image calls, and the response of `ImageStatus`.
 #[derive(Clone, PartialEq, Message)]
 struct WithImage {
     #[prost(message, tag = "1")]
@@ -32,12 +34,32 @@ struct WithImage {
 struct Image {
     #[prost(string, tag = "1")]
     name: String,
+    #[prost(string, repeated, tag = "2")]
+    tags: Vec<String>,
+    #[prost(string, repeated, tag = "3")]
+    digests: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Containers {
+    #[prost(message, repeated, tag = "1")]
+    containers: Vec<Container>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Container {
+    /// The image's ID, or one of its names by digest.
+    #[prost(string, tag = "5")]
+    image: String,
 }
 
 fn with_image(name: &str) -> WithImage {
     let name = name.to_owned();
     WithImage {
-        image: Some(Image { name }),
+        image: Some(Image {
+            name,
+            ..Image::default()
+        }),
     }
 }
 
@@ -58,6 +80,33 @@ impl Cri {
     pub async fn has(&mut self, name: &str, within: Duration) -> Result<bool, String> {
         let status: WithImage = self.call(IMAGE_STATUS, with_image(name), within).await?;
         Ok(status.image.is_some())
+    }
+
+    /// Removes an image with all its names, unless a container has it or one of the names is needed.
+    pub async fn remove_if_unused(
+        &mut self,
+        name: &str,
+        is_needed: impl Fn(&String) -> bool,
+        within: Duration,
+    ) -> Result<(), String> {
+        let status: WithImage = self.call(IMAGE_STATUS, with_image(name), within).await?;
+        let Some(Image {
+            name: id,
+            tags,
+            digests,
+        }) = status.image
+        else {
+            return Ok(());
+        };
+        let Containers { containers } = self.call(LIST_CONTAINERS, (), within).await?;
+        let names = [tags, digests].concat();
+        let is_used = containers
+            .iter()
+            .any(|container| container.image == id || names.contains(&container.image));
+        if is_used || names.iter().any(is_needed) {
+            return Ok(());
+        }
+        self.call(REMOVE_IMAGE, with_image(&id), within).await
     }
 
     /// Pulls the image unless it is present, with the mirrors and credentials that the kubelet's pulls get. Returns whether it did.

@@ -1,12 +1,11 @@
 //! Reads the containers' grace periods from the runtime, where the kubelet has noted them.
 
-use super::cri::Cri;
+use super::cri::{Cri, LIST_CONTAINERS};
 use crate::paths::Paths;
 use prost::Message;
 use std::collections::HashMap;
 use std::time::Duration;
 
-const LIST: &str = "/runtime.v1.RuntimeService/ListContainers";
 const ANNOTATION: &str = "io.kubernetes.pod.terminationGracePeriod";
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The default of a pod.
@@ -34,7 +33,9 @@ struct Container {
 impl GracePeriods {
     /// If the runtime does not answer, every container has the default.
     pub async fn read(paths: &Paths) -> Self {
-        let answer = Cri::new(paths).call(LIST, (), CALL_TIMEOUT).await;
+        let answer = Cri::new(paths)
+            .call(LIST_CONTAINERS, (), CALL_TIMEOUT)
+            .await;
         answer.unwrap_or_default()
     }
 

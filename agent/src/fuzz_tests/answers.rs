@@ -91,7 +91,7 @@ proptest! {
             generation: Generation::One,
             systemd_cgroup: true,
             sandbox_image: "registry.k8s.io/pause:3.10".into(),
-            restrict_oom_score_adj: true, fallback: true,
+            restrict_oom_score_adj: true, fallback: Some(""),
         };
         let drop_ins = BTreeMap::from([("10.toml".to_owned(), one), ("20.toml".to_owned(), other)]);
         if let Ok(text) = render(&settings, &HostConfig::default(), &drop_ins) {

@@ -43,6 +43,25 @@ impl Documents {
         self.field("KubeletConfiguration", &["failCgroupV1"]) == Some(&Value::Bool(false))
     }
 
+    /// Whether the API server makes the registry decide who may use each image.
+    pub fn always_pull(&self) -> bool {
+        const FLAG: &str = "enable-admission-plugins";
+        let enables = |value: &Value| {
+            value
+                .as_str()
+                .is_some_and(|plugins| plugins.contains("AlwaysPullImages"))
+        };
+        // The arguments are a map up to v1beta3.
+        self.0
+            .iter()
+            .map(|document| &document["apiServer"]["extraArgs"])
+            .any(|arguments| {
+                let mut list = arguments.as_array().into_iter().flatten();
+                enables(&arguments[FLAG])
+                    || list.any(|argument| argument["name"] == FLAG && enables(&argument["value"]))
+            })
+    }
+
     pub fn etcd_data(&self) -> &str {
         self.field("ClusterConfiguration", &["etcd", "local", "dataDir"])
             .and_then(Value::as_str)
@@ -84,6 +103,22 @@ mod tests {
 
     fn documents(texts: &[&str]) -> Documents {
         parse_all(texts).expect("documents parse")
+    }
+
+    #[test]
+    fn always_pull_images_is_found_in_both_forms_of_arguments() {
+        for (arguments, expected) in [
+            (
+                "[{name: enable-admission-plugins, value: 'A,AlwaysPullImages'}]",
+                true,
+            ),
+            ("{enable-admission-plugins: AlwaysPullImages}", true),
+            ("{disable-admission-plugins: AlwaysPullImages}", false),
+        ] {
+            let document =
+                serde_saphyr::from_str(&format!("apiServer: {{extraArgs: {arguments}}}"));
+            assert_eq!(Documents(vec![document.unwrap()]).always_pull(), expected);
+        }
     }
 
     #[test]

@@ -49,6 +49,6 @@ pub fn containerd_settings(generation: Generation) -> Settings {
         systemd_cgroup: true,
         sandbox_image: "registry.k8s.io/pause:3.10".into(),
         restrict_oom_score_adj: false,
-        fallback: false,
+        fallback: None,
     }
 }

@@ -65,7 +65,10 @@ impl Artifacts {
             Problem::new(Code::ExhaustedUploads, "too many concurrent uploads")
                 .next("try again when another upload has finished")
         })?;
-        self.check_space(header.size, RESERVE)?;
+        match header.pushed {
+            Some(_) => self.check_space_beside_pods(header.size)?,
+            None => self.check_space(header.size, RESERVE)?,
+        }
         let incoming = fill(self.incoming()?, &header, chunks).await?;
         self.keep(who, header, incoming).await?;
         Ok(Upload::Stored)
@@ -125,14 +128,14 @@ impl Artifacts {
     /// Writes an upload of unknown size to a temporary file.
     pub async fn spool(&self, mut chunks: Chunks<'_>) -> Result<NamedTempFile, Problem> {
         let fail = |error: std::io::Error| file_problem("write", &self.folder, &error);
-        let incoming = NamedTempFile::with_prefix_in(INCOMING, &self.folder).map_err(fail)?;
+        let incoming = self.incoming()?;
         let mut file = tokio::fs::File::from_std(incoming.reopen().map_err(fail)?);
         while let Some(chunk) = timeout(STALL_TIMEOUT, chunks.next())
             .await
             .map_err(|_| stalled())?
             .transpose()?
         {
-            self.check_space(chunk.len() as u64, RESERVE)?;
+            self.check_space_beside_pods(chunk.len() as u64)?;
             file.write_all(&chunk).await.map_err(fail)?;
         }
         file.flush().await.map_err(fail)?;
@@ -151,8 +154,8 @@ impl Artifacts {
         Ok(())
     }
 
-    /// Nobody watches a pipeline's pushes, so they must not make a kubelet on this machine evict pods.
-    pub fn check_space_for_push(&self, size: u64) -> Result<(), Problem> {
+    /// A push, a standby's copy of it and an installer must not make a kubelet on this machine evict pods.
+    pub fn check_space_beside_pods(&self, size: u64) -> Result<(), Problem> {
         let disk = nix::sys::statvfs::statvfs(&self.folder)
             .ok()
             .filter(|_| Path::new(KUBELET).exists());

@@ -33,7 +33,7 @@ const KUBERNETES: [&str; 7] = [
 ];
 const CHART_LAYER: &str = "application/vnd.cncf.helm.chart.content.v1.tar+gzip";
 /// The standbys get one more wait for each such part of an archive.
-const BYTES_PER_WAIT: u64 = 200 * 1024 * 1024;
+const BYTES_PER_WAIT: u64 = 100 * 1024 * 1024;
 /// By then, no order names the artifacts from before an index any more.
 const PARTS_KEPT: Duration = Duration::from_secs(15 * 60);
 
@@ -168,18 +168,26 @@ impl Repository<'_> {
         oci::write(&mut archive, &names, &content.documents, content.blobs)?;
         let (digest, size) = (archive.digest(), archive.size);
         (artifact.digest, artifact.size) = (digest.clone(), size);
+        let is_new = artifacts.get(&digest).map_err(Problem::from)?.is_none();
         runtime.block_on(artifacts.keep(&self.who(), artifact, archive.file))?;
+        drop(turn);
+        let wait = || runtime.block_on(self.coordinators.artifacts_copied());
+        if let Err(problem) =
+            (0..size / BYTES_PER_WAIT).fold(wait(), |copied, _| copied.or_else(|_| wait()))
+        {
+            // An artifact that a standby cannot take would hold back every apply.
+            if is_new {
+                runtime.block_on(artifacts.remove(&self.who(), &digest))?;
+            }
+            return Err(problem
+                .because("its disk may be too full, or its link too slow")
+                .next("see the journal of quorate-coordinator there, and push again")
+                .into());
+        }
         for blob in staged {
             self.staging.take(self.name, &blob);
         }
-        drop(turn);
-        self.retire_parts(digest, parts, kept)?;
-        let wait = || runtime.block_on(self.coordinators.artifacts_copied());
-        let copied =
-            (0..size / BYTES_PER_WAIT).fold(wait(), |copied, _| copied.or_else(|_| wait()));
-        Ok(copied.map_err(|problem| {
-            problem.because("the push is stored, but could be lost with the leader")
-        })?)
+        Ok(self.retire_parts(digest, parts, kept)?)
     }
 
     /// Removes the untagged artifacts that the archive `whole` has made redundant.

@@ -113,7 +113,7 @@ impl Staging {
     fn check_room(&self, written: u64, more: u64) -> Result<(), Refusal> {
         match written + more > MAX_ARTIFACT_BYTES {
             true => Err(Refusal::TooLarge(MAX_ARTIFACT_BYTES)),
-            false => Ok(self.artifacts.check_space_for_push(more)?),
+            false => Ok(self.artifacts.check_space_beside_pods(more)?),
         }
     }
 

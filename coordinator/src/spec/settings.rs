@@ -28,6 +28,8 @@ pub const VERSION: &str = "version";
 pub const KUBELET_VERSION: &str = "version.kubelet";
 pub const PROXY: &str = "proxy";
 const CONTAINERD_VERSION: &str = "kubernetes.containerd.version";
+const PLUGINS: &str = "ClusterConfiguration.apiServer.extraArgs.enable-admission-plugins";
+const ALWAYS_PULL: &str = "AlwaysPullImages";
 /// These prefixes are followed by a file's path.
 pub const MEMBER_FILES: &str = "files.members:";
 pub const WORKER_FILES: &str = "files.workers:";
@@ -133,6 +135,18 @@ pub fn of_install(spec: &Spec) -> Settings {
     );
     let registries = spec.access.registries.iter();
     settings.extend(registries.map(|(host, it)| (format!("registries.{host}"), digest(it))));
+    // With this plugin, containerd does without the agent's fallback, so the workers change too.
+    let documents = &spec.cluster.kubeadm_documents;
+    if documents.iter().any(|text| text.contains(ALWAYS_PULL))
+        && flattened(documents, Value::to_string)
+            .get(PLUGINS)
+            .is_some_and(|plugins| plugins.contains(ALWAYS_PULL))
+    {
+        settings.insert(
+            format!("kubernetes.containerd.{ALWAYS_PULL}"),
+            digest(&true),
+        );
+    }
     let version = &spec.cluster.containerd_version;
     if !version.is_empty() {
         settings.insert(CONTAINERD_VERSION.to_owned(), digest(version));

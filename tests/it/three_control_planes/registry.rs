@@ -163,5 +163,18 @@ fn a_push_outlives_the_coordinators(cluster: &Production) -> Result<()> {
         })
     });
     leader.boot().and(outcome)?;
-    wait_pinned(node, &format!("{NAME}:latest"))
+    wait_pinned(node, &format!("{NAME}:latest"))?;
+
+    // The base is busybox under another name, and has to stay.
+    run(format!(
+        "crane delete {registry}/{NAME}:latest; crane delete {registry}/{NAME}:base"
+    ))?;
+    eventually(SOON, "a node to remove the deleted image", || {
+        let images = sh(client, "ctr -n k8s.io images ls")?;
+        ensure!(
+            images.contains(BUSYBOX) && !images.contains(digest.trim()),
+            "{images}"
+        );
+        Ok(Some(()))
+    })
 }

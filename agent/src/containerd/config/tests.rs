@@ -196,14 +196,15 @@ fn the_fallback_comes_first_unless_it_would_override_a_setting() {
         ("1.6.20", registry("mirrors.a.endpoint = ['https://m']"), ""),
         ("1.6.20", registry("configs.a.tls.ca_file = '/ca'"), ""),
         (
-            "2.1.9",
+            "2.2.0",
             transfer(3),
             "ours:/etc/containerd/certs.d:/etc/docker/certs.d",
         ),
+        ("2.1.9", transfer(3), "ours"),
         ("2.1.9", transfer(9), ""),
     ] {
         let settings = Settings {
-            fallback: true,
+            fallback: Some(default_hosts(&format!("containerd x {version}"))),
             ..settings(version)
         };
         let text = render(&settings, &drop_ins(&[("own", own.as_str())])).unwrap();
@@ -217,7 +218,7 @@ fn the_fallback_comes_first_unless_it_would_override_a_setting() {
         );
         assert_eq!(
             text.contains("use_local_image_pull = true"),
-            expected.contains("docker"),
+            version.starts_with('2') && !expected.is_empty(),
             "{text}"
         );
     }

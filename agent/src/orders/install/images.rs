@@ -1,5 +1,5 @@
 //! Container images from archives, so that no registry is needed when the node joins. A tag is up to date only if it still has the digest
-//! that it had when the right archive was imported. Of several archives with the same tag, the last one in the order wins.
+//! that it had when the right archive was imported, or one that a pod has pulled since. Of several archives with the same tag, the last one in the order wins.
 
 mod backoff;
 pub mod fallback;
@@ -8,6 +8,7 @@ pub mod keeper;
 use super::downloads::Downloads;
 use super::packages::origin::of_kind;
 use crate::activity::{Meter, Task};
+use crate::containerd::cri::Cri;
 use crate::containerd::images::{ImageDigests, list};
 use crate::containerd::{CONTROL_PLANE, ctr, host_config};
 use crate::context::Context;
@@ -31,6 +32,7 @@ use tokio::task::JoinSet;
 const MAX_CONCURRENT: usize = 2;
 /// Enough for a gigabyte on a slow disk.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(600);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The kubelet's garbage collection skips images with this label, from containerd 1.6.22 and 1.7.3.
 const PINNED: &str = "io.cri-containerd.pinned=pinned";
 const UNPINNED: &str = "io.cri-containerd.pinned=";
@@ -46,6 +48,8 @@ struct Imported {
     archive: String,
     /// The digest that containerd gave the tag. Empty for a pushed image that the node has skipped.
     digest: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pushed: bool,
 }
 
 fn imports_file(paths: &Paths) -> PathBuf {
@@ -106,7 +110,8 @@ fn outdated(
         let is_current = |tag: &String| {
             let imported = imports.get(tag).filter(|it| it.archive == archive.digest);
             // Importing an older archive moves the tag back.
-            imported.is_some_and(|it| listed.get(tag) == Some(&it.digest))
+            imported.is_some()
+                && is_intact(tag, imports, listed)
                 && !needed.iter().any(|older| older.images.contains(tag))
         };
         let tags = archive.images.iter();
@@ -120,10 +125,29 @@ fn outdated(
 
 /// The imported tags that containerd no longer has, or has with other content. `None` if nothing was imported or containerd is down.
 pub async fn missing_tags(paths: &Paths) -> Option<Vec<String>> {
-    let mut imports = Some(imports(paths)).filter(|it| !it.is_empty())?;
+    let imports = Some(imports(paths)).filter(|it| !it.is_empty())?;
     let listed = list().await.ok()?;
-    imports.retain(|tag, imported| listed.get(tag) != Some(&imported.digest));
-    Some(imports.into_keys().collect())
+    Some(
+        imports
+            .keys()
+            .filter(|tag| !is_intact(tag, &imports, &listed))
+            .cloned()
+            .collect(),
+    )
+}
+
+/// Whether a tag has the imported image, or one that a pod has pulled since. A pull also names the image by its digest.
+fn is_intact(tag: &str, imports: &Imports, listed: &ImageDigests) -> bool {
+    let (Some(imported), Some(digest)) = (imports.get(tag), listed.get(tag)) else {
+        return false;
+    };
+    let by_digest = format!(
+        "{}@{digest}",
+        tag.rsplit_once(':')
+            .map_or(tag, |(repository, _)| repository)
+    );
+    imported.digest == *digest
+        || (listed.contains_key(&by_digest) && !imports.contains_key(&by_digest))
 }
 
 fn control_plane_only(archive: &ArtifactRef) -> bool {
@@ -173,6 +197,9 @@ pub async fn ensure_imported(
     let after = list().await?;
     let (mut imports, mut replaced) = (Imports::new(), Vec::new());
     for (tag, archive) in sources(archives) {
+        let pushed = archives
+            .iter()
+            .any(|source| source.digest == *archive && source.pushed.is_some());
         if skipped.contains(archive) {
             let (archive, digest) = (archive.clone(), String::new());
             // The tag's earlier image stays in use, if the import has left it alone.
@@ -181,8 +208,18 @@ pub async fn ensure_imported(
                 .filter(|earlier| after.get(tag) == Some(&earlier.digest));
             imports.insert(
                 tag.clone(),
-                earlier.cloned().unwrap_or(Imported { archive, digest }),
+                earlier.cloned().unwrap_or(Imported {
+                    archive,
+                    digest,
+                    pushed,
+                }),
             );
+            continue;
+        }
+        if let Some(unchanged) = recorded.get(tag)
+            && !needed.iter().any(|source| source.images.contains(tag))
+        {
+            imports.insert(tag.clone(), unchanged.clone());
             continue;
         }
         let digest = after.get(tag).ok_or_else(|| absent(tag))?.clone();
@@ -193,11 +230,16 @@ pub async fn ensure_imported(
             ));
             replaced.push(tag.as_str());
         }
-        if needed.iter().any(|it| it.images.contains(tag)) {
-            ctr(&["images", "label", tag, PINNED]).ok().await?;
-        }
+        ctr(&["images", "label", tag, PINNED]).ok().await?;
         let archive = archive.clone();
-        imports.insert(tag.clone(), Imported { archive, digest });
+        imports.insert(
+            tag.clone(),
+            Imported {
+                archive,
+                digest,
+                pushed,
+            },
+        );
     }
     // The kubelet may collect the images of an archive that has left the artifacts.
     let is_removed = |tag: &&String| !imports.contains_key(*tag) && after.contains_key(*tag);
@@ -208,7 +250,22 @@ pub async fn ensure_imported(
     if imports == recorded {
         return Ok(());
     }
-    record(paths, &imports)
+    record(paths, &imports)?;
+    // Pushes stop before the disk is so full that the kubelet collects images, so it would never make room for them.
+    let is_needed = |name: &String| {
+        imports.contains_key(name) || !(recorded.contains_key(name) || name.contains('@'))
+    };
+    for (name, imported) in &recorded {
+        if imported.pushed
+            && !imports.contains_key(name)
+            && let Err(error) = Cri::new(paths)
+                .remove_if_unused(name, is_needed, REMOVE_TIMEOUT)
+                .await
+        {
+            tracing::warn!(image = name.as_str(), error, "cannot remove a pushed image");
+        }
+    }
+    Ok(())
 }
 
 fn record(paths: &Paths, imports: &Imports) -> Result<(), Problem> {

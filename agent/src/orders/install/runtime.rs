@@ -3,14 +3,15 @@
 pub mod sandbox_image;
 
 use crate::containerd::config::{
-    CNI_ADDONS_DIR, CNI_DEBIAN_DIR, FALLBACK_HOSTS, Generation, HostConfig, Settings, is_generated,
-    render,
+    CNI_ADDONS_DIR, CNI_DEBIAN_DIR, FALLBACK_HOSTS, Generation, HostConfig, Settings,
+    default_hosts, is_generated, render,
 };
 use crate::containerd::{CONFIG, DRAFT, UNIT, access, logins};
 use crate::context::Context;
 use crate::host::backups::{self, BackupKind};
 use crate::host::tool::Tool;
 use crate::host::{files, service};
+use crate::kubeadm::user_settings::Documents;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, ContainerdConfig, NetworkAccess, Problem};
 use std::path::{Path, PathBuf};
@@ -30,7 +31,8 @@ pub async fn configure(
     config: &ContainerdConfig,
     host: &HostConfig,
 ) -> Result<(), Problem> {
-    let generation = generation().await?;
+    let (generation, version) = installed().await?;
+    let always_pull = Documents::of(context.cluster()?)?.always_pull();
     // The fallback needs local pulls, which run no verifier.
     let has_verifiers = files::readable_entries(&context.paths.at(&host.verifiers()))
         .next()
@@ -40,7 +42,7 @@ pub async fn configure(
             .values()
             .any(|text| text.contains("image-verifier"));
     let settings = Settings {
-        fallback: !has_verifiers,
+        fallback: (!has_verifiers && !always_pull).then(|| default_hosts(&version)),
         generation,
         systemd_cgroup: config.systemd_cgroup,
         sandbox_image: config.sandbox_image.clone(),
@@ -51,7 +53,7 @@ pub async fn configure(
     // The empty name sorts first, so the user's drop-ins override it.
     drop_ins.extend(access::drop_in(&wanted, generation, host).map(|it| (String::new(), it)));
     let text = render(&settings, host, &drop_ins)?;
-    if !text.contains(FALLBACK_HOSTS) {
+    if !always_pull && !text.contains(FALLBACK_HOSTS) {
         context.say(format!("{WARNING}pods with imagePullPolicy: Always need their registry on this node, because containerd has registry.mirrors, registry.configs.tls, image verifiers or settings of the transfer service"));
     }
     // A drop-in may have a login too.
@@ -142,6 +144,11 @@ async fn roll_back(
 }
 
 pub async fn generation() -> Result<Generation, Problem> {
+    Ok(installed().await?.0)
+}
+
+/// With the output of `containerd --version`.
+async fn installed() -> Result<(Generation, String), Problem> {
     let output = Tool::new("containerd")
         .arg("--version")
         .ok()
@@ -151,14 +158,16 @@ pub async fn generation() -> Result<Generation, Problem> {
                 .because("containerd is neither installed nor among the packages of this order")
                 .next("add containerd's .deb file with `quorate artifacts add`, or set install.hostSources in the cluster file")
         })?;
-    Generation::parse(&output.stdout).ok_or_else(|| {
-        Problem::new(
-            Code::ContainerdVersion,
-            "this version of containerd is not supported",
-        )
-        .at(output.stdout.trim())
-        .next("install containerd 1.6 or later")
-    })
+    Generation::parse(&output.stdout)
+        .zip(Some(output.stdout.clone()))
+        .ok_or_else(|| {
+            Problem::new(
+                Code::ContainerdVersion,
+                "this version of containerd is not supported",
+            )
+            .at(output.stdout.trim())
+            .next("install containerd 1.6 or later")
+        })
 }
 
 /// Returns the replaced text, if any. containerd validates the new file before it replaces the old one.

@@ -12,6 +12,8 @@ use std::sync::{Arc, Mutex};
 
 /// The cache size. There is one entry for each combination of roles, architecture and version, and a plan may ask for any version.
 const MAX_CACHED: usize = 100;
+/// The nodes keep this many pushes of a tag for pods that name a digest. A Deployment keeps as many revisions.
+const PUSHES_KEPT: usize = 10;
 
 pub struct ArtifactChooser {
     artifacts: Arc<Artifacts>,
@@ -87,7 +89,7 @@ fn choose(mut all: Vec<ArtifactRef>, needs: &ArtifactNeeds) -> Vec<ArtifactRef> 
     chosen
 }
 
-/// Whether newer archives for the same architecture contain every tag of this one.
+/// Whether newer archives for the same architecture contain every tag of this one, or its tag has been pushed often since.
 fn is_superseded(archive: &ArtifactRef, newer: &[ArtifactRef]) -> bool {
     let alike = || {
         newer
@@ -95,7 +97,11 @@ fn is_superseded(archive: &ArtifactRef, newer: &[ArtifactRef]) -> bool {
             .filter(|it| it.architecture == archive.architecture)
     };
     let is_replaced = |tag| alike().any(|it| it.images.contains(tag));
-    !archive.images.is_empty() && archive.images.iter().all(is_replaced)
+    // The first name of a push is its tag.
+    let pushes = alike()
+        .filter(|other| archive.pushed.is_some() && other.images.first() == archive.images.first());
+    !archive.images.is_empty()
+        && (archive.images.iter().all(is_replaced) || pushes.count() >= PUSHES_KEPT)
 }
 
 fn is_needed(artifact: &ArtifactRef, needs: &ArtifactNeeds) -> bool {
@@ -194,6 +200,21 @@ mod tests {
             images,
             ..ArtifactRef::default()
         }
+    }
+
+    #[test]
+    fn nodes_get_only_the_newest_pushes_of_a_tag() {
+        let push = |number: usize| ArtifactRef {
+            images: vec![format!("web:{}", number.min(1)), format!("web@{number}")],
+            pushed: Some(Box::default()),
+            ..artifact(ArtifactKind::Image, "web", "amd64")
+        };
+        let all = Vec::from_iter((0..PUSHES_KEPT + 2).map(push));
+        let needs = ArtifactNeeds {
+            images: true,
+            ..ArtifactNeeds::default()
+        };
+        assert_eq!(choose(all.clone(), &needs), [&all[..1], &all[2..]].concat());
     }
 
     #[test]

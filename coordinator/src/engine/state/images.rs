@@ -171,6 +171,17 @@ mod tests {
     }
 
     #[test]
+    fn always_pull_images_changes_every_nodes_installation() {
+        let installed = |plugin: &str| {
+            crate::spec::settings::of_install(&spec(&format!(
+                "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\napiServer: {{extraArgs: [{{name: enable-admission-plugins, value: 'NodeRestriction,{plugin}'}}]}}"
+            )))
+        };
+        assert_eq!(installed("Priority"), installed("LimitRanger"));
+        assert_ne!(installed("Priority"), installed("AlwaysPullImages"));
+    }
+
+    #[test]
     fn a_drop_in_can_configure_registries() {
         const MIRRORS: &str = "[plugins.'io.containerd.cri.v1.images'.registry]";
         let mut spec = spec("");

@@ -369,6 +369,7 @@ mod tests {
             ["a", "b", "c"].map(|digit| format!("sha256:{}", digit.repeat(64)));
         let imported = Imported {
             archive: String::new(),
+            pushed: false,
             digest: index.clone(),
         };
         record(

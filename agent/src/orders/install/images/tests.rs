@@ -51,7 +51,14 @@ fn a_tag_is_current_only_with_the_digest_from_its_newest_archive() {
         let (mut imports, mut there) = (Imports::new(), ImageDigests::new());
         for (tag, archive, now) in tags {
             let (archive, digest) = ((*archive).to_owned(), "1".to_owned());
-            imports.insert((*tag).to_owned(), Imported { archive, digest });
+            imports.insert(
+                (*tag).to_owned(),
+                Imported {
+                    archive,
+                    digest,
+                    pushed: false,
+                },
+            );
             there.insert((*tag).to_owned(), (*now).to_owned());
         }
         let needed = outdated(archives, &imports, &there).into_iter();
@@ -63,6 +70,24 @@ fn a_tag_is_current_only_with_the_digest_from_its_newest_archive() {
     }
     let unrecorded = ImageDigests::from([("a".to_owned(), "1".to_owned())]);
     assert_eq!(outdated(&[&fix], &Imports::new(), &unrecorded).len(), 1);
+}
+
+#[test]
+fn a_tag_that_a_pull_has_moved_is_not_moved_back() {
+    let imported = Imported {
+        archive: "old".into(),
+        digest: "1".into(),
+        pushed: false,
+    };
+    let imports = Imports::from([("r/web:latest".into(), imported)]);
+    let listed =
+        ImageDigests::from(["r/web:latest", "r/web@2"].map(|name| (name.into(), "2".into())));
+    for (name, count) in [("old", 0), ("new", 1)] {
+        assert_eq!(
+            outdated(&[&archive(name, &["r/web:latest"])], &imports, &listed).len(),
+            count
+        );
+    }
 }
 
 #[tokio::test]
