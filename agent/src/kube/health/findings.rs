@@ -18,6 +18,8 @@ pub const CONTROLLERS: [(CheckName, &str); 2] = [
     (CheckName::Scheduler, "kube-scheduler"),
 ];
 
+const LOG_WITHHELD: &str = "its log may have the chart's secret values; read it with kubectl logs";
+
 type Verdict = (Severity, Problem);
 
 /// DNS, kube-proxy and the add-ons.
@@ -46,6 +48,9 @@ pub async fn check_cluster_and_addons(
         ));
         for addon in addons {
             let mut verdict = check_addons(api, &addon.workloads).await?;
+            if addon.has_values && verdict.1.code == Code::CrashLoop {
+                verdict.1.cause = LOG_WITHHELD.to_owned();
+            }
             if verdict.0 > worst.0 {
                 worst = verdict.clone();
             }
@@ -282,6 +287,31 @@ mod tests {
         assert_eq!(found(&api, "DNS").await.0, Severity::Warning);
         put_workload(&api, &Workload::kube_proxy(), &[running(60)]);
         assert_eq!(found(&api, "DNS").await.0, Severity::Fatal);
+    }
+
+    #[tokio::test]
+    async fn the_log_of_a_chart_with_values_is_not_reported() {
+        let (api, web) = (
+            FakeApi::start().await,
+            Workload::system(Controller::Deployment, "web"),
+        );
+        put_workload(&api, &web, &[crashing(3)]);
+        let mut client = Api::new(&api.paths).unwrap();
+        let chart = workload::Addon {
+            has_values: true,
+            workloads: vec![web],
+            ..Default::default()
+        };
+        workload::record_addons(&mut client, &[chart])
+            .await
+            .unwrap();
+        let (mut all, mut each) = check_cluster_and_addons(&mut client, &api.paths)
+            .await
+            .unwrap();
+        assert_eq!(
+            [all.pop(), each.pop()].map(|found| found.unwrap().problem.unwrap().cause),
+            [LOG_WITHHELD; 2]
+        );
     }
 
     #[tokio::test]

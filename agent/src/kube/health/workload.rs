@@ -351,6 +351,12 @@ pub struct Addon {
     /// The API paths of its lasting objects by name, once it has rolled out.
     #[serde(default)]
     pub objects: BTreeMap<String, String>,
+    /// The manifest's digest or the release's revision, once that has rolled out.
+    #[serde(default)]
+    pub rolled_out: Option<String>,
+    /// Its pods may log a chart's values, which only the order that brings them can censor.
+    #[serde(default)]
+    pub has_values: bool,
 }
 
 /// Records in the cluster which workloads the add-ons have.

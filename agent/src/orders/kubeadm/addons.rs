@@ -11,6 +11,7 @@ mod waiter;
 pub use put_back::put_back;
 
 use crate::context::{Context, Done, Outcome};
+use crate::host::files;
 use crate::kube::api::Api;
 use crate::kube::health::quote;
 use crate::kube::health::workload::{self, Addon, Workload};
@@ -76,14 +77,23 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
     let (manifests, mut done) = (pinned(&action.manifests, pins_flannel), 0);
     pod_security::label_namespaces(&mut api, &manifests, true).await?;
     let mut workloads = Vec::new();
+    let is_restore = context
+        .cluster()
+        .is_ok_and(|cluster| !cluster.restore.is_empty());
     for stage in manifests.split_inclusive(ends_stage) {
         let range = done..done + stage.len();
         done = range.end;
         let mut contents = Vec::new();
         for (manifest, record) in stage.iter().zip(&mut records[range.clone()]) {
-            if let Some(chart) = &manifest.chart {
-                helm::install(context, &mut api, action, &manifest.name, chart).await?;
-            }
+            let version = match &manifest.chart {
+                Some(chart) => helm::install(context, &mut api, action, &manifest.name, chart)
+                    .await?
+                    .to_string(),
+                None => files::sha256(manifest.yaml.as_bytes()).unwrap_or_default(),
+            };
+            record
+                .rolled_out
+                .take_if(|earlier| *earlier != version || is_restore);
             let all = objects_in(context, action, manifest, pins_flannel).await?;
             record.workloads = all.iter().filter_map(Workload::from_object).collect();
             if manifest.chart.is_some() && pins_flannel {
@@ -93,8 +103,12 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
                 pod_security::wake(&mut api, &record.workloads, &manifest.pod_security).await?;
             }
             record.applied = true;
-            workloads.extend_from_slice(&record.workloads);
-            contents.push(all);
+            // An unchanged add-on that is unwell, as with a machine down, must not keep a later one from being corrected.
+            if record.rolled_out.is_none() || done == manifests.len() {
+                workloads.extend_from_slice(&record.workloads);
+            }
+            record.has_values |= manifest.chart.iter().any(|chart| !chart.values.is_empty());
+            contents.push((all, version));
         }
         workload::record_addons(&mut api, &records).await?;
         workloads = roll_out(
@@ -105,7 +119,8 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
             done == records.len(),
         )
         .await?;
-        for (all, record) in contents.iter().zip(&mut records[range]) {
+        for ((all, version), record) in contents.iter().zip(&mut records[range]) {
+            record.rolled_out = workloads.is_empty().then(|| version.clone());
             // Helm does not run for a release that is up to date, so its deleted objects stay missing.
             let names = Vec::from_iter(all.iter().flat_map(objects::names));
             record.objects.retain(|name, _| names.contains(name));

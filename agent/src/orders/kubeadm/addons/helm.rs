@@ -9,7 +9,7 @@ use crate::context::{Context, malformed};
 use crate::host::files;
 use crate::host::logs::redact;
 use crate::host::tool::Tool;
-use crate::kube::api::{Api, local_endpoint};
+use crate::kube::api::{Api, conflict, local_endpoint};
 use crate::kube::health::{blames_dependency, quote};
 use crate::kube::types::{Metadata, Object};
 use crate::kubeadm::flannel;
@@ -29,29 +29,101 @@ const DIGEST_LENGTH: usize = 32;
 const MAX_MANIFEST_BYTES: usize = 64 * 1024 * 1024;
 const REVISIONS_KEPT: &str = "--history-max=5";
 
+/// Returns the number of the revision that has the chart.
 pub async fn install(
     context: &Context,
     api: &mut Api,
     action: &ApplyManifests,
     name: &str,
     chart: &Chart,
-) -> Result<(), Problem> {
+) -> Result<u64, Problem> {
     let mut digest = files::sha256(json!(chart).to_string().as_bytes()).unwrap_or_default();
     digest.truncate(DIGEST_LENGTH);
-    if let Some(revision) = next_revision(context, api, name, &chart.namespace, &digest).await? {
-        if chart.keep_data && revision > 1 {
-            super::data::keep(api, objects(context, action, name, chart, false).await?).await?;
+    // The values may be secret, so Helm reads them from /run.
+    let folder = context.paths.runtime().join("helm");
+    let history = revisions(api, name, &chart.namespace).await?;
+    if chart.keep_data && !history.is_empty() {
+        super::data::keep(api, objects(context, action, name, chart, false).await?).await?;
+    }
+    if let Some((deployed, failed)) = to_undo(&history, &digest) {
+        context.say(format!(
+            "rolling the release {name} back to revision {deployed}"
+        ));
+        // Helm undoes only its newest revision, which must not be an earlier attempt at this.
+        for attempt in history
+            .iter()
+            .filter(|revision| number(revision) > number(failed))
+        {
+            api.delete(&path(attempt, chart)).await?;
         }
+        let program = Program::fetch(context, action, chart, &folder).await?;
+        let tool = program
+            .tool(&["rollback", name, &deployed.to_string()])
+            .arg(format!("--timeout={}s", action.wait_seconds));
+        if !tool.timeout(context.time_left()).run().await?.success() {
+            // A rollback stops at an object that the failed revision lacks and has not deleted. An upgrade adopts that, and
+            // starts from the newest revision with this label.
+            let path = path(failed, chart);
+            api.merge(
+                &path,
+                &json!({"metadata": {"labels": {"status": "deployed"}}}),
+            )
+            .await?
+            .ok_or_else(|| conflict(&path))?;
+        }
+    }
+    if let Some(revision) = next_revision(context, api, name, &chart.namespace, &digest).await? {
         let labels = format!("{DIGEST_LABEL}={digest},{REVISION_LABEL}={revision}");
-        // The values may be secret, so Helm reads them from /run.
-        let folder = context.paths.runtime().join("helm");
         files::remove_tree(&folder)?;
         let upgraded = upgrade(context, action, name, chart, &labels, &folder).await;
         files::remove_tree(&folder)?;
         upgraded?;
         context.say(format!("installed the chart {name}"));
     }
-    Ok(())
+    Ok(revisions(api, name, &chart.namespace)
+        .await?
+        .iter()
+        .map(number)
+        .max()
+        .unwrap_or_default())
+}
+
+fn number(revision: &Object) -> u64 {
+    revision
+        .metadata
+        .labels
+        .text("version")
+        .parse()
+        .unwrap_or_default()
+}
+
+fn path(revision: &Object, chart: &Chart) -> String {
+    format!(
+        "/api/v1/namespaces/{}/secrets/{}",
+        chart.namespace, revision.metadata.name
+    )
+}
+
+/// The deployed revision if it is the wanted one, and a later one of quorate's that has failed or was interrupted. An upgrade would
+/// compare the deployed revision with itself, and leave all that the later one has added.
+fn to_undo<'a>(history: &'a [Object], digest: &str) -> Option<(u64, &'a Object)> {
+    let is_wanted = |revision: &Object| revision.metadata.labels.get(DIGEST_LABEL) == Some(digest);
+    let is_own = |revision: &Object| {
+        revision.metadata.labels.get(REVISION_LABEL) == revision.metadata.labels.get("version")
+    };
+    let mut newest_first = Vec::from_iter(history);
+    newest_first.sort_by_key(|revision| std::cmp::Reverse(number(revision)));
+    let at = newest_first
+        .iter()
+        .position(|revision| revision.metadata.labels.text("status") == "deployed")?;
+    // A rollback has the labels of its target.
+    let is_attempt = |revision: &Object| {
+        is_wanted(revision) && revision.metadata.labels.text("status") != "pending-upgrade"
+    };
+    let failed = *newest_first[..at]
+        .iter()
+        .find(|revision| !is_attempt(revision))?;
+    (is_wanted(newest_first[at]) && is_own(failed)).then_some((number(newest_first[at]), failed))
 }
 
 pub async fn revisions(api: &mut Api, name: &str, namespace: &str) -> Result<Vec<Object>, Problem> {
@@ -246,5 +318,41 @@ impl Program {
             .env("HOME", &self.home)
             .args(words.iter().copied())
             .args(self.flags.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_revision_is_rolled_back_if_the_deployed_one_is_wanted() {
+        let undone = |later: &[(&str, &str, &str)], wanted: &str| {
+            let all = [("deployed", "old", "1")].iter().chain(later).zip(1_u64..);
+            let history = Vec::from_iter(all.map(|((status, digest, own), version)| {
+                let labels = json!({"status": status, "version": version.to_string(), DIGEST_LABEL: digest, REVISION_LABEL: own});
+                Object::from(json!({"metadata": {"labels": labels}}))
+            }));
+            to_undo(&history, wanted).map(|(deployed, failed)| (deployed, number(failed)))
+        };
+        let failed = ("failed", "new", "2");
+        assert_eq!(undone(&[failed], "old"), Some((1, 2)));
+        assert_eq!(
+            undone(
+                &[
+                    ("pending-upgrade", "new", "2"),
+                    ("pending-rollback", "old", "1")
+                ],
+                "old"
+            ),
+            Some((1, 2))
+        );
+        assert_eq!(undone(&[failed], "new"), None);
+        assert_eq!(
+            undone(&[failed, ("pending-upgrade", "old", "1")], "old"),
+            None,
+            "someone else's command"
+        );
+        assert_eq!(undone(&[], "old"), None);
     }
 }

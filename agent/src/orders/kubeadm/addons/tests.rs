@@ -46,7 +46,13 @@ async fn installed(
     };
     fault_injection::begin(|_| true, play, None);
     let action = ApplyManifests {
-        manifests: files.iter().map(|it| file(it)).collect(),
+        manifests: files
+            .iter()
+            .map(|yaml| Manifest {
+                wait: yaml.ends_with("# wait"),
+                ..file(yaml)
+            })
+            .collect(),
         wait_seconds,
         ..ApplyManifests::default()
     };
@@ -200,5 +206,29 @@ fn only_a_lasting_taint_means_that_no_node_can_run_coredns() {
     ] {
         let node = json!({"spec": {"taints": [{"key": key, "effect": "NoSchedule"}]}});
         assert_eq!(excludes_coredns(&node.into()), expected, "{key}");
+    }
+}
+
+#[tokio::test]
+async fn an_unchanged_addon_that_is_unwell_holds_no_later_one_back() {
+    let (api, cni) = (
+        FakeApi::start().await,
+        Workload::system(workload::Controller::DaemonSet, "cni"),
+    );
+    let first = "{kind: DaemonSet, metadata: {name: cni, namespace: kube-system}} # wait";
+    let changed = format!("{first} # wait");
+    for (yaml, container, applied) in [
+        (first, running(60), 2),
+        (first, waiting("ContainerCreating"), 2),
+        (&*changed, waiting("ContainerCreating"), 1),
+    ] {
+        put_workload(&api, &cni, &[container]);
+        assert_eq!(
+            installed(&api, &[yaml, "kind: Service"], &[], 0)
+                .await
+                .1
+                .len(),
+            applied
+        );
     }
 }
