@@ -57,6 +57,8 @@ impl Deployment {
         for chart in &mut rest.release.charts {
             let mut documents = self.vendor_values(chart);
             documents.push(yaml(&self.values(chart)?));
+            // With it in their names, an earlier export cannot name only some of the files and so drop the settings.
+            let count = documents.len();
             let mut add = |file: &str, content: String| {
                 attachments.insert(path(&chart.name, file), content);
                 path(&chart.name, file)
@@ -70,10 +72,12 @@ impl Deployment {
                 chart: Some(add("chart.tgz", std::mem::take(&mut packed.archive))),
                 namespace: Some(packed.namespace.clone()),
                 values_files: documents
-                    .map(|(at, text)| add(&format!("values-{at}.yaml"), text))
+                    .map(|(at, text)| add(&format!("values-{}-of-{count}.yaml", at + 1), text))
                     .collect(),
                 pod_security: serde_json::from_value(json!(chart.pod_security)).ok(),
                 keep_data: Some(true),
+                timeout: (packed.timeout_seconds > 0)
+                    .then(|| format!("{}s", packed.timeout_seconds)),
                 ..Addon::default()
             });
         }
@@ -215,12 +219,19 @@ impl Deployment {
 
     /// The texts in the secret settings.
     pub fn secrets(&self) -> Vec<String> {
+        let forms = self
+            .release
+            .charts
+            .iter()
+            .filter_map(|chart| self.form(chart).ok());
+        let marked = Vec::from_iter(forms.flat_map(|(_, shown)| shown.secrets));
         let of_chart = |settings: &Settings| {
             let mut all = leaves(&settings.values, "");
             all.retain(|path, _| {
                 settings
                     .secrets
                     .iter()
+                    .chain(&marked)
                     .any(|secret| format!("{path}.").starts_with(&format!("{secret}.")))
             });
             Vec::from_iter(
@@ -247,15 +258,18 @@ fn yaml(values: &Value) -> String {
     values.to_string().chars().map(escape).collect()
 }
 
-/// Returns whether there was a value at the dotted path. A key may have dots too.
+/// Returns whether there was a value at the dotted path. A key may have dots too, and a list goes as a whole.
 pub fn remove(values: &mut Value, path: &str) -> bool {
-    values.as_object_mut().is_some_and(|map| {
-        map.remove(path).is_some()
-            || map.iter_mut().any(|(key, inner)| {
-                path.strip_prefix(&format!("{key}."))
-                    .is_some_and(|rest| remove(inner, rest))
-            })
-    })
+    let mut found = false;
+    if let Some(map) = values.as_object_mut() {
+        map.retain(|key, inner| {
+            let rest = path.strip_prefix(&format!("{key}."));
+            let goes = key == path || (rest.is_some() && inner.is_array());
+            found |= goes || rest.is_some_and(|rest| remove(inner, rest));
+            !goes
+        });
+    }
+    found
 }
 
 /// The scalars, by dotted path.

@@ -3,12 +3,12 @@
 use super::deployment::{self, Deployment};
 use super::record::{Change, Draft, State, draft_key};
 use super::{Application, refused};
-use crate::artifacts::Chunks;
+use crate::artifacts::{Chunks, Upload};
 use crate::store::{Key, Transaction};
 use crate::{files, installer};
 use quorate_proto::v1::{
-    ApplicationRelease, ArtifactRef, Code, ConfigureApplicationRequest,
-    ConfigureApplicationResponse, Problem,
+    ApplicationChart, ApplicationRelease, ArtifactRef, Code, ConfigureApplicationRequest,
+    ConfigureApplicationResponse, Problem, SettingProblem,
 };
 use serde_json::Value;
 use std::io::SeekFrom;
@@ -20,6 +20,11 @@ use tokio_util::io::ReaderStream;
 const READ_BYTES: usize = 1024 * 1024;
 /// They share a message of 4 MiB with the charts.
 const MAX_SETTINGS_BYTES: usize = 256 * 1024;
+
+/// The digests of the artifacts that installers have added.
+fn brought_key() -> Key {
+    Key::meta("application-artifacts")
+}
 
 impl Application {
     pub async fn stage(&self, who: &str, chunks: Chunks<'_>) -> Result<(), Problem> {
@@ -62,7 +67,6 @@ impl Application {
         state.draft.release = Some(release.clone());
         state.draft.offsets.clone_from(&opened.offsets);
         state.change = Change::default();
-        drop_obsolete_settings(&mut state)?;
         let detail = format!(
             "{} {} of {}",
             release.name, release.version, release.vendor_key
@@ -104,11 +108,32 @@ impl Application {
                 "get a file with a newer version from the vendor",
             ));
         }
-        if state.applied.is_none() && self.store.revision_of(&Key::cluster(name)).is_some() {
-            return Err(refused(
-                format!("the cluster {name} exists, and no installer has made it"),
-                "run the file on another machine",
-            ));
+        let clusters = self.engine.shared.cached_clusters();
+        let other = clusters
+            .iter()
+            .map(|cluster| &cluster.record)
+            .find(|other| other.name == *name || other.spec.has_kubernetes());
+        if let Some(other) = other.filter(|_| state.applied.is_none()) {
+            let what = format!(
+                "the coordinator has the cluster {}, which would get the file's images and packages too",
+                other.name
+            );
+            return Err(refused(what, "run the file on another machine"));
+        }
+        let namespace =
+            |chart: &ApplicationChart| chart.chart.as_ref().map(|packed| packed.namespace.clone());
+        for old in &installed.charts {
+            if new
+                .charts
+                .iter()
+                .any(|chart| chart.name == old.name && namespace(chart) != namespace(old))
+            {
+                let what = format!(
+                    "the file moves the chart {} to another namespace, where it would start without its data",
+                    old.name
+                );
+                return Err(refused(what, "ask the vendor for a corrected file"));
+            }
         }
         Ok(())
     }
@@ -138,10 +163,38 @@ impl Application {
             }
             Err(error) => Box::pin(tokio_stream::once(Err(lost(error)))),
         };
-        self.artifacts
+        if self
+            .artifacts
             .receive(who, artifact.clone(), chunks)
-            .await
-            .map(drop)
+            .await?
+            == Upload::Stored
+        {
+            let mut brought: Vec<String> = self.store.read(&brought_key())?.unwrap_or_default();
+            brought.push(artifact.digest.clone());
+            self.store
+                .commit(Transaction::new().put(brought_key(), &brought))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Removes only what an installer has added.
+    pub(super) async fn remove_artifacts(
+        &self,
+        who: &str,
+        is_obsolete: impl Fn(&ArtifactRef) -> bool,
+    ) -> Result<(), Problem> {
+        let mut brought: Vec<String> = self.store.read(&brought_key())?.unwrap_or_default();
+        for artifact in self.artifacts.list()? {
+            if brought.contains(&artifact.digest) && is_obsolete(&artifact) {
+                self.artifacts.remove(who, &artifact.digest).await?;
+                brought.retain(|digest| *digest != artifact.digest);
+            }
+        }
+        self.store
+            .commit(Transaction::new().put(brought_key(), &brought))
+            .await?;
+        Ok(())
     }
 
     pub async fn configure(
@@ -151,92 +204,94 @@ impl Application {
     ) -> Result<ConfigureApplicationResponse, Problem> {
         let mut state = self.load()?;
         state.ensure_idle()?;
-        if let Some(applied) = state.applied.as_ref().filter(|_| request.discard) {
-            (state.draft, state.change) = (Draft::default(), Change::default());
-            // A version that could not be put back is what the next change tries again.
-            if let Some(installed) = state
-                .installed
-                .clone()
-                .filter(|installed| installed != applied)
-            {
-                let Deployment {
-                    release,
-                    settings,
-                    licence,
-                    ..
-                } = installed.on(&applied.release);
-                state.draft = Draft {
-                    release: Some(release),
-                    settings,
-                    licence,
-                    offsets: Vec::new(),
-                };
-            }
+        if request.discard && state.applied.is_none() {
+            state.change = Change::default();
+            self.save(
+                &state,
+                Transaction::new().delete(draft_key()).audit(
+                    who,
+                    "configure-application",
+                    "discarded",
+                ),
+            )
+            .await?;
+            let is_unused = self.engine.shared.cached_clusters().is_empty();
+            return self
+                .remove_artifacts(who, move |_| is_unused)
+                .await
+                .map(|()| Default::default());
+        }
+        let (discards, problems) = (request.discard, answer(&mut state, request)?);
+        if discards {
             files::remove(&self.staged)?;
-        }
-        if !request.licence.is_empty() {
-            state.draft.licence = Some(request.licence);
-        }
-        let (drafted, mut problems) = (state.drafted()?, Vec::new());
-        drafted.licence()?;
-        for (name, patch) in request.settings {
-            let invalid = |what: &str| refused(what, "correct the values").at(&name);
-            let chart = drafted
-                .release
-                .charts
-                .iter()
-                .find(|chart| chart.name == name);
-            let chart = chart.ok_or_else(|| invalid("the application has no such chart"))?;
-            let patch = serde_json::from_str::<Value>(&patch)
-                .ok()
-                .filter(Value::is_object);
-            let mut patch = patch.ok_or_else(|| invalid("the settings are not a map"))?;
-            // The valid part is kept, so that nobody has to type a secret again.
-            for problem in drafted.patched(chart, &patch)?.problems(chart)? {
-                deployment::remove(&mut patch, &problem.path);
-                problems.push(problem);
-            }
-            let mut valid = drafted.patched(chart, &patch)?;
-            if valid.settings_of(&name).to_string().len() > MAX_SETTINGS_BYTES {
-                return Err(invalid("the settings are larger than 256 KiB"));
-            }
-            state
-                .draft
-                .settings
-                .extend(valid.settings.remove_entry(&name));
         }
         let written = Transaction::new().put(draft_key(), &state.draft).audit(
             who,
             "configure-application",
-            drafted.release.name,
+            state.drafted()?.release.name,
         );
         self.save(&state, written).await?;
         Ok(ConfigureApplicationResponse { problems })
     }
 }
 
-/// Drops the settings that the new schema refuses and has no field for, because no form could remove them.
-fn drop_obsolete_settings(state: &mut State) -> Result<(), Problem> {
-    let drafted = state.drafted()?;
-    for chart in &drafted.release.charts {
-        let (form, mut settings) = (
-            drafted.form(chart)?.0,
-            drafted
-                .settings
-                .get(&chart.name)
-                .cloned()
-                .unwrap_or_default(),
-        );
-        for problem in drafted.problems(chart)? {
-            if form.fields(std::slice::from_ref(&problem.path)).is_err()
-                && deployment::remove(&mut settings.values, &problem.path)
-            {
-                state
-                    .draft
-                    .settings
-                    .insert(chart.name.clone(), settings.clone());
-            }
+/// Changes the draft in memory.
+pub fn answer(
+    state: &mut State,
+    request: ConfigureApplicationRequest,
+) -> Result<Vec<SettingProblem>, Problem> {
+    if let Some(applied) = state.applied.as_ref().filter(|_| request.discard) {
+        (state.draft, state.change) = (Draft::default(), Change::default());
+        // A version that could not be put back is what the next change tries again.
+        if let Some(installed) = state
+            .installed
+            .clone()
+            .filter(|installed| installed != applied)
+        {
+            let Deployment {
+                release,
+                settings,
+                licence,
+                ..
+            } = installed.on(&applied.release);
+            state.draft = Draft {
+                release: Some(release),
+                settings,
+                licence,
+                offsets: Vec::new(),
+            };
         }
     }
-    Ok(())
+    if !request.licence.is_empty() {
+        state.draft.licence = Some(request.licence);
+    }
+    let (drafted, mut problems) = (state.drafted()?, Vec::new());
+    drafted.licence()?;
+    for (name, patch) in request.settings {
+        let invalid = |what: &str| refused(what, "correct the values").at(&name);
+        let chart = drafted
+            .release
+            .charts
+            .iter()
+            .find(|chart| chart.name == name);
+        let chart = chart.ok_or_else(|| invalid("the application has no such chart"))?;
+        let patch = serde_json::from_str::<Value>(&patch)
+            .ok()
+            .filter(Value::is_object);
+        let mut patch = patch.ok_or_else(|| invalid("the settings are not a map"))?;
+        // The valid part is kept, so that nobody has to type a secret again.
+        for problem in drafted.patched(chart, &patch)?.problems(chart)? {
+            deployment::remove(&mut patch, &problem.path);
+            problems.push(problem);
+        }
+        let mut valid = drafted.patched(chart, &patch)?;
+        if valid.settings_of(&name).to_string().len() > MAX_SETTINGS_BYTES {
+            return Err(invalid("the settings are larger than 256 KiB"));
+        }
+        state
+            .draft
+            .settings
+            .extend(valid.settings.remove_entry(&name));
+    }
+    Ok(problems)
 }

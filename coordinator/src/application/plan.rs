@@ -1,13 +1,14 @@
 //! Checks a change of the application, describes it, and stores its steps.
 
 use super::deployment::{Deployment, leaves};
-use super::record::{Change, State};
-use super::{Application, refused};
+use super::record::{Change, State, draft_key};
+use super::{Application, draft, refused};
 use crate::coordinators::local::PACKAGE_VERSION;
 use crate::spec::address::{host_port, parse_endpoint};
 use crate::text::units;
 use quorate_planner::application::{self as planner, Step, Update};
 use quorate_proto::coordinators::{PACKAGE, is_older};
+use quorate_proto::limits::eviction_reserve;
 use quorate_proto::v1::*;
 use std::collections::BTreeSet;
 
@@ -15,6 +16,9 @@ const CONTROL_PLANES: usize = 3;
 const API_PORT: u16 = 6443;
 /// The control planes hold the virtual IP, and their API servers have the usual port.
 const VIRTUAL_IP_PORT: u16 = 8443;
+
+/// An image is with the coordinator, in the agent's cache, in containerd's content store, and unpacked at about twice its size.
+const COPIES: u64 = 5;
 
 type Plan = DeployApplicationResponse;
 
@@ -42,7 +46,7 @@ impl Application {
         }
         plan.nothing_to_do &= plan.refusals.is_empty();
         if !request.dry_run && !plan.nothing_to_do && plan.refusals.is_empty() {
-            let written = state.remember_installed();
+            let written = state.remember_installed().put(draft_key(), &state.draft);
             self.save(
                 &state,
                 written.audit(who, "deploy-application", plan.changes.join(" ")),
@@ -65,6 +69,11 @@ impl Application {
                 "the draft has changed since you saw it",
                 "review the changes again",
             ));
+        }
+        let problems = draft::answer(state, request.answers.clone().unwrap_or_default())?;
+        if !problems.is_empty() {
+            plan.refusals.extend(problems.into_iter().map(invalid));
+            return Ok(());
         }
         let (cluster, has_failed) = (
             state.drafted()?.release.name,
@@ -174,14 +183,7 @@ impl Application {
         }));
         for chart in &release.charts {
             plan.refusals
-                .extend(target.problems(chart)?.into_iter().map(|problem| {
-                    refused(
-                        format!("the setting {} is invalid", problem.path),
-                        "correct it in the console, or with --values FILE",
-                    )
-                    .because(problem.message)
-                    .at(problem.chart)
-                }));
+                .extend(target.problems(chart)?.into_iter().map(invalid));
         }
         plan.nothing_to_do = old == Some(&target) && state.applied.as_ref() == old;
         plan.changes = changes(old, &target);
@@ -290,9 +292,27 @@ impl Application {
             agent.host().cloned().unwrap_or_default(),
             release.requirements.unwrap_or_default(),
         );
-        // On a node, the application has taken its share of the disk.
+        let is_new = |artifact: &&ArtifactRef| {
+            agent.platform().supports(artifact)
+                && matches!(self.artifacts.get(&artifact.digest), Ok(None))
+        };
+        let added: u64 = release
+            .artifacts
+            .iter()
+            .filter(is_new)
+            .map(|artifact| artifact.size)
+            .sum();
+        // On a node, the application has its share of the disk already.
         let disk = if self.engine.shared.cluster_of(node).is_some() {
-            0
+            let reserve = eviction_reserve(
+                host.disk_bytes.saturating_sub(host.disk_free_bytes),
+                host.disk_free_bytes,
+            );
+            if added > 0 && agent.host().is_some() {
+                added * COPIES + reserve
+            } else {
+                0
+            }
         } else {
             needs.disk_free_bytes
         };
@@ -377,6 +397,16 @@ fn changes(old: Option<&Deployment>, new: &Deployment) -> Vec<String> {
             old.release.version
         )
     }));
+    for chart in &old.release.charts {
+        if new
+            .release
+            .charts
+            .iter()
+            .all(|kept| kept.name != chart.name)
+        {
+            lines.push(format!("The new version lacks the chart {}. It keeps running, and no other chart gets its data or settings.", chart.name));
+        }
+    }
     for chart in &new.release.charts {
         let [before, after] =
             [old, new].map(|deployment| leaves(&deployment.settings_of(&chart.name), ""));
@@ -398,4 +428,11 @@ fn changes(old: Option<&Deployment>, new: &Deployment) -> Vec<String> {
             .then(|| "The cluster's add-ons or files change.".to_owned()),
     );
     lines
+}
+
+fn invalid(setting: SettingProblem) -> Problem {
+    let next = "correct it in the console, or with --values FILE, in which null removes a setting for good";
+    refused(format!("the setting {} is invalid", setting.path), next)
+        .because(setting.message)
+        .at(setting.chart)
 }

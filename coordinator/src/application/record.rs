@@ -58,7 +58,7 @@ pub fn draft_key() -> Key {
 }
 
 /// The deployment that was last known to be ready.
-fn ready_key() -> Key {
+pub fn ready_key() -> Key {
     Key::meta("application-ready")
 }
 

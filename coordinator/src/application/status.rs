@@ -11,7 +11,7 @@ use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::v1::*;
 
 /// Replacing a shorter one would garble a text, and reveal the secret by what is missing.
-const MIN_SECRET_BYTES: usize = 5;
+const MIN_SECRET_BYTES: usize = 6;
 
 impl Application {
     pub fn show(&self, who: &str) -> Result<ApplicationStatus, Problem> {

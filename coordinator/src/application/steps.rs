@@ -1,7 +1,8 @@
 //! Requests the operation of each step of a change, when the planner says so. The clusters' own loops do the work.
 
+use super::deployment::Deployment;
 use super::plan::quorate_version;
-use super::record::{Change, State, change_key, draft_key};
+use super::record::{Change, State, change_key, draft_key, ready_key};
 use super::{Application, refused};
 use crate::files;
 use crate::store::Transaction;
@@ -199,6 +200,47 @@ impl Application {
                 written = written.delete(draft_key());
             }
         }
+        let (change, previous) = (&state.change, self.store.read::<Deployment>(&ready_key())?);
+        if change.step().is_none()
+            && change.failure.is_none()
+            && change.steps.contains(&Step::AddArtifacts)
+        {
+            let [new, previous] = [state.installed.clone(), previous]
+                .map(|deployment| deployment.unwrap_or_default().release.artifacts);
+            if let Err(problem) = self
+                .remove_artifacts(&change.ordered_by, move |old| {
+                    is_obsolete(old, &previous, &new)
+                })
+                .await
+            {
+                tracing::warn!(%problem, "cannot remove the artifacts of earlier versions");
+            }
+        }
         self.save(&state, written).await
     }
+}
+
+/// What has no successor stays, because an add-on that the vendor has dropped keeps running.
+fn is_obsolete(old: &ArtifactRef, previous: &[ArtifactRef], new: &[ArtifactRef]) -> bool {
+    let names = |artifact: &ArtifactRef| {
+        let images = artifact.images.iter().map(|image| {
+            image
+                .rsplit_once(':')
+                .map_or(image.as_str(), |(name, _)| name)
+        });
+        let own = if artifact.package.is_empty() {
+            &artifact.name
+        } else {
+            &artifact.package
+        };
+        let all = images.chain(artifact.images.is_empty().then_some(own.as_str()));
+        Vec::from_iter(all.map(|name| (name.to_owned(), artifact.architecture.clone())))
+    };
+    previous
+        .iter()
+        .chain(new)
+        .all(|kept| kept.digest != old.digest)
+        && names(old)
+            .iter()
+            .all(|name| new.iter().any(|successor| names(successor).contains(name)))
 }

@@ -15,7 +15,7 @@ use quorate_proto::v1::*;
 use serde_json::{Value, json};
 
 const SECRET: &str = "{{ .hunter2 }}\u{85}: \"x\"";
-const SCHEMA: &[u8] = br#"{"required": ["pin"], "properties": {"pin": {"type": "string", "writeOnly": true}, "size": {"type": "integer"}}}"#;
+const SCHEMA: &[u8] = br#"{"required": ["pin"], "properties": {"pin": {"type": "string", "writeOnly": true}, "size": {"type": "integer"}, "ports": {"items": {"type": "integer"}}}}"#;
 /// The model's clock starts at 1,000 seconds.
 const EXPIRY: i64 = 1_300;
 
@@ -48,12 +48,16 @@ impl Leader for Requests {
 
 /// The model's pods crash if their values have the word "broken".
 fn file(vendor: u8, version: &str, kubernetes: &str) -> Vec<u8> {
+    edited(vendor, version, kubernetes, |_| ())
+}
+
+fn edited(vendor: u8, version: &str, kubernetes: &str, edit: impl FnOnce(&mut Chart)) -> Vec<u8> {
     let artifact = |name: &str, kind: ArtifactKind| ArtifactRef {
         name: name.into(),
         kind: kind.into(),
         ..Default::default()
     };
-    let chart = ApplicationChart {
+    let mut chart = ApplicationChart {
         name: "web".into(),
         chart: Some(charts::testing::chart(
             &[("values.schema.json", SCHEMA)],
@@ -63,6 +67,7 @@ fn file(vendor: u8, version: &str, kubernetes: &str) -> Vec<u8> {
         ha_values: "replicas: 3".into(),
         ..Default::default()
     };
+    edit(chart.chart.as_mut().unwrap());
     let release = ApplicationRelease {
         name: "c".into(),
         version: version.into(),
@@ -135,6 +140,7 @@ impl Site {
             edit_node(&site.world, name, |node| {
                 node.host = HostFacts {
                     cpus,
+                    disk_free_bytes: 1 << 40,
                     addresses: vec![name.replace('n', "10.0.0.")],
                     ..Default::default()
                 };
@@ -315,6 +321,20 @@ async fn wrong_files_and_an_expired_licence_change_nothing() {
     ] {
         assert!(site.stage(wrong).await.is_err());
     }
+    let answers = Some(ConfigureApplicationRequest {
+        settings: [("web".into(), r#"{"size": 1}"#.into())].into(),
+        ..Default::default()
+    });
+    for (dry_run, size) in [(true, Value::Null), (false, json!(1))] {
+        let status = site
+            .deploy(DeployApplicationRequest {
+                dry_run,
+                answers: answers.clone(),
+                ..Default::default()
+            })
+            .await;
+        assert_eq!((status.has_draft, &site.values()["size"]), (false, &size));
+    }
     sleep_secs(300).await;
     site.configure(json!({"size": 2}), String::new())
         .await
@@ -438,4 +458,101 @@ async fn the_file_and_attachments_of_a_backup_bring_the_application_to_a_new_coo
         (after.version, after.licence, after.forms, new.values()),
         (before.version, before.licence, before.forms, lost.values())
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn updates_lose_no_setting_and_fill_no_disk() {
+    let site = Site::installed(0).await;
+    site.configure(json!({"door": "sesame", "ports": ["x"]}), String::new())
+        .await
+        .unwrap();
+    assert!(
+        site.stage(edited(1, "2.0.0", "v1.33.4", |chart| chart.namespace =
+            "other".into()))
+            .await
+            .is_err()
+    );
+    let strict: &[u8] =
+        br#"{"additionalProperties": false, "properties": {"door": {"writeOnly": true}}}"#;
+    let renaming = edited(1, "2.0.0", "v1.33.4", |chart| {
+        *chart = charts::testing::chart(&[("values.schema.json", strict)], "{}")
+    });
+    site.stage(renaming).await.unwrap();
+    assert_contains(&site.refusals(Default::default()).await, "the setting pin");
+    assert!(site.app.secrets().unwrap().contains(&"sesame".to_owned()));
+
+    let stale = site.export().await;
+    for version in ["2.0.0", "3.0.0"] {
+        let newer = edited(1, version, "v1.33.4", |chart| {
+            chart.values.push("more: 1".into());
+            chart.timeout_seconds = 900;
+        });
+        site.stage(newer).await.unwrap();
+        for (disk_bytes, is_refused) in [(1 << 44, true), (1 << 40, false)] {
+            edit_node(&site.world, "n1", |node| node.host.disk_bytes = disk_bytes);
+            sleep_secs(1).await;
+            assert_eq!(
+                site.refusals(Default::default())
+                    .await
+                    .contains("disk space"),
+                is_refused
+            );
+        }
+        assert_eq!(site.ended().await.version, version);
+    }
+    assert_eq!(
+        (&site.values()["pin"], &site.values()["ports"]),
+        (&json!(SECRET), &Value::Null)
+    );
+    let names = Vec::from_iter(
+        site.app
+            .artifacts
+            .list()
+            .unwrap()
+            .into_iter()
+            .map(|artifact| artifact.name),
+    );
+    assert_eq!(names, ["2.0.0", "3.0.0", "helm", "quorate.deb"]);
+    assert!(
+        crate::engine::tests::apply(&site.app.engine, stale)
+            .await
+            .is_err()
+    );
+    let waits = |sent: &Order| matches!(&sent.action, Some(order::Action::ApplyManifests(addons)) if addons.wait_seconds == 900);
+    assert!(
+        site.world
+            .state()
+            .deliveries
+            .iter()
+            .any(|(sent, _)| waits(sent))
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_first_file_can_be_discarded_and_reaches_no_other_cluster() {
+    let site = Site::staged().await;
+    site.app
+        .configure(
+            WHO,
+            ConfigureApplicationRequest {
+                discard: true,
+                ..Default::default()
+            },
+        )
+        .await
+        .unwrap();
+    converge(
+        &site.app.engine,
+        crate::engine::tests::kubeadm_file(0, "").replace("name: c", "name: prod"),
+    )
+    .await;
+    assert_contains(
+        &site
+            .stage(file(2, "1.0.0", "v1.33.4"))
+            .await
+            .unwrap_err()
+            .what,
+        "the cluster prod",
+    );
+    assert!(site.app.artifacts.list().unwrap().is_empty());
 }

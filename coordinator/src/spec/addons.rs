@@ -1,6 +1,7 @@
 //! The `kubernetes.addons` section: where each add-on comes from, and what is applied for it.
 
 use super::charts;
+use super::duration::{HOUR, MINUTE, seconds_in};
 use super::file::Addon;
 use super::syntax::{is_dns_label, is_word};
 use data_encoding::BASE64;
@@ -52,9 +53,17 @@ impl Source {
             _ => return Err("an add-on needs exactly one of path, url and chart"),
         };
         let is_chart = addon.chart.is_some();
-        let of_chart = [&addon.repo, &addon.version, &addon.namespace, &addon.values];
+        let of_chart = [
+            &addon.repo,
+            &addon.version,
+            &addon.namespace,
+            &addon.values,
+            &addon.timeout,
+        ];
         if !is_chart && (of_chart.iter().any(|it| it.is_some()) || !addon.values_files.is_empty()) {
-            return Err("repo, version, namespace, values and valuesFiles apply only to a chart");
+            return Err(
+                "repo, version, namespace, timeout, values and valuesFiles apply only to a chart",
+            );
         }
         if addon.sha256.is_some() && !matches!(location, Location::Url { .. }) {
             return Err("sha256 applies only to a URL");
@@ -203,7 +212,14 @@ pub fn resolve(
     if !is_dns_label(namespace) {
         return Err(format!("{namespace:?} is not a valid namespace"));
     }
+    let seconds =
+        |text: &String| seconds_in("timeout", text, 5 * MINUTE..=2 * HOUR, "from 5m to 2h");
     let chart = Chart {
+        timeout_seconds: addon
+            .timeout
+            .as_ref()
+            .map_or(Ok(0), seconds)
+            .map_err(|(_, what)| what)?,
         archive: content,
         namespace: namespace.to_owned(),
         values: values(addon, attachments)?,
@@ -221,7 +237,7 @@ pub fn resolve(
 pub fn content(source: &Source, attachments: &BTreeMap<String, String>) -> Result<String, String> {
     let key = source.key();
     let content = attachments.get(&key).ok_or_else(|| match source.location {
-        Location::Path(_) => format!("the file {key} was not sent with the cluster file"),
+        Location::Path(_) => not_sent(&key),
         Location::Url { .. } | Location::Repository { .. } | Location::Registry { .. } => {
             format!("{key} is not among the artifacts; add it: quorate artifacts pull -f FILE")
         }
@@ -244,6 +260,15 @@ pub fn content(source: &Source, attachments: &BTreeMap<String, String>) -> Resul
     }
 }
 
+fn not_sent(path: &str) -> String {
+    match path.starts_with(super::INSTALLER) {
+        true => format!(
+            "the application has no file {path}; get its current cluster file: quorate cluster export"
+        ),
+        false => format!("the file {path} was not sent with the cluster file"),
+    }
+}
+
 /// The files first, so that the values in the cluster file override them. Errors quote nothing, because values may be secret.
 fn values(addon: &Addon, attachments: &BTreeMap<String, String>) -> Result<Vec<String>, String> {
     let files = addon
@@ -251,9 +276,7 @@ fn values(addon: &Addon, attachments: &BTreeMap<String, String>) -> Result<Vec<S
         .iter()
         .map(|path| (path.as_str(), attachments.get(path)));
     let checked = |(name, text): (&str, Option<&String>)| {
-        let text = text.ok_or(format!(
-            "the file {name} was not sent with the cluster file"
-        ))?;
+        let text = text.ok_or_else(|| not_sent(name))?;
         match charts::documents(text).is_ok_and(|it| it.iter().all(|it| it.is_object())) {
             true => Ok(text.clone()),
             false => Err(format!("{name} is not a YAML map")),

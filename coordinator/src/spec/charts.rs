@@ -146,7 +146,7 @@ pub mod testing {
             archive: BASE64.encode(&archive(files)),
             namespace: "default".to_owned(),
             values: vec![values.to_owned()],
-            keep_data: false,
+            ..Chart::default()
         }
     }
 }

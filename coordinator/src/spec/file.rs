@@ -103,6 +103,8 @@ pub struct Addon {
     pub pod_security: Option<PodSecurity>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_data: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<String>,
     /// It was written as a path alone.
     #[serde(skip)]
     pub plain: bool,

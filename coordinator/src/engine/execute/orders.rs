@@ -177,7 +177,12 @@ impl<'a> OrderBuilder<'a> {
             digest,
             manifests: spec.manifests.clone(),
             helm: self.helm(spec.node(&via.0)?),
-            wait_seconds: MANIFEST_WAIT_SECONDS,
+            wait_seconds: spec
+                .manifests
+                .iter()
+                .flat_map(|addon| &addon.chart)
+                .map(|chart| chart.timeout_seconds)
+                .fold(MANIFEST_WAIT_SECONDS, u32::max),
             withheld: String::new(),
             nodes: nodes.filter(|node| node.runs_workloads()).count() as u32,
             put_back,

@@ -68,6 +68,7 @@ pub struct RecipeChart {
     values: Option<Value>,
     values_files: Option<Value>,
     pod_security: Option<PodSecurity>,
+    timeout: Option<String>,
     #[serde(default, skip_serializing)]
     form: Vec<String>,
     #[serde(alias = "licensePath", skip_serializing)]
