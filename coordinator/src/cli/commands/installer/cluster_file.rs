@@ -111,6 +111,9 @@ pub fn ship(
             return entry;
         };
         entry["chart"] = attach(format!("charts/{name}.tgz"), &chart.archive);
+        if chart.timeout_seconds > 0 {
+            entry["timeout"] = json!(format!("{}s", chart.timeout_seconds));
+        }
         if chart.keep_data {
             entry["keepData"] = json!(true);
         }
