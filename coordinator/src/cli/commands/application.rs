@@ -49,6 +49,12 @@ pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<
             if discard {
                 application.discard().await?;
                 application.before = application.status().await?;
+                if application.before.name.is_empty() {
+                    session
+                        .streams
+                        .note("The application was not installed yet, and is discarded.");
+                    return Ok(Exit::Ok);
+                }
             }
             if !answers.is_empty() {
                 check_no_other_update(&application.before, "")?;
@@ -178,20 +184,11 @@ impl<'a> Application<'a> {
         .await
     }
 
-    /// The coordinator leaves invalid settings out, so a change must not go on without them.
-    async fn edit(&self, request: ConfigureApplicationRequest) -> Outcome<()> {
+    pub async fn edit(&self, request: ConfigureApplicationRequest) -> Outcome<()> {
         let mut client = self.client();
-        let response = call(&self.context, SHORT, client.configure_application(request)).await?;
-        let problems = Vec::from_iter(response.problems.into_iter().map(|setting| {
-            let what = format!("{} {}", setting.path, setting.message);
-            Problem::new(Code::FileInvalid, what.trim())
-                .at(format!("the values of {}", setting.chart))
-                .next("correct the values, and repeat the command")
-        }));
-        match problems.is_empty() {
-            true => Ok(()),
-            false => Err(Failure::all(Exit::Failure, problems)),
-        }
+        call(&self.context, SHORT, client.configure_application(request))
+            .await
+            .map(drop)
     }
 
     async fn discard(&self) -> Outcome<()> {
@@ -202,9 +199,9 @@ impl<'a> Application<'a> {
         .await
     }
 
-    pub async fn configure(&self, answers: &Answers) -> Outcome<()> {
+    async fn request(&self, answers: &Answers) -> Outcome<Option<ConfigureApplicationRequest>> {
         if answers.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         let mut settings = BTreeMap::<String, Value>::new();
         let forms = self.status().await?.forms;
@@ -239,7 +236,7 @@ impl<'a> Application<'a> {
             licence: answers.licence.clone().unwrap_or_default(),
             discard: false,
         };
-        self.edit(request).await
+        Ok(Some(request))
     }
 
     /// A change that is running already, as after an interrupted command, is followed first.
@@ -256,7 +253,7 @@ impl<'a> Application<'a> {
         if matches!(started, Ok(true)) {
             self.follow(&args.watch).await?;
         } else if !self.before.has_draft && !self.before.version.is_empty() {
-            // Otherwise the next change would bring along what was only tried or declined.
+            // Otherwise the next change would bring along a file that was only tried or declined.
             let _ = self.discard().await;
         }
         started?;
@@ -286,7 +283,7 @@ impl<'a> Application<'a> {
         args: &DeployArgs,
     ) -> Outcome<bool> {
         let streams = self.streams;
-        self.configure(answers).await?;
+        request.answers = self.request(answers).await?;
         (request.dry_run, request.ignore_requirements) = (true, args.ignore_requirements);
         let plan = call(
             &self.context,

@@ -28,6 +28,8 @@ const LOCK: &str = "/run/quorate-installer";
 const DPKG_LOCK_WAIT: Duration = Duration::from_secs(300);
 /// The coordinator, the agent and containerd each keep the content, and unpacked layers take twice as much again.
 const COPIES: u64 = 5;
+/// By default, the kubelet evicts pods below this share of free space.
+const EVICTION_PERCENT: u64 = 15;
 
 pub struct Machine<'a> {
     pub streams: &'a Streams,
@@ -99,14 +101,13 @@ impl Machine<'_> {
                 "use a virtual or physical machine",
             ));
         }
-        let needed = COPIES * all.map(|one| one.size).sum::<u64>();
-        if !Path::new(STATE_DIR).exists()
-            && files::free_bytes(Path::new("/var/lib")).is_ok_and(|free| free < needed)
-        {
-            return Err(refused(
-                format!("/var/lib needs at least {} of free space", bytes(needed)),
-                "enlarge the disk",
-            ));
+        let payload = all.map(|one| one.size).sum::<u64>();
+        if let Ok(disk) = nix::sys::statvfs::statvfs("/var/lib") {
+            let [free, size] = [disk.blocks_available(), disk.blocks()]
+                .map(|blocks| blocks * disk.fragment_size());
+            if let Some(warning) = check_space(payload, free, size)? {
+                self.streams.alert(&warning);
+            }
         }
         let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
         let address = SocketAddr::new(choose_address(address, interfaces(), &routes)?, PORT);
@@ -189,6 +190,20 @@ impl Machine<'_> {
     }
 }
 
+/// The kubelet's share gets only a warning, because the vendor may have changed it.
+fn check_space(payload: u64, free: u64, size: u64) -> Result<Option<String>, Problem> {
+    let advised = COPIES * payload + size / 100 * EVICTION_PERCENT;
+    let what = format!(
+        "/var/lib has {} free, and needs {}",
+        bytes(free),
+        bytes(advised)
+    );
+    if free < COPIES * payload {
+        return Err(refused(what, "enlarge the disk"));
+    }
+    Ok((free < advised).then(|| format!("warning: {what}, or Kubernetes may evict pods")))
+}
+
 /// The addresses that other machines may reach, with their interfaces.
 fn interfaces() -> Vec<(String, IpAddr)> {
     let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
@@ -245,6 +260,16 @@ fn choose_address(
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn the_disk_holds_the_unpacked_images_and_the_kubelets_share() {
+        let warns = |free| {
+            super::check_space(10, free, 100)
+                .ok()
+                .map(|warning| warning.is_some())
+        };
+        assert_eq!([49, 64, 65].map(warns), [None, Some(true), Some(false)]);
+    }
+
     #[test]
     fn the_address_is_the_given_one_or_the_default_routes_or_the_only_interfaces() {
         let all = [("a", "fd00::1"), ("a", "10.0.0.1"), ("b", "10.0.1.1")]

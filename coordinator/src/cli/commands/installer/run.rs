@@ -17,7 +17,9 @@ use crate::installer::{self, Installer, licence};
 use crate::text::clean;
 use quorate_proto::coordinators::PACKAGE;
 use quorate_proto::limits::{AGENT_PACKAGE, ARTIFACT_CHUNK_BYTES};
-use quorate_proto::v1::{ApplicationStatus, Code, CreateTokenRequest, FileChunk, Problem};
+use quorate_proto::v1::{
+    ApplicationStatus, Code, ConfigureApplicationRequest, CreateTokenRequest, FileChunk, Problem,
+};
 use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -136,7 +138,14 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
             .apply(&answers, Default::default(), &args.deploy)
             .await;
     }
-    application.configure(&answers).await?;
+    if let Some(licence) = answers.licence {
+        application
+            .edit(ConfigureApplicationRequest {
+                licence,
+                ..Default::default()
+            })
+            .await?;
+    }
     streams.note(match is_first {
         true => "\nContinue the installation in your browser. For a new link, run: quorate console"
             .to_owned(),
