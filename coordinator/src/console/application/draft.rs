@@ -13,7 +13,10 @@ use axum::extract::Form;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
-use quorate_proto::v1::{ApplicationStatus, Code, ConfigureApplicationRequest, FileChunk, Problem};
+use quorate_proto::v1::{
+    ApplicationForm, ApplicationStatus, Code, ConfigureApplicationRequest, FileChunk, Problem,
+    SettingProblem,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -73,7 +76,7 @@ pub async fn discard(Extension(session): Extension<Session>) -> Result<Redirect,
         ..Default::default()
     };
     session.api().configure_application(request).await?;
-    Ok(Redirect::to("/application"))
+    Ok(Redirect::to("/"))
 }
 
 #[derive(Template)]
@@ -153,11 +156,40 @@ fn is_within(path: &str, outer: &str) -> bool {
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
+fn defaults_and_settings(chart: &ApplicationForm) -> [Value; 2] {
+    let [defaults, mut settings] = [&chart.defaults, &chart.settings]
+        .map(|text| serde_json::from_str(text).unwrap_or(json!({})));
+    for path in &chart.secrets {
+        form::mark_saved(&mut settings, path);
+    }
+    [defaults, settings]
+}
+
+/// Adds to `patch` what takes back the setting at the dotted path. Returns whether there is one.
+fn take_back(defaults: &Value, settings: &Value, path: &str, patch: &mut Value) -> bool {
+    let mut all = settings.as_object().into_iter().flatten();
+    let Some((key, inner)) = all.rfind(|(key, _)| is_within(path, key)) else {
+        return false;
+    };
+    let mut change = patch
+        .get(key)
+        .filter(|known| known.is_object())
+        .cloned()
+        .unwrap_or(json!({}));
+    let rest = path.get(key.len() + 1..).unwrap_or_default();
+    if rest.is_empty() || !inner.is_object() {
+        change = defaults[key].clone();
+    } else if !take_back(&defaults[key], inner, rest, &mut change) {
+        return false;
+    }
+    patch[key] = change;
+    true
+}
+
 fn inputs(app: &ApplicationStatus) -> Result<Vec<Input>, Problem> {
     let mut all = Vec::new();
     for chart in &app.forms {
-        let [mut values, mut settings] = [&chart.defaults, &chart.settings]
-            .map(|text| serde_json::from_str(text).unwrap_or(json!({})));
+        let [mut values, settings] = defaults_and_settings(chart);
         let fields =
             form::Form::new(&chart.schema, &values).and_then(|form| form.fields(&chart.fields));
         let fields = fields.map_err(|what| {
@@ -165,9 +197,6 @@ fn inputs(app: &ApplicationStatus) -> Result<Vec<Input>, Problem> {
                 .at(chart.chart.as_str())
                 .next("ask the vendor for a corrected file")
         })?;
-        for path in &chart.secrets {
-            form::mark_saved(&mut settings, path);
-        }
         form::merge(&mut values, &settings);
         for mut field in fields
             .into_iter()
@@ -222,75 +251,83 @@ pub async fn settings(Extension(session): Extension<Session>) -> Shown {
     )
 }
 
-/// Each text with the name of its input, if the form has one.
+/// Each with its setting's name, its text, and whether to offer the removal of a setting that has no input.
 #[derive(Template)]
-#[template(
-    ext = "html",
-    source = r#"{% for (name, text) in all %}<div class="note bad" data-field="{{ name }}"><p>{{ text }}</p></div>{% endfor %}"#
-)]
+#[template(path = "application/mistakes.html")]
 struct Mistakes {
-    all: Vec<(String, String)>,
+    all: Vec<(String, String, bool)>,
 }
 
 pub async fn save_settings(
     Extension(session): Extension<Session>,
     Form(posted): Form<Posted>,
 ) -> Result<Response, PageError> {
-    let inputs = inputs(&session.application().await?)?;
-    let (mut patches, mut mistakes) = (BTreeMap::new(), Vec::new());
-    for input in &inputs {
-        let patch = patches.entry(input.chart.clone()).or_insert(json!({}));
-        if posted.contains_key(&format!("clear:{}", input.name)) {
-            input.field.set(input.field.default.clone(), patch);
+    let app = session.application().await?;
+    let inputs = inputs(&app)?;
+    let (mut request, mut problems) = (ConfigureApplicationRequest::default(), Vec::new());
+    for chart in &app.forms {
+        let ([defaults, settings], mut patch) = (defaults_and_settings(chart), json!({}));
+        let clear = format!("clear:{}.", chart.chart);
+        for path in posted.keys().filter_map(|name| name.strip_prefix(&clear)) {
+            // An input is cleared alone, even inside a mapping that is withheld whole.
+            if let Some(Input { field, .. }) = inputs
+                .iter()
+                .find(|input| input.chart == chart.chart && input.field.name() == path)
+            {
+                field.set(field.default.clone(), &mut patch);
+            } else {
+                take_back(&defaults, &settings, path, &mut patch);
+            }
         }
-        if let Some(typed) = posted.get(&input.name)
-            && let Err(message) = input.field.answer(&input.value, typed, patch)
-        {
-            mistakes.push((input.name.clone(), message.to_owned()));
+        for input in inputs.iter().filter(|input| input.chart == chart.chart) {
+            if let Some(typed) = posted.get(&input.name)
+                && let Err(message) = input.field.answer(&input.value, typed, &mut patch)
+            {
+                problems.push(SettingProblem {
+                    chart: chart.chart.clone(),
+                    path: input.field.name(),
+                    message: message.to_owned(),
+                });
+            }
         }
+        request
+            .settings
+            .insert(chart.chart.clone(), patch.to_string());
     }
-    if mistakes.is_empty() {
-        let settings = patches
-            .into_iter()
-            .map(|(chart, patch)| (chart, patch.to_string()))
-            .collect();
-        let request = ConfigureApplicationRequest {
-            settings,
-            ..Default::default()
-        };
-        let problems = session
+    if problems.is_empty() {
+        problems = session
             .api()
             .configure_application(request)
             .await?
             .into_inner()
             .problems;
-        mistakes.extend(problems.into_iter().map(|problem| {
-            (
-                format!("{}.{}", problem.chart, problem.path),
-                problem.message,
-            )
-        }));
     }
-    if mistakes.is_empty() {
+    if problems.is_empty() {
         return Ok(Redirect::to(REVIEW).into_response());
     }
-    let place = |(path, message): (String, String)| match inputs
-        .iter()
-        .find(|input| is_within(&path, &input.name))
-    {
-        Some(input) => (
-            input.name.clone(),
-            format!(
-                "{} {message}.",
-                path.replacen(&input.name, &input.field.title, 1)
-            ),
-        ),
-        None => (
-            String::new(),
-            format!("{} {message}.", path.trim_end_matches('.')),
-        ),
+    let place = |SettingProblem {
+                     chart,
+                     path,
+                     message,
+                 }: SettingProblem| {
+        let name = format!("{chart}.{path}");
+        if let Some(input) = inputs.iter().find(|input| is_within(&name, &input.name)) {
+            let title = name.replacen(&input.name, &input.field.title, 1);
+            return (input.name.clone(), format!("{title} {message}."), false);
+        }
+        let stored = app
+            .forms
+            .iter()
+            .find(|form| form.chart == chart)
+            .map(defaults_and_settings);
+        let removable = !inputs.iter().any(|input| is_within(&input.name, &name))
+            && stored.is_some_and(|[defaults, settings]| {
+                take_back(&defaults, &settings, &path, &mut json!({}))
+            });
+        let text = format!("The value {} {message}.", name.trim_end_matches('.'));
+        (name, text, removable)
     };
-    let all = mistakes.into_iter().map(place).collect();
+    let all = problems.into_iter().map(place).collect();
     Ok((
         StatusCode::BAD_REQUEST,
         Page::new("Settings", &Mistakes { all }),

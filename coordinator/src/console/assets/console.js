@@ -83,6 +83,7 @@ document.addEventListener("input", ({ target: { form } }) => {
 function send(form, button) {
   const [request, file, sent] = [new XMLHttpRequest(), form.upload?.files[0], form.querySelector("#sent")];
   const alert = form.querySelector("[role=alert]");
+  const body = file ?? new URLSearchParams(new FormData(form));
   for (const old of form.querySelectorAll("[data-field], [role=alert] > *")) old.remove();
   request.open("POST", form.action);
   request.responseType = "document";
@@ -107,7 +108,7 @@ function send(form, button) {
   };
   button.disabled = true;
   addEventListener("pagehide", () => (button.disabled = false));
-  request.send(file ?? new URLSearchParams(new FormData(form)));
+  request.send(body);
 }
 
 document.addEventListener("submit", (event) => {

@@ -251,7 +251,7 @@ async fn the_console_stays_on_across_a_restart_until_it_is_turned_off() {
 async fn an_application_is_uploaded_and_configured_without_showing_a_secret_or_markup() {
     use crate::installer::testing;
     const SCHEMA: &[u8] = br#"{"properties": {"pin": {"title": "<script>", "writeOnly": true}, "name": {}, "size": {"type": "integer", "minimum": 1}}}"#;
-    let release = ApplicationRelease {
+    let mut release = ApplicationRelease {
         name: "a".into(),
         title: "<script>".into(),
         icon: "/support-bundle".into(),
@@ -268,7 +268,7 @@ async fn an_application_is_uploaded_and_configured_without_showing_a_secret_or_m
         ..Default::default()
     };
     // Larger than a form and than a gRPC message.
-    let file = testing::file(1, release, &[&vec![b'#'; 5 << 20]]);
+    let file = testing::file(1, release.clone(), &[&vec![b'#'; 5 << 20]]);
     let env = TestEnv::new().await;
     let tab = Tab::signed_in(&env, &env.admin).await;
     let upload =
@@ -305,4 +305,19 @@ async fn an_application_is_uploaded_and_configured_without_showing_a_secret_or_m
             .any(|text| page.contains(text));
         assert!(code == 200 && !leaks, "{page}");
     }
+
+    let stricter: &[u8] =
+        br#"{"additionalProperties": false, "properties": {"name": {}, "size": {}}}"#;
+    release.charts[0].chart = Some(crate::spec::charts::testing::chart(
+        &[("values.schema.json", stricter)],
+        "size: 1",
+    ));
+    release.version = "2.0.0".into();
+    assert_eq!(upload(&tab, &testing::file(1, release, &[])).await, 303);
+    let refused = tab.post("/application/settings", "").send().await.unwrap();
+    assert!(refused.text().await.unwrap().contains("clear:web.pin"));
+    assert_eq!(
+        status(tab.post("/application/settings", "clear:web.pin=on")).await,
+        303
+    );
 }
