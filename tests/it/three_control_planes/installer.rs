@@ -29,7 +29,7 @@ const FIRST_NOTE: &str = "Written on one machine";
 #[test]
 #[ignore = "runs in tests/run full"]
 fn an_application_ships_as_one_file() -> Result<()> {
-    let lab = match std::env::var_os("QUORATE_LAB_ATTACH") {
+    let lab = match std::env::var_os("QUORATE_LAB_ATTACH").filter(|value| value == "1") {
         Some(_) => saved::kept()?.lab,
         None => {
             let lab = Lab::open()?;
@@ -43,7 +43,8 @@ fn an_application_ships_as_one_file() -> Result<()> {
         harm: RefCell::default(),
     };
     let outcome = selected_steps!(&customer => damaged_files, interrupted_start, fills_in_the_form, runs_it_again, foreign_file,
-        adds_two_machines, expired_licence, uploaded_update, failed_update, loses_the_first_machine, installs_by_flags, updates_by_flags);
+        adds_two_machines, expired_licence, uploaded_update, failed_update, rejected_update, loses_the_first_machine,
+        settings_without_it, installs_by_flags, updates_by_flags, settings_by_flags);
     if outcome.is_err() {
         let _ = customer.page("failure", "body", "");
     }
@@ -217,7 +218,7 @@ fn fills_in_the_form(customer: &Customer<'_>) -> Result<()> {
     customer.page("wrong-licence", ".note.bad", "not valid")?;
     customer.gives_licence("vendor.licence")?;
     customer.page("settings", "main", "Data directory")?;
-    std::fs::create_dir_all(customer.lab.storage().join("data"))?;
+    std::fs::create_dir_all(customer.lab.storage().join("data/notes"))?;
     browser.fill("'notes.heading'", HEADING)?;
     browser.fill(
         "'notes.database.directory'",
@@ -329,12 +330,20 @@ fn uploaded_update(customer: &Customer<'_>) -> Result<()> {
     )
 }
 
-/// The file is run on a machine that was added later.
 fn failed_update(customer: &Customer<'_>) -> Result<()> {
-    let file = installer(customer.lab, Release::Crashing)?;
+    rolls_back(customer, Release::Crashing, "the migration has a bug")
+}
+
+fn rejected_update(customer: &Customer<'_>) -> Result<()> {
+    rolls_back(customer, Release::Rejected, "incomplete-job")
+}
+
+/// The file is run on a machine that was added later.
+fn rolls_back(customer: &Customer<'_>, release: Release, cause: &str) -> Result<()> {
+    let file = installer(customer.lab, release)?;
     let line = format!("quorate coordinator list; ./{file} --yes");
     customer.under_visits(virtual_ip::ADDRESS, || {
-        customer.is_refused("n3", &line, "the migration has a bug")
+        customer.is_refused("n3", &line, cause)
     })?;
     customer.signs_in()?;
     customer.page("rolled-back", "#failure", "1.1.0 is running")?;
@@ -347,7 +356,7 @@ fn failed_update(customer: &Customer<'_>) -> Result<()> {
     customer.writes(
         &customer.link("#open")?,
         "1.1.0",
-        "Written after the rollback",
+        &format!("Written after {file}"),
     )
 }
 
@@ -378,6 +387,15 @@ fn loses_the_first_machine(customer: &Customer<'_>) -> Result<()> {
     let pull = "kubectl --kubeconfig /etc/kubernetes/admin.conf run pull --rm --attach --restart=Never --image-pull-policy=Always \
         --image=registry.example/notes:1.1.0 --command -- python3.11 --version; quorate artifacts list -o json | grep notes:1.1.0";
     ensure_says(&customer.types("n2", pull)?, 0, &[])
+}
+
+fn settings_without_it(customer: &Customer<'_>) -> Result<()> {
+    let n1 = customer.host("n1")?;
+    if n1.running() {
+        n1.power_cut()?;
+    }
+    let line = "echo 'theme: dark' >dark.yaml; quorate application apply --discard --values dark.yaml --yes --timeout 2m";
+    ensure_says(&customer.types("n2", line)?, 0, &["theme"])
 }
 
 /// On another machine, with the database on its own disk.
@@ -417,5 +435,28 @@ fn updates_by_flags(customer: &Customer<'_>) -> Result<()> {
         printed.lines().last().unwrap_or_default(),
         "2.0.0",
         "Written on a newer Kubernetes",
+    )
+}
+
+fn settings_by_flags(customer: &Customer<'_>) -> Result<()> {
+    let line = |setting: &str| {
+        format!(
+            "echo 'database: {{{setting}}}' >new.yaml; quorate application apply --discard --values new.yaml --yes"
+        )
+    };
+    customer.is_refused("solo", &line("directory: /srv"), "The database cannot move")?;
+    let printed = customer
+        .types("solo", &line("password: another-one"))?
+        .or_fail("apply")?;
+    let solo = customer.host("solo")?;
+    let secrets = kubectl(
+        &solo,
+        &["get", "secrets", "-n=notes", "-l=!owner", "-o=name"],
+    )?;
+    ensure!(secrets.trim() == "secret/database", "{secrets}");
+    customer.writes(
+        printed.lines().last().unwrap_or_default(),
+        "2.0.0",
+        "Written with a new password",
     )
 }

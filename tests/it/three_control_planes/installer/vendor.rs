@@ -32,6 +32,8 @@ pub enum Release {
     Foreign,
     Update,
     Crashing,
+    /// The API server rejects its last object, so Helm fails half-way.
+    Rejected,
     NewerKubernetes,
 }
 
@@ -42,6 +44,7 @@ pub fn installer(lab: &Lab, release: Release) -> Result<String> {
         Release::Foreign => ("stranger", "1.1.0"),
         Release::Update => ("vendor", "1.1.0"),
         Release::Crashing => ("vendor", "1.2.0"),
+        Release::Rejected => ("vendor", "1.3.0"),
         Release::NewerKubernetes => ("vendor", "2.0.0"),
     };
     let name = format!("{key}-{version}.run");
@@ -101,6 +104,12 @@ fn build(lab: &Lab, release: Release, key: &str, version: &str) -> Result<()> {
     if release == Release::Crashing {
         program.insert_str(0, "raise SystemExit('the migration has a bug')\n");
         fs::write(outside.join("chart/templates/claim.yaml"), CLAIM)?;
+    }
+    if release == Release::Rejected {
+        fs::write(
+            outside.join("chart/templates/job.yaml"),
+            "apiVersion: batch/v1\nkind: Job\nmetadata: {name: incomplete-job}\n",
+        )?;
     }
     kit::notes::pack(version, &program, &artifacts)?;
     println!(

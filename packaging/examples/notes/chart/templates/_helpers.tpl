@@ -1,5 +1,9 @@
 {{/* Kubernetes would expand $(NAME) in a variable's value. */}}
 {{- define "literal" }}{{ replace "$" "$$" . | quote }}{{ end }}
 
-{{/* The name changes with the password, which restarts the pods that use it. */}}
-{{- define "secret" }}database-{{ sha256sum .Values.database.password | trunc 5 }}{{ end }}
+{{/* The revision that last changed the password. It restarts the pods, and unlike a hash it reveals nothing. */}}
+{{- define "passwordRevision" }}
+{{- $old := lookup "v1" "Secret" .Release.Namespace "database" }}
+{{- $same := eq (dig "data" "PGPASSWORD" "" $old) (b64enc .Values.database.password) }}
+{{- ternary (dig "metadata" "annotations" "password-revision" "" $old) .Release.Revision $same | quote }}
+{{- end }}

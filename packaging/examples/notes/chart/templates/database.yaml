@@ -1,6 +1,14 @@
+{{- $storage := omit .Values.database "password" | toJson }}
+{{- $before := dig "metadata" "annotations" "storage" $storage (lookup "apps/v1" "StatefulSet" .Release.Namespace "database") }}
+{{- if ne $storage $before }}
+{{- $clear := printf "kubectl -n %[1]s delete --ignore-not-found statefulset/database pvc/data-database-0 pv/%[1]s-database" .Release.Namespace }}
+{{- fail (printf "The database cannot move from %s. To give up its notes and start anew, first run: %s" $before $clear) }}
+{{- end }}
 apiVersion: v1
 kind: Secret
-metadata: {name: {{ include "secret" . }}}
+metadata:
+  name: database
+  annotations: {password-revision: {{ include "passwordRevision" . }}}
 data: {PGPASSWORD: {{ b64enc .Values.database.password | quote }}}
 ---
 apiVersion: v1
@@ -12,7 +20,9 @@ spec:
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {name: database}
+metadata:
+  name: database
+  annotations: {storage: {{ quote $storage }}}
 spec:
   serviceName: database
   selector: {matchLabels: {app: database}}
@@ -25,6 +35,7 @@ spec:
   template:
     metadata:
       labels: {app: database}
+      annotations: {password-revision: {{ include "passwordRevision" . }}}
     spec:
       automountServiceAccountToken: false
       volumes: [{name: socket, emptyDir: {}}]
@@ -38,7 +49,7 @@ spec:
           image: {{ .Values.images.database }}
           securityContext: {runAsUser: 999, runAsGroup: 999}
           env: [{name: PGDATA, value: /data/postgres/15}]
-          envFrom: [{secretRef: {name: {{ include "secret" . }}}}]
+          envFrom: [{secretRef: {name: database}}]
           # The image's own script would set the password only once.
           command:
             - sh

@@ -10,8 +10,8 @@ spec:
   capacity: {storage: 1Gi}
   storageClassName: {{ $name }}
   {{- if .Values.database.shared }}
-  # On a machine that lacks the directory, the pod waits instead of starting an empty database.
-  hostPath: {path: {{ quote .Values.database.directory }}, type: Directory}
+  # An empty mount point lacks this subdirectory, so the pod waits there instead of starting an empty database.
+  hostPath: {path: {{ printf "%s/notes" .Values.database.directory | quote }}, type: Directory}
   {{- else }}
   hostPath: {path: {{ quote .Values.database.directory }}, type: DirectoryOrCreate}
   # The volume stays on the machine that was the only one at the installation.

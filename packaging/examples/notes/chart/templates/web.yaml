@@ -24,6 +24,7 @@ spec:
   template:
     metadata:
       labels: {app: web}
+      annotations: {password-revision: {{ include "passwordRevision" . }}}
     spec:
       automountServiceAccountToken: false
       securityContext: {runAsUser: 65534, runAsGroup: 65534}
@@ -46,7 +47,7 @@ spec:
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: PGHOST, value: database}
             - {name: PGUSER, value: postgres}
-          envFrom: [{secretRef: {name: {{ include "secret" . }}}}]
+          envFrom: [{secretRef: {name: database}}]
           resources: {requests: {cpu: 20m, memory: 32Mi}}
           readinessProbe: {httpGet: {path: /healthz, port: 8080}, periodSeconds: 2, timeoutSeconds: 2}
           # It serves until every node has stopped sending it connections.
