@@ -394,8 +394,15 @@ fn settings_without_it(customer: &Customer<'_>) -> Result<()> {
     if n1.running() {
         n1.power_cut()?;
     }
-    let line = "echo 'theme: dark' >dark.yaml; quorate application apply --discard --values dark.yaml --yes --timeout 2m";
-    ensure_says(&customer.types("n2", line)?, 0, &["theme"])
+    let line = "echo 'theme: dark' >dark.yaml; quorate application apply --discard --values dark.yaml --yes --timeout 5s";
+    // The change goes on waiting for n1 after it has reached the application.
+    customer.types("n2", line)?;
+    eventually(2 * SOON, "the dark theme", || {
+        let link = format!("http://{}:30080/", virtual_ip::ADDRESS);
+        customer.browser.open(&link)?;
+        let script = "return document.documentElement.style.colorScheme";
+        Ok((customer.browser.script(script, "")? == "dark").then_some(()))
+    })
 }
 
 /// On another machine, with the database on its own disk.
