@@ -20,7 +20,7 @@ const WEB: &str = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}
 #[test]
 #[ignore = "runs in tests/run full"]
 fn nodes_wait_for_a_cloud_controller() -> Result<()> {
-    let fleet = match std::env::var_os("QUORATE_LAB_ATTACH") {
+    let fleet = match std::env::var_os("QUORATE_LAB_ATTACH").filter(|value| value == "1") {
         Some(_) => saved::kept()?,
         None => {
             let mut fleet = kubernetes_fleet(&["n1", "w1"])?;
