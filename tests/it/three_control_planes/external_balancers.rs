@@ -22,7 +22,7 @@ const DELAY: &str = "shutdownDelay: 15s";
 #[test]
 #[ignore = "runs in tests/run full"]
 fn a_cluster_lives_behind_three_kinds_of_load_balancers() -> Result<()> {
-    let fleet = match std::env::var_os("QUORATE_LAB_ATTACH") {
+    let fleet = match std::env::var_os("QUORATE_LAB_ATTACH").filter(|value| value == "1") {
         Some(_) => saved::kept()?,
         None => kubernetes::fleet(Lab::open()?, &NODES)?,
     };
