@@ -102,7 +102,7 @@ fn coordinators_are_replaced_and_removed_down_to_one() -> Result<()> {
         .map(Some)
     })?;
     ensure_says(
-        &coordinator(&fleet, "remove n3 --yes")?,
+        &fleet.quorate_output(&["coordinator", "remove", "n3", "--yes"], SOON)?,
         0,
         &["two coordinators both stop"],
     )?;

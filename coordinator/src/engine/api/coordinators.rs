@@ -26,6 +26,7 @@ use std::sync::Arc;
 
 /// Allows for installing a package over a slow link.
 const ORDER_SECONDS: u32 = 600;
+const POLL: std::time::Duration = std::time::Duration::from_millis(200);
 
 #[derive(Clone, Debug, Default)]
 pub struct EtcdCluster {
@@ -195,14 +196,30 @@ impl Engine {
                 })
                 .await;
         }
-        let dead = self.agent(node).is_none_or(|it| !it.connected);
-        let request = RemovalRequest {
+        let is_lost = || self.agent(node).is_none_or(|agent| !agent.connected);
+        let request = |dead| RemovalRequest {
             node: node.to_owned(),
             dead,
             ..RemovalRequest::default()
         };
-        self.finished(self.remove_node(COORDINATOR, request).await?)
-            .await
+        let dead = is_lost();
+        let mut started = self.remove_node(COORDINATOR, request(dead)).await?;
+        // A session outlasts its machine by up to half a minute, and the removal would then wait until its deadline.
+        while !dead
+            && self
+                .shared
+                .operation(&started.operation)?
+                .is_some_and(|removal| removal.finished_ms == 0)
+        {
+            if is_lost()
+                && let Ok(resumed) = self.remove_node(COORDINATOR, request(true)).await
+            {
+                started = resumed;
+                break;
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        self.finished(started).await
     }
 
     pub async fn forget_etcd_cluster(&self) -> Result<(), Problem> {
@@ -218,9 +235,7 @@ impl Engine {
     async fn finished(&self, started: ApplyResponse) -> Result<(), Problem> {
         loop {
             match self.shared.operation(&started.operation)? {
-                Some(it) if it.finished_ms == 0 => {
-                    tokio::time::sleep(std::time::Duration::from_millis(200)).await
-                }
+                Some(it) if it.finished_ms == 0 => tokio::time::sleep(POLL).await,
                 ended => return ended.and_then(|it| it.problem).map_or(Ok(()), Err),
             }
         }
