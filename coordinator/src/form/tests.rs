@@ -68,7 +68,7 @@ fn typed_text_gets_its_fields_type() {
     merge(&mut values, &patch);
     assert_eq!(
         values,
-        json!({"siteName": "007", "replicas": 2, "port": 80, "size": 1, "hosts": ["a", "b"], "db": {"pin": "true"}, "pod": {"new": [1]}})
+        json!({"siteName": "007", "replicas": 2, "port": 80, "size": 1, "hosts": ["a", "b"], "db": {"pin": "true", "external": false}, "pod": {"new": [1]}})
     );
     assert_eq!(form().validate(&values), []);
 }

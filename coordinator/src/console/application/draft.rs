@@ -49,17 +49,16 @@ pub async fn upload(
 ) -> Result<Redirect, PageError> {
     let (chunks, received) = tokio::sync::mpsc::channel(4);
     let pass_on = async move {
-        let mut body = body.into_data_stream();
+        let (mut body, mut data) = (body.into_data_stream(), Vec::new());
         while let Ok(Some(Ok(bytes))) = tokio::time::timeout(UPLOAD_SILENCE, body.next()).await {
-            for data in bytes.chunks(ARTIFACT_CHUNK_BYTES) {
+            data.extend_from_slice(&bytes);
+            if data.len() >= ARTIFACT_CHUNK_BYTES {
+                let data = std::mem::take(&mut data);
                 // A browser reads a refusal only once it has sent everything.
-                let _ = chunks
-                    .send(FileChunk {
-                        data: data.to_vec(),
-                    })
-                    .await;
+                let _ = chunks.send(FileChunk { data }).await;
             }
         }
+        let _ = chunks.send(FileChunk { data }).await;
     };
     let mut api = session.api();
     let (staged, ()) = tokio::join!(
