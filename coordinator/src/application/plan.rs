@@ -8,7 +8,7 @@ use crate::spec::address::{host_port, parse_endpoint};
 use crate::text::units;
 use quorate_planner::application::{self as planner, Step, Update};
 use quorate_proto::coordinators::{PACKAGE, is_older};
-use quorate_proto::limits::eviction_reserve;
+use quorate_proto::kubeadm::documents;
 use quorate_proto::v1::*;
 use std::collections::BTreeSet;
 
@@ -19,6 +19,8 @@ const VIRTUAL_IP_PORT: u16 = 8443;
 
 /// An image is with the coordinator, in the agent's cache, in containerd's content store, and unpacked at about twice its size.
 const COPIES: u64 = 5;
+/// Of the disk, for what the pods write meanwhile.
+const MARGIN_PERCENT: u64 = 5;
 
 type Plan = DeployApplicationResponse;
 
@@ -303,11 +305,9 @@ impl Application {
             .map(|artifact| artifact.size)
             .sum();
         // On a node, the application has its share of the disk already.
-        let disk = if self.engine.shared.cluster_of(node).is_some() {
-            let reserve = eviction_reserve(
-                host.disk_bytes.saturating_sub(host.disk_free_bytes),
-                host.disk_free_bytes,
-            );
+        let disk = if let Ok(Some(cluster)) = self.engine.shared.record_of(node) {
+            let reserve = host.disk_bytes / 100
+                * (eviction_percent(&cluster.spec.cluster.kubeadm_documents) + MARGIN_PERCENT);
             if added > 0 && agent.host().is_some() {
                 added * COPIES + reserve
             } else {
@@ -435,4 +435,20 @@ fn invalid(setting: SettingProblem) -> Problem {
     refused(format!("the setting {} is invalid", setting.path), next)
         .because(setting.message)
         .at(setting.chart)
+}
+
+/// The share of the disk that has to stay free, or the kubelet evicts pods. A threshold in bytes counts as the default.
+pub fn eviction_percent(config: &[String]) -> u64 {
+    let all = documents::parse(config).unwrap_or_default();
+    let percent = |signal: &str| {
+        let text = all
+            .iter()
+            .rev()
+            .find_map(|(_, document)| document["evictionHard"][signal].as_str())?;
+        text.strip_suffix('%')?.parse::<f64>().ok()
+    };
+    percent("nodefs.available")
+        .unwrap_or(10.0)
+        .max(percent("imagefs.available").unwrap_or(15.0))
+        .min(100.0) as u64
 }

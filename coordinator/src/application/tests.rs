@@ -556,3 +556,15 @@ async fn a_first_file_can_be_discarded_and_reaches_no_other_cluster() {
     );
     assert!(site.app.artifacts.list().unwrap().is_empty());
 }
+
+#[test]
+fn the_disk_reserve_follows_the_kubelets_thresholds() {
+    let config = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nevictionHard: {nodefs.available: 2%, imagefs.available: 1%}";
+    assert_eq!(
+        (
+            plan::eviction_percent(&[]),
+            plan::eviction_percent(&[config.to_owned()])
+        ),
+        (15, 2)
+    );
+}
