@@ -314,7 +314,7 @@ fn images_of_nodes(spec: &Spec, defaults: &[String]) -> BTreeSet<String> {
 
 /// The image that an upgrade to the file's version takes etcd through. It is pulled without asking what the cluster runs, which a machine
 /// outside the air gap cannot know.
-fn etcd_patch(spec: &Spec) -> Option<String> {
+pub fn etcd_patch(spec: &Spec) -> Option<String> {
     releases::etcd_upgrade_with(Minor::parse(&spec.cluster.version)?)?;
     state::images::etcd_patch(spec).map(|it| spec::images::full_name(&it))
 }

@@ -253,6 +253,15 @@ impl<'a> Build<'a> {
         }
         if self.args.offline {
             self.check(&spec)?;
+            let all = self.artifacts(&Platform::default());
+            if let Some(image) = pull::etcd_patch(&spec)
+                && !all.iter().any(|archive| archive.images.contains(&image))
+            {
+                let warning = format!(
+                    "warning: the paths lack {image}, which an update from the previous minor version of Kubernetes needs"
+                );
+                cache.streams.alert(&clean(&warning));
+            }
         }
         cache.streams.note("Finding the images of the charts.");
         let architecture = own_platform().architecture;
