@@ -2,7 +2,8 @@
 
 use crate::support::fleets::{sh, with_lab_settings};
 use crate::support::steps::timed;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use quorate_proto::releases::{Minor, etcd_upgrade};
 use quorate_tests::kit;
 use quorate_tests::lab::Lab;
 use quorate_tests::lab::apt::{self, Debian};
@@ -94,8 +95,15 @@ fn build(lab: &Lab, release: Release, key: &str, version: &str) -> Result<()> {
         for entry in fs::read_dir(folder)? {
             let entry = entry?;
             let (from, to) = (entry.path(), artifacts.join(entry.file_name()));
+            // A copy over a link would change the cache.
+            ensure!(!to.exists(), "{} is there twice", to.display());
             fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop))?;
         }
+    }
+    if release == Release::NewerKubernetes {
+        let through = etcd_upgrade(Minor(3, 6)).context("no rule for 3.6")?.tag();
+        let image = kit::etcd::image(&format!("registry.k8s.io/etcd:{through}"))?;
+        fs::copy(image.join("etcd.tar"), artifacts.join("etcd-patch.tar"))?;
     }
     fs::copy(kit::helm("3.19")?, artifacts.join("helm"))?;
     fs::copy(&packages()?.agent, artifacts.join("agent.deb"))?;
