@@ -2,7 +2,7 @@
 //! steps as a rotation. Both addresses keep working throughout, and the controller removes a proxy once nothing uses it.
 
 use super::{Operation, Planned, endpoint_rotation};
-use crate::model::{Decision, Inputs, Outcome};
+use crate::model::{Decision, Inputs, Outcome, Step, StepKind};
 
 pub struct Switch;
 
@@ -18,6 +18,11 @@ impl Operation for Switch {
 
     fn is_exclusive(&self) -> bool {
         false
+    }
+
+    /// Add-ons may be unable to start until kube-proxy has moved, and the wait for them would hold up the node's other orders.
+    fn allows_step(&self, cx: Inputs<'_>, step: &Step) -> bool {
+        step.kind() != StepKind::ApplyManifests || endpoint_rotation::update_nodes(cx).is_idle()
     }
 
     fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {

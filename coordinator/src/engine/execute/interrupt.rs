@@ -1,4 +1,4 @@
-//! Asks agents to end orders early: those of a cancelled operation, and those that use a `kubernetes.config` that has
+//! Asks agents to end orders early: those of a cancelled operation, and those that use a `kubernetes.config` or `nodeLocal` that has
 //! since been replaced.
 
 use crate::engine::observe::View;
@@ -51,5 +51,9 @@ fn is_outdated(view: &View, pending: &OrderRecord) -> bool {
     let configures = pending.step.properties().uses_kubeadm_config;
     let current = &view.record.spec.cluster.kubeadm_documents;
     let ordered = pending.order.cluster.as_ref();
-    configures && ordered.is_some_and(|it| &it.kubeadm_documents != current)
+    let awaits_pods = matches!(pending.order.action, Some(Action::ApplyManifests(_)));
+    ordered.is_some_and(|ordered| {
+        (configures && &ordered.kubeadm_documents != current)
+            || (awaits_pods && ordered.node_local != view.record.spec.cluster.node_local)
+    })
 }
