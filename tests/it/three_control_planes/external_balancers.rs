@@ -8,6 +8,7 @@ use crate::support::steps::selected_steps;
 use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, start_load};
 use crate::support::updates::{UPGRADED, ensure_release};
 use anyhow::{Context, Result, ensure};
+use quorate_proto::releases::{Minor, etcd_upgrade};
 use quorate_tests::kit;
 use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::cloud_balancer::Kind::{self, NoHairpin, Passthrough, Proxy};
@@ -155,6 +156,10 @@ fn restart_without_a_delay(fleet: &Fleet) -> Result<()> {
 fn upgrade(fleet: &Fleet) -> Result<()> {
     let folder = kit::release(kit::NEWEST)?;
     kubernetes::add_release(fleet, &folder)?;
+    let through = etcd_upgrade(Minor(3, 6)).context("no rule for 3.6")?.tag();
+    fleet.add_artifacts(&kit::etcd::image(&format!(
+        "registry.k8s.io/etcd:{through}"
+    ))?)?;
     let text = kubernetes::with_version(&fleet.applied()?, &folder)?;
     under_requests(fleet, || fleet.apply(&text, UPGRADED).map(drop))?;
     ensure_release(fleet, &folder)
