@@ -47,9 +47,12 @@ fn forms_without_it(fleet: &Fleet) -> Result<()> {
     let text = edit(&text, "zone: a", "zone: a, providerID: 'lab://i-1'")?;
     let text = edit(&text, "[cni.yaml]", "[cni.yaml, web.yaml]")?;
     ensure_says(&fleet.apply(&text, FORM)?, 0, &[WAITING])?;
-    let status = fleet.quorate_output(&["status", CLUSTER], SOON)?;
-    println!("{}", status.printed());
-    ensure_says(&status, 3, &[WAITING])
+    for command in ["status", "check"] {
+        eventually(SOON, "the waiting nodes to be named", || {
+            ensure_says(&fleet.quorate_output(&[command], SOON)?, 3, &[WAITING]).map(Some)
+        })?;
+    }
+    Ok(())
 }
 
 fn is_the_last_addon(fleet: &Fleet) -> Result<()> {
