@@ -28,7 +28,7 @@ nodes*) find agents -name "$name" ;;
     mkdir removing; sleep 0.2; rm -r removing "members/$name"
     ;;
 "node revoke"*) rm "agents/$name" ;;
-"cluster forget --yes -- prod") record forget; rm members/* ;;
+"cluster forget --reset --yes -- prod") record forget; rm members/* ;;
 "cluster export"*) cat "${EXPORT:-applied}" ;;
 apply*) cp "${name#--file=}" applied; sed -n 's|.*"name":"\([^"]*\)".*|members/\1|p' applied | xargs touch; record apply ;;
 kubeconfig*) ;;

@@ -139,15 +139,15 @@ ensure_unused() {
     ensure_no_coordinator "$NODE"
 }
 
-# Without --reset, so that the data is lost only with the machines.
+# A cluster with fencing cannot be forgotten without a reset.
 forget() {
     [ "${QUORATE_DESTROY:-}" = "$CLUSTER" ] ||
-        fail "The plan destroys the whole cluster $CLUSTER. To confirm that, run: QUORATE_DESTROY=$CLUSTER tofu destroy"
+        fail "The plan destroys the whole cluster $CLUSTER and its data. To confirm that, run: QUORATE_DESTROY=$CLUSTER tofu destroy"
     names=$(own_nodes)
     [ -n "$names" ] || return 0
     mapfile -t members <<<"$names"
     ensure_no_coordinator "${members[@]}"
-    quorate cluster forget --yes -- "$CLUSTER"
+    quorate cluster forget --reset --yes -- "$CLUSTER"
 }
 
 revoke() {
