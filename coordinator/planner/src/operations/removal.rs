@@ -165,10 +165,14 @@ fn is_live(removal: &Removal, facts: &Facts, node: &DesiredNode) -> bool {
 /// Whether the server that clients use on the node runs: its API server, or else its etcd member.
 fn serving<'a>(cx: Inputs<'a>, node: &DesiredNode) -> &'a Observed<bool> {
     let known = cx.facts.node(&node.name);
-    match cx.desired.distribution {
-        Distribution::Kubeadm if node.control_plane => &known.api_ready,
-        Distribution::Kubeadm | Distribution::Etcd => &known.etcd_running,
+    match serves_api(cx, node) {
+        true => &known.api_ready,
+        false => &known.etcd_running,
     }
+}
+
+fn serves_api(cx: Inputs<'_>, node: &DesiredNode) -> bool {
+    cx.desired.has_kubernetes() && node.control_plane
 }
 
 /// Whether that server has yet to be stopped. A membership change that holds the lock completes first.
@@ -198,11 +202,13 @@ struct Teardown<'a> {
 }
 
 impl Teardown<'_> {
-    /// Sends the server's clients elsewhere. A member without which the others have no quorum serves until it is removed.
+    /// Sends the server's clients elsewhere. An API server stops without its etcd member. If the server is etcd itself, and the others have
+    /// no quorum without it, it serves until it is removed.
     fn stop_serving(&self) -> Option<Decision> {
         let Teardown { removal, cx, node } = *self;
         let member = cx.facts.member(&node.peer_url);
-        let can_stop = member.is_none_or(|it| safety::can_stop(cx.facts.members(), it));
+        let can_stop = serves_api(cx, node)
+            || member.is_none_or(|it| safety::can_stop(cx.facts.members(), it));
         // A terminating API server is not ready but answers for some seconds. Without its etcd member it would answer with errors.
         let is_stopping = is_live(removal, cx.facts, node)
             && cx.facts.is_running(StepKind::StopServing, &node.name);

@@ -153,6 +153,18 @@ fn first_out_of_the_load_balancer_then_drained_then_stopped_then_removed() {
     assert!(decide(&facts, &desired, NOW).is_complete());
 }
 
+#[test]
+fn of_two_members_the_api_server_stops_before_the_removal_but_etcd_does_not() {
+    for (distribution, stops) in [(Distribution::Kubeadm, true), (Distribution::Etcd, false)] {
+        let (mut facts, mut desired) = cluster(distribution, &["n1"]);
+        removal_mut(&mut desired).drained = true;
+        desired.nodes.retain(|node| node.name != name("n2"));
+        members_mut(&mut facts).remove(1);
+        assert_eq!(steps(&facts, &desired) == [StepKind::StopServing], stops);
+        assert_eq!(removes(&facts, &desired), !stops);
+    }
+}
+
 /// The node died just after its promotion, and its join holds the lock until it serves.
 #[test]
 fn a_join_completes_when_its_node_is_being_removed() {
