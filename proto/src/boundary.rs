@@ -143,7 +143,8 @@ fn a_new_secret_field_needs_redaction() {
         "EnrollRequest",
         "CreateTokenResponse",
     ];
-    const NO_SECRET: [(&str, &str); 3] = [
+    const NO_SECRET: [(&str, &str); 4] = [
+        ("ApplicationForm", "secrets"),    // their paths
         ("ClusterConfig", "token_ttl"),    // a length of time
         ("AptSource", "key_pem"),          // a public key
         ("ClusterObjects", "join_tokens"), // ids, without the secret halves

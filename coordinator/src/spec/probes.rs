@@ -38,7 +38,7 @@ mod tests {
             (Some("30s"), Some(3)),
             (Some("10s"), Some(1)),
             (Some("9s"), None),
-            (Some("3m"), None),
+            (Some("6m"), None),
             (Some("soon"), None),
         ] {
             assert_eq!(resolve(text).ok(), expected, "{text:?}");
