@@ -1,11 +1,11 @@
 //! The status of a vendor's application, and the plan for a change of it.
 
 use super::plan::Outline;
-use super::{Show, check};
+use super::{Show, check, count};
 use crate::cli::failure::problem_lines;
 use crate::text::units::{ms, rfc3339};
-use crate::text::{Style, clean_lines};
-use quorate_proto::v1::{ApplicationStatus, DeployApplicationResponse};
+use crate::text::{Style, Tone, clean_lines};
+use quorate_proto::v1::{ApplicationStatus, DeployApplicationResponse, Severity};
 
 impl Show for ApplicationStatus {
     fn table(&self, style: &Style) -> String {
@@ -56,9 +56,18 @@ impl Show for ApplicationStatus {
 
 impl Show for DeployApplicationResponse {
     fn table(&self, style: &Style) -> String {
+        let (passed, others): (Vec<_>, Vec<_>) = self
+            .checks
+            .iter()
+            .partition(|line| line.severity() == Severity::Ok);
+        let mut effects = check::section(&others, style);
+        if !passed.is_empty() {
+            let number = count(passed.len(), "check", "checks");
+            effects += &format!("  {} {number} passed\n", style.symbol(Tone::Good));
+        }
         let outline = Outline {
             heading: clean_lines(self.changes.iter().map(|change| format!("  - {change}"))),
-            effects: check::section(&Vec::from_iter(&self.checks), style),
+            effects,
             warnings: &self.warnings,
             refusals: &self.refusals,
             nothing_to_do: self.nothing_to_do,
