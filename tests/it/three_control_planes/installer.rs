@@ -215,7 +215,7 @@ fn fills_in_the_form(customer: &Customer<'_>) -> Result<()> {
     browser.open("/application/licence")?;
     browser.fill("licence", "the invoice")?;
     browser.click("Continue")?;
-    customer.page("wrong-licence", ".note.bad", "not valid")?;
+    customer.page("wrong-licence", "main .bad", "not valid")?;
     customer.gives_licence("vendor.licence")?;
     customer.page("settings", "main", "Data directory")?;
     std::fs::create_dir_all(customer.lab.storage().join("data/notes"))?;
@@ -230,7 +230,7 @@ fn fills_in_the_form(customer: &Customer<'_>) -> Result<()> {
     )?;
     browser.fill("'notes.database.password'", "short")?;
     browser.click("Continue")?;
-    customer.page("wrong-setting", ".note.bad", "8")?;
+    customer.page("wrong-setting", "main .bad", "8")?;
     browser.fill("'notes.database.password'", PASSWORD)?;
     browser.click("Continue")?;
     customer.confirms("install", "Install Notes")?;
@@ -274,9 +274,9 @@ fn foreign_file(customer: &Customer<'_>) -> Result<()> {
         "another vendor",
     )?;
     customer.uploads(&file)?;
-    customer.page("foreign-file", ".note.bad", "another vendor")?;
+    customer.page("foreign-file", "main .bad", "another vendor")?;
     customer.uploads("bad.run")?;
-    customer.page("truncated-file", ".note.bad", "incomplete")?;
+    customer.page("truncated-file", "main .bad", "incomplete")?;
     ensure!(state()? == before);
     Ok(std::fs::remove_file(customer.lab.storage().join(file))?)
 }
