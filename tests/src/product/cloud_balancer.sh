@@ -29,7 +29,7 @@ while :; do
     healthy=()
     for backend in "${backends[@]}"; do
         [[ $passed = *"<$backend>"* ]] && state=UP needed=$rise || state=DOWN needed=$fall
-        [ $state = "${up[$backend]:-DOWN}" ] && streak[$backend]=0 || streak[$backend]=$((${streak[$backend]:-0} + 1))
+        [ "$state" = "${up[$backend]:-DOWN}" ] && streak[$backend]=0 || streak[$backend]=$((${streak[$backend]:-0} + 1))
         if [ "${streak[$backend]}" -ge "$needed" ]; then
             up[$backend]=$state streak[$backend]=0
             echo "$backend is $state"
