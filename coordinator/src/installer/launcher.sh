@@ -1,8 +1,8 @@
 #!/bin/sh
-# shellcheck disable=SC2154,SC2170 # the build fills in the words between @ signs, which set these variables
 # An installer made with quorate.
 # This script unpacks the program that verifies and installs the rest of the file.
 # To check the file without running it: quorate installer verify FILE --vendor KEY
+# shellcheck disable=SC2154,SC2170 # the build fills in the words between @ signs, which set these variables
 fail() {
     printf 'error: %s\n  next:  %s\n' "$1" "$2" >&2
     exit 1
