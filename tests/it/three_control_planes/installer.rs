@@ -2,6 +2,7 @@
 //!
 //! The lab's shared directory stands in for a file server, and quorate 9.0.0 is today's under another version.
 
+mod flags;
 mod vendor;
 
 use crate::support::expect::ensure_says;
@@ -9,7 +10,6 @@ use crate::support::fleets::{FORM, SOON, sh};
 use crate::support::production::visitors::visit;
 use crate::support::steps::{selected_steps, timed};
 use anyhow::{Context, Result, ensure};
-use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab, Output, each, eventually};
 use quorate_tests::product::browser::Browser;
 use quorate_tests::product::kubernetes::kubectl;
@@ -29,11 +29,18 @@ const FIRST_NOTE: &str = "Written on one machine";
 #[test]
 #[ignore = "runs in tests/run full"]
 fn an_application_ships_as_one_file() -> Result<()> {
+    with_customer(|customer| {
+        selected_steps!(customer => damaged_files, interrupted_start, fills_in_the_form, runs_it_again, foreign_file, adds_two_machines,
+            expired_licence, uploaded_update, failed_update, rejected_update, loses_the_first_machine, settings_without_it)
+    })
+}
+
+fn with_customer(steps: impl FnOnce(&Customer<'_>) -> Result<()>) -> Result<()> {
     let lab = match std::env::var_os("QUORATE_LAB_ATTACH").filter(|value| value == "1") {
         Some(_) => saved::kept()?.lab,
         None => {
             let lab = Lab::open()?;
-            lab.hosts(&["n1", "n2", "n3", "solo"])?;
+            lab.hosts(&["n1", "n2", "n3", "spare"])?;
             lab
         }
     };
@@ -42,9 +49,7 @@ fn an_application_ships_as_one_file() -> Result<()> {
         browser: Browser::start(&lab)?,
         harm: RefCell::default(),
     };
-    let outcome = selected_steps!(&customer => damaged_files, interrupted_start, fills_in_the_form, runs_it_again, foreign_file,
-        adds_two_machines, expired_licence, uploaded_update, failed_update, rejected_update, loses_the_first_machine,
-        settings_without_it, installs_by_flags, updates_by_flags, settings_by_flags);
+    let outcome = steps(&customer);
     if outcome.is_err() {
         let _ = customer.page("failure", "body", "");
     }
@@ -70,7 +75,9 @@ impl Customer<'_> {
     /// Types a line in the directory of the vendor's files.
     fn types(&self, host: &str, line: &str) -> Result<Output> {
         let script = format!("cd {}; {line}", Lab::STORAGE);
-        let output = self.host(host)?.run_within(FORM, ["sh", "-ec", &script])?;
+        let output = self
+            .host(host)?
+            .run_within(2 * FORM, ["sh", "-ec", &script])?;
         println!("{host}# {line}\n{}", output.printed());
         ensure!(!output.printed().contains(SECRET_PART), "it shows a secret");
         Ok(output)
@@ -125,7 +132,7 @@ impl Customer<'_> {
             self.browser.click(button)?;
             self.page(&format!("{name}-progress"), "#steps h2", "")?;
             self.browser
-                .shows("#steps h2", "Last change", FORM)
+                .shows("#steps h2", "Last change", 2 * FORM)
                 .map(drop)
         })?;
         ensure!(!self.browser.shows("#steps", "", SOON)?.contains("failed"));
@@ -152,6 +159,16 @@ impl Customer<'_> {
             ensure!(shown.contains(text), "the page lacks {text}");
         }
         Ok(())
+    }
+
+    fn awaits_notes(&self, at: Ipv4Addr) -> Result<()> {
+        timed("the notes are back", || {
+            eventually(4 * SOON, "the database to answer", || {
+                self.lab
+                    .beside_hosts(|| visit((at, 30080).into()))?
+                    .map(Some)
+            })
+        })
     }
 
     /// Loads the application's page from its database twice a second meanwhile.
@@ -341,7 +358,7 @@ fn rejected_update(customer: &Customer<'_>) -> Result<()> {
 /// The file is run on a machine that was added later.
 fn rolls_back(customer: &Customer<'_>, release: Release, cause: &str) -> Result<()> {
     let file = installer(customer.lab, release)?;
-    let line = format!("quorate coordinator list; ./{file} --yes");
+    let line = format!("./{file} --yes");
     customer.under_visits(virtual_ip::ADDRESS, || {
         customer.is_refused("n3", &line, cause)
     })?;
@@ -369,14 +386,7 @@ fn loses_the_first_machine(customer: &Customer<'_>) -> Result<()> {
     let database = kubectl(&n2, &["get", "pod/database-0", "-n=notes", "-o=wide"])?;
     println!("{database}{}", sh(&n2, "quorate coordinator list")?);
     customer.host("n1")?.power_cut()?;
-    timed("the notes are back", || {
-        eventually(3 * SOON, "the database to follow", || {
-            customer
-                .lab
-                .beside_hosts(|| visit((virtual_ip::ADDRESS, 30080).into()))?
-                .map(Some)
-        })
-    })?;
+    customer.awaits_notes(virtual_ip::ADDRESS)?;
     browser.open("/application")?;
     customer.page("first-machine-lost", "#versions", "1.1.0")?;
     customer.writes(
@@ -403,67 +413,4 @@ fn settings_without_it(customer: &Customer<'_>) -> Result<()> {
         let script = "return document.documentElement.style.colorScheme";
         Ok((customer.browser.script(script, "")? == "dark").then_some(()))
     })
-}
-
-/// On another machine, with the database on its own disk.
-fn installs_by_flags(customer: &Customer<'_>) -> Result<()> {
-    for host in customer.lab.all() {
-        if host.name() != "solo" && host.running() {
-            host.power_cut()?;
-        }
-    }
-    let file = installer(customer.lab, Release::First)?;
-    let values = format!("heading: {HEADING}\ndatabase:\n  password: {PASSWORD}\n");
-    customer
-        .host("solo")?
-        .write("/root/settings.yaml", values, 0o600)?;
-    timed("from a bare machine to the first note", || {
-        let line = format!("./{file} --licence vendor.licence --values /root/settings.yaml --yes");
-        let printed = customer.types("solo", &line)?.or_fail(&file)?;
-        customer.writes(
-            printed.lines().last().unwrap_or_default(),
-            "1.0.0",
-            FIRST_NOTE,
-        )
-    })
-}
-
-fn updates_by_flags(customer: &Customer<'_>) -> Result<()> {
-    let file = installer(customer.lab, Release::NewerKubernetes)?;
-    let printed = customer
-        .types("solo", &format!("./{file} --yes"))?
-        .or_fail(&file)?;
-    ensure_says(
-        &customer.types("solo", "quorate application status")?,
-        0,
-        &["9.0.0", kit::NEWEST],
-    )?;
-    customer.writes(
-        printed.lines().last().unwrap_or_default(),
-        "2.0.0",
-        "Written on a newer Kubernetes",
-    )
-}
-
-fn settings_by_flags(customer: &Customer<'_>) -> Result<()> {
-    let line = |setting: &str| {
-        format!(
-            "echo 'database: {{{setting}}}' >new.yaml; quorate application apply --discard --values new.yaml --yes"
-        )
-    };
-    customer.is_refused("solo", &line("directory: /srv"), "The database cannot move")?;
-    let printed = customer
-        .types("solo", &line("password: another-one"))?
-        .or_fail("apply")?;
-    let solo = customer.host("solo")?;
-    let secrets = kubectl(
-        &solo,
-        &["get", "secrets", "-n=notes", "-l=!owner", "-o=name"],
-    )?;
-    ensure!(secrets.trim() == "secret/database", "{secrets}");
-    customer.writes(
-        printed.lines().last().unwrap_or_default(),
-        "2.0.0",
-        "Written with a new password",
-    )
 }

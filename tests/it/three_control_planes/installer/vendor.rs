@@ -1,6 +1,6 @@
 //! Builds installers of the example, in the storage that all hosts share. The host that builds them gets nothing installed.
 
-use crate::support::fleets::{sh, with_lab_settings};
+use crate::support::fleets::{edit, sh, with_lab_settings};
 use crate::support::steps::timed;
 use anyhow::{Context, Result, ensure};
 use quorate_proto::releases::{Minor, etcd_upgrade};
@@ -35,6 +35,7 @@ pub enum Release {
     Crashing,
     /// The API server rejects its last object, so Helm fails half-way.
     Rejected,
+    /// It also requires more CPUs than any host has, and its schema has a remote `$ref`.
     NewerKubernetes,
 }
 
@@ -104,6 +105,14 @@ fn build(lab: &Lab, release: Release, key: &str, version: &str) -> Result<()> {
         let through = etcd_upgrade(Minor(3, 6)).context("no rule for 3.6")?.tag();
         let image = kit::etcd::image(&format!("registry.k8s.io/etcd:{through}"))?;
         fs::copy(image.join("etcd.tar"), artifacts.join("etcd-patch.tar"))?;
+        let remote = r#""replicas": {"$ref": "http://spare/count.json", "#;
+        for (file, old, new) in [
+            ("installer.yaml", "cpus: 2", "cpus: 4096"),
+            ("chart/values.schema.json", r#""replicas": {"#, remote),
+        ] {
+            let file = outside.join(file);
+            fs::write(&file, edit(&fs::read_to_string(&file)?, old, new)?)?;
+        }
     }
     fs::copy(kit::helm("3.19")?, artifacts.join("helm"))?;
     fs::copy(&packages()?.agent, artifacts.join("agent.deb"))?;

@@ -56,9 +56,24 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
     let mut request = match &args.file {
         Some(path) => apply::read_over(attachments, streams, path)?,
         None => {
-            let moves =
-                relocate::moves(&lost, &addresses(&context, &client).await?, args.virtual_ip)
-                    .map_err(refused)?;
+            // An address that was detected is not written at its node, but may be the endpoint.
+            let mut located = contents.cluster_file()?;
+            for node in located
+                .nodes
+                .iter_mut()
+                .filter(|node| node.address.is_none())
+            {
+                node.address = stored
+                    .spec
+                    .node(&node.name)
+                    .map(|old| old.config.address_list());
+            }
+            let moves = relocate::moves(
+                &located,
+                &addresses(&context, &client).await?,
+                args.virtual_ip,
+            )
+            .map_err(refused)?;
             streams.note(String::from_iter(
                 moves
                     .iter()
