@@ -12,7 +12,14 @@ pub use format::{Installer, MAGIC, head, open, verify};
 pub use key::SigningKey;
 pub use licence::Licence;
 
+use prost::Message;
 use quorate_proto::v1::{ApplicationRelease, Code, Problem};
+use ring::digest::{SHA256, digest};
+
+/// Identifies a file's content, because the release has the digests of its artifacts.
+pub fn release_digest(release: &ApplicationRelease) -> String {
+    hex::encode(digest(&SHA256, &release.encode_to_vec()))
+}
 
 pub fn parse_version(text: &str) -> Option<semver::Version> {
     text.strip_prefix('v').unwrap_or(text).parse().ok()

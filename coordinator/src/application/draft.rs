@@ -46,13 +46,9 @@ impl Application {
         }
         state.ensure_idle()?;
         if is_installed || state.applied.is_none() {
-            // A coordinator that was restored has the records without the files.
-            let present = self.artifacts.files()?;
+            let held = self.held_artifacts()?;
             for (artifact, offset) in release.artifacts.iter().zip(&opened.offsets) {
-                if !is_known
-                    || !present.contains(&artifact.digest)
-                    || self.artifacts.get(&artifact.digest)?.is_none()
-                {
+                if !is_known || !held.contains(&artifact.digest) {
                     self.add_artifact(who, artifact, file.path(), *offset)
                         .await?;
                 }
@@ -77,6 +73,13 @@ impl Application {
             detail,
         );
         self.save(&state, written).await
+    }
+
+    /// The digests that have both a record and a file. A coordinator that was restored has only the records.
+    pub(super) fn held_artifacts(&self) -> Result<Vec<String>, Problem> {
+        let (mut held, recorded) = (self.artifacts.files()?, self.artifacts.list()?);
+        held.retain(|digest| recorded.iter().any(|artifact| artifact.digest == *digest));
+        Ok(held)
     }
 
     /// The first file decides whose files the coordinator accepts.

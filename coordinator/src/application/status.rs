@@ -47,7 +47,13 @@ impl Application {
             (None, ..) => health,
         };
         let charts = release.charts.iter().filter(|_| who.starts_with("admin/"));
+        let held = self.held_artifacts().unwrap_or_default();
+        let is_held = |artifact: &ArtifactRef| held.contains(&artifact.digest);
         Ok(ApplicationStatus {
+            held_release: match release.artifacts.iter().all(is_held) {
+                true => crate::installer::release_digest(release),
+                false => String::new(),
+            },
             name: release.name.clone(),
             title: if release.title.is_empty() {
                 &release.name

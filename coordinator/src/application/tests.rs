@@ -298,7 +298,16 @@ async fn an_installation_needs_its_licence_settings_and_checks_and_shows_no_secr
     assert!(site.app.secrets().unwrap().contains(&SECRET.to_owned()));
     assert!(site.app.show("operator/bob").unwrap().forms.is_empty());
 
-    site.stage(file(1, "1.0.0", "v1.33.4")).await.unwrap();
+    let same = file(1, "1.0.0", "v1.33.4");
+    let release = crate::installer::verify(&same[..]).unwrap().release;
+    let held = || site.app.show(WHO).unwrap().held_release;
+    site.app
+        .artifacts
+        .remove_file(&release.artifacts[0].digest)
+        .unwrap();
+    assert_eq!(held(), "");
+    site.stage(same).await.unwrap();
+    assert_eq!(held(), crate::installer::release_digest(&release));
     assert!(
         site.app
             .deploy(WHO, Default::default())

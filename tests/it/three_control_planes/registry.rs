@@ -32,10 +32,12 @@ fn edition(cluster: &Production, node: &Host, image: &str) -> Result<String> {
     let container = json!({"name": "main", "image": image, "imagePullPolicy": "Always", "command": ["sh", "-c", "echo $EDITION"]});
     let spec =
         json!({"nodeName": node.name(), "restartPolicy": "Never", "containers": [container]});
-    cluster.apply_manifest(
-        &json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "always"}, "spec": spec})
-            .to_string(),
-    )?;
+    let pod =
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "always"}, "spec": spec});
+    // After a power cut, one request may succeed while the next still goes to the lost machine.
+    eventually(SOON, "the pod to be created", || {
+        cluster.apply_manifest(&pod.to_string()).map(Some)
+    })?;
     let printed = eventually(SOON, "the pod to complete", || {
         let status = cluster.kubectl(&["get", "pod", "always", "-o=jsonpath={.status}"])?;
         ensure!(status.contains("Completed"), "{status}");
@@ -163,6 +165,7 @@ fn a_push_outlives_the_coordinators(cluster: &Production) -> Result<()> {
         })
     });
     leader.boot().and(outcome)?;
+    cluster.healthy()?;
     wait_pinned(node, &format!("{NAME}:latest"))?;
 
     // The base is busybox under another name, and has to stay.

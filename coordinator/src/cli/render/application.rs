@@ -59,6 +59,8 @@ impl Show for DeployApplicationResponse {
         let (passed, others): (Vec<_>, Vec<_>) = self
             .checks
             .iter()
+            // A fatal check is among the refusals.
+            .filter(|line| line.severity() != Severity::Fatal)
             .partition(|line| line.severity() == Severity::Ok);
         let mut effects = check::section(&others, style);
         if !passed.is_empty() {

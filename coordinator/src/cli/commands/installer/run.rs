@@ -9,9 +9,9 @@ use crate::cli::connect::{SHORT, call};
 use crate::cli::context::ContextPaths;
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
-use crate::cli::progress;
 use crate::cli::render::Show;
 use crate::cli::streams::Streams;
+use crate::cli::{confirm, progress};
 use crate::files::problem;
 use crate::installer::{self, Installer, licence};
 use crate::text::clean;
@@ -30,6 +30,8 @@ use tokio_util::io::ReaderStream;
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 /// Outlasts the wait for dpkg's lock.
 const TOKEN_SECONDS: u32 = 600;
+/// A bare machine cannot know whether the application is installed on another.
+const NEW_INSTALLATION: &str = "This file starts a new installation. To add this machine to an existing one, use its console instead.\nFor a link to it, run this on its first machine: sudo quorate console";
 
 fn failure(problem: Problem) -> Failure {
     Failure::new(Exit::of(tonic::Code::Unknown, &problem), problem)
@@ -73,6 +75,7 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     if let Some(text) = &answers.licence {
         licence::verify(text, &release.vendor_key, &release.name)?;
     }
+    let digest = installer::release_digest(&release);
     let locate = |(artifact, offset)| LocalArtifact {
         artifact,
         offset,
@@ -90,12 +93,16 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     let lock = is_local.then(machine::lock).transpose().map_err(failure)?;
     if is_local && !machine::has_coordinator() {
         let address = machine.check(args.address).map_err(failure)?;
+        streams.alert(NEW_INSTALLATION);
         if args.deploy.dry_run {
             streams.print(&format!(
                 "This machine would become the coordinator at {address}, and the first node.\n"
             ))?;
             return Ok(Exit::Ok);
         }
+        let is_unattended =
+            !streams.interactive || args.deploy.yes || !args.answers.values.is_empty();
+        confirm::yes(streams, "Is this the first machine?", is_unattended)?;
         machine.set_up_coordinator(address).await?;
     }
     if is_local && !args.deploy.dry_run {
@@ -120,7 +127,10 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
             problem.next("drop that first: quorate application apply --discard"),
         ));
     }
-    let status = stage(&application, &args.file).await?;
+    let status = match before.held_release == digest {
+        true => before.clone(),
+        false => stage(&application, &args.file).await?,
+    };
     if is_local && is_first && !args.deploy.dry_run {
         enroll(&application, &machine, args.name).await?;
     }
