@@ -1,7 +1,6 @@
 //! Turns the cluster file's proxy and registries into containerd's files and settings.
 
 use super::config::{Generation, HostConfig};
-use super::config_versions::{CRI_V1, IMAGES_V2};
 use super::toml_tables::{merge_at, set};
 use crate::host::files;
 use crate::paths::Paths;
@@ -183,11 +182,7 @@ pub fn drop_in(
     generation: Generation,
     host: &HostConfig,
 ) -> Option<String> {
-    let plugin = if generation == Generation::One {
-        CRI_V1
-    } else {
-        IMAGES_V2
-    };
+    let plugin = generation.images_plugin();
     let mut settings = Table::new();
     if access
         .registries

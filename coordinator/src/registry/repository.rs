@@ -316,7 +316,7 @@ impl Repository<'_> {
             },
             package: repositories[0].clone(),
             version: tag.to_owned(),
-            // A token is no admin, whoever has made it.
+            // A token lacks an admin's rights, even if an admin has created it.
             operator: self.who(),
             ..ArtifactRef::default()
         };

@@ -1,3 +1,5 @@
+use super::fallback::TRANSFER;
+use super::header::{HEADER, digest};
 use super::*;
 use crate::testing::fixtures::containerd_settings;
 

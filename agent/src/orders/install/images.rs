@@ -183,7 +183,7 @@ pub async fn ensure_imported(
     let mut skipped = BTreeSet::new();
     for batch in needed.chunk_by(|one, next| one.pushed.is_none() && next.pushed.is_none()) {
         match import_all(context, batch, fetches).await {
-            // Whoever may push must not be able to stop a join, an upgrade or the other imports.
+            // The holder of a push token must not be able to stop a join, an upgrade or the other imports.
             Err(problem) if batch[0].pushed.is_some() && problem.code == Code::ImageImport => {
                 context.say(format!(
                     "{WARNING}skipped the pushed image {}: {}",

@@ -209,11 +209,7 @@ async fn validate(draft: &Path) -> Result<(), Problem> {
 /// Symlinks would not work, because add-ons see that directory from inside a container.
 fn cni_plugins(context: &Context, generation: Generation) -> Result<(), Problem> {
     let from = context.paths.at(CNI_DEBIAN_DIR);
-    if generation
-        == (Generation::Two {
-            many_cni_folders: true,
-        })
-    {
+    if generation.is_2_1_or_later() {
         return Ok(());
     }
     let Ok(entries) = std::fs::read_dir(&from) else {

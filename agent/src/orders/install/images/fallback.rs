@@ -30,7 +30,7 @@ use tokio_rustls::TlsAcceptor;
 /// How soon an import, or an edit of the host's settings, takes effect.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// A registry that neither accepts nor refuses a connection within this time counts as silent.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(15);
 /// The kubelet pulls one image at a time by default.
 const MAX_CONNECTIONS: usize = 32;
@@ -242,7 +242,7 @@ impl Fallback {
             )
         };
         let probe = tokio::spawn(self.clone().probe(registry, hosts.addresses()));
-        let is_reachable = matches!(timeout(PATIENCE, probe).await, Ok(Ok(true)));
+        let is_reachable = matches!(timeout(PROBE_TIMEOUT, probe).await, Ok(Ok(true)));
         let digest = match image.split_once('@') {
             Some((_, digest)) => images
                 .values()
@@ -293,7 +293,7 @@ impl Fallback {
         while !is_reachable && let Some(dialed) = dials.join_next().await {
             is_reachable = matches!(dialed, Ok(DialResult::Accepted));
         }
-        let is_silent = !is_reachable && begun.elapsed() > PATIENCE;
+        let is_silent = !is_reachable && begun.elapsed() > PROBE_TIMEOUT;
         if let Some(position) = self.state().positions.get_mut(&registry) {
             *position = if is_silent {
                 Position::First
