@@ -6,6 +6,7 @@ use tonic_prost_build::{Builder, FileDescriptorSet};
 /// an upgraded coordinator would reconfigure running nodes.
 const OMITTED_BY_DEFAULT: &[&str] = &[
     "Chart.keep_data",
+    "Chart.secrets",
     "Chart.timeout_seconds",
     "Check.disk_pressure",
     "CheckLine.caused_by",

@@ -6,9 +6,12 @@
 
 mod cluster_file;
 pub mod deployment;
+mod describe;
 mod draft;
+mod high_availability;
 mod plan;
 mod record;
+mod requirements;
 mod status;
 mod steps;
 #[cfg(test)]

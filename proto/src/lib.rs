@@ -42,6 +42,7 @@ pub mod helm;
 pub mod kubeadm;
 pub mod limits;
 mod log_component;
+pub mod mask;
 mod node;
 mod outcome;
 pub mod ports;

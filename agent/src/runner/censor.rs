@@ -3,13 +3,11 @@
 use crate::context::Progress;
 use crate::host::logs::redact;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use quorate_proto::mask::{DISTINCT_BYTES, without};
 use quorate_proto::v1::{Activity, JoinMaterial, OrderResult};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// A shorter value is mostly an ordinary word. Replacing it would garble the text, and reveal it by what is missing.
-const MIN_SECRET_BYTES: usize = 6;
 
 /// The keys under which charts name their images. A failed pull cannot be explained without them.
 const IMAGE_KEYS: [&str; 4] = ["image", "registry", "repository", "tag"];
@@ -41,11 +39,15 @@ impl Censor {
             for chart in charts() {
                 values.remove(&chart.namespace);
             }
+            // Most short values are no secrets.
+            values.retain(|value| value.len() >= DISTINCT_BYTES);
+            values.extend(
+                charts()
+                    .flat_map(|chart| &chart.secrets)
+                    .map(|secret| secret.trim().to_owned()),
+            );
             // Helm quotes a value as Go does, and the API server as a Secret has it.
-            for value in values
-                .iter()
-                .filter(|value| value.len() >= MIN_SECRET_BYTES)
-            {
+            for value in &values {
                 known.extend([
                     value.replace('\\', "\\\\").replace('"', "\\\""),
                     BASE64_STANDARD.encode(value),
@@ -53,7 +55,7 @@ impl Censor {
             }
             known.append(&mut values);
         }
-        let mut known = Vec::from_iter(known.into_iter().filter(|it| it.len() >= MIN_SECRET_BYTES));
+        let mut known = Vec::from_iter(known);
         known.sort_by_key(|it| std::cmp::Reverse(it.len()));
         Censor { known, progress }
     }
@@ -100,20 +102,6 @@ fn strings(value: &Value, found: &mut BTreeSet<String>) {
     }
 }
 
-/// Replaces the secret, except where it is part of a longer name, such as that of a pod.
-fn without(text: &str, secret: &str) -> String {
-    let is_name = |it: char| it.is_alphanumeric() || it == '-';
-    let (mut kept, mut done) = (String::new(), 0);
-    for (at, _) in text.match_indices(secret) {
-        let end = at + secret.len();
-        if !text[..at].ends_with(is_name) && !text[end..].starts_with(is_name) {
-            kept = kept + &text[done..at] + "[redacted]";
-            done = end;
-        }
-    }
-    kept + &text[done..]
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::executor::Executor;
@@ -157,7 +145,8 @@ mod tests {
     async fn an_order_gets_its_withheld_parts_and_does_not_report_them() {
         let chart = Chart {
             namespace: "storage".into(),
-            values: vec!["{a: [hunter2], b: webapp, c: storage, image: busybox}".into()],
+            values: vec!["{a: [hunter2, 4711, 80], b: webapp, c: storage, image: busybox}".into()],
+            secrets: vec!["4711".into()],
             ..Chart::default()
         };
         let manifests = vec![Manifest {
@@ -172,7 +161,7 @@ mod tests {
         assert_eq!(problem.what, "via http://me:[redacted]@proxy");
         assert_eq!(
             problem.cause,
-            "{a: [[redacted]], b: [redacted], c: storage, image: busybox}"
+            "{a: [[redacted], [redacted], 80], b: [redacted], c: storage, image: busybox}"
         );
         assert_eq!(
             lines,

@@ -83,6 +83,8 @@ pub enum Attempt {
     /// It has no operation, or another apply has superseded that.
     None,
     Running,
+    /// The charts are ready, and their apply has nothing left to do but wait for a machine that is down.
+    AwaitsLostMachine,
     Done,
     /// Its operation has failed or was cancelled.
     Failed,
@@ -101,6 +103,8 @@ pub struct Facts {
 pub enum Decision {
     Start,
     Wait,
+    /// Cancel the operation, after which the step counts as done.
+    StopWaiting,
     Proceed,
     Fail,
 }
@@ -110,11 +114,19 @@ pub fn next(facts: Facts) -> Decision {
     match facts.attempt {
         Attempt::Done => Decision::Proceed,
         Attempt::Running => Decision::Wait,
+        Attempt::AwaitsLostMachine => Decision::StopWaiting,
         Attempt::Failed => Decision::Fail,
         Attempt::None if is_overdue => Decision::Fail,
         Attempt::None if facts.busy_ms.is_some() => Decision::Wait,
         Attempt::None => Decision::Start,
     }
+}
+
+/// Whether the machines that are `down` may be why new charts have failed. The application was `ready_without` some before the change,
+/// but even those can keep a rollout from finishing, so only a definite failure, such as a crash, is then blamed on the charts.
+pub fn may_blame_machines(down: &[String], ready_without: &[String], is_definite: bool) -> bool {
+    down.iter()
+        .any(|machine| !is_definite || !ready_without.contains(machine))
 }
 
 /// What follows the failure of the last step that has `begun`. `may_go_back`: an earlier version was ready, and the new one never was.
@@ -164,5 +176,14 @@ mod tests {
         assert_eq!(decide(None, Some(0)), Decision::Start);
         assert_eq!(decide(Some(u64::MAX), None), Decision::Fail);
         assert_eq!(decide(None, Some(u64::MAX)), Decision::Fail);
+    }
+
+    #[test]
+    fn a_failure_that_a_lost_machine_may_explain_is_not_blamed_on_the_charts() {
+        let down = ["n1".to_owned()];
+        assert!(may_blame_machines(&down, &[], true));
+        assert!(may_blame_machines(&down, &down, false));
+        assert!(!may_blame_machines(&down, &down, true));
+        assert!(!may_blame_machines(&[], &[], false));
     }
 }

@@ -3,6 +3,7 @@
 use super::refused;
 use crate::form::{self, Form};
 use crate::installer::licence::{self, Licence};
+use crate::spec::addons::secrets_path;
 use crate::spec::file::Addon;
 use crate::spec::{APPLICATION, INSTALLER, charts};
 use data_encoding::BASE64;
@@ -55,6 +56,10 @@ impl Deployment {
             attachments.insert(path.clone(), std::mem::take(content));
         }
         for chart in &mut rest.release.charts {
+            attachments.insert(
+                secrets_path(&path(&chart.name, "chart.tgz")),
+                self.secrets_of(&chart.name).join("\n"),
+            );
             let mut documents = self.vendor_values(chart);
             documents.push(yaml(&self.values(chart)?));
             // With it in their names, an earlier export cannot name only some of the files and so drop the settings.
@@ -219,27 +224,31 @@ impl Deployment {
 
     /// The texts in the secret settings.
     pub fn secrets(&self) -> Vec<String> {
-        let forms = self
-            .release
-            .charts
-            .iter()
-            .filter_map(|chart| self.form(chart).ok());
-        let marked = Vec::from_iter(forms.flat_map(|(_, shown)| shown.secrets));
-        let of_chart = |settings: &Settings| {
-            let mut all = leaves(&settings.values, "");
-            all.retain(|path, _| {
-                settings
-                    .secrets
+        self.settings
+            .keys()
+            .flat_map(|chart| self.secrets_of(chart))
+            .collect()
+    }
+
+    fn secrets_of(&self, name: &str) -> Vec<String> {
+        let Settings {
+            values,
+            mut secrets,
+        } = self.settings.get(name).cloned().unwrap_or_default();
+        let chart = self.release.charts.iter().find(|chart| chart.name == name);
+        if let Some(Ok((_, shown))) = chart.map(|chart| self.form(chart)) {
+            secrets.extend(shown.secrets);
+        }
+        let mut all = leaves(&values, "");
+        all.retain(|path, value| {
+            (value.is_string() || value.is_number())
+                && secrets
                     .iter()
-                    .chain(&marked)
                     .any(|secret| format!("{path}.").starts_with(&format!("{secret}.")))
-            });
-            Vec::from_iter(
-                all.values()
-                    .map(|value| value.as_str().map_or(value.to_string(), str::to_owned)),
-            )
-        };
-        self.settings.values().flat_map(of_chart).collect()
+        });
+        all.values()
+            .map(|value| value.as_str().map_or(value.to_string(), str::to_owned))
+            .collect()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Takes an installer file, settings and a licence into the draft.
 
-use super::deployment::{self, Deployment};
+use super::deployment::{self, Deployment, Settings};
 use super::record::{Change, Draft, State, draft_key};
 use super::{Application, refused};
 use crate::artifacts::{Chunks, Upload};
@@ -10,7 +10,7 @@ use quorate_proto::v1::{
     ApplicationChart, ApplicationRelease, ArtifactRef, Code, ConfigureApplicationRequest,
     ConfigureApplicationResponse, Problem, SettingProblem,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::io::SeekFrom;
 use std::path::Path;
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
@@ -224,7 +224,10 @@ impl Application {
                 .await
                 .map(|()| Default::default());
         }
-        let (discards, problems) = (request.discard, answer(&mut state, request)?);
+        let (discards, problems) = (
+            request.discard || request.discard_file,
+            answer(&mut state, request)?,
+        );
         if discards {
             files::remove(&self.staged)?;
         }
@@ -253,10 +256,16 @@ pub fn answer(
         {
             let Deployment {
                 release,
-                settings,
+                mut settings,
                 licence,
                 ..
             } = installed.on(&applied.release);
+            for chart in applied.settings.keys() {
+                settings.entry(chart.clone()).or_insert_with(|| Settings {
+                    values: json!({}),
+                    ..Settings::default()
+                });
+            }
             state.draft = Draft {
                 release: Some(release),
                 settings,
@@ -264,6 +273,9 @@ pub fn answer(
                 offsets: Vec::new(),
             };
         }
+    }
+    if request.discard_file {
+        (state.draft.release, state.draft.offsets) = (None, Vec::new());
     }
     if !request.licence.is_empty() {
         state.draft.licence = Some(request.licence);
@@ -282,7 +294,7 @@ pub fn answer(
             .ok()
             .filter(Value::is_object);
         let mut patch = patch.ok_or_else(|| invalid("the settings are not a map"))?;
-        // The valid part is kept, so that nobody has to type a secret again.
+        // The valid part is kept, so that the user need not type a secret again.
         for problem in drafted.patched(chart, &patch)?.problems(chart)? {
             deployment::remove(&mut patch, &problem.path);
             problems.push(problem);

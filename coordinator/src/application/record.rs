@@ -41,6 +41,8 @@ pub struct Change {
     /// Set if the change makes the cluster highly available.
     pub endpoint: Option<Endpoint>,
     pub has_virtual_ip: bool,
+    /// The machines that were down when the change began, if the application was ready nevertheless.
+    pub ready_without: Vec<String>,
 }
 
 impl Change {

@@ -5,13 +5,11 @@ use super::deployment::Deployment;
 use super::record::{Change, State};
 use crate::coordinators::local::PACKAGE_VERSION;
 use crate::engine::observe::components;
+use crate::engine::state::ClusterRecord;
 use crate::spec::address::bracketed;
 use data_encoding::BASE64;
 use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::v1::*;
-
-/// Replacing a shorter one would garble a text, and reveal the secret by what is missing.
-const MIN_SECRET_BYTES: usize = 6;
 
 impl Application {
     pub fn show(&self, who: &str) -> Result<ApplicationStatus, Problem> {
@@ -101,7 +99,7 @@ impl Application {
                     .chain([BASE64.encode(secret.as_bytes())]),
             );
         }
-        texts.retain(|text| text.len() >= MIN_SECRET_BYTES);
+        texts.retain(|text| !text.trim().is_empty());
         Ok(texts)
     }
 
@@ -142,6 +140,18 @@ impl Application {
                 ApplicationState::Ready
             };
         (health, findings)
+    }
+
+    /// The nodes whose agents are not connected.
+    pub(super) fn down(&self, cluster: Option<&ClusterRecord>) -> Vec<String> {
+        let agents = &self.engine.shared.agents;
+        let nodes = cluster
+            .into_iter()
+            .flat_map(|record| record.spec.nodes.iter());
+        nodes
+            .map(|node| node.config.name.clone())
+            .filter(|name| agents.get(name).is_none_or(|agent| !agent.connected))
+            .collect()
     }
 
     /// The control planes, and the connected machines that are in no cluster and have no token for one.

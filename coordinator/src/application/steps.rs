@@ -4,13 +4,14 @@ use super::deployment::Deployment;
 use super::plan::quorate_version;
 use super::record::{Change, State, change_key, draft_key, ready_key};
 use super::{Application, refused};
+use crate::engine::COORDINATOR;
 use crate::files;
 use crate::store::Transaction;
 use quorate_planner::application::{self as planner, Attempt, Decision, Facts, Step};
-use quorate_planner::model::Time;
+use quorate_planner::model::{StepKind, Time};
 use quorate_proto::v1::{
-    ApplyRequest, ArtifactRef, OperationState, Problem, RotateEndpointRequest,
-    UpgradeQuorateRequest,
+    ApplyRequest, ArtifactRef, CancelOperationRequest, OperationState, Problem,
+    RotateEndpointRequest, UpgradeQuorateRequest,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,9 +55,20 @@ impl Application {
             .is_some_and(|cluster| cluster.record.operation.is_some());
         obstacles.busy = is_busy.then_some(obstacles.busy.unwrap_or(now));
         obstacles.refusal.take_if(|_| is_busy);
+        let cancelled_by = operation
+            .as_ref()
+            .and_then(|operation| operation.cancelled_by.clone());
         let decision = planner::next(Facts {
             attempt: match operation.as_ref().map(|operation| operation.state) {
                 None | Some(OperationState::Superseded) => Attempt::None,
+                Some(OperationState::Running)
+                    if cancelled_by.is_none() && self.awaits_lost_machine(&change)? =>
+                {
+                    Attempt::AwaitsLostMachine
+                }
+                Some(OperationState::Cancelled) if cancelled_by.as_deref() == Some(COORDINATOR) => {
+                    Attempt::Done
+                }
                 Some(OperationState::Running) => Attempt::Running,
                 Some(OperationState::Done) => Attempt::Done,
                 Some(OperationState::Failed | OperationState::Cancelled) => Attempt::Failed,
@@ -69,6 +81,20 @@ impl Application {
         });
         let failure = match decision {
             Decision::Wait => return Ok(()),
+            Decision::StopWaiting => {
+                let line = "the application is ready, so the change does not wait for the machines that are down";
+                shared
+                    .operation_events
+                    .line(&change.operation, "", line.to_owned());
+                let request = CancelOperationRequest {
+                    id: change.operation,
+                };
+                return self
+                    .engine
+                    .cancel_operation(COORDINATOR, request)
+                    .await
+                    .map(drop);
+            }
             Decision::Proceed => None,
             Decision::Fail => operation
                 .and_then(|operation| operation.problem)
@@ -98,6 +124,25 @@ impl Application {
         };
         *obstacles = Obstacles::default();
         self.end(step, failure).await
+    }
+
+    fn awaits_lost_machine(&self, change: &Change) -> Result<bool, Problem> {
+        let shared = &self.engine.shared;
+        let Some(cluster) = shared.cached_cluster(&change.cluster)? else {
+            return Ok(false);
+        };
+        let down = self.down(Some(&cluster.record));
+        let orders = shared.pending_orders(&change.cluster)?;
+        Ok(matches!(
+            change.step(),
+            Some(Step::UpdateApplication | Step::RollBack)
+        ) && cluster.record.operation.as_ref() == Some(&change.operation)
+            && cluster.desired.manifests.is_none()
+            && !cluster.record.update.active
+            && !down.is_empty()
+            && orders
+                .iter()
+                .all(|order| order.step.properties().background || down.contains(&order.on)))
     }
 
     /// Returns the ID of the step's operation, which is empty if the step is done.
@@ -172,16 +217,35 @@ impl Application {
 
     async fn end(&self, step: Step, failure: Option<Problem>) -> Result<(), Problem> {
         let mut state = self.load()?;
-        // An apply also fails for a machine that is down. A version that has become ready stays, because it may have migrated the data.
+        // A version that has become ready stays, because it may have migrated the data.
         let has_arrived = state.installed.is_some() && state.installed == state.target().ok();
+        let down = self.down(state.cluster.as_deref());
+        let operation = self.engine.shared.operation(&state.change.operation)?;
         let change = &mut state.change;
         change
             .ended
             .push((std::mem::take(&mut change.operation), failure.is_none()));
-        if let Some(problem) = failure {
+        if let Some(mut problem) = failure {
+            let stays = step == Step::UpdateApplication
+                && state.applied != state.installed
+                && operation.is_some_and(|operation| {
+                    let is_definite = operation.failures.iter().any(|failure| {
+                        failure.kind == StepKind::ApplyManifests && failure.permanent
+                    });
+                    operation.cancelled_by.is_none()
+                        && planner::may_blame_machines(&down, &change.ready_without, is_definite)
+                });
+            if stays {
+                problem.next = format!(
+                    "the change stays, because the loss of {} may be the cause: repair that and try again, or go back: quorate application apply --discard",
+                    down.join(", ")
+                );
+            }
             change.steps.truncate(change.ended.len());
-            let undoing =
-                planner::after_failure(&change.steps, state.installed.is_some() && !has_arrived);
+            let undoing = planner::after_failure(
+                &change.steps,
+                state.installed.is_some() && !has_arrived && !stays,
+            );
             change.steps.extend(undoing);
             change.failure.get_or_insert(Problem {
                 what: format!(

@@ -5,8 +5,8 @@ use crate::engine::agents::AgentEvent;
 use crate::engine::state::artifacts::ArtifactChooser;
 use crate::engine::testing::World;
 use crate::engine::tests::{
-    THREE, WHO, assert_contains, cluster_record, converge, count_orders, edit_node, reconnect,
-    shared_with, sleep_secs, until, voters,
+    THREE, WHO, assert_contains, cluster_record, converge, count_orders, edit_node, power_off,
+    reconnect, shared_with, sleep_secs, until, voters,
 };
 use crate::installer::testing;
 use crate::spec::charts;
@@ -188,7 +188,7 @@ impl Site {
                 ConfigureApplicationRequest {
                     settings,
                     licence,
-                    discard: false,
+                    ..Default::default()
                 },
             )
             .await?
@@ -571,9 +571,51 @@ fn the_disk_reserve_follows_the_kubelets_thresholds() {
     let config = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nevictionHard: {nodefs.available: 2%, imagefs.available: 1%}";
     assert_eq!(
         (
-            plan::eviction_percent(&[]),
-            plan::eviction_percent(&[config.to_owned()])
+            requirements::eviction_percent(&[]),
+            requirements::eviction_percent(&[config.to_owned()])
         ),
         (15, 2)
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn settings_change_while_a_machine_is_down() {
+    let site = Site::installed(0).await;
+    let request = DeployApplicationRequest {
+        virtual_ip: "10.0.0.100".into(),
+        ignore_requirements: true,
+        ..Default::default()
+    };
+    assert_eq!(site.deploy(request).await.failure, None);
+    power_off(&site.world, &["n3"]).await;
+    for size in [1, 2] {
+        site.configure(json!({"size": size}), String::new())
+            .await
+            .unwrap();
+        let status = site.deploy(Default::default()).await;
+        assert_eq!((status.failure, status.has_draft), (None, false));
+        assert_eq!(site.values()["size"], size);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_declined_file_leaves_the_draft_and_a_short_secret_is_marked() {
+    let site = Site::installed(0).await;
+    site.configure(json!({"pin": "4711"}), String::new())
+        .await
+        .unwrap();
+    site.stage(file(1, "2.0.0", "v1.33.4")).await.unwrap();
+    let request = ConfigureApplicationRequest {
+        discard_file: true,
+        ..Default::default()
+    };
+    site.app.configure(WHO, request).await.unwrap();
+    assert!(!site.app.staged.exists());
+    assert_eq!(site.deploy(Default::default()).await.version, "1.0.0");
+    let addon = cluster_record(&site.app.engine)
+        .spec
+        .manifests
+        .pop()
+        .unwrap();
+    assert_eq!(addon.chart.unwrap().secrets, ["4711"]);
 }

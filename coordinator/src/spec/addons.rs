@@ -170,6 +170,11 @@ fn chart_location(chart: &str, addon: &Addon) -> Result<Location, &'static str> 
     })
 }
 
+/// The attachment in which an application lists the secret values of a chart, one on each line.
+pub fn secrets_path(chart: &str) -> String {
+    format!("{chart}.secrets")
+}
+
 /// What is applied for the add-on at this position.
 pub fn resolve(
     all: &[Addon],
@@ -224,6 +229,12 @@ pub fn resolve(
         namespace: namespace.to_owned(),
         values: values(addon, attachments)?,
         keep_data: addon.keep_data == Some(true),
+        secrets: addon
+            .chart
+            .iter()
+            .filter_map(|path| attachments.get(&secrets_path(path)))
+            .flat_map(|text| text.lines().map(str::to_owned))
+            .collect(),
     };
     Ok(Manifest {
         name: name.to_owned(),

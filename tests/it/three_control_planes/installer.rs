@@ -404,9 +404,8 @@ fn settings_without_it(customer: &Customer<'_>) -> Result<()> {
     if n1.running() {
         n1.power_cut()?;
     }
-    let line = "echo 'theme: dark' >dark.yaml; quorate application apply --discard --values dark.yaml --yes --timeout 5s";
-    // The change goes on waiting for n1 after it has reached the application.
-    customer.types("n2", line)?;
+    let line = "echo 'theme: dark' >dark.yaml; quorate application apply --discard --values dark.yaml --yes";
+    ensure_says(&customer.types("n2", line)?, 0, &[])?;
     eventually(2 * SOON, "the dark theme", || {
         let link = format!("http://{}:30080/", virtual_ip::ADDRESS);
         customer.browser.open(&link)?;

@@ -55,6 +55,8 @@ pub struct Rollout {
     pub available: u64,
     /// Whether every pod that the controller replaces automatically has the newest template.
     pub updated: bool,
+    /// How many pods have the newest template.
+    pub newest: u64,
     /// The controller's reason for not creating pods, such as a quota or a missing service account.
     pub message: String,
     pub pods: Vec<PodHealth>,
@@ -167,6 +169,7 @@ impl Rollout {
             available,
             updated: object.is_observed()
                 && (manual || (updated + held_back >= desired && !old_pods_remain)),
+            newest: if object.is_observed() { updated } else { 0 },
             message: failure.map(|it| it.message.clone()).unwrap_or_default(),
             pods: Vec::new(),
             revisions: (object.is_observed()
@@ -354,6 +357,9 @@ pub struct Addon {
     /// The manifest's digest or the release's revision, once that has rolled out.
     #[serde(default)]
     pub rolled_out: Option<String>,
+    /// What `rolled_out` was when all add-ons last became ready. Returning to it is a rollback.
+    #[serde(default)]
+    pub last_good: Option<String>,
     /// Its pods may log a chart's values, which only the order that brings them can censor.
     #[serde(default)]
     pub has_values: bool,

@@ -86,9 +86,16 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
         let mut contents = Vec::new();
         for (manifest, record) in stage.iter().zip(&mut records[range.clone()]) {
             let version = match &manifest.chart {
-                Some(chart) => helm::install(context, &mut api, action, &manifest.name, chart)
-                    .await?
-                    .to_string(),
+                Some(chart) => helm::install(
+                    context,
+                    &mut api,
+                    action,
+                    &manifest.name,
+                    chart,
+                    record.last_good.as_deref(),
+                )
+                .await?
+                .to_string(),
                 None => files::sha256(manifest.yaml.as_bytes()).unwrap_or_default(),
             };
             record
@@ -127,6 +134,9 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
             record
                 .objects
                 .extend(objects::present(&mut api, all).await?);
+        }
+        for record in records.iter_mut().filter(|_| done == manifests.len()) {
+            record.last_good.clone_from(&record.rolled_out);
         }
         workload::record_addons(&mut api, &records).await?;
     }

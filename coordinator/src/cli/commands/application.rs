@@ -234,7 +234,7 @@ impl<'a> Application<'a> {
         let request = ConfigureApplicationRequest {
             settings: texts.collect(),
             licence: answers.licence.clone().unwrap_or_default(),
-            discard: false,
+            ..Default::default()
         };
         Ok(Some(request))
     }
@@ -252,9 +252,18 @@ impl<'a> Application<'a> {
         let started = self.start(answers, request, args).await;
         if matches!(started, Ok(true)) {
             self.follow(&args.watch).await?;
-        } else if !self.before.has_draft && !self.before.version.is_empty() {
+        } else if !self.before.version.is_empty()
+            && self
+                .status()
+                .await
+                .is_ok_and(|now| now.staged_version != self.before.staged_version)
+        {
             // Otherwise the next change would bring along a file that was only tried or declined.
-            let _ = self.discard().await;
+            let request = ConfigureApplicationRequest {
+                discard_file: true,
+                ..Default::default()
+            };
+            let _ = self.edit(request).await;
         }
         started?;
         if args.dry_run {

@@ -135,7 +135,7 @@ pub fn fragile_workloads(view: Option<&StorageView>, desired: &DesiredState) -> 
         let (code, why, next) = match found.fragility() {
             Fragility::LocalVolume => (
                 Code::FragileLocalVolume,
-                "one replica on a local volume",
+                "one replica on a volume that other nodes are not known to reach",
                 "use a volume that other nodes can attach, or let the application replicate; see quorate-stateful(7)",
             ),
             Fragility::OneNode => (

@@ -11,7 +11,7 @@ use crate::host::logs::redact;
 use crate::host::tool::Tool;
 use crate::kube::api::{Api, conflict, local_endpoint};
 use crate::kube::health::{blames_dependency, quote};
-use crate::kube::types::{Metadata, Object};
+use crate::kube::types::Object;
 use crate::kubeadm::flannel;
 use crate::net::http::authority;
 use crate::orders::install::binaries;
@@ -36,6 +36,7 @@ pub async fn install(
     action: &ApplyManifests,
     name: &str,
     chart: &Chart,
+    last_good: Option<&str>,
 ) -> Result<u64, Problem> {
     let mut digest = files::sha256(json!(chart).to_string().as_bytes()).unwrap_or_default();
     digest.truncate(DIGEST_LENGTH);
@@ -45,9 +46,10 @@ pub async fn install(
     if chart.keep_data && !history.is_empty() {
         super::data::keep(api, objects(context, action, name, chart, false).await?).await?;
     }
-    if let Some((deployed, failed)) = to_undo(&history, &digest) {
+    let rollback = to_undo(&history, &digest, last_good);
+    if let Some((target, failed)) = rollback {
         context.say(format!(
-            "rolling the release {name} back to revision {deployed}"
+            "rolling the release {name} back to revision {target}"
         ));
         // Helm undoes only its newest revision, which must not be an earlier attempt at this.
         for attempt in history
@@ -58,7 +60,7 @@ pub async fn install(
         }
         let program = Program::fetch(context, action, chart, &folder).await?;
         let tool = program
-            .tool(&["rollback", name, &deployed.to_string()])
+            .tool(&["rollback", name, &target.to_string()])
             .arg(format!("--timeout={}s", action.wait_seconds));
         if !tool.timeout(context.time_left()).run().await?.success() {
             // A rollback stops at an object that the failed revision lacks and has not deleted. An upgrade adopts that, and
@@ -72,10 +74,14 @@ pub async fn install(
             .ok_or_else(|| conflict(&path))?;
         }
     }
-    if let Some(revision) = next_revision(context, api, name, &chart.namespace, &digest).await? {
-        let labels = format!("{DIGEST_LABEL}={digest},{REVISION_LABEL}={revision}");
+    if let Some(revision) = next_revision(context, api, name, chart, &digest).await? {
+        let mut flags = vec![format!(
+            "--labels={DIGEST_LABEL}={digest},{REVISION_LABEL}={revision}"
+        )];
+        // An upgrade that finishes a rollback must not run the old version's migrations.
+        flags.extend(rollback.map(|_| "--no-hooks".to_owned()));
         files::remove_tree(&folder)?;
-        let upgraded = upgrade(context, action, name, chart, &labels, &folder).await;
+        let upgraded = upgrade(context, action, name, chart, flags, &folder).await;
         files::remove_tree(&folder)?;
         upgraded?;
         context.say(format!("installed the chart {name}"));
@@ -97,6 +103,10 @@ fn number(revision: &Object) -> u64 {
         .unwrap_or_default()
 }
 
+fn is_own(revision: &Object) -> bool {
+    revision.metadata.labels.get(REVISION_LABEL) == revision.metadata.labels.get("version")
+}
+
 fn path(revision: &Object, chart: &Chart) -> String {
     format!(
         "/api/v1/namespaces/{}/secrets/{}",
@@ -104,18 +114,21 @@ fn path(revision: &Object, chart: &Chart) -> String {
     )
 }
 
-/// The deployed revision if it is the wanted one, and a later one of quorate's that has failed or was interrupted. An upgrade would
-/// compare the deployed revision with itself, and leave all that the later one has added.
-fn to_undo<'a>(history: &'a [Object], digest: &str) -> Option<(u64, &'a Object)> {
+/// The deployed or the last good revision if it is the wanted one, and a later one of quorate's to undo. An upgrade would run the old
+/// version's upgrade hooks, and leave all that a failed revision has added.
+fn to_undo<'a>(
+    history: &'a [Object],
+    digest: &str,
+    last_good: Option<&str>,
+) -> Option<(u64, &'a Object)> {
     let is_wanted = |revision: &Object| revision.metadata.labels.get(DIGEST_LABEL) == Some(digest);
-    let is_own = |revision: &Object| {
-        revision.metadata.labels.get(REVISION_LABEL) == revision.metadata.labels.get("version")
-    };
     let mut newest_first = Vec::from_iter(history);
     newest_first.sort_by_key(|revision| std::cmp::Reverse(number(revision)));
-    let at = newest_first
-        .iter()
-        .position(|revision| revision.metadata.labels.text("status") == "deployed")?;
+    let at = newest_first.iter().position(|revision| {
+        let labels = &revision.metadata.labels;
+        is_wanted(revision)
+            && (labels.text("status") == "deployed" || last_good == Some(labels.text("version")))
+    })?;
     // A rollback has the labels of its target.
     let is_attempt = |revision: &Object| {
         is_wanted(revision) && revision.metadata.labels.text("status") != "pending-upgrade"
@@ -123,7 +136,7 @@ fn to_undo<'a>(history: &'a [Object], digest: &str) -> Option<(u64, &'a Object)>
     let failed = *newest_first[..at]
         .iter()
         .find(|revision| !is_attempt(revision))?;
-    (is_wanted(newest_first[at]) && is_own(failed)).then_some((number(newest_first[at]), failed))
+    is_own(failed).then_some((number(newest_first[at]), failed))
 }
 
 pub async fn revisions(api: &mut Api, name: &str, namespace: &str) -> Result<Vec<Object>, Problem> {
@@ -138,29 +151,31 @@ async fn next_revision(
     context: &Context,
     api: &mut Api,
     name: &str,
-    namespace: &str,
+    chart: &Chart,
     digest: &str,
 ) -> Result<Option<u64>, Problem> {
-    let secrets = format!("/api/v1/namespaces/{namespace}/secrets");
-    let list = revisions(api, name, namespace).await?;
-    let revision = |it: &&Metadata| it.labels.text("version").parse::<u64>().ok();
-    let Some(newest) = list.iter().map(|it| &it.metadata).max_by_key(revision) else {
+    let namespace = &chart.namespace;
+    let Some(newest) = revisions(api, name, namespace)
+        .await?
+        .into_iter()
+        .max_by_key(number)
+    else {
         return Ok(Some(1));
     };
-    let number = revision(&newest).unwrap_or_default();
-    let status = newest.labels.text("status");
+    let (number, labels) = (number(&newest), &newest.metadata.labels);
+    let status = labels.text("status");
     if !status.starts_with("pending-") {
-        let is_current = status == "deployed" && newest.labels.get(DIGEST_LABEL) == Some(digest);
+        let is_current = status == "deployed" && labels.get(DIGEST_LABEL) == Some(digest);
         return Ok((!is_current).then_some(number + 1));
     }
-    if newest.labels.get(REVISION_LABEL) != newest.labels.get("version") {
+    if !is_own(&newest) {
         return Err(Problem::new(Code::ManifestsRefused, format!("the release {name} is {status}, and quorate has not started that"))
             .next(format!("wait for the other helm command, or: helm --namespace {namespace} rollback {name}; then apply again")));
     }
     context.say(format!(
         "removing the interrupted revision of the release {name}, which is {status}"
     ));
-    api.delete(&format!("{secrets}/{}", newest.name)).await?;
+    api.delete(&path(&newest, chart)).await?;
     Ok(Some(number))
 }
 
@@ -169,7 +184,7 @@ async fn upgrade(
     action: &ApplyManifests,
     name: &str,
     chart: &Chart,
-    labels: &str,
+    mut flags: Vec<String>,
     folder: &Path,
 ) -> Result<(), Problem> {
     let program = Program::fetch(context, action, chart, folder).await?;
@@ -178,10 +193,7 @@ async fn upgrade(
         let file = folder.join(name);
         files::write_atomic(&file, content, 0o600).map(|()| file.display().to_string())
     };
-    let mut flags = vec![
-        format!("--labels={labels}"),
-        format!("--timeout={}s", action.wait_seconds),
-    ];
+    flags.push(format!("--timeout={}s", action.wait_seconds));
     for (at, values) in chart.values.iter().enumerate() {
         flags.push(format!(
             "--values={}",
@@ -333,7 +345,7 @@ mod tests {
                 let labels = json!({"status": status, "version": version.to_string(), DIGEST_LABEL: digest, REVISION_LABEL: own});
                 Object::from(json!({"metadata": {"labels": labels}}))
             }));
-            to_undo(&history, wanted).map(|(deployed, failed)| (deployed, number(failed)))
+            to_undo(&history, wanted, None).map(|(deployed, failed)| (deployed, number(failed)))
         };
         let failed = ("failed", "new", "2");
         assert_eq!(undone(&[failed], "old"), Some((1, 2)));
@@ -354,5 +366,16 @@ mod tests {
             "someone else's command"
         );
         assert_eq!(undone(&[], "old"), None);
+    }
+
+    #[test]
+    fn only_a_return_to_the_last_good_revision_rolls_a_deployed_one_back() {
+        let history = [("superseded", "old", "1"), ("deployed", "new", "2")].map(|(status, digest, version)| {
+let labels = json!({"status": status, "version": version, DIGEST_LABEL: digest, REVISION_LABEL: version});
+Object::from(json!({"metadata": {"labels": labels}}))
+});
+        let targets =
+            ["1", "2"].map(|good| to_undo(&history, "old", Some(good)).map(|(target, _)| target));
+        assert_eq!(targets, [Some(1), None]);
     }
 }

@@ -60,7 +60,7 @@ pub async fn put_back(
                 .await?
                 .is_empty()
         {
-            helm::install(context, &mut api, action, &manifest.name, chart).await?;
+            helm::install(context, &mut api, action, &manifest.name, chart, None).await?;
             if pins_flannel {
                 flannel::in_release(&mut api, &record.workloads).await?;
             }

@@ -69,6 +69,28 @@ fn is_abandoned(pod: &PodHealth, rollout: &Rollout) -> bool {
     })
 }
 
+/// Whether the newest template is ready on the other nodes, and no more pods are missing than the `lost` nodes explain.
+pub fn is_complete_without(rollout: &Rollout, lost: &[&str]) -> bool {
+    let (stranded, others): (Vec<_>, Vec<_>) = rollout
+        .pods
+        .iter()
+        .partition(|pod| lost.contains(&pod.node.as_str()));
+    let ready = Vec::from_iter(others.iter().filter(|pod| pod.state == State::Ready));
+    let Some(first) = ready.first().filter(|_| !lost.is_empty()) else {
+        return false;
+    };
+    // The controller only counts the newest pods. They are those on the other nodes if the rest are too few.
+    let rest = stranded.iter().filter(|pod| pod.revision != first.revision);
+    let is_newest =
+        rollout.updated || rollout.newest as usize >= others.len().max(rest.count() + 1);
+    is_newest
+        && ready.len() + stranded.len().max(lost.len()) >= rollout.desired as usize
+        && others.iter().all(|pod| {
+            pod.revision == first.revision
+                && matches!(pod.state, State::Ready | State::Unschedulable(_))
+        })
+}
+
 /// The observed failures, by pod UID.
 #[derive(Default)]
 pub struct Failures(BTreeMap<String, Record>);
@@ -287,5 +309,34 @@ mod tests {
             }
             assert_eq!(may_recover(&seen[0].1.pods[0], 0, &seen, false), expected);
         }
+    }
+
+    #[test]
+    fn a_lost_node_excuses_only_its_own_pod() {
+        let judge = |revision: &str, container: Value, lost: &[&str]| {
+            let pods = [
+                ("n1", "old", waiting("ContainerCreating")),
+                ("n2", "new", running(60)),
+                ("n3", revision, container),
+            ];
+            let pods = pods.map(|(node, revision, container)| PodHealth {
+                node: node.into(),
+                revision: revision.into(),
+                ..read(container)
+            });
+            is_complete_without(
+                &Rollout {
+                    desired: 3,
+                    newest: 2,
+                    pods: pods.into(),
+                    ..Rollout::default()
+                },
+                lost,
+            )
+        };
+        assert!(judge("new", running(60), &["n1"]));
+        assert!(!judge("new", running(60), &[]));
+        assert!(!judge("old", running(60), &["n1"]));
+        assert!(!judge("new", crashing(3), &["n1"]));
     }
 }

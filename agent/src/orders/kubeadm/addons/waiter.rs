@@ -11,7 +11,7 @@ use crate::kube::health::quote;
 use crate::kube::health::workload::{self, Controller, Workload};
 use crate::kube::objects::cloud;
 use crate::kube::objects::nodes::NODES;
-use crate::kube::types::{Node, Pod};
+use crate::kube::types::{ConditionStatus, Node, Pod};
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
@@ -105,11 +105,12 @@ impl<'a> AddonWaiter<'a> {
             self.rolled_out.get_or_insert_with(Instant::now);
             return Ok(self.finish(format!("{WARNING}{}", cloud::uninitialized("the nodes"))));
         }
+        let lost = Vec::from_iter(nodes.iter().filter_map(lost_name));
         for (workload, rollout) in &seen {
             // kube-proxy on a node that is down must not keep an add-on from being changed, so it is waited for only while it crashes.
             let awaited = self.addons.contains(workload)
                 || rollout.pods.iter().any(|it| it.failure().is_some());
-            if awaited && !rollout.is_complete() {
+            if awaited && !rollout.is_complete() && !rollouts::is_complete_without(rollout, &lost) {
                 if self.addons.contains(workload) {
                     self.rolled_out = None;
                     if rollout.desired > 0
@@ -233,6 +234,12 @@ impl<'a> AddonWaiter<'a> {
             false => Some(problem),
         })
     }
+}
+
+/// The name of a node whose kubelet has stopped reporting.
+fn lost_name(node: &Node) -> Option<&str> {
+    (node.status.conditions.ready()?.status == ConditionStatus::Unknown)
+        .then_some(node.metadata.name.as_str())
 }
 
 /// Whether the nodes take no ordinary pods until they are initialized, and each workload is ready or lacks only a node.

@@ -2,6 +2,7 @@
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use quorate_proto::mask;
 use std::collections::BTreeSet;
 
 const ROOT: &str = "support-bundle";
@@ -44,7 +45,9 @@ impl Files {
         for (at, (name, text)) in self.0.iter_mut().enumerate() {
             // In reverse, a secret comes before those that it starts with.
             for secret in secrets.iter().rev() {
-                if text.contains(secret) {
+                if secret.len() < mask::DISTINCT_BYTES {
+                    *text = mask::without(text, secret);
+                } else if text.contains(secret) {
                     *text = text.replace(secret, "[redacted]");
                 }
             }
