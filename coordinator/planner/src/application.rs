@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// How long a step's request is repeated. A new leader refuses some until the agents have reported.
 const REFUSED_FOR_MS: u64 = 45_000;
+/// How long the standbys may take to copy the artifacts of an update.
+const COPYING_FOR_MS: u64 = 30 * 60_000;
 /// How long a step waits for someone else's operation, such as a maintenance window.
 const BUSY_FOR_MS: u64 = 6 * 3_600_000;
 
@@ -97,6 +99,8 @@ pub struct Facts {
     pub busy_ms: Option<u64>,
     /// How long the step's request has been refused.
     pub refused_ms: Option<u64>,
+    /// It was refused because a standby lacks artifacts.
+    pub is_copying: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +114,12 @@ pub enum Decision {
 }
 
 pub fn next(facts: Facts) -> Decision {
-    let is_overdue = facts.busy_ms > Some(BUSY_FOR_MS) || facts.refused_ms > Some(REFUSED_FOR_MS);
+    let limit_ms = if facts.is_copying {
+        COPYING_FOR_MS
+    } else {
+        REFUSED_FOR_MS
+    };
+    let is_overdue = facts.busy_ms > Some(BUSY_FOR_MS) || facts.refused_ms > Some(limit_ms);
     match facts.attempt {
         Attempt::Done => Decision::Proceed,
         Attempt::Running => Decision::Wait,
@@ -170,10 +179,11 @@ mod tests {
                 attempt: Attempt::None,
                 busy_ms,
                 refused_ms,
+                is_copying: true,
             })
         };
         assert_eq!(decide(Some(0), None), Decision::Wait);
-        assert_eq!(decide(None, Some(0)), Decision::Start);
+        assert_eq!(decide(None, Some(2 * REFUSED_FOR_MS)), Decision::Start);
         assert_eq!(decide(Some(u64::MAX), None), Decision::Fail);
         assert_eq!(decide(None, Some(u64::MAX)), Decision::Fail);
     }

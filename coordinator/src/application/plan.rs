@@ -203,9 +203,19 @@ impl Application {
                 .iter()
                 .map(|new| format!("quorate is upgraded from {} to {new}.", *PACKAGE_VERSION)),
         );
+        let (down, (control_planes, _)) =
+            (self.down(state.cluster.as_deref()), self.machines(state));
+        if quorate.is_some()
+            && let Some(name) = down.iter().find(|name| control_planes.contains(*name))
+        {
+            plan.refusals.push(refused(
+                format!("the update upgrades quorate, which would wait for {name}"),
+                format!("bring that machine back, or: quorate node remove {name} --dead"),
+            ));
+        }
         let is_ready = self.health(state).0 == ApplicationState::Ready;
         if is_ready {
-            state.change.ready_without = self.down(state.cluster.as_deref());
+            state.change.ready_without = down;
         }
         state.change.steps = planner::update(Update {
             is_installed: old.is_some(),

@@ -105,6 +105,14 @@ impl Application {
             };
             state.cluster = state.applied.is_some().then_some(cluster.record);
         }
+        // The draft's release has arrived without a change, so by a restore. Earlier answers must not replace the restored ones.
+        if let Some((applied, drafted)) = state.applied.as_ref().zip(state.draft.release.as_ref())
+            && applied.release == *drafted
+            && state.change.steps.is_empty()
+            && store.revision_of(&ready_key()).is_none()
+        {
+            state.draft = Draft::default();
+        }
         Ok(state)
     }
 

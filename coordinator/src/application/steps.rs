@@ -10,7 +10,7 @@ use crate::store::Transaction;
 use quorate_planner::application::{self as planner, Attempt, Decision, Facts, Step};
 use quorate_planner::model::{StepKind, Time};
 use quorate_proto::v1::{
-    ApplyRequest, ArtifactRef, CancelOperationRequest, OperationState, Problem,
+    ApplyRequest, ArtifactRef, CancelOperationRequest, Code, OperationState, Problem,
     RotateEndpointRequest, UpgradeQuorateRequest,
 };
 use std::sync::Arc;
@@ -73,6 +73,11 @@ impl Application {
                 Some(OperationState::Done) => Attempt::Done,
                 Some(OperationState::Failed | OperationState::Cancelled) => Attempt::Failed,
             },
+            is_copying: matches!(step, Step::UpdateCluster | Step::UpdateApplication)
+                && obstacles
+                    .refusal
+                    .iter()
+                    .any(|(_, problem)| problem.code == Code::RefusedCoordinators),
             busy_ms: obstacles.busy.map(|since| now.since(since)),
             refused_ms: obstacles
                 .refusal

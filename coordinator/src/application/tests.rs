@@ -439,6 +439,9 @@ async fn one_request_makes_three_machines_highly_available() {
 #[tokio::test(start_paused = true)]
 async fn the_file_and_attachments_of_a_backup_bring_the_application_to_a_new_coordinator() {
     let (lost, new) = (Site::installed(0).await, Site::staged().await);
+    new.configure(json!({"pin": "other", "size": 7}), String::new())
+        .await
+        .unwrap();
     let attachments = lost
         .app
         .store
@@ -596,6 +599,11 @@ async fn settings_change_while_a_machine_is_down() {
         assert_eq!((status.failure, status.has_draft), (None, false));
         assert_eq!(site.values()["size"], size);
     }
+    site.stage(file(1, "2.0.0", "v1.33.4")).await.unwrap();
+    assert_contains(
+        &site.refusals(Default::default()).await,
+        "would wait for n3",
+    );
 }
 
 #[tokio::test(start_paused = true)]
