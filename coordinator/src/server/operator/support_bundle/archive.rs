@@ -14,6 +14,9 @@ const MAX_NAME_BYTES: usize = 100;
 #[derive(Default)]
 pub struct Files(Vec<(String, String)>);
 
+/// A secret of this length is masked even inside a longer word, because a bundle leaves the site.
+const MASKED_ANYWHERE_BYTES: usize = 5;
+
 impl Files {
     /// Ignores a name that would lead out of its directory.
     pub fn add(&mut self, name: &str, text: String) {
@@ -45,7 +48,7 @@ impl Files {
         for (at, (name, text)) in self.0.iter_mut().enumerate() {
             // In reverse, a secret comes before those that it starts with.
             for secret in secrets.iter().rev() {
-                if secret.len() < mask::DISTINCT_BYTES {
+                if secret.len() < MASKED_ANYWHERE_BYTES {
                     *text = mask::without(text, secret);
                 } else if text.contains(secret) {
                     *text = text.replace(secret, "[redacted]");
@@ -107,5 +110,13 @@ mod tests {
         );
         assert_eq!(small, "login [redacted]");
         assert!((490..=500).contains(&(text.len() + log.len() + small.len())));
+    }
+
+    #[test]
+    fn only_the_shortest_secrets_stay_inside_words() {
+        let mut files = Files::default();
+        files.add("a.txt", "admins log in with pin=in".to_owned());
+        let files = files.finish(&["admin", "in"].map(String::from).into(), 100);
+        assert_eq!(files.0[0].1, "[redacted]s log in with pin=[redacted]");
     }
 }
