@@ -231,16 +231,21 @@ async fn upgrade(
         || lines
             .iter()
             .any(|it| it.contains("etcdserver:") || it.contains("failed calling webhook"));
-    Err(Problem::new(
-        if is_transient {
-            Code::ApiUnavailable
-        } else {
-            Code::ManifestsRefused
-        },
-        format!("helm cannot install the chart {name}"),
+    let (code, next) = match is_transient {
+        true => (
+            Code::ApiUnavailable,
+            "if this persists, check the service that the cause names: quorate check",
+        ),
+        false => (
+            Code::ManifestsRefused,
+            "correct the chart or its values, and apply the cluster file again",
+        ),
+    };
+    Err(
+        Problem::new(code, format!("helm cannot install the chart {name}"))
+            .because(quote(&lines))
+            .next(next),
     )
-    .because(quote(&lines))
-    .next("correct the chart or its values, and apply the cluster file again"))
 }
 
 /// The objects of the installed release, with the marks by which Helm knows them as its own.
