@@ -74,6 +74,8 @@ impl Customer<'_> {
 
     /// Types a line in the directory of the vendor's files.
     fn types(&self, host: &str, line: &str) -> Result<Output> {
+        // An open console would keep refreshing itself.
+        self.browser.open("about:blank")?;
         let script = format!("cd {}; {line}", Lab::STORAGE);
         let output = self
             .host(host)?
@@ -273,10 +275,7 @@ fn runs_it_again(customer: &Customer<'_>) -> Result<()> {
 }
 
 fn foreign_file(customer: &Customer<'_>) -> Result<()> {
-    let (file, n1) = (
-        installer(customer.lab, Release::Foreign)?,
-        customer.host("n1")?,
-    );
+    let (file, n1) = (vendor::foreign(customer.lab)?, customer.host("n1")?);
     let state = || {
         sh(
             &n1,
@@ -329,7 +328,8 @@ fn expired_licence(customer: &Customer<'_>) -> Result<()> {
         customer.confirms("expired", "Apply the changes")
     })?;
     customer.uploads(&file)?;
-    customer.page("blocked", "#refusals", "expired").map(drop)
+    customer.page("blocked", "#refusals", "expired")?;
+    Ok(std::fs::remove_file(customer.lab.storage().join(file))?)
 }
 
 fn uploaded_update(customer: &Customer<'_>) -> Result<()> {
@@ -362,6 +362,7 @@ fn rolls_back(customer: &Customer<'_>, release: Release, cause: &str) -> Result<
     customer.under_visits(virtual_ip::ADDRESS, || {
         customer.is_refused("n3", &line, cause)
     })?;
+    std::fs::remove_file(customer.lab.storage().join(&file))?;
     customer.signs_in()?;
     customer.page("rolled-back", "#failure", "1.1.0 is running")?;
     let image = kubectl(

@@ -2,15 +2,17 @@
 
 import signal
 import sys
-from contextlib import closing
+from contextlib import suppress
 from html import escape
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from os import environ
+from queue import Empty, Full, LifoQueue
 from urllib.parse import parse_qs
 
 import psycopg2
 
 MAX_BODY = 8192
+IDLE = LifoQueue(4)
 PAGE = """<!doctype html>
 <html lang="en" style="color-scheme: {THEME}">
 <meta name="viewport" content="width=device-width"><title>{HEADING}</title>
@@ -23,10 +25,27 @@ PAGE = """<!doctype html>
 SETTINGS = {name: escape(environ[name]) for name in ("HEADING", "THEME", "VERSION", "NODE", "CUSTOMER")}
 
 
+def connection():
+    """An idle one is tested first, because the database may have restarted or moved, and a write must not be repeated."""
+    with suppress(Empty):
+        while True:
+            database = IDLE.get_nowait()
+            with suppress(psycopg2.Error):
+                database.cursor().execute("SELECT 1")
+                return database
+    database = psycopg2.connect(connect_timeout=5, tcp_user_timeout=5000, keepalives_idle=5, keepalives_interval=1)
+    database.autocommit = True
+    return database
+
+
 def query(statement, *parameters):
-    with closing(psycopg2.connect(connect_timeout=2, tcp_user_timeout=5000)) as database, database, database.cursor() as cursor:
+    database = connection()
+    with database.cursor() as cursor:
         cursor.execute(statement, parameters)
-        return cursor.fetchall()
+        rows = cursor.fetchall()
+    with suppress(Full):
+        IDLE.put_nowait(database)
+    return rows
 
 
 class Handler(BaseHTTPRequestHandler):

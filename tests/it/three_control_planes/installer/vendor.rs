@@ -3,12 +3,15 @@
 use crate::support::fleets::{edit, sh, with_lab_settings};
 use crate::support::steps::timed;
 use anyhow::{Context, Result, ensure};
+use quorate::installer::{Installer, SigningKey, head, open};
+use quorate_proto::coordinators::PACKAGE;
 use quorate_proto::releases::{Minor, etcd_upgrade};
 use quorate_tests::kit;
 use quorate_tests::lab::Lab;
 use quorate_tests::lab::apt::{self, Debian};
 use quorate_tests::product::packages::{packages, root};
 use std::fs;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 
 /// It also makes the keys and the licences. Every later version has a newer quorate.
 const BUILD: &str = r#"export HOME=/root PATH=$PWD/coordinator/usr/bin:$PATH
@@ -17,12 +20,15 @@ for name in agent coordinator; do
     sed -i 's/^Version: .*/Version: 9.0.0/' $name/DEBIAN/control
     [ $version = 1.0.0 ] || dpkg-deb -Znone --build $name artifacts/$name.deb
 done
-[ -e ../$key.key ] || quorate installer key -o ../$key.key
-licence="quorate installer licence --key ../$key.key --application notes"
-$licence --customer 'Smith & <Sons>' >../$key.licence
-$licence --customer 'Smith & <Sons>' --expires 2020-01-01 >../$key.expired
+for key in stranger vendor; do
+    [ -e ../$key.key ] || quorate installer key -o ../$key.key
+    licence="quorate installer licence --key ../$key.key --application notes"
+    $licence --customer 'Smith & <Sons>' >../$key.licence
+done
+$licence --customer 'Smith & <Sons>' --expires 2020-01-01 >../vendor.expired
 sed -i "s/1\.0\.0/$version/; s/The first release/Version $version is <b>faster/" installer.yaml chart/Chart.yaml
-quorate installer build -f installer.yaml --key ../$key.key -o ../$key-$version.run --offline artifacts 2>&1"#;
+quorate installer build -f installer.yaml --key ../vendor.key -o ../vendor-$version.run --offline artifacts 2>&1
+rm -r artifacts agent coordinator"#;
 /// The crashing version adds it, and the rollback must keep it.
 const CLAIM: &str = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: uploads}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n";
@@ -30,7 +36,6 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n";
 #[derive(Clone, Copy, PartialEq)]
 pub enum Release {
     First,
-    Foreign,
     Update,
     Crashing,
     /// The API server rejects its last object, so Helm fails half-way.
@@ -41,22 +46,47 @@ pub enum Release {
 
 /// Returns the file's name. A kept lab keeps its files.
 pub fn installer(lab: &Lab, release: Release) -> Result<String> {
-    let (key, version) = match release {
-        Release::First => ("vendor", "1.0.0"),
-        Release::Foreign => ("stranger", "1.1.0"),
-        Release::Update => ("vendor", "1.1.0"),
-        Release::Crashing => ("vendor", "1.2.0"),
-        Release::Rejected => ("vendor", "1.3.0"),
-        Release::NewerKubernetes => ("vendor", "2.0.0"),
+    let version = match release {
+        Release::First => "1.0.0",
+        Release::Update => "1.1.0",
+        Release::Crashing => "1.2.0",
+        Release::Rejected => "1.3.0",
+        Release::NewerKubernetes => "2.0.0",
     };
-    let name = format!("{key}-{version}.run");
+    let name = format!("vendor-{version}.run");
     if !lab.storage().join(&name).exists() {
-        timed(&name, || build(lab, release, key, version))?;
+        timed(&name, || build(lab, release, version))?;
     }
     Ok(name)
 }
 
-fn build(lab: &Lab, release: Release, key: &str, version: &str) -> Result<()> {
+/// The update under another vendor's signature, with the newer coordinator as its only artifact.
+pub fn foreign(lab: &Lab) -> Result<String> {
+    let (name, storage) = ("stranger.run", lab.storage());
+    let update = storage.join(installer(lab, Release::Update)?);
+    let Installer {
+        mut release,
+        offsets,
+    } = open(&update)?;
+    let mut all = std::mem::take(&mut release.artifacts)
+        .into_iter()
+        .zip(offsets);
+    let (package, offset) = all
+        .find(|(artifact, _)| artifact.package == PACKAGE)
+        .context("no coordinator")?;
+    let mut content = vec![0; usize::try_from(package.size)?];
+    fs::File::open(update)?.read_exact_at(&mut content, offset)?;
+    release.artifacts.push(package);
+    let key = SigningKey::from_pem(&fs::read_to_string(storage.join("stranger.key"))?)?;
+    fs::write(
+        storage.join(name),
+        [head(&release, &key)?, content].concat(),
+    )?;
+    fs::set_permissions(storage.join(name), fs::Permissions::from_mode(0o755))?;
+    Ok(name.to_owned())
+}
+
+fn build(lab: &Lab, release: Release, version: &str) -> Result<()> {
     let host = lab.all().pop().context("no host")?;
     let (inside, outside) = (
         format!("{}/build", Lab::STORAGE),
@@ -131,10 +161,7 @@ fn build(lab: &Lab, release: Release, key: &str, version: &str) -> Result<()> {
     kit::notes::pack(version, &program, &artifacts)?;
     println!(
         "{}",
-        sh(
-            &host,
-            &format!("cd {inside}; key={key} version={version}; {BUILD}")
-        )?
+        sh(&host, &format!("cd {inside}; version={version}; {BUILD}"))?
     );
     Ok(())
 }

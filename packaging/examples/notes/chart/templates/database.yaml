@@ -72,5 +72,7 @@ spec:
               pg_ctl stop
               exec postgres -h '*'
           volumeMounts: [{name: data, mountPath: /data}, {name: socket, mountPath: /var/run/postgresql}]
-          resources: {requests: {cpu: 50m, memory: 128Mi}}
+          resources: {requests: {cpu: 400m, memory: 128Mi}}
+          # After SIGTERM, PostgreSQL would wait for the idle connections.
+          lifecycle: {preStop: {exec: {command: [pg_ctl, stop, --mode=fast, --no-wait]}}}
           readinessProbe: {tcpSocket: {port: 5432}, periodSeconds: 2}

@@ -48,7 +48,7 @@ spec:
             - {name: PGHOST, value: database}
             - {name: PGUSER, value: postgres}
           envFrom: [{secretRef: {name: database}}]
-          resources: {requests: {cpu: 20m, memory: 32Mi}}
+          resources: {requests: {cpu: 150m, memory: 32Mi}}
           readinessProbe: {httpGet: {path: /healthz, port: 8080}, periodSeconds: 2, timeoutSeconds: 2}
           # It serves until every node has stopped sending it connections.
           lifecycle: {preStop: {sleep: {seconds: 5}}}
