@@ -5,6 +5,7 @@ use super::plan::quorate_version;
 use super::record::{Change, State, change_key, draft_key, ready_key};
 use super::{Application, refused};
 use crate::engine::COORDINATOR;
+use crate::engine::state::history;
 use crate::files;
 use crate::store::Transaction;
 use quorate_planner::application::{self as planner, Attempt, Decision, Facts, Step};
@@ -220,12 +221,40 @@ impl Application {
         }
     }
 
+    /// An apply blames a failed chart on the node that ran Helm, and its advice is for the author of a cluster file.
+    fn for_customer(&self, step: Step, operation: &str, problem: Problem) -> Problem {
+        let of_charts = history::last_problem(&self.store, operation, StepKind::ApplyManifests);
+        match of_charts.filter(|_| problem.code == Code::OperationFailed) {
+            Some(own) => {
+                // The history adds the order's log to the cause.
+                let lines = own
+                    .cause
+                    .lines()
+                    .map(str::trim)
+                    .filter(|line| problem.cause.contains(line));
+                let cause = Vec::from_iter(lines).join("\n");
+                own.because(cause).next("if a setting is the cause, correct it and try again; otherwise send the vendor a support bundle: quorate support-bundle")
+            }
+            None => Problem {
+                what: format!(
+                    "the step \"{}\" has failed: {}",
+                    step.description(),
+                    problem.what
+                ),
+                next: problem.next.replace("apply the file again", "try again"),
+                ..problem
+            },
+        }
+    }
+
     async fn end(&self, step: Step, failure: Option<Problem>) -> Result<(), Problem> {
         let mut state = self.load()?;
         // A version that has become ready stays, because it may have migrated the data.
         let has_arrived = state.installed.is_some() && state.installed == state.target().ok();
         let down = self.down(state.cluster.as_deref());
         let operation = self.engine.shared.operation(&state.change.operation)?;
+        let failure =
+            failure.map(|problem| self.for_customer(step, &state.change.operation, problem));
         let change = &mut state.change;
         change
             .ended
@@ -252,15 +281,7 @@ impl Application {
                 state.installed.is_some() && !has_arrived && !stays,
             );
             change.steps.extend(undoing);
-            change.failure.get_or_insert(Problem {
-                what: format!(
-                    "the step \"{}\" has failed: {}",
-                    step.description(),
-                    problem.what
-                ),
-                next: problem.next.replace("apply the file again", "try again"),
-                ..problem
-            });
+            change.failure.get_or_insert(problem);
         }
         let mut written = Transaction::new();
         if state.change.step().is_none() {

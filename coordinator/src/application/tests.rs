@@ -388,7 +388,9 @@ async fn a_failed_update_is_put_back_across_a_restart_and_keeps_the_customers_ed
         ["ready", "1.0.0", "v1.33.5"],
         "{status:?}"
     );
-    assert_contains(&status.failure.unwrap().cause, "keeps crashing");
+    let failure = status.failure.unwrap();
+    assert_eq!(failure.what, "a container keeps crashing");
+    assert_contains(&failure.next, "support bundle");
     assert_eq!(
         (site.values(), site.newest_artifact()),
         (before, "1.0.0".to_owned())

@@ -90,6 +90,13 @@ impl Watcher<'_> {
         }
     }
 
+    /// Shows only the progress, for a caller that reports the outcome itself.
+    pub async fn show_progress(mut self) -> Outcome<()> {
+        let mut view = View::new(self.streams, self.args.progress);
+        view.hides_failures = true;
+        self.watch(view).await.map(drop)
+    }
+
     /// Waits without showing progress. Returns false on a timeout or Ctrl-C.
     pub async fn wait_silently(mut self) -> Outcome<bool> {
         let view = View::silent(self.streams);

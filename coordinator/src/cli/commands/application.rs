@@ -350,7 +350,20 @@ impl<'a> Application<'a> {
                 status => status?,
             };
             if !status.busy {
-                return status.failure.map_or(Ok(()), |problem| Err(problem.into()));
+                let Some(problem) = status.failure else {
+                    return Ok(());
+                };
+                self.streams.print_error(&problem.into());
+                let (title, version) = (&status.title, &status.version);
+                if status.state.parse() == Ok(ApplicationState::Ready) {
+                    self.streams
+                        .alert(&clean(&format!("{title} {version} is running.")));
+                } else if !version.is_empty() {
+                    self.streams.alert(&clean(&format!(
+                        "{title} is not known to be ready: quorate application status"
+                    )));
+                }
+                return Err(Failure::all(Exit::Failure, Vec::new()));
             }
             for step in status
                 .steps
@@ -373,7 +386,7 @@ impl<'a> Application<'a> {
                         detach: Box::pin(std::future::pending()),
                     };
                     // The status has the outcome, after a rollback if there is one.
-                    let _ = watcher.until_finished().await;
+                    let _ = watcher.show_progress().await;
                 }
             }
             heard = Instant::now();

@@ -14,6 +14,7 @@ use crate::clock;
 use crate::text::units::rfc3339;
 use crate::text::{clean, one_line};
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
+use quorate_planner::model::Phase;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::OperationEvent;
 use std::collections::BTreeSet;
@@ -30,6 +31,8 @@ pub struct View<'a> {
     mode: Mode,
     events: u64,
     warnings: Warnings,
+    /// Leaves out the plain line of a node whose step has failed.
+    pub hides_failures: bool,
 }
 
 /// The agents' warnings that have been shown. Machines are often alike, so each is shown for its first node only.
@@ -76,6 +79,7 @@ impl<'a> View<'a> {
             mode,
             events: 0,
             warnings: Warnings::default(),
+            hides_failures: false,
         }
     }
 
@@ -87,7 +91,10 @@ impl<'a> View<'a> {
     pub fn show(&mut self, event: &OperationEvent) -> Outcome<()> {
         self.events += 1;
         let now = clock::unix_ms();
-        let changed = self.changes.take(event, now);
+        let mut changed = self.changes.take(event, now);
+        changed.retain(|node| {
+            !self.hides_failures || !matches!(node.phase.parse(), Ok(Phase::Failed))
+        });
         let shows_line = match self.streams.verbose {
             true => !event.line.is_empty(),
             false => self.warnings.is_new(&event.line),

@@ -307,6 +307,14 @@ pub fn show(
     }
 }
 
+/// The problem of the operation's last attempt at this kind of step, if that has failed.
+pub fn last_problem(store: &Store, operation: &str, kind: StepKind) -> Option<Problem> {
+    let mut steps = History::load(store, operation).steps.into_iter();
+    steps
+        .rfind(|entry| entry.step == Work::Cluster(kind))?
+        .problem
+}
+
 /// Earlier releases recorded only the last failure of each step, without a time.
 fn from_legacy_failures(operation: &OperationRecord) -> Vec<StepEntry> {
     let failures = operation.failures.iter().take(FAILURES_KEPT);
