@@ -21,7 +21,9 @@ use crate::artifacts::Artifacts;
 use crate::coordinators::Coordinators;
 use crate::engine::Engine;
 use crate::store::Store;
-use quorate_proto::v1::{ChangeCoordinatorsRequest, Code, Problem, UpgradeQuorateRequest};
+use quorate_proto::v1::{
+    ApplicationForm, ChangeCoordinatorsRequest, Code, Problem, UpgradeQuorateRequest,
+};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -34,6 +36,8 @@ pub struct Application {
     /// The file of an update, until it is deployed. As artifacts, its images and packages would take effect at once.
     staged: PathBuf,
     uploading: Mutex<()>,
+    /// Those that were last shown, because the status is polled and a form takes unpacking its chart.
+    forms: std::sync::Mutex<(deployment::Deployment, Vec<ApplicationForm>)>,
 }
 
 impl Application {
@@ -50,6 +54,7 @@ impl Application {
             leader,
             staged: state_dir.join("installer.staged"),
             uploading: Mutex::default(),
+            forms: Default::default(),
         })
     }
 }

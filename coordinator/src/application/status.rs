@@ -10,6 +10,7 @@ use crate::spec::address::bracketed;
 use data_encoding::BASE64;
 use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::v1::*;
+use std::sync::PoisonError;
 
 impl Application {
     pub fn show(&self, who: &str) -> Result<ApplicationStatus, Problem> {
@@ -44,7 +45,6 @@ impl Application {
             (None, Some(_), None) => ApplicationState::Failed,
             (None, ..) => health,
         };
-        let charts = release.charts.iter().filter(|_| who.starts_with("admin/"));
         let held = self.held_artifacts().unwrap_or_default();
         let is_held = |artifact: &ArtifactRef| held.contains(&artifact.digest);
         Ok(ApplicationStatus {
@@ -73,9 +73,10 @@ impl Application {
             needs_licence: release.needs_licence,
             licence: self.licence(&drafted).unwrap_or_default(),
             has_draft: installed != Some(&drafted),
-            forms: charts
-                .map(|chart| Ok(drafted.form(chart)?.1))
-                .collect::<Result<_, Problem>>()?,
+            forms: match who.starts_with("admin/") {
+                true => self.forms(&drafted)?,
+                false => Vec::new(),
+            },
             steps: steps(change),
             busy: change.step().is_some(),
             failure: change.failure.clone(),
@@ -101,6 +102,16 @@ impl Application {
         }
         texts.retain(|text| !text.trim().is_empty());
         Ok(texts)
+    }
+
+    fn forms(&self, drafted: &Deployment) -> Result<Vec<ApplicationForm>, Problem> {
+        let mut last = self.forms.lock().unwrap_or_else(PoisonError::into_inner);
+        if last.0 != *drafted {
+            let charts = drafted.release.charts.iter();
+            let forms = charts.map(|chart| Ok(drafted.form(chart)?.1));
+            *last = (drafted.clone(), forms.collect::<Result<_, Problem>>()?);
+        }
+        Ok(last.1.clone())
     }
 
     pub(super) fn licence(&self, deployment: &Deployment) -> Result<Option<LicenceInfo>, Problem> {
