@@ -4,6 +4,7 @@ use super::describe::changes;
 use super::record::{Change, State, draft_key};
 use super::{Application, draft, refused};
 use crate::coordinators::local::PACKAGE_VERSION;
+use crate::engine::state::artifacts::LACKING;
 use quorate_planner::application::{self as planner, Step, Update};
 use quorate_proto::coordinators::{PACKAGE, is_older};
 use quorate_proto::v1::*;
@@ -113,7 +114,13 @@ impl Application {
                 plan.warnings.push("only the new quorate can read the changes of the cluster, so they are checked after its upgrade".to_owned());
             }
             file => {
-                let planned = self.engine.plan(who, file?).await?;
+                let mut planned = self.engine.plan(who, file?).await?;
+                // The file's programs are no artifacts yet. Its build has checked them, and so does the apply.
+                if state.change.steps.contains(&Step::AddArtifacts) {
+                    planned
+                        .refusals
+                        .retain(|refusal| !refusal.what.starts_with(LACKING));
+                }
                 plan.changes.extend(planned.changes);
                 plan.warnings.extend(planned.warnings);
                 plan.refusals.extend(planned.refusals);

@@ -10,6 +10,9 @@ use quorate_proto::v1::{ArtifactKind, ArtifactRef};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+/// How the refusal of a version without its programs begins. It shares its code with other refusals.
+pub const LACKING: &str = "the artifacts lack";
+
 /// The cache size. There is one entry for each combination of roles, architecture and version, and a plan may ask for any version.
 const MAX_CACHED: usize = 100;
 /// The nodes keep this many pushes of a tag for pods that name a digest. A Deployment keeps as many revisions.

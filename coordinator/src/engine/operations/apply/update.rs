@@ -4,6 +4,7 @@ use super::etcd;
 use super::skew;
 use crate::engine::observe::versions::{self, Running, Versions};
 use crate::engine::shared::Shared;
+use crate::engine::state::artifacts::LACKING;
 use crate::engine::state::{ClusterRecord, UpdateRecord, desired, pending_settings, updates};
 use crate::spec::{Spec, SpecNode};
 use quorate_planner::model::{Capability, DesiredUpdate, Facts, NodeName};
@@ -253,7 +254,7 @@ fn missing_artifacts(
             .filter(|it| provides(old, it) && !provides(new, it));
         let missing = Vec::from_iter(missing.copied()).join(", ");
         if !missing.is_empty() {
-            let what = format!("the artifacts lack {target} of {missing} for {node}");
+            let what = format!("{LACKING} {target} of {missing} for {node}");
             let next = "add them with quorate artifacts add PATH, or set install.apt";
             return Some(
                 Problem::new(Code::RefusedChange, what)
