@@ -5,6 +5,7 @@ mod coordinators;
 mod dead_nodes;
 mod external_balancers;
 mod external_etcd;
+mod faults;
 mod formation;
 mod formed;
 mod harm;

@@ -1,16 +1,18 @@
 //! The benchmarks of `tests/run bench`. docs/benchmarks.md has their methods and results.
 //!
-//! [`fresh`], [`endpoint`], [`upgrade`] and [`agent`] run on lab hosts. [`fleet`] and [`soak`] connect simulated agents to a real
+//! [`fresh`], [`endpoint`], [`upgrade`], [`loss`] and [`agent`] run on lab hosts. [`fleet`] and [`soak`] connect simulated agents to a real
 //! coordinator.
 
 pub mod agent;
 pub mod endpoint;
 pub mod fleet;
 pub mod fresh;
+pub mod loss;
+mod pairs;
 pub mod soak;
 pub mod upgrade;
 
-use crate::lab::Host;
+use crate::lab::{Host, each};
 use crate::product::Fleet;
 use crate::product::by_hand::Role;
 use crate::product::kubernetes::kubectl;
@@ -43,14 +45,15 @@ fn seconds(duration: Duration) -> f64 {
     (duration.as_secs_f64() * 1000.0).round() / 1000.0
 }
 
-/// Stops quorate, so that it neither helps nor undoes a manual procedure.
-fn stop_quorate(fleet: &Fleet) -> Result<()> {
-    let stop = |host: &Host, unit: &str| host.ok(["systemctl", "stop", unit]).map(drop);
-    stop(&fleet.coordinator, "quorate-coordinator")?;
+/// Stops or starts quorate, which must neither help nor undo the method that it is compared with.
+fn control_quorate(fleet: &Fleet, verb: &str) -> Result<()> {
     fleet
-        .nodes
-        .iter()
-        .try_for_each(|host| stop(host, "quorate-agent"))
+        .coordinator
+        .ok(["systemctl", verb, "quorate-coordinator"])?;
+    each(&fleet.nodes, |host| {
+        host.ok(["systemctl", verb, "quorate-agent", "quorate-fence"])
+            .map(drop)
+    })
 }
 
 fn role(host: &Host) -> Role {

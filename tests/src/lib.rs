@@ -3,7 +3,6 @@
 
 pub mod bench;
 pub mod demo;
-pub mod faults;
 pub mod kit;
 pub mod lab;
 pub mod loadgen;

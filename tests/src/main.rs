@@ -1,4 +1,4 @@
-//! `lab`: the command line for lab hosts, the demo, simulations, the fault matrix and benchmarks.
+//! `lab`: the command line for lab hosts, the demo, simulations and benchmarks.
 
 use std::ops::RangeInclusive;
 use std::os::fd::AsFd;
@@ -8,7 +8,6 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 use quorate_tests::bench;
-use quorate_tests::faults::{self, distribution::Distribution};
 use quorate_tests::lab::{Host, Lab};
 use quorate_tests::simulation::command;
 use quorate_tests::{demo, kit};
@@ -20,7 +19,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 #[command(
     name = "lab",
-    about = "Manage test hosts on this machine, and run quorate's demo, fault tests and benchmarks"
+    about = "Manage test hosts on this machine, and run quorate's demo, simulations and benchmarks"
 )]
 struct Args {
     #[command(subcommand)]
@@ -65,11 +64,22 @@ enum Verb {
     Arm64,
     /// Run the coordinator and its agents through simulated fault schedules; needs no hosts
     Simulate(Simulate),
-    /// Inject faults at every step of every operation on real hosts, and print the results
-    Faults(faults::Options),
     /// Run a benchmark, and write its results to target/bench
     #[command(subcommand)]
     Bench(Bench),
+}
+
+#[derive(Clone, clap::ValueEnum)]
+enum Distribution {
+    Kubeadm,
+    Etcd,
+}
+
+#[derive(clap::Args)]
+struct Comparison {
+    /// Number of runs of each method; the median of the pairs counts
+    #[arg(long, default_value_t = 3, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    pairs: u32,
 }
 
 #[derive(clap::Args)]
@@ -91,19 +101,19 @@ struct Simulate {
 #[derive(Subcommand)]
 enum Bench {
     /// Time forming a cluster from fresh hosts, with a plain script and with quorate
-    Fresh {
-        /// Number of rounds per method; the best one counts
-        #[arg(long, default_value_t = 1, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
-        rounds: u32,
-    },
+    Fresh(Comparison),
     /// Time an endpoint rotation and count failed requests, with quorate and by hand
     Endpoint {
         /// Client requests per second; 500 alone keep two cores busy
         #[arg(long, default_value_t = 500, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(50..))]
         rate: u32,
+        #[command(flatten)]
+        runs: Comparison,
     },
     /// Time a Kubernetes upgrade and count failed requests, with quorate and with kubeadm
-    Upgrade,
+    Upgrade(Comparison),
+    /// Count an application's failed visits after a power cut, with quorate and with Kubernetes alone
+    Loss(Comparison),
     /// Measure the agent's memory and CPU on an idle host
     Agent,
     /// Measure a coordinator with thousands of simulated agents
@@ -139,12 +149,12 @@ fn main() -> Result<()> {
         Verb::Download => download(),
         Verb::CargoDeny => kit::cargo_deny().map(|path| println!("{}", path.display())),
         Verb::Arm64 => quorate_tests::product::arm64::packages().map(drop),
-        Verb::Faults(options) => faults::run(options),
         Verb::Simulate(args) => simulate(args),
         Verb::Bench(what) => match what {
-            Bench::Fresh { rounds } => bench::fresh::run(rounds),
-            Bench::Endpoint { rate } => bench::endpoint::run(rate),
-            Bench::Upgrade => bench::upgrade::run(),
+            Bench::Fresh(runs) => bench::fresh::run(runs.pairs),
+            Bench::Endpoint { rate, runs } => bench::endpoint::run(runs.pairs, rate),
+            Bench::Upgrade(runs) => bench::upgrade::run(runs.pairs),
+            Bench::Loss(runs) => bench::loss::run(runs.pairs),
             Bench::Agent => bench::agent::run(),
             Bench::Fleet { agents } => bench::fleet::run(agents),
             Bench::Soak { minutes, agents } => bench::soak::run(minutes, agents),

@@ -9,6 +9,7 @@ pub mod browser;
 pub mod budget;
 pub mod by_hand;
 pub mod ceph;
+pub mod clock;
 pub mod cloud_balancer;
 pub mod endpoint;
 pub mod etcd;
@@ -23,8 +24,10 @@ pub mod observer;
 pub mod packages;
 pub mod probe;
 pub mod registry;
+pub mod relay;
 pub mod saved;
 pub mod virtual_ip;
+pub mod visitors;
 pub mod workload;
 
 pub use fleet::Fleet;

@@ -1,16 +1,17 @@
 //! Joins under faults.
 
+mod storage;
+
 use crate::support::expect::ensure_voters;
 use crate::support::fleets::{FORM, etcd_fleet, hosts};
 use anyhow::{Context, Result, ensure};
-use quorate_tests::faults;
-use quorate_tests::faults::case::{Case, Moment};
-use quorate_tests::faults::inject::Fault;
-use quorate_tests::faults::operation::Operation;
 use quorate_tests::lab::eventually;
+use quorate_tests::product::load::Target;
 use quorate_tests::product::observer::Observer;
-use quorate_tests::product::{Fleet, etcd, file};
+use quorate_tests::product::relay::Relay;
+use quorate_tests::product::{Fleet, endpoint, etcd, file};
 use std::time::{Duration, Instant};
+use storage::{AGENT, COORDINATOR, Running};
 
 fn no_violations(observer: Observer) -> Result<()> {
     let (reads, violations) = observer.finish();
@@ -145,22 +146,61 @@ fn watch_is_interrupted(fleet: &Fleet, operation: &str) -> Result<()> {
     Ok(())
 }
 
-/// Three rows of the fault matrix: forming a cluster and rotating its endpoint while the coordinator is killed
-/// repeatedly, and joining while orders arrive three times and out of order.
+/// A client writes throughout, and no write that etcd has acknowledged may be missing.
 #[test]
 #[ignore = "runs in tests/run full"]
 fn a_coordinator_dies_at_its_writes_and_orders_are_mangled() -> Result<()> {
-    faults::run_cases(&[
-        Case::new(
-            Fault::CoordinatorKilledAtSyncs,
-            Operation::Form,
-            Moment::Write(3),
-        ),
-        Case::new(Fault::OrdersMangled, Operation::Join, Moment::Throughout),
-        Case::new(
-            Fault::CoordinatorKilledAtSyncs,
-            Operation::Rotate,
-            Moment::Write(1),
-        ),
-    ])
+    let fleet = etcd_fleet(&["n1", "n2", "n3", "n4", "lb1", "lb2"])?;
+    let (n1, mut written) = (fleet.node("n1")?, Vec::<String>::new());
+    let observer = Observer::start(vec![n1.clone()]);
+    std::thread::scope(|scope| {
+        let changes = scope.spawn(|| form_join_and_rotate(&fleet));
+        while !changes.is_finished() {
+            let key = format!("/written/{}/", written.len());
+            written.extend(etcd::put(n1, None, &key, "").map(|()| key));
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        changes
+            .join()
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })?;
+    let stored = etcd::etcdctl(n1, None, &["get", "--prefix", "/written/"])?;
+    let lost = written.iter().find(|key| !stored.contains(key.as_str()));
+    ensure!(!written.is_empty(), "no write was acknowledged");
+    ensure!(lost.is_none(), "the write of {lost:?} is lost");
+    ensure_voters(n1, &ALL[..4])?;
+    no_violations(observer)
+}
+
+fn form_join_and_rotate(fleet: &Fleet) -> Result<()> {
+    let (members, balancers) = (hosts(fleet, &ALL[..4])?, hosts(fleet, &["lb1", "lb2"])?);
+    let from = Target::ip(balancers[0], 2379).to_string();
+    let text = |size: usize| file::etcd_at("prod", Some(&from), &members[..size], &balancers);
+    let (own, n2) = (&fleet.coordinator, members[1]);
+    let strace = fleet.lab.debs(&["strace"])?;
+    own.install_folder(&strace)?;
+    n2.install_folder(&strace)?;
+    let operation = fleet.begin_apply(&text(3))?;
+    Running { fleet, operation }.kill_at(own, COORDINATOR, "fdatasync")?;
+    let relay = Relay::between(fleet)?;
+    fleet.apply(&text(4), FORM)?;
+    println!("{}", relay.finish(fleet)?);
+
+    let mut turn = 0_usize;
+    let mut rotation = || {
+        fleet.wait_health("prod", "healthy", FORM)?;
+        turn += 1;
+        let to = Target::ip(balancers[turn % 2], 2379);
+        let operation = endpoint::begin(fleet, "prod", &to, "3s")?;
+        anyhow::Ok(Running { fleet, operation })
+    };
+    rotation()?.kill_at(own, COORDINATOR, "fdatasync")?;
+    rotation()?.kill_at(own, COORDINATOR, "pwrite64")?;
+    rotation()?.kill_at(n2, AGENT, "fsync")?;
+    rotation()?.fill_disk(own, COORDINATOR)?;
+    rotation()?.fill_disk(n2, AGENT)?;
+    rotation()?.damage_store("truncate --size=4096 $db")?;
+    // Every page is hit, because most of the database is stale and never read.
+    rotation()?.damage_store("for at in $(seq 2048 4096 $(stat -c %s $db)); do printf xxxx | dd of=$db bs=1 seek=$at conv=notrunc; done")?;
+    endpoint::wait_converged(fleet, "prod", &Target::ip(balancers[turn % 2], 2379))
 }

@@ -10,15 +10,15 @@
 pub mod containers;
 mod form;
 pub mod ledger;
-pub mod visitors;
 mod watch;
 
 use super::fleets::{CLUSTER, FORM, SOON, edit, saved_cluster, without_node};
 use super::steps::timed;
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::lab::{Host, Output, eventually, with_margin};
+use quorate_tests::product::fleet::COORDINATOR;
 use quorate_tests::product::packages::{Packages, packages};
-use quorate_tests::product::{Fleet, kubernetes};
+use quorate_tests::product::{Fleet, kubernetes, visitors};
 use serde_json::Value;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
@@ -65,8 +65,7 @@ pub fn run_on(saved: &str, packages: &Packages, steps: &[Step]) -> Result<()> {
     let mut harm = Vec::new();
     for (name, step) in steps {
         timed(name, || {
-            cluster.spread_shop()?;
-            cluster.watch = Watch::start(&cluster.fleet)?;
+            cluster.begin_step()?;
             let outcome = step(&mut cluster).and_then(|()| cluster.healthy());
             if let Err(error) = cluster.ensure_no_harm() {
                 println!("{name} did harm: {error:#}");
@@ -86,6 +85,13 @@ pub struct Production {
 }
 
 impl Production {
+    /// Starts to watch for harm, and forgets what was declared before.
+    pub fn begin_step(&mut self) -> Result<()> {
+        self.spread_shop()?;
+        self.watch = Watch::start(&self.fleet, self.alive()?)?;
+        Ok(())
+    }
+
     /// Lets containers end during this step if their `NODE/NAMESPACE/POD/CONTAINER` contains one of the parts, such as `ledger` or
     /// `n2/default/`. A node's name stands for all of its containers, and `/` for those of all nodes.
     pub fn may_restart(&self, parts: &[&str], reason: &str) {
@@ -141,9 +147,12 @@ impl Production {
         form::apply_manifest(self.alive()?, manifest)
     }
 
-    /// Runs `quorate` on a machine that is alive, whatever its exit code.
+    /// Runs `quorate` on the operator's own machine or else on a node that is alive, whatever its exit code.
     pub fn quorate_output(&self, arguments: &[&str], timeout: Duration) -> Result<Output> {
-        let host = self.alive_with("etc/quorate/context.yaml")?;
+        let host = match self.fleet.coordinator.name() {
+            COORDINATOR => &self.fleet.coordinator,
+            _ => self.alive_with("etc/quorate/context.yaml")?,
+        };
         host.run_within(with_margin(timeout), [&["quorate"], arguments].concat())
     }
 

@@ -7,12 +7,12 @@ mod vendor;
 
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON, sh};
-use crate::support::production::visitors::visit;
 use crate::support::steps::{selected_steps, timed};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Lab, Output, each, eventually};
 use quorate_tests::product::browser::Browser;
 use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::product::visitors::visit;
 use quorate_tests::product::{saved, virtual_ip};
 use std::cell::RefCell;
 use std::net::Ipv4Addr;

@@ -7,7 +7,7 @@ use crate::support::production::{Production, run_on};
 use anyhow::{Result, ensure};
 
 /// Gives both packages the version `$1`, and the coordinator the program `$2`.
-const REPACK: &str = r#"cd /var/tmp/new; for name in agent coordinator; do
+pub const REPACK: &str = r#"cd /var/tmp/new; for name in agent coordinator; do
 rm -rf tree; dpkg-deb --raw-extract $name.deb tree; sed -i "s/^Version: .*/Version: $1/" tree/DEBIAN/control
 [ $name = agent ] || cp "$2" tree/usr/bin/quorate; dpkg-deb -Znone --build tree $name.deb; done"#;
 

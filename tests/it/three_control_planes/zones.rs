@@ -8,12 +8,12 @@ mod cloud;
 use crate::support::expect::{all_ready, ensure_nodes, ensure_says, ensure_voters};
 use crate::support::fleets::{CLUSTER, MEMBERS, SOON, sh};
 use crate::support::production::WITHDRAWAL;
-use crate::support::production::visitors::Visitors;
 use crate::support::steps::{is_selected, timed};
 use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::kit::BUSYBOX;
 use quorate_tests::lab::{Host, each, eventually};
+use quorate_tests::product::visitors::{APPLICATIONS, Visitors};
 use quorate_tests::product::{Fleet, kubernetes, probe, saved};
 use std::ops::Range;
 use std::time::Instant;
@@ -90,11 +90,7 @@ fn one_zone(fleet: &mut Fleet) -> Result<()> {
         fleet.coordinator.read("/root/prod.kubeconfig")?,
         0o600,
     )?;
-    n1.write(
-        "/root/shop.yaml",
-        include_str!("../support/production/applications.yaml"),
-        0o644,
-    )?;
+    n1.write("/root/shop.yaml", APPLICATIONS, 0o644)?;
     sh(
         n1,
         "kubectl --kubeconfig /root/kubeconfig apply -f /root/shop.yaml",

@@ -1,15 +1,15 @@
-//! `tests/run bench endpoint`: moves three control planes from one load balancer to another under load, first with quorate and then
-//! with the [`manual`] procedure on the same hosts.
+//! `tests/run bench endpoint`: moves three control planes from one load balancer to another under load, with quorate and with the
+//! [`manual`] procedure. Each run gets a fresh cluster. quorate's time excludes the soak, which lasts until the clients have moved.
 
 mod manual;
 
-use super::{CLUSTER, LONG, NODES, seconds};
+use super::pairs::{Figures, Method, compare, under_load};
+use super::{CLUSTER, LONG, NODES};
 use crate::lab::{Host, Lab, each, eventually};
 use crate::product::load::{Access, Counts, Load, Target, serves_as};
 use crate::product::{Fleet, endpoint, haproxy, kubernetes};
 use anyhow::{Context, Result};
 use quorate_agent::host::clock::now_ms;
-use serde::Serialize;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
@@ -27,31 +27,12 @@ const BACK: Duration = Duration::from_secs(300);
 /// One in this many requests opens a new connection.
 const HANDSHAKE_EVERY: usize = 10;
 
-#[derive(Serialize)]
-struct Figure {
-    method: &'static str,
-    /// Excludes the soak, which lasts until the clients have moved.
-    wall_seconds: f64,
-    requests: u64,
-    requests_a_second: f64,
-    failed_requests: u64,
-}
-
-impl Figure {
-    fn report(method: &'static str, wall: Duration, counts: &Counts) -> Self {
-        println!("{method}: {wall:.1?}, {counts}");
-        Figure {
-            method,
-            wall_seconds: seconds(wall),
-            requests: counts.sent,
-            requests_a_second: counts.rate().round(),
-            failed_requests: counts.failed,
-        }
-    }
-}
-
 /// `rate` is the clients' requests per second.
-pub fn run(rate: u32) -> Result<()> {
+pub fn run(pairs: u32, rate: u32) -> Result<()> {
+    compare("endpoint", pairs, "seconds", |method| measure(method, rate))
+}
+
+fn measure(method: Method, rate: u32) -> Result<Figures> {
     println!("forming three control planes behind a load balancer (not timed)");
     let hosts = [&NODES[..], &BALANCERS].concat();
     let fleet = kubernetes::fleet(Lab::open_with_syncs()?, &hosts)?;
@@ -63,11 +44,10 @@ pub fn run(rate: u32) -> Result<()> {
     has_started(fleet.node(NODES[0])?)?;
     let access = Access::kubernetes(fleet.node(NODES[0])?)?;
     endpoint::wait_converged(&fleet, CLUSTER, &lb1)?;
-    let figures = [
-        with_quorate(&fleet, &access, rate, &lb1, &lb2)?,
-        by_hand(&fleet, &access, rate, &lb2)?,
-    ];
-    super::save("endpoint", &figures)
+    match method {
+        Method::Baseline => by_hand(&fleet, &access, rate, &lb1),
+        Method::Quorate => with_quorate(&fleet, &access, rate, &lb1, &lb2),
+    }
 }
 
 /// Waits for the controllers and DNS of a new cluster, so that their startup is not measured.
@@ -85,7 +65,7 @@ fn with_quorate(
     rate: u32,
     from: &Target,
     to: &Target,
-) -> Result<Figure> {
+) -> Result<Figures> {
     let load = begin_load(fleet, access, rate, from)?;
     // The hosts share this machine's clock.
     let begun_ms = now_ms();
@@ -102,7 +82,7 @@ fn with_quorate(
     endpoint::wait_converged(fleet, CLUSTER, to)?;
     let (soak_ms, finished_ms) = soak_and_end(fleet, &operation)?;
     let wall = Duration::from_millis(((soak_ms - begun_ms) + (finished_ms - asked_ms)).try_into()?);
-    Ok(Figure::report("quorate", wall, &end_load(load)?))
+    Ok(under_load(wall, &end_load(load)?))
 }
 
 /// When the rotation entered its soak and when it ended. The times are the coordinator's, so polling adds no error.
@@ -122,10 +102,10 @@ fn soak_and_end(fleet: &Fleet, operation: &str) -> Result<(i64, i64)> {
     ))
 }
 
-fn by_hand(fleet: &Fleet, access: &Access, rate: u32, from: &Target) -> Result<Figure> {
+fn by_hand(fleet: &Fleet, access: &Access, rate: u32, from: &Target) -> Result<Figures> {
     let members = NODES.iter().map(|name| fleet.node(name).cloned());
     let members = members.collect::<Result<Vec<Host>>>()?;
-    super::stop_quorate(fleet)?;
+    super::control_quorate(fleet, "stop")?;
     let balancer = fleet.lab.host(BY_HAND)?;
     haproxy::install(&fleet.lab, &balancer)?;
     let listener = haproxy::Listener {
@@ -147,7 +127,7 @@ fn by_hand(fleet: &Fleet, access: &Access, rate: u32, from: &Target) -> Result<F
     let wall = begun.elapsed();
     load.through(&to)?;
     load.not_through(from)?;
-    Ok(Figure::report("manual", wall, &end_load(load)?))
+    Ok(under_load(wall, &end_load(load)?))
 }
 
 fn begin_load(fleet: &Fleet, access: &Access, rate: u32, through: &Target) -> Result<Load> {

@@ -3,6 +3,7 @@
 //!
 //! Each method gets a fresh cluster that quorate has formed. Both times include bringing the programs and images to the nodes.
 
+use super::pairs::{Figures, Method, compare, under_load};
 use super::{CLUSTER, LONG, NODES, WITH_WORKER, WORKER, role, rolled_out};
 use crate::kit;
 use crate::lab::{Host, Lab, eventually};
@@ -10,7 +11,6 @@ use crate::product::kubernetes::{self, kubectl};
 use crate::product::load::{Access, Load, Target};
 use crate::product::{Fleet, budget, by_hand};
 use anyhow::{Result, ensure};
-use serde::Serialize;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -18,42 +18,18 @@ const SOON: Duration = Duration::from_secs(120);
 /// Two cores can serve this many requests per second while a control plane starts.
 const RATE: u32 = 30;
 
-#[derive(Serialize)]
-struct Figure {
-    method: &'static str,
-    wall_seconds: f64,
-    requests: u64,
-    failed_requests: u64,
-}
-
-pub fn run() -> Result<()> {
+pub fn run(pairs: u32) -> Result<()> {
     let from = kit::before_upgrade()?;
     let to = kit::next()?;
     println!("{} to {}", kit::version(&from)?, kit::version(&to)?);
-    let figures = [
-        measure("kubeadm", &from, &to, with_kubeadm)?,
-        measure("quorate", &from, &to, with_quorate)?,
-    ];
-    println!("\nmethod      wall  requests  failed");
-    for it in &figures {
-        println!(
-            "{:8} {:5.0} s {:9} {:7}",
-            it.method, it.wall_seconds, it.requests, it.failed_requests
-        );
-    }
-    let ratio = figures[1].wall_seconds / figures[0].wall_seconds;
-    println!("quorate takes {ratio:.2} of kubeadm's time");
-    super::save("upgrade", &figures)
+    compare("upgrade", pairs, "seconds", |method| {
+        measure(method, &from, &to)
+    })
 }
 
 /// The time ends when the method has finished and the cluster has settled on the new version.
-fn measure(
-    method: &'static str,
-    from: &Path,
-    to: &Path,
-    upgrade: fn(&Fleet, &Path) -> Result<()>,
-) -> Result<Figure> {
-    println!("forming a cluster for {method} (not timed)");
+fn measure(method: Method, from: &Path, to: &Path) -> Result<Figures> {
+    println!("forming a cluster (not timed)");
     let hosts = [&WITH_WORKER[..], &["lb"]].concat();
     let fleet = kubernetes::fleet_of(Lab::open_with_syncs()?, &hosts, from)?;
     let text = kubernetes::file(&fleet, CLUSTER, &NODES, &[WORKER], Some("lb"))?;
@@ -67,17 +43,12 @@ fn measure(
     load.handshake_every(10.try_into()?);
 
     let begun = Instant::now();
-    upgrade(&fleet, to)?;
+    match method {
+        Method::Baseline => with_kubeadm(&fleet, to)?,
+        Method::Quorate => with_quorate(&fleet, to)?,
+    }
     settled(n1, &kit::version(to)?)?;
-    let wall_seconds = super::seconds(begun.elapsed());
-    let counts = load.finish()?;
-    println!("{method}: {wall_seconds:.0} s, {counts}");
-    Ok(Figure {
-        method,
-        wall_seconds,
-        requests: counts.sent,
-        failed_requests: counts.failed,
-    })
+    Ok(under_load(begun.elapsed(), &load.finish()?))
 }
 
 fn settled(host: &Host, version: &str) -> Result<()> {
@@ -101,7 +72,7 @@ fn with_quorate(fleet: &Fleet, to: &Path) -> Result<()> {
 /// Node by node: upgrade kubeadm, run it, drain, upgrade the kubelet, restart it, and uncordon. The optional early stop of the
 /// API server before etcd restarts is left out.
 fn with_kubeadm(fleet: &Fleet, to: &Path) -> Result<()> {
-    super::stop_quorate(fleet)?;
+    super::control_quorate(fleet, "stop")?;
     let (n1, version) = (fleet.node("n1")?, kit::version(to)?);
     // Once the last control plane is upgraded, kube-proxy's new image is needed on every node.
     for name in WITH_WORKER {

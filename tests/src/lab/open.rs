@@ -82,14 +82,6 @@ impl Lab {
         Self::with(first, release, locks)
     }
 
-    /// Opens one of several labs that a single command runs in parallel.
-    pub fn open_numbered(number: usize) -> Result<Self> {
-        let layout = Layout::from_env()?.numbered(number)?;
-        let lock = lock::prepare(&layout)?;
-        sweep(&layout).context("cannot remove what an earlier run left")?;
-        Self::with(layout, Debian::Bookworm, vec![lock])
-    }
-
     /// The lab with the hosts another process left running (`lab up`, `QUORATE_LAB_KEEP=1`).
     pub fn attach() -> Result<Self> {
         let layout = Layout::from_env()?;

@@ -23,17 +23,13 @@ pub struct Observer {
 impl Observer {
     /// Polls whichever of these hosts responds.
     pub fn start(hosts: Vec<Host>) -> Self {
-        Observer::with(move || hosts.iter().find_map(|host| etcd::members(host).ok()))
-    }
-
-    pub fn with(mut read: impl FnMut() -> Option<Vec<etcd::Member>> + Send + 'static) -> Self {
         let (stop, stopped) = mpsc::channel();
         let thread = std::thread::spawn(move || {
             let (mut reads, mut violations) = (0, Vec::new());
             let mut before: Option<(Instant, Vec<etcd::Member>)> = None;
             loop {
                 let asked = Instant::now();
-                if let Some(members) = read() {
+                if let Some(members) = hosts.iter().find_map(|host| etcd::members(host).ok()) {
                     reads += 1;
                     let last = before.as_ref().filter(|(at, _)| at.elapsed() < ONE_CHANGE);
                     let concurrent = last.and_then(|(_, last)| two_at_once(last, &members));

@@ -7,9 +7,9 @@ use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::packages::Packages;
+use quorate_tests::product::visitors::APPLICATIONS;
 use quorate_tests::product::{Fleet, kubernetes, virtual_ip};
 
-const APPLICATIONS: &str = include_str!("applications.yaml");
 /// The saved cluster is formed again when one of these changes.
 pub const SOURCES: [&str; 2] = [include_str!("form.rs"), APPLICATIONS];
 const FRONTEND: &str =

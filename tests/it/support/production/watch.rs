@@ -1,9 +1,10 @@
 //! Finds the harm that a step has done and has not declared.
 
-use super::visitors::{Visit, Visitors};
 use super::{containers, ledger};
 use anyhow::{Context, Result, ensure};
+use quorate_tests::lab::Host;
 use quorate_tests::locked;
+use quorate_tests::product::visitors::{Visit, Visitors};
 use quorate_tests::product::{Fleet, kubernetes, virtual_ip};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,12 +21,12 @@ pub struct Watch {
 }
 
 impl Watch {
-    pub fn start(fleet: &Fleet) -> Result<Self> {
+    pub fn start(fleet: &Fleet, control_plane: &Host) -> Result<Self> {
         let mut guarded = running(fleet)?;
         // An earlier step may have deleted pods that are still ending, and a check's trial pods are meant to end.
         let lasting = r#"-o=go-template={{range .items}}{{if not .metadata.deletionTimestamp}}/{{.metadata.namespace}}/{{.metadata.name}}/ {{end}}{{end}}"#;
         let lasting = kubernetes::kubectl(
-            &fleet.coordinator,
+            control_plane,
             &[
                 "get",
                 "pods",

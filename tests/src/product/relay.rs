@@ -4,7 +4,6 @@
 
 mod proxy;
 
-use super::testbed::Testbed;
 use crate::lab::{Host, Lab, each};
 use crate::product::Fleet;
 use anyhow::{Context, Result, ensure};
@@ -43,8 +42,7 @@ pub struct Relay {
 
 impl Relay {
     /// Starts the relay and redirects all nodes to it.
-    pub fn between(testbed: &Testbed) -> Result<Self> {
-        let fleet = &testbed.fleet;
+    pub fn between(fleet: &Fleet) -> Result<Self> {
         let config = server_config(fleet)?;
         let recorder = Arc::new(Recorder::default());
         let upstream = format!("{}:{COORDINATORS}", fleet.coordinator.ip());
@@ -69,9 +67,9 @@ impl Relay {
         Ok(relay)
     }
 
-    pub fn finish(self, testbed: &Testbed) -> Result<String> {
-        let address = format!("{}:{COORDINATORS}", testbed.fleet.coordinator.ip());
-        redirect(&testbed.fleet, |_| address.clone())?;
+    pub fn finish(self, fleet: &Fleet) -> Result<String> {
+        let address = format!("{}:{COORDINATORS}", fleet.coordinator.ip());
+        redirect(fleet, |_| address.clone())?;
         let counts = self.recorder.verify()?;
         ensure!(
             counts.orders > 0 && counts.late > 0 && counts.lost > 0,
@@ -84,15 +82,10 @@ impl Relay {
     }
 }
 
-/// The coordinator's CA.
-pub fn ca(fleet: &Fleet) -> Result<Ca> {
-    let read = |end: &str| fleet.coordinator.read_text(&format!("{CA}.{end}"));
-    Ok(Ca::load(&read("crt")?, &read("key")?)?)
-}
-
 /// A TLS configuration that agents accept as their coordinator's.
 fn server_config(fleet: &Fleet) -> Result<Arc<ServerConfig>> {
-    let ca = ca(fleet)?;
+    let read = |end: &str| fleet.coordinator.read_text(&format!("{CA}.{end}"));
+    let ca = Ca::load(&read("crt")?, &read("key")?)?;
     let leaf = Leaf {
         common_name: "relay".to_owned(),
         organization: Vec::new(),

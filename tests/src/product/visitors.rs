@@ -1,14 +1,16 @@
 //! The shop's visitors open 20 new connections a second. Each waits two seconds, and none tries again.
 
+use crate::lab::Lab;
+use crate::locked;
 use anyhow::{Result, ensure};
-use quorate_tests::lab::Lab;
-use quorate_tests::locked;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
+/// The Deployment `shop` on the node port 30080, and the StatefulSet `ledger`.
+pub const APPLICATIONS: &str = include_str!("applications.yaml");
 const INTERVAL: Duration = Duration::from_millis(50);
 const PATIENCE: Duration = Duration::from_secs(2);
 

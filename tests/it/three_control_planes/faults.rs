@@ -1,0 +1,80 @@
+//! `tests/run faults`: a random sequence of operations and faults on one production cluster under visits.
+//!
+//! After each event, the cluster has to become healthy without a login, and to have every write that it has acknowledged. As in any step on
+//! that cluster, no visit may fail and no container may end without a declared reason.
+
+mod inject;
+mod operations;
+mod operator;
+mod schedule;
+
+use crate::support::production::{Production, production_steps};
+use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
+use operator::Operator;
+use schedule::Event;
+use std::time::{Duration, Instant};
+
+#[test]
+#[ignore = "runs in tests/run faults, and for a few minutes in tests/run full"]
+fn random_operations_and_faults() -> Result<()> {
+    production_steps![random_events]
+}
+
+fn setting(name: &str, default: u64) -> Result<u64> {
+    let name = format!("QUORATE_FAULTS_{name}");
+    let value = std::env::var(&name).map_or(Ok(default), |text| text.parse());
+    value.with_context(|| format!("{name} is not a number"))
+}
+
+/// A failed event ends the run only if the cluster stays unhealthy, so that one run can find several defects.
+fn random_events(cluster: &mut Production) -> Result<()> {
+    let (seed, first) = (setting("SEED", 1)?, setting("FROM", 1)?);
+    let time = Duration::from_secs(60 * setting("MINUTES", 5)?);
+    let share = schedule::events(seed).take_while(|event| event.round == 0);
+    let share = share.inspect(|event| println!("planned: {event}")).count();
+    let mut operator = Operator::new(cluster)?;
+    let (begun, mut summary, mut failed) = (Instant::now(), Vec::new(), Vec::new());
+    let is_wanted = |event: &Event| event.number >= first && event.usual_time() <= time;
+    for event in schedule::events(seed)
+        .take_while(|_| begun.elapsed() < time)
+        .filter(is_wanted)
+    {
+        let (start, at) = (Instant::now(), Timestamp::now());
+        println!("\n== {at:.0} {event}");
+        let played = play(&mut operator, &event);
+        let healthy = operator.cluster.healthy();
+        let can_continue = healthy.is_ok();
+        let harm = operator.cluster.ensure_no_harm();
+        let checks = [played, healthy, harm, operator.ensure_no_write_is_lost()];
+        let errors = Vec::from_iter(checks.into_iter().filter_map(Result::err));
+        let (took, repeats) = (start.elapsed(), operator.repeats);
+        let mut line = format!("{at:.0} {event}: {took:.0?}, {repeats} commands repeated");
+        line.extend(errors.iter().map(|error| format!("\n   FAILED: {error:#}")));
+        println!("== {line}");
+        summary.push(line);
+        failed.extend((!errors.is_empty()).then_some(event.number));
+        if !can_continue {
+            println!("{}", operator.cluster.fleet.journals());
+            break;
+        }
+    }
+    println!("\nThe share of seed {seed} ends with event {share}.");
+    println!("{}", summary.join("\n"));
+    ensure!(!summary.is_empty(), "no event fits into {time:?}");
+    ensure!(
+        failed.is_empty(),
+        "the events {failed:?} have failed; to replay one: tests/run faults --seed {seed} --from EVENT"
+    );
+    Ok(())
+}
+
+fn play(operator: &mut Operator<'_>, event: &Event) -> Result<()> {
+    operator.begin(event.number, event.strike)?;
+    if let Some((_, _, operation)) = event.operation {
+        let subject = event.subject.find(operator.cluster)?;
+        operator.subject = Some(subject.clone());
+        operation(operator, &subject)?;
+    }
+    operator.strike()
+}

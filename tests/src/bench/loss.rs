@@ -1,0 +1,73 @@
+//! `tests/run bench loss`: what an application's visitors see when the machine with the virtual IP and one of three replicas loses power.
+//!
+//! Kubernetes alone is the same cluster with quorate stopped, so it has the same HAProxy and keepalived.
+
+use super::pairs::{Figures, Method, compare};
+use super::{CLUSTER, LONG, NODES, seconds};
+use crate::lab::{Lab, eventually};
+use crate::product::kubernetes::{self, kubectl};
+use crate::product::visitors::{APPLICATIONS, Visitors, visit};
+use crate::product::{Fleet, virtual_ip};
+use anyhow::{Result, ensure};
+use std::net::{IpAddr, SocketAddr};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+const SHOP: SocketAddr = SocketAddr::new(IpAddr::V4(virtual_ip::ADDRESS), 80);
+const FRONTEND: &str =
+    "loadBalancer: {frontends: [{name: shop, port: 80, backendPort: 30080, to: workers}], ";
+/// Kubernetes notices the loss after 50 seconds, which begin again if the controller manager has to move.
+const OBSERVED: Duration = Duration::from_secs(100);
+/// Lets the load balancers and the agents find a machine that has returned.
+const SETTLED: Duration = Duration::from_secs(15);
+
+pub fn run(pairs: u32) -> Result<()> {
+    let fleet = kubernetes::fleet(Lab::open()?, &NODES)?;
+    virtual_ip::add_artifacts(&fleet)?;
+    let text = virtual_ip::file_all_roles(&fleet, CLUSTER, &NODES)?;
+    let text = text.replace("loadBalancer: {", FRONTEND) + "deadNodes: {policy: fence}\n";
+    fleet.apply(&text, LONG)?;
+    // One replica on each machine, to which it returns after the loss.
+    let manifest = APPLICATIONS
+        .replace("replicas: 4", "replicas: 3")
+        .replace("ScheduleAnyway", "DoNotSchedule");
+    fleet.nodes[0].write("/root/shop.yaml", manifest, 0o644)?;
+    kubectl(&fleet.nodes[0], &["apply", "-f", "/root/shop.yaml"])?;
+    compare("loss", pairs, "failed_visits", |method| {
+        measure(&fleet, method)
+    })
+}
+
+fn measure(fleet: &Fleet, method: Method) -> Result<Figures> {
+    await_whole(fleet)?;
+    if method == Method::Baseline {
+        super::control_quorate(fleet, "stop")?;
+    }
+    sleep(SETTLED);
+    let victim = virtual_ip::holder(&fleet.nodes)?;
+    let (visitors, cut) = (Visitors::start(&fleet.lab, SHOP)?, Instant::now());
+    victim.power_cut()?;
+    sleep(OBSERVED);
+    let visits = visitors.visits();
+    victim.boot()?;
+    super::control_quorate(fleet, "start")?;
+    let failed = Vec::from_iter(visits.iter().filter(|visit| visit.error.is_some()));
+    let last = failed.last().map_or(cut, |visit| visit.began);
+    Ok(Figures::from([
+        ("visits", visits.len() as f64),
+        ("failed_visits", failed.len() as f64),
+        ("last_failure_seconds", seconds(last - cut)),
+    ]))
+}
+
+fn await_whole(fleet: &Fleet) -> Result<()> {
+    fleet.wait_health(CLUSTER, "healthy", LONG)?;
+    eventually(LONG, "a replica on every machine", || {
+        let ready = "-o=jsonpath={.items[*].endpoints[?(@.conditions.ready==true)].nodeName}";
+        let shop = "--selector=kubernetes.io/service-name=shop";
+        let nodes = kubectl(&fleet.nodes[0], &["get", "endpointslices", shop, ready])?;
+        ensure!(NODES.iter().all(|node| nodes.contains(node)), "{nodes}");
+        let visit_all = || (0..30).try_for_each(|_| visit(SHOP));
+        fleet.lab.beside_hosts(visit_all)?.map(Some)
+    })
+}
