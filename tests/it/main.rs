@@ -1,7 +1,6 @@
 //! Tests on real hosts, which need root. `tests/run` skips those marked `#[ignore]`, and `tests/run full` runs them too.
 //!
-//! They start in alphabetical order, and one that needs the machine for itself holds up those after it. The names therefore keep
-//! the tests that can share the machine together.
+//! The file `minutes` has the order in which they start.
 
 mod cloud_server;
 mod etcd;

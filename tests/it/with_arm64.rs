@@ -1,4 +1,4 @@
-//! The arm64 packages. This test sorts last, so that `tests/run full` has built them while the other tests waited.
+//! The arm64 packages. This test runs last, so that `tests/run full` has built them while the other tests waited.
 
 use crate::support::expect::ensure_voters;
 use crate::support::fleets::FORM;

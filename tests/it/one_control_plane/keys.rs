@@ -21,7 +21,7 @@ const KEYS: &str = "cd /etc/kubernetes/pki && cat ca.crt front-proxy-ca.crt etcd
 #[ignore = "runs in tests/run full"]
 fn the_keys_of_an_adopted_cluster_are_rotated_in_spite_of_faults() -> Result<()> {
     let folder = kit::before_upgrade()?;
-    let fleet = kubernetes::fleet_of(Lab::open()?, &NODES, &folder)?;
+    let fleet = kubernetes::fleet_of(Lab::open_beside_one()?, &NODES, &folder)?;
     plain_cluster_in_use(&fleet, &folder)?;
     adopt_and_apply(&fleet, "n1", &[])?;
     steps!(&fleet => start_delegate, roll_back, trust_without_w1, join_and_upgrade, complete, w1_catches_up)

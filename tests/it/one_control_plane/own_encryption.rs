@@ -18,7 +18,6 @@ fn a_control_plane_joins_only_once_it_can_read_secrets() -> Result<()> {
         api_on(fleet, "n1")?.to_string(),
     );
     let file = |members| kubernetes::file_at(fleet, CLUSTER, Some(&endpoint), members, &[], &[]);
-    kubernetes::install_etcdctl(fleet)?;
     fleet.apply(&file(&["n1"])?, FORM)?;
     n1.write(PATH, CONFIG, 0o600)?;
     sh(

@@ -47,16 +47,9 @@ fn cluster_with_ceph() -> Result<Fleet> {
 fn a_database_on_ceph_survives_the_loss_of_its_node() -> Result<()> {
     use {database::*, upkeep::*};
     let fleet = cluster_with_ceph()?;
+    steps!(&fleet => reads_a_bare_inf, keeps_a_portable_osd, the_portable_osd_returns)?;
     steps!(&fleet => is_shown, start, is_named_as_fragile, is_in_the_console, waits_without_a_policy)?;
     steps!(&fleet => turn_on_fencing, survives_a_power_cut, survives_a_partition, drill)?;
     steps!(&fleet => holds_back_a_reboot, evacuates_a_node, keeps_the_last_three, replaces_a_dead_node)?;
     steps!(&fleet => purges_a_dead_node, holds_back_an_upgrade, no_row_is_lost)
-}
-
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_portable_osd_is_checked_and_never_purged() -> Result<()> {
-    use upkeep::*;
-    let fleet = cluster_with_ceph()?;
-    steps!(&fleet => reads_a_bare_inf, keeps_a_portable_osd)
 }

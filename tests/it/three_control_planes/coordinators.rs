@@ -20,7 +20,7 @@ use quorate_tests::product::{Fleet, kubernetes, virtual_ip};
 fn the_leader_and_then_the_site_are_lost() -> Result<()> {
     let (mut fleet, folder) = (
         Fleet::on_first_node(Lab::open()?, &MEMBERS)?,
-        kit::release(kit::PREVIOUS)?,
+        kit::release(kit::PREVIOUS_PATCH)?,
     );
     fleet.add_artifacts(&fleet.lab.debs(&["haproxy", "etcd-server"])?)?;
     kubernetes::add_parts(&fleet, &folder, &["bin", "images", "debs"])?;
@@ -116,7 +116,7 @@ fn replaced_from_the_console(fleet: &mut Fleet) -> Result<()> {
 
 /// The rollout waits until the lost control plane is back, because the other two are then the quorum.
 fn during_an_upgrade(fleet: &mut Fleet) -> Result<()> {
-    let folder = kit::folder()?;
+    let folder = kit::release(kit::PREVIOUS)?;
     kubernetes::add_release(fleet, &folder)?;
     let text = kubernetes::with_version(&fleet.applied()?, &folder)?;
     let upgrade = fleet.begin_apply(&text)?;

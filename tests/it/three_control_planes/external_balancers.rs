@@ -8,7 +8,6 @@ use crate::support::steps::selected_steps;
 use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, start_load};
 use crate::support::updates::{UPGRADED, ensure_release};
 use anyhow::{Context, Result, ensure};
-use quorate_proto::releases::{Minor, etcd_upgrade};
 use quorate_tests::kit;
 use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::cloud_balancer::Kind::{self, NoHairpin, Passthrough, Proxy};
@@ -25,7 +24,7 @@ const DELAY: &str = "shutdownDelay: 15s";
 fn a_cluster_lives_behind_three_kinds_of_load_balancers() -> Result<()> {
     let fleet = match std::env::var_os("QUORATE_LAB_ATTACH").filter(|value| value == "1") {
         Some(_) => saved::kept()?,
-        None => kubernetes::fleet(Lab::open()?, &NODES)?,
+        None => kubernetes::fleet_of(Lab::open()?, &NODES, &kit::before_upgrade()?)?,
     };
     selected_steps!(&fleet => start_balancers, the_error_names_node_local, node_local_cures_it, grow, missing_backends_are_found,
         restart_without_a_delay, upgrade, rotate, reboot, remove)
@@ -154,12 +153,8 @@ fn restart_without_a_delay(fleet: &Fleet) -> Result<()> {
 }
 
 fn upgrade(fleet: &Fleet) -> Result<()> {
-    let folder = kit::release(kit::NEWEST)?;
+    let folder = kit::next()?;
     kubernetes::add_release(fleet, &folder)?;
-    let through = etcd_upgrade(Minor(3, 6)).context("no rule for 3.6")?.tag();
-    fleet.add_artifacts(&kit::etcd::image(&format!(
-        "registry.k8s.io/etcd:{through}"
-    ))?)?;
     let text = kubernetes::with_version(&fleet.applied()?, &folder)?;
     under_requests(fleet, || fleet.apply(&text, UPGRADED).map(drop))?;
     ensure_release(fleet, &folder)

@@ -1,7 +1,7 @@
 //! Faults and operations in which quorate must do no harm that plain Kubernetes would not do. Each step can also run alone.
 
 mod coordinator_ca;
-mod coordinators;
+pub mod coordinators;
 pub mod fencing;
 mod rollouts;
 mod window;
@@ -14,7 +14,6 @@ use anyhow::Result;
 #[ignore = "runs in tests/run full"]
 fn quorate_does_no_harm() -> Result<()> {
     production_steps![
-        fencing::etcd_pauses_on_two_machines,
         fencing::an_agent_is_stopped,
         fencing::etcd_crashes_without_a_coordinator,
         fencing::two_machines_lose_power,

@@ -1,7 +1,7 @@
 //! The production cluster through its life. Each step starts from the cluster that the step before it left.
 
 use super::any_machine::{self, console};
-use super::harm::fencing;
+use super::harm::{coordinators, fencing};
 use crate::support::certificates::{
     certificate_serials, change_certificates, ensure_all_renewed, ensure_san,
 };
@@ -134,8 +134,11 @@ fn restore(cluster: &Production) -> Result<()> {
 /// The restore above has two nodes left, which do not fence.
 #[test]
 #[ignore = "runs in tests/run full"]
-fn a_restore_runs_no_stateful_pod_twice() -> Result<()> {
-    production_steps![restore_after_the_ledger_has_moved]
+fn a_restore_runs_no_pod_twice_and_replacements_keep_a_coordinator() -> Result<()> {
+    production_steps![
+        restore_after_the_ledger_has_moved,
+        coordinators::the_role_moves_and_the_last_stays
+    ]
 }
 
 fn restore_after_the_ledger_has_moved(cluster: &Production) -> Result<()> {

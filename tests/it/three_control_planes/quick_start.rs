@@ -10,9 +10,8 @@
 use crate::support::fleets::{FORM, edit, with_lab_settings};
 use crate::support::traffic::ensure_none_failed;
 use anyhow::{Context, Result, ensure};
-use quorate_proto::releases::{Minor, etcd_upgrade};
 use quorate_tests::kit;
-use quorate_tests::lab::{Host, Lab};
+use quorate_tests::lab::{Host, Lab, each};
 use quorate_tests::product::internet::Internet;
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::load::{Access, Load};
@@ -36,7 +35,7 @@ fn the_quick_start_word_for_word() -> Result<()> {
     let (nodes, n1) = (&hosts[..3], &hosts[0]);
     let internet = Internet::start(&lab, &hosts[3])?;
     internet.release(&first)?;
-    nodes.iter().try_for_each(|it| internet.connect(it))?;
+    each(nodes, |node| internet.connect(node))?;
     for package in [&packages.agent, &packages.coordinator] {
         let name = package.file_name().context("no name")?.to_string_lossy();
         n1.push(package, &format!("/root/{name}"), 0o644)?;
@@ -67,10 +66,8 @@ fn the_quick_start_word_for_word() -> Result<()> {
     ensure_runs(nodes, &first)?;
 
     internet.release(&next)?;
-    let through = etcd_upgrade(Minor(3, 6)).context("no rule for 3.6")?.tag();
-    internet.publish_images(&kit::etcd::image(&format!(
-        "registry.k8s.io/etcd:{through}"
-    ))?)?;
+    let through = kit::etcd::patch_tag()?;
+    internet.publish_images(&kit::etcd::patch_image()?)?;
     n1.write(
         FILE,
         kubernetes::with_version(&n1.read_text(FILE)?, &next)?,

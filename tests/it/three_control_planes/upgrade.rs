@@ -1,4 +1,5 @@
-//! A cluster that plain kubeadm has made grows, is upgraded in spite of faults, and rolls back a change that breaks the API server.
+//! A cluster that plain kubeadm has made grows, is upgraded in spite of faults, rolls back a change that breaks the API server, and
+//! gets the `security` section.
 
 mod faults;
 
@@ -32,17 +33,7 @@ fn an_adopted_cluster_grows_is_upgraded_and_rolls_back() -> Result<()> {
     virtual_ip::add_artifacts(&fleet)?;
     plain_cluster_in_use(&fleet, &folder)?;
     adopt_and_apply(&fleet, "n1", &[])?;
-    steps!(&fleet => grow, faults::jump_is_refused, faults::checks_refuse, faults::flags_that_the_target_lacks, upgrade, edits_are_kept, bad_flag_is_rolled_back, remove_what_kubeadm_has_made)
-}
-
-#[test]
-#[ignore = "runs in tests/run full"]
-fn an_adopted_cluster_grows_and_is_secured() -> Result<()> {
-    let fleet = kubernetes::fleet(Lab::open()?, &FIVE_NODES)?;
-    virtual_ip::add_artifacts(&fleet)?;
-    plain_cluster_in_use(&fleet, &kit::folder()?)?;
-    adopt_and_apply(&fleet, "n1", &[])?;
-    steps!(&fleet => grow, secure, edits_are_kept)
+    steps!(&fleet => grow, faults::jump_is_refused, faults::checks_refuse, faults::flags_that_the_target_lacks, upgrade, edits_are_kept, bad_flag_is_rolled_back, secure, edits_are_kept, remove_what_kubeadm_has_made)
 }
 
 fn secure(fleet: &Fleet) -> Result<()> {

@@ -6,6 +6,7 @@ use super::{REVISION, busybox, image, libc, unpack};
 use crate::lab::apt::{self, Debian};
 use crate::lab::{cache, machine};
 use anyhow::{Context, Result};
+use quorate_proto::releases::{Minor, etcd_upgrade};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -51,6 +52,16 @@ pub fn image(name: &str) -> Result<PathBuf> {
         let layers = Vec::from_iter(layers.iter().map(PathBuf::as_path));
         image::pack(name, &layers, &["etcd"], &out.join(ARCHIVE))
     })
+}
+
+/// The tag of the patch release that members run before they move to etcd 3.6.
+pub fn patch_tag() -> Result<String> {
+    Ok(etcd_upgrade(Minor(3, 6)).context("no rule for 3.6")?.tag())
+}
+
+/// The [`image`] of [`patch_tag`].
+pub fn patch_image() -> Result<PathBuf> {
+    image(&format!("registry.k8s.io/etcd:{}", patch_tag()?))
 }
 
 /// The version of the program in the image of this name, such as `3.5.16`.

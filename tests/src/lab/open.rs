@@ -89,7 +89,7 @@ impl Lab {
         Self::with(layout, Debian::Bookworm, vec![lock])
     }
 
-    /// Removes all hosts of the lab, whoever made them.
+    /// Removes all hosts of the lab, including those of other processes.
     pub fn clean() -> Result<()> {
         let layout = Layout::from_env()?;
         let numbered =

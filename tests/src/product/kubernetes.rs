@@ -2,7 +2,7 @@
 
 use super::Fleet;
 use crate::kit;
-use crate::lab::{Host, Lab};
+use crate::lab::{Host, Lab, each};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,8 +72,7 @@ pub fn fleet_of(lab: Lab, nodes: &[&str], folder: &Path) -> Result<Fleet> {
 /// Installs etcdctl, with which tests read the member list.
 pub fn install_etcdctl(fleet: &Fleet) -> Result<()> {
     let debs = fleet.lab.debs(&["etcd-client"])?;
-    let install = |node: &Host| node.install_folder(&debs);
-    fleet.nodes.iter().try_for_each(install)
+    each(&fleet.nodes, |node| node.install_folder(&debs))
 }
 
 pub fn add_artifacts(fleet: &Fleet) -> Result<()> {

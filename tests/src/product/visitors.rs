@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// The Deployment `shop` on the node port 30080, and the StatefulSet `ledger`.
 pub const APPLICATIONS: &str = include_str!("applications.yaml");
 const INTERVAL: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub struct Visit {
@@ -59,7 +59,7 @@ impl Visitors {
         Ok(visitors)
     }
 
-    /// All visits so far, oldest first. Waits for those that are under way, whose patience is limited.
+    /// All visits so far, oldest first. Waits for those that are under way, each of which has a timeout.
     pub fn visits(&self) -> Vec<Visit> {
         let now = Instant::now();
         while locked(&self.0).under_way.iter().any(|began| *began < now) {
@@ -74,8 +74,8 @@ impl Visitors {
 /// The calling thread must be in the lab's network.
 pub fn visit(at: SocketAddr) -> Result<()> {
     let began = Instant::now();
-    let mut stream = TcpStream::connect_timeout(&at, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE.saturating_sub(began.elapsed())))?;
+    let mut stream = TcpStream::connect_timeout(&at, TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT.saturating_sub(began.elapsed())))?;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
     let mut page = String::new();
     stream.read_to_string(&mut page)?;

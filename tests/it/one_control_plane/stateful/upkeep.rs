@@ -3,8 +3,7 @@
 use crate::support::expect::{ensure_cordoned, ensure_says, sign_in};
 use crate::support::fleets::{CLUSTER, FORM, SOON, edit};
 use crate::support::updates::UPGRADED;
-use anyhow::{Context, Result, ensure};
-use quorate_proto::releases::{Minor, etcd_upgrade};
+use anyhow::{Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::eventually;
 use quorate_tests::product::Fleet;
@@ -221,10 +220,7 @@ pub fn purges_a_dead_node(fleet: &Fleet) -> Result<()> {
 pub fn holds_back_an_upgrade(fleet: &Fleet) -> Result<()> {
     let folder = kit::release(kit::NEWEST)?;
     kubernetes::add_release(fleet, &folder)?;
-    let through = etcd_upgrade(Minor(3, 6)).context("no rule for 3.6")?.tag();
-    fleet.add_artifacts(&kit::etcd::image(&format!(
-        "registry.k8s.io/etcd:{through}"
-    ))?)?;
+    fleet.add_artifacts(&kit::etcd::patch_image()?)?;
     let upgrade = fleet.begin_apply(&kubernetes::with_version(&exported(fleet)?, &folder)?)?;
     fleet.during_operation(UPGRADED, "the refusal", || {
         Ok(fleet.status(CLUSTER)?["waiting_on"]
@@ -264,4 +260,14 @@ pub fn keeps_a_portable_osd(fleet: &Fleet) -> Result<()> {
     wait_tidy(fleet)?;
     ensure!(osds(fleet, |osd| osd["in"] == 1)? == [0, 1, 2, 3]);
     rook(fleet, &["get", "deployment/rook-ceph-osd-3"]).map(drop)
+}
+
+/// Undoes the two steps above.
+pub fn the_portable_osd_returns(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    n1.ok(["mv", "/usr/bin/ceph.real", "/usr/bin/ceph"])?;
+    ceph(n1, "osd crush rename-bucket set1-data-0x7k2p w4")?;
+    fleet.enroll_again(fleet.node("w4")?)?;
+    fleet.apply(&fleet.applied()?, FORM)?;
+    ceph::wait_healthy(n1)
 }

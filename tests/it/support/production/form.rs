@@ -14,7 +14,7 @@ use quorate_tests::product::{Fleet, kubernetes, virtual_ip};
 pub const SOURCES: [&str; 2] = [include_str!("form.rs"), APPLICATIONS];
 const FRONTEND: &str =
     "loadBalancer:\n  frontends: [{name: shop, port: 80, backendPort: 30080, to: workers}]\n";
-/// Nobody has its private key. The tests that read backups make their own.
+/// Its private key was discarded. The tests that read backups make their own.
 const RECIPIENT: &str = "age1gda4tfrsnyr8rjkc9f75tu6ncq5lht70kl8vgrn2xal6k2hkzaqqghw7am";
 
 pub fn form(lab: Lab, packages: &Packages) -> Result<Fleet> {

@@ -62,7 +62,7 @@ fn rotate_and_lose_leaders(cluster: &Production) -> Result<()> {
         .rfind(|host| host.name() != first.name())
         .context("no standby")?;
     service(away, "stop")?;
-    // As on a machine on which nobody has run the command line.
+    // As on a machine on which the command line has never run.
     away.ok(["rm", "-rf", "/root/.cache/quorate"])?;
     rotate("", 0, "both trusted")?;
     service(first, "stop")?;

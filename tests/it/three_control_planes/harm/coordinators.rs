@@ -3,16 +3,9 @@
 use crate::support::coordinators;
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON};
-use crate::support::production::{Production, production_steps};
+use crate::support::production::Production;
 use anyhow::Result;
 use quorate_tests::lab::eventually;
-
-/// A test of its own, because it leaves the cluster with other machines.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn replacements_keep_a_coordinator() -> Result<()> {
-    production_steps![the_role_moves_and_the_last_stays]
-}
 
 fn expect(cluster: &Production, command: &str, exit: i32, text: &str) -> Result<()> {
     let output = cluster.quorate_output(&Vec::from_iter(command.split(' ')), FORM)?;
@@ -34,7 +27,8 @@ pub fn a_reboot_keeps_their_quorum(cluster: &Production) -> Result<()> {
     refused.and(coordinators::settled(&cluster.fleet, 3))
 }
 
-fn the_role_moves_and_the_last_stays(cluster: &mut Production) -> Result<()> {
+/// Leaves the cluster with other machines.
+pub fn the_role_moves_and_the_last_stays(cluster: &mut Production) -> Result<()> {
     cluster.fleet.add(&["n4"])?;
     cluster.may_restart(&["n3"], "it is replaced");
     expect(

@@ -5,7 +5,6 @@ use crate::support::steps::timed;
 use anyhow::{Context, Result, ensure};
 use quorate::installer::{Installer, SigningKey, head, open};
 use quorate_proto::coordinators::PACKAGE;
-use quorate_proto::releases::{Minor, etcd_upgrade};
 use quorate_tests::kit;
 use quorate_tests::lab::Lab;
 use quorate_tests::lab::apt::{self, Debian};
@@ -132,8 +131,7 @@ fn build(lab: &Lab, release: Release, version: &str) -> Result<()> {
         }
     }
     if release == Release::NewerKubernetes {
-        let through = etcd_upgrade(Minor(3, 6)).context("no rule for 3.6")?.tag();
-        let image = kit::etcd::image(&format!("registry.k8s.io/etcd:{through}"))?;
+        let image = kit::etcd::patch_image()?;
         fs::copy(image.join("etcd.tar"), artifacts.join("etcd-patch.tar"))?;
         let remote = r#""replicas": {"$ref": "http://spare/count.json", "#;
         for (file, old, new) in [
