@@ -2,7 +2,7 @@
 
 use crate::support::expect::all_ready;
 use crate::support::fleets::{CLUSTER, FORM};
-use crate::support::nodes::node_command;
+use crate::support::nodes::{node_command, wait_joined};
 use anyhow::{Result, ensure};
 use quorate_proto::v1::{Finding, Severity};
 use quorate_tests::kit;
@@ -33,11 +33,7 @@ fn joins_by_cloud_init_and_reboots_with_swap_in_fstab() -> Result<()> {
     let user_data = fleet.quorate(&[&token[..], &worker].concat())?;
     let vm = fleet.lab.virtual_machine("vm", &user_data)?;
     is_like_a_cloud_server(&vm)?;
-    fleet.during_operation(JOIN, "the virtual machine to join", || {
-        let newest = &fleet.json(&["operation", "list"])?["operations"][0];
-        Ok(newest["state"] == "done" && kubernetes::nodes(n1)?.len() == NODES.len())
-    })?;
-    all_ready(&fleet, &NODES)?;
+    wait_joined(&fleet, JOIN, &NODES)?;
     ensure!(
         swap_in_use(&vm)?.is_empty(),
         "the installation left swap on"

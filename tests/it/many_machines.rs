@@ -2,6 +2,7 @@
 
 use crate::support::expect::{all_ready, says_nothing_to_do};
 use crate::support::fleets::{CLUSTER, FORM};
+use crate::support::nodes::wait_joined;
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab};
@@ -59,11 +60,7 @@ fn ten_lines_at_once_and_agent_upgrades() -> Result<()> {
     ensure!(log.contains(&format!("GET {}/pool/", debian.uri)), "{log}");
 
     join_at_once(&fleet)?;
-    fleet.during_operation(FORM, "the machines to join", || {
-        let joined = kubernetes::nodes(fleet.node("n1")?)?.len() == members.len();
-        Ok(joined && fleet.json(&["operation", "list"])?["operations"][0]["state"] == "done")
-    })?;
-    all_ready(&fleet, &members)?;
+    wait_joined(&fleet, FORM, &members)?;
     let operations = fleet.json(&["operation", "list"])?;
     println!("{}", fleet.quorate(&["operation", "list"])?);
     let rejected = &operations["operations"][0]["rejected_etcd_calls"];

@@ -1,7 +1,7 @@
 //! Backups to a directory and to a bucket, and the loss of the site.
 
 use crate::support::backups::{KEY_FILE, LOCATION, Offsite, SECRET_KEY, back_up};
-use crate::support::expect::{ensure_says, ensure_voters};
+use crate::support::expect::{ensure_says, ensure_voters, says};
 use crate::support::fleets::{CLUSTER, FORM, SOON, etcd_fleet, hosts, sh, without_node};
 use crate::support::repair::named;
 use anyhow::{Result, ensure};
@@ -176,9 +176,5 @@ fn to_a_directory(fleet: &Fleet, offsite: &Offsite, text: &str) -> Result<()> {
         1,
         &["the backup is damaged"],
     )?;
-    ensure_says(
-        &fleet.quorate_output(&["snapshot", "verify"], SOON)?,
-        0,
-        &["Objects: 1"],
-    )
+    says(fleet, "snapshot verify", 0, &["Objects: 1"])
 }

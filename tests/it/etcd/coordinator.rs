@@ -2,7 +2,7 @@
 
 use crate::support::expect::ensure_voters;
 use crate::support::fleets::{FORM, SOON, etcd_fleet, etcd_fleet_on, hosts};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::{Fleet, etcd, file, packages};
 use std::time::{Duration, Instant};
@@ -32,7 +32,7 @@ fn a_coordinator_moves_while_the_old_one_runs() -> Result<()> {
     let new = fleet.node(OTHER)?;
     new.install_debs(&[&packages::packages()?.coordinator])?;
     damaged_is_refused(old, new)?;
-    new.write(BACKUP, old.read(BACKUP)?, 0o600)?;
+    new.copy_from(old, BACKUP)?;
     let advertise = format!("{}:7443", new.ip());
     new.ok(["quorate", "restore", BACKUP, "--advertise", &advertise])?;
 
@@ -40,7 +40,7 @@ fn a_coordinator_moves_while_the_old_one_runs() -> Result<()> {
     redirect(fleet.node("n1")?, &advertise)?;
     eventually(SOON, "the old coordinator to step down", || {
         let status = fleet.quorate_output(&["status"], SOON)?;
-        let printed = format!("{}{}", status.stdout, status.stderr);
+        let printed = status.printed();
         Ok(printed.contains("SUPERSEDED").then_some(()))
     })?;
     let refused = fleet.quorate_output(&["token", "create"], SOON)?;
@@ -109,12 +109,7 @@ fn apply_on_new_coordinator(fleet: &Fleet, new: &Host, text: &str) -> Result<()>
     new.write("/root/cluster.yaml", text, 0o644)?;
     let apply = ["quorate", "apply", "-f", "/root/cluster.yaml", "--yes"];
     let again = new.run_within(FORM, apply)?;
-    if !again.success() {
-        bail!(
-            "apply on the new coordinator: {again:?}\n{}",
-            fleet.journals()
-        );
-    }
+    fleet.ensure_success("apply on the new coordinator", &again)?;
     ensure_voters(fleet.node("n1")?, &["n1", "n2", "n3"])
 }
 
@@ -135,16 +130,8 @@ fn two_members_take_valid_snapshots_and_agents_find_another_coordinator() -> Res
         Ok((snapshots(&fleet)?.len() == 4).then_some(()))
     })?;
     for (node, file, revision) in snapshots(&fleet)? {
-        let status = fleet.node(&node)?.ok([
-            "env",
-            "ETCDCTL_API=3",
-            "etcdctl",
-            "snapshot",
-            "status",
-            &file,
-            "-w",
-            "json",
-        ])?;
+        let words = ["snapshot", "status", &file, "-w", "json"];
+        let status = etcd::etcdctl(fleet.node(&node)?, None, &words)?;
         let status: serde_json::Value = serde_json::from_str(&status).context("status")?;
         let found = status["revision"].as_u64().context("no revision")?;
         ensure!(
@@ -169,11 +156,7 @@ fn two_members_take_valid_snapshots_and_agents_find_another_coordinator() -> Res
     ensure!(!check.stdout.contains("no snapshot"), "{check:?}");
     exports_that_fail(&fleet, id)?;
     let n3 = fleet.node("n3")?;
-    n3.write(
-        "/root/prod.db",
-        fleet.coordinator.read("/root/prod.db")?,
-        0o600,
-    )?;
+    n3.copy_from(&fleet.coordinator, "/root/prod.db")?;
     let words = ["env", "ETCDCTL_API=3", "etcdctl", "snapshot", "status"];
     n3.ok(words.into_iter().chain(["/root/prod.db"]))?;
     agents_find_second_address(&fleet, n3)
@@ -183,7 +166,7 @@ fn two_members_take_valid_snapshots_and_agents_find_another_coordinator() -> Res
 fn agents_find_second_address(fleet: &Fleet, new: &Host) -> Result<()> {
     let old = &fleet.coordinator;
     fleet.quorate(&["backup", BACKUP])?;
-    new.write(BACKUP, old.read(BACKUP)?, 0o600)?;
+    new.copy_from(old, BACKUP)?;
     old.power_cut()?;
     new.install_debs(&[&packages::packages()?.coordinator])?;
     let advertise = format!("{}:7443", new.name());

@@ -1,7 +1,8 @@
 //! Replacing the coordinator's own CA.
 
-use crate::support::fleets::SOON;
-use anyhow::{Result, ensure};
+use crate::support::expect::says;
+use crate::support::fleets::{SOON, create_user};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::Fleet;
 
@@ -13,15 +14,7 @@ fn the_coordinators_ca_is_rotated_without_enrolling_again() -> Result<()> {
     let fleet = Fleet::on_first_node(Lab::open_beside()?, &["n1", "n2"])?;
     let (n1, n2) = (fleet.node("n1")?, fleet.node("n2")?);
     let old = n1.read_text(CA)?;
-    fleet.quorate(&[
-        "user",
-        "create",
-        "ann",
-        "--role",
-        "viewer",
-        "-o",
-        OLD_CONTEXT,
-    ])?;
+    create_user(&fleet, "ann", "viewer")?;
     let old_context = || fleet.quorate_output(&["--context", OLD_CONTEXT, "nodes"], SOON);
 
     // The rotation survives a crash, and is rolled back.
@@ -69,17 +62,9 @@ fn the_coordinators_ca_is_rotated_without_enrolling_again() -> Result<()> {
     Ok(())
 }
 
-fn rotate(fleet: &Fleet, flags: &[&str], status: i32, says: &str) -> Result<()> {
-    let command = [&["coordinator", "rotate-ca", "--yes"], flags].concat();
-    let output = fleet.quorate_output(&command, SOON)?;
-    let printed = output.printed();
-    println!("rotate-ca {flags:?}:\n{printed}");
-    ensure!(
-        output.status == status && printed.contains(says),
-        "{output:?}\n{}",
-        fleet.journals()
-    );
-    Ok(())
+fn rotate(fleet: &Fleet, flags: &[&str], status: i32, text: &str) -> Result<()> {
+    let line = [&["coordinator rotate-ca --yes"], flags].concat().join(" ");
+    says(fleet, &line, status, &[text]).with_context(|| fleet.journals())
 }
 
 fn trusted(node: &Host) -> Result<String> {

@@ -1,8 +1,10 @@
 //! Several coordinators on the machines of an etcd cluster, from one coordinator and back.
 
-use crate::support::coordinators::{add, add_package, coordinator, leader, lose_leader, settled};
-use crate::support::expect::{ensure_says, ensure_voters};
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, hosts, sh};
+use crate::support::coordinators::{
+    add, add_package, answers, coordinator, leader, lose_leader, settled,
+};
+use crate::support::expect::{ensure_says, ensure_voters, says};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, create_user, hosts, sh};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::{Fleet, etcd, file};
@@ -20,15 +22,17 @@ fn formed() -> Result<Fleet> {
 #[test]
 fn standbys_take_over_and_one_survivor_recovers() -> Result<()> {
     let mut fleet = formed()?;
-    ensure_says(
-        &fleet.quorate_output(&["status"], SOON)?,
+    says(
+        &fleet,
+        "status",
         0,
         &["the loss of n1 takes down the coordinator"],
     )?;
-    ensure_says(
-        &coordinator(&fleet, "add n2 n3 --yes")?,
+    answers(
+        &fleet,
+        "add n2 n3 --yes",
         1,
-        &["quorate artifacts add quorate-coordinator_"],
+        "quorate artifacts add quorate-coordinator_",
     )?;
     the_failing_addition_is_cancelled(&fleet)?;
     add_package(&fleet)?;
@@ -58,21 +62,13 @@ fn standbys_take_over_and_one_survivor_recovers() -> Result<()> {
     settled(&fleet, 3)?;
     a_paused_leader_changes_nothing(&mut fleet)?;
 
-    ensure_says(
-        &coordinator(&fleet, "recover --yes")?,
-        5,
-        &["has its quorum"],
-    )?;
+    answers(&fleet, "recover --yes", 5, "has its quorum")?;
     fleet.coordinator = fleet.node("n2")?.clone();
     let others = hosts(&fleet, &["n1", "n3"])?;
     others.iter().try_for_each(|it| it.power_cut())?;
     // A member that starts without a quorum serves nothing, not even its own data.
     fleet.coordinator.reboot()?;
-    ensure_says(
-        &coordinator(&fleet, "recover --yes")?,
-        0,
-        &["n2 is the only coordinator"],
-    )?;
+    answers(&fleet, "recover --yes", 0, "n2 is the only coordinator")?;
     fleet.wait_connected("n2")?;
     others.iter().try_for_each(|it| it.boot())?;
     ensure_single(&fleet)
@@ -94,15 +90,11 @@ fn coordinators_are_replaced_and_removed_down_to_one() -> Result<()> {
     add(&fleet, "n2 n3")?;
     fleet.node("n3")?.power_cut()?;
     eventually(2 * SOON, "the refusal", || {
-        ensure_says(
-            &coordinator(&fleet, "remove n2 --dry-run")?,
-            7,
-            &["no quorum"],
-        )
-        .map(Some)
+        answers(&fleet, "remove n2 --dry-run", 7, "no quorum").map(Some)
     })?;
-    ensure_says(
-        &fleet.quorate_output(&["coordinator", "remove", "n3", "--yes"], SOON)?,
+    says(
+        &fleet,
+        "coordinator remove n3 --yes",
         0,
         &["two coordinators both stop"],
     )?;
@@ -121,11 +113,7 @@ fn coordinators_are_replaced_and_removed_down_to_one() -> Result<()> {
         "the leader has not outlived the upkeep of its etcd"
     );
 
-    ensure_says(
-        &coordinator(&fleet, "remove n1 n4 --yes")?,
-        0,
-        &["on the coordinator's disk"],
-    )?;
+    answers(&fleet, "remove n1 n4 --yes", 0, "on the coordinator's disk")?;
     fleet.coordinator = fleet.node("n2")?.clone();
     fleet.coordinator.reboot()?;
     ensure_single(&fleet)?;
@@ -153,30 +141,29 @@ fn an_external_etcd_holds_the_state() -> Result<()> {
              --cert-file etcd.crt --key-file etcd.key --trusted-ca-file ca.crt --client-cert-auth"
     ))?;
     for name in ["/root/ca.crt", "/root/etcd.crt", "/root/etcd.key"] {
-        fleet.coordinator.write(name, outside.read(name)?, 0o600)?;
+        fleet.coordinator.copy_from(&outside, name)?;
     }
     let flags = |ca| {
         format!(
             "n2 n3 --etcd https://{at}:2379 --etcd-ca /root/{ca}.crt --etcd-cert /root/etcd.crt --etcd-key /root/etcd.key"
         )
     };
-    ensure_says(
-        &coordinator(&fleet, &format!("add {} --yes", flags("etcd")))?,
+    answers(
+        &fleet,
+        &format!("add {} --yes", flags("etcd")),
         5,
-        &["UnknownIssuer"],
+        "UnknownIssuer",
     )?;
     add(&fleet, &flags("ca"))?;
     let lost = [
         lose_leader(&mut fleet, Host::power_cut)?.0,
         lose_leader(&mut fleet, Host::power_cut)?.0,
     ];
-    ensure_says(
-        &coordinator(
-            &fleet,
-            &format!("remove {} {} --yes", lost[0].name(), lost[1].name()),
-        )?,
+    answers(
+        &fleet,
+        &format!("remove {} {} --yes", lost[0].name(), lost[1].name()),
         0,
-        &["on the coordinator's disk"],
+        "on the coordinator's disk",
     )?;
     lost.iter().try_for_each(Host::boot)?;
     ensure_single(&fleet)?;
@@ -194,10 +181,7 @@ fn an_external_etcd_holds_the_state() -> Result<()> {
 /// Adds n4, which is in no cluster.
 fn an_operator_cannot_take_a_standby(fleet: &Fleet) -> Result<()> {
     let n1 = &fleet.coordinator;
-    sh(
-        n1,
-        "quorate user create olga --role operator -o /root/olga.yaml",
-    )?;
+    create_user(fleet, "olga", "operator")?;
     let olga = |words: &str| format!("quorate --context /root/olga.yaml {words}");
     let early = sh(
         n1,
@@ -269,14 +253,11 @@ fn is_guarded(fleet: &Fleet) -> Result<()> {
         "token create --cluster quorate-coordinators --role etcd",
         "node remove n3.coordinator --yes",
     ] {
-        ensure_says(
-            &fleet.quorate_output(&Vec::from_iter(command.split(' ')), SOON)?,
-            5,
-            &["the coordinators' own etcd"],
-        )?;
+        says(fleet, command, 5, &["the coordinators' own etcd"])?;
     }
-    ensure_says(
-        &fleet.quorate_output(&["token", "create", "--node", "n3.coordinator"], SOON)?,
+    says(
+        fleet,
+        "token create --node n3.coordinator",
         1,
         &["reserved"],
     )?;

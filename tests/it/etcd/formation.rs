@@ -4,10 +4,10 @@ mod drill;
 mod orphans;
 mod preflight;
 
-use crate::support::expect::{ensure_voters, says_nothing_to_do};
+use crate::support::expect::{ensure_backends, ensure_voters, says_nothing_to_do, wait_for_texts};
 use crate::support::fleets::{FORM, etcd_fleet, hosts};
 use crate::support::secrets::ensure_no_leaks;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::loadgen::cpu_ticks;
 use quorate_tests::product::{Fleet, etcd, file};
@@ -28,12 +28,7 @@ fn three_then_five_behind_a_load_balancer() -> Result<()> {
         plan["zones"].as_array().is_some_and(|z| z.len() == 3),
         "zones: {plan}"
     );
-    ensure!(
-        !fleet
-            .node("n1")?
-            .run(["test", "-e", "/etc/quorate/etcd/etcd.env"])?
-            .success()
-    );
+    ensure!(!fleet.node("n1")?.has("/etc/quorate/etcd/etcd.env")?);
     preflight::reports_all_and_changes_nothing(&fleet, &text)?;
 
     fleet.apply(&text, FORM)?;
@@ -97,12 +92,8 @@ fn extra_frontends_serve(fleet: &Fleet) -> Result<()> {
         fleet.coordinator.ok(["curl", "-sSf", "-m", "5", &url])
     };
     for port in EXTRA_PORTS {
-        let what = format!("port {port} to reach a member");
-        eventually(Duration::from_secs(30), &what, || {
-            let health = get(port, "health")?;
-            ensure!(health.contains(r#""health":"true""#), "{health}");
-            Ok(Some(()))
-        })?;
+        let health = || get(port, "health");
+        wait_for_texts(Duration::from_secs(30), &[r#""health":"true""#], health)?;
     }
     let page = get(8080, "")?;
     for name in ["api", "tcp-80", "tcp-5432", "tcp-8800"] {
@@ -150,9 +141,8 @@ fn agents_listen_nowhere(fleet: &Fleet) -> Result<()> {
 
 /// Reads a file from the agent's directory in /proc.
 fn agent_proc_file(host: &Host, file: &str) -> Result<String> {
-    let unit = ["show", "--property", "MainPID", "--value", "quorate-agent"];
-    let pid = host.ok(["systemctl"].into_iter().chain(unit))?;
-    host.ok(["cat", &format!("/proc/{}/{file}", pid.trim())])
+    let pid = host.unit_property("quorate-agent", "MainPID")?;
+    host.read_text(&format!("/proc/{pid}/{file}"))
 }
 
 /// Short enough to fit between two reports, and long enough to reveal a busy loop.
@@ -182,28 +172,8 @@ fn agents_are_idle(fleet: &Fleet) -> Result<()> {
 
 /// Waits until the load balancer forwards to exactly these members.
 fn balanced(fleet: &Fleet, names: &[&str]) -> Result<()> {
-    eventually(
-        Duration::from_secs(30),
-        "the load balancer to forward to all",
-        || {
-            let status = fleet.status("prod")?;
-            let backends = status["load_balancers"][0]["backends"]
-                .as_array()
-                .context("no backends")?
-                .clone();
-            let mut up: Vec<String> = backends
-                .iter()
-                .filter(|b| b["frontend"] == "api" && b["up"] == true)
-                .filter_map(|b| b["name"].as_str().map(str::to_owned))
-                .collect();
-            up.sort();
-            if up == names {
-                Ok(Some(()))
-            } else {
-                bail!("up: {up:?}")
-            }
-        },
-    )
+    let forwards = || ensure_backends(fleet, names).map(|_| Some(()));
+    eventually(Duration::from_secs(30), "the backends", forwards)
 }
 
 fn load_balancer_skips_a_dead_member(fleet: &Fleet) -> Result<()> {

@@ -1,12 +1,11 @@
 //! A cluster with only IPv6 addresses.
 
-use crate::support::expect::ensure_voters;
+use crate::support::expect::{ensure_backends, ensure_voters};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, etcd_fleet, hosts};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::load::{Access, Target, serves_as};
 use quorate_tests::product::{Fleet, endpoint, etcd, file};
-use serde_json::Value;
 use std::net::SocketAddr;
 
 #[test]
@@ -85,14 +84,6 @@ fn on_ipv6(fleet: &Fleet, members: &[&Host]) -> Result<()> {
     }
     // A load balancer that was just reloaded has not checked its backends yet.
     eventually(SOON, "both load balancers to find all up", || {
-        let status = fleet.status(CLUSTER)?;
-        let balancers = status["load_balancers"].as_array().context("none")?;
-        ensure!(balancers.len() == 2, "{status}");
-        for balancer in balancers {
-            let backends = balancer["backends"].as_array().context("no backends")?;
-            let up = |one: &&Value| one["frontend"] == "api" && one["up"] == true;
-            ensure!(backends.iter().filter(up).count() == 3, "{balancer}");
-        }
-        Ok(Some(()))
+        Ok((ensure_backends(fleet, &MEMBERS)? == 2).then_some(()))
     })
 }

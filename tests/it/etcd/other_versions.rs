@@ -6,7 +6,6 @@ use quorate_tests::lab::apt::Debian;
 use quorate_tests::lab::{Lab, apt, eventually};
 use quorate_tests::product::apt_source::{AptSource, another_key};
 use quorate_tests::product::{Fleet, file};
-use std::path::PathBuf;
 
 fn fails_with(fleet: &Fleet, text: &str, words: &str) -> Result<()> {
     let output = fleet.try_apply(text, FORM)?;
@@ -36,14 +35,8 @@ fn a_wrong_apt_key_is_explained_on_debian_13() -> Result<()> {
     let lab = Lab::open_beside_on(Debian::Trixie)?;
     let source = AptSource::serve(&lab, &lab.debs(&["etcd-server", "etcd-client"])?)?;
     let fleet = Fleet::new(lab, &["n1"])?;
-    let (uri, key) = (source.uri.as_str(), "site.asc");
-    let text = file::Etcd {
-        name: "prod",
-        members: &hosts(&fleet, &["n1"])?,
-        apt: Some(file::Apt { uri, key }),
-        ..file::Etcd::default()
-    }
-    .text();
+    let key = "site.asc";
+    let text = file::etcd_from(fleet.node("n1")?, &source.uri, key);
     fleet.write_file(key, &another_key()?)?;
     fails_with(&fleet, &text, "Missing key")?;
     fleet.write_file(key, &source.key)?;
@@ -57,13 +50,12 @@ fn needrestart_leaves_etcd_and_haproxy_running() -> Result<()> {
     let fleet = etcd_fleet(&["n1", "lb"])?;
     let (n1, lb) = (fleet.node("n1")?, fleet.node("lb")?);
     fleet.apply(&file::etcd("prod", &[n1], Some(lb)), FORM)?;
-    let debs = std::fs::read_dir(fleet.lab.debs(&["needrestart"])?)?;
-    let debs: Vec<PathBuf> = debs.flatten().map(|entry| entry.path()).collect();
+    let debs = fleet.lab.debs(&["needrestart"])?;
     for (host, name, path) in [
         (n1, "etcd", "/usr/bin/etcd"),
         (lb, "haproxy", "/usr/sbin/haproxy"),
     ] {
-        host.install_debs(&debs)?;
+        host.install_folder(&debs)?;
         let before = host.pid_of(name)?;
         sh(
             host,

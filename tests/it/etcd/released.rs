@@ -50,8 +50,7 @@ fn upgrade_during_operations(first: Upgrade, second: Upgrade) -> Result<()> {
     for host in &fleet.nodes {
         host.write(STORAGE_OK, "", 0o644)?;
     }
-    let watched = fleet.quorate_output(&["operation", "watch", replacement.trim()], FORM)?;
-    ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
+    fleet.wait_operation(replacement.trim(), FORM)?;
     says_nothing_to_do(&apply(&from, &["n1", "n2", "n4"])?)?;
     fleet.enroll_again(fleet.node("n3")?)?;
 

@@ -1,10 +1,10 @@
 //! The virtual IP on unsuitable networks, and through the changes of a cluster.
 
-use crate::support::expect::ensure_apply_fails;
+use crate::support::expect::{ensure_apply_fails, findings};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, etcd_fleet, hosts};
 use crate::support::nodes::node_command;
 use crate::support::steps::steps;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use quorate_tests::lab::eventually;
 use quorate_tests::product::virtual_ip::ADDRESS;
 use quorate_tests::product::{Fleet, etcd, file, virtual_ip};
@@ -72,8 +72,7 @@ fn dropping<T>(fleet: &Fleet, packets: &str, meanwhile: impl FnOnce() -> Result<
 
 fn cluster(fleet: &Fleet, words: &[&str]) -> Result<()> {
     let words = [&["cluster"], words, &[CLUSTER, "--yes"]].concat();
-    let output = fleet.quorate_output(&words, FORM)?;
-    ensure!(output.success(), "{output:?}\n{}", fleet.journals());
+    fleet.succeeds(&words, FORM)?;
     Ok(())
 }
 
@@ -83,7 +82,7 @@ fn address_in_use(fleet: &Fleet) -> Result<()> {
     ensure_apply_fails(fleet, &text(fleet, &TWO)?, &named)?;
     for host in &fleet.nodes {
         for program in ["/usr/bin/etcd", "/usr/sbin/haproxy", "/usr/sbin/keepalived"] {
-            let installed = host.run(["test", "-e", program])?.success();
+            let installed = host.has(program)?;
             ensure!(!installed, "{program} was installed on {host}");
         }
     }
@@ -116,11 +115,8 @@ fn two_holders(fleet: &Fleet) -> Result<()> {
 
 /// Whether `check` has a fatal finding about the virtual IP.
 fn check_fails(fleet: &Fleet) -> Result<bool> {
-    let output = fleet.quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?;
-    let check: Value = serde_json::from_str(&output.stdout)?;
-    let lines = check["lines"].as_array().context("no lines")?;
-    let mut findings = lines.iter().map(|line| &line["finding"]);
-    Ok(findings.any(|it| it["name"] == "VirtualIP" && it["severity"] == "fatal"))
+    let fails = |one: &Value| one["name"] == "VirtualIP" && one["severity"] == "fatal";
+    Ok(findings(fleet)?.iter().any(fails))
 }
 
 fn stop_and_start(fleet: &Fleet) -> Result<()> {

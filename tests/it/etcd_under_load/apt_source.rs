@@ -6,7 +6,7 @@ mod uninstall;
 use crate::support::expect::{ensure_apply_fails, ensure_voters};
 use crate::support::fleets::FORM;
 use anyhow::{Result, ensure};
-use quorate_tests::lab::{Host, Lab};
+use quorate_tests::lab::Lab;
 use quorate_tests::product::apt_source::{AptSource, another_key};
 use quorate_tests::product::{Fleet, file};
 
@@ -22,17 +22,7 @@ fn packages_come_from_the_source_that_the_file_names() -> Result<()> {
     let source = AptSource::serve(&lab, &debs)?;
     let fleet = Fleet::new(lab, &["n1"])?;
     let n1 = fleet.node("n1")?;
-    let members: Vec<&Host> = vec![n1];
-    let text = file::Etcd {
-        name: "prod",
-        members: &members,
-        apt: Some(file::Apt {
-            uri: &source.uri,
-            key: KEY,
-        }),
-        ..file::Etcd::default()
-    }
-    .text();
+    let text = file::etcd_from(n1, &source.uri, KEY);
 
     // A source signed with another key is rejected, and the error quotes apt.
     fleet.write_file(KEY, &another_key()?)?;
@@ -62,13 +52,7 @@ fn an_expired_key_is_renewed_from_a_later_release() -> Result<()> {
     let source = AptSource::serve_for_1_33(&lab, &lab.debs(&["etcd-server", "etcd-client"])?)?;
     let fleet = Fleet::new(lab, &["n1"])?;
     let (n1, uri) = (fleet.node("n1")?, source.uri.as_str());
-    let text = file::Etcd {
-        name: "prod",
-        members: &[n1],
-        apt: Some(file::Apt { uri, key: KEY }),
-        ..file::Etcd::default()
-    }
-    .text();
+    let text = file::etcd_from(n1, uri, KEY);
     fleet.write_file(KEY, &source.expired_key)?;
     source.publish("v1.33/Release.key", source.expired_key.as_bytes())?;
     source.publish("v1.34/Release.key", another_key()?.as_bytes())?;

@@ -3,12 +3,14 @@
 mod certificates;
 
 use crate::support::certificates::change_certificates;
-use crate::support::expect::{ensure_says, ensure_voters, says_nothing_to_do};
+use crate::support::expect::{ensure_apply_fails, ensure_voters, says_nothing_to_do};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, etcd_fleet_alone, hosts};
-use crate::support::nodes::{ensure_leadership_transfer, etcd_leader, node_command, stop_cluster};
+use crate::support::nodes::{
+    ensure_leadership_transfer, etcd_leader, kill, node_command, stop_cluster,
+};
 use crate::support::recovery::{recover_with_answer, recovery_plan};
 use crate::support::steps::steps;
-use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed};
+use crate::support::traffic::finish_without_failures;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::apt::Debian;
 use quorate_tests::lab::{Host, apt, eventually};
@@ -37,8 +39,7 @@ fn under_load(fleet: &Fleet, change: impl FnOnce() -> Result<()>) -> Result<()> 
     let endpoint = Target::ip(fleet.node("lb")?, 2379);
     let load = Load::start(&fleet.lab, Access::etcd(fleet, CLUSTER)?, &[endpoint])?;
     change()?;
-    load.answered(SOME, ANSWERED)?;
-    ensure_none_failed(&load.finish()?)
+    finish_without_failures(load)
 }
 
 /// Preflight rejects an address that no machine has.
@@ -49,11 +50,7 @@ fn form_from_a_corrected_file(fleet: &Fleet) -> Result<()> {
         etcd_version(&fleet.lab.debs(&ETCD)?)?
     );
     let wrong = edit(&text, &fleet.node("n2")?.ip().to_string(), "10.99.99.99")?;
-    ensure_says(
-        &fleet.try_apply(&wrong, FORM)?,
-        1,
-        &["10.99.99.99 is not on this machine"],
-    )?;
+    ensure_apply_fails(fleet, &wrong, &["10.99.99.99 is not on this machine"])?;
     fleet.apply(&text, FORM)?;
     etcd::put(fleet.node("n1")?, None, "kept", "yes")
 }
@@ -175,11 +172,7 @@ fn restores_an_exported_snapshot(fleet: &Fleet) -> Result<()> {
         node.ok(["rm", "-rf", "/var/lib/etcd/quorate"])?;
     }
     let holder = nodes[1];
-    holder.write(
-        "/root/prod.db",
-        fleet.coordinator.read("/root/prod.db")?,
-        0o600,
-    )?;
+    holder.copy_from(&fleet.coordinator, "/root/prod.db")?;
     let added = holder.ok(["quorate-agent", "snapshot", "/root/prod.db"])?;
     let id = added.split(' ').nth(1).context("no id")?;
     let plan = recovery_plan(fleet, &["--snapshot", id])?;
@@ -189,15 +182,9 @@ fn restores_an_exported_snapshot(fleet: &Fleet) -> Result<()> {
     );
 
     recover_with_answer(fleet, &format!("--snapshot {id} --no-wait"), CLUSTER)?;
-    for (host, unit) in [
-        (&fleet.coordinator, "quorate-coordinator"),
-        (holder, "quorate-agent"),
-    ] {
-        host.ok(["systemctl", "kill", "--signal", "KILL", unit])?;
-    }
-    eventually(SOON, "the coordinator to be back", || {
-        fleet.quorate(&["nodes"]).map(Some)
-    })?;
+    kill(&fleet.coordinator, "quorate-coordinator")?;
+    kill(holder, "quorate-agent")?;
+    fleet.wait_coordinator()?;
     fleet.wait_operation(&fleet.newest_operation()?, FORM)?;
     ensure_voters(holder, &MEMBERS)?;
     for (key, value) in [("kept", "yes"), ("saved", "yes"), ("late", "")] {
@@ -222,8 +209,7 @@ fn forget_and_form_again(fleet: &Fleet) -> Result<()> {
 /// Nothing of the cluster remains on the nodes or on the coordinator.
 fn forget(fleet: &Fleet, members: &[&Host]) -> Result<()> {
     let command = ["cluster", "forget", "prod", "--reset", "--yes"];
-    let output = fleet.quorate_output(&command, FORM)?;
-    ensure!(output.success(), "{output:?}\n{}", fleet.journals());
+    fleet.succeeds(&command, FORM)?;
     for member in members {
         let data = member.run(["test", "-e", "/var/lib/etcd/quorate/member"])?;
         ensure!(!data.success(), "{member} holds the cluster's data");

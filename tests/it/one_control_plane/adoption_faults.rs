@@ -4,7 +4,9 @@ use crate::support::adoption::{
     FLAG, IGNORED, KUBELET_CONFIG, MANIFEST, adopt, plain_cluster, pods_settled, untouched,
 };
 use crate::support::certificates::change_certificates;
-use crate::support::expect::{all_ready, ensure_says, ensure_voters, says_nothing_to_do};
+use crate::support::expect::{
+    all_ready, ensure_apply_fails, ensure_says, ensure_voters, says_nothing_to_do,
+};
 use crate::support::fleets::{CLUSTER, FORM, SOON, edit, hosts, kubernetes_fleet, sh};
 use crate::support::recovery::{
     has_config_map, kubectl_retried, recover, recovery_plan, snapshot_on,
@@ -61,15 +63,11 @@ fn refusals(fleet: &Fleet, n1: &Host) -> Result<()> {
     })?;
     n1.ok(["mv", "/root/ca.key", &key])?;
     ensure!(
-        !n1.run(["test", "-e", "/var/lib/quorate-agent/marks.json"])?
-            .success(),
+        !n1.has("/var/lib/quorate-agent/marks.json")?,
         "the node was marked"
     );
     ensure!(
-        !fleet
-            .coordinator
-            .run(["test", "-e", "/root/cluster.yaml"])?
-            .success(),
+        !fleet.coordinator.has("/root/cluster.yaml")?,
         "the file was written"
     );
     Ok(())
@@ -217,9 +215,9 @@ fn left_by_hand(fleet: &Fleet) -> Result<()> {
 fn conflicting_edit(fleet: &Fleet, n1: &Host) -> Result<()> {
     let argument = "      extraArgs:\n      - {name: request-timeout, value: 2m}\n";
     let text = edit(&fleet.applied()?, "      extraArgs:\n", argument)?;
-    ensure_says(
-        &fleet.try_apply(&text, FORM)?,
-        1,
+    ensure_apply_fails(
+        fleet,
+        &text,
         &[FLAG, "add LocalEdits to ignorePreflightErrors"],
     )?;
     ensure!(n1.read_text(MANIFEST)?.contains(FLAG), "the edit is lost");

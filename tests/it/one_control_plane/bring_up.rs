@@ -1,6 +1,6 @@
 //! Components fail to start, one after another. Each time `apply` must explain why, and the correction must succeed.
 
-use crate::support::expect::{all_ready, checked};
+use crate::support::expect::{all_ready, checked, ensure_apply_fails};
 use crate::support::fleets::{CLUSTER, FORM, SOON, cluster_configuration, sh};
 use crate::support::recovery::{
     has_config_map, kubectl_retried, recover, recovery_plan, snapshot_on,
@@ -72,14 +72,7 @@ fn file(fleet: &Fleet, members: &[&str], workers: &[&str], more: &str) -> Result
 /// Applies a file that has to fail with all of these words.
 fn fails_with(fleet: &Fleet, text: &str, words: &[&str]) -> Result<()> {
     let start = Instant::now();
-    let output = fleet.try_apply(text, FORM)?;
-    let printed = format!("{}{}", output.stdout, output.stderr);
-    println!("×{}", printed.rsplit('×').next().unwrap_or_default());
-    let explained = words.iter().all(|it| printed.contains(it));
-    ensure!(
-        output.status == 1 && explained,
-        "no {words:?} in: {printed}"
-    );
+    ensure_apply_fails(fleet, text, words)?;
     ensure!(start.elapsed() < 3 * SOON, "it failed too late");
     Ok(())
 }
@@ -219,8 +212,7 @@ fn form_again(fleet: &Fleet) -> Result<()> {
     sh(w1, "ip address add 10.244.200.1/32 dev vxlan.calico")?;
     for verb in [&["stop"][..], &["forget", "--reset"]] {
         let command = [&["cluster"], verb, &[CLUSTER, "--yes"]].concat();
-        let output = fleet.quorate_output(&command, FORM)?;
-        ensure!(output.success(), "{output:?}");
+        fleet.succeeds(&command, FORM)?;
     }
     let routes = w1.ok(["ip", "route"])?;
     ensure!(!routes.contains("10.244.200."), "{routes}");
@@ -239,7 +231,7 @@ fn add_snapshot(fleet: &Fleet) -> Result<()> {
             .map(|it| it["snapshots"].as_array().map(Vec::len))
     };
     let before = count()?;
-    n1.write(EXPORTED, fleet.coordinator.read(EXPORTED)?, 0o600)?;
+    n1.copy_from(&fleet.coordinator, EXPORTED)?;
     n1.ok(["quorate-agent", "snapshot", EXPORTED])?;
     eventually(SOON, "the snapshot to be listed", || {
         Ok((count()? > before).then_some(()))

@@ -20,14 +20,11 @@ const WEB: &str = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}
 #[test]
 #[ignore = "runs in tests/run full"]
 fn nodes_wait_for_a_cloud_controller() -> Result<()> {
-    let fleet = match std::env::var_os("QUORATE_LAB_ATTACH").filter(|value| value == "1") {
-        Some(_) => saved::kept()?,
-        None => {
-            let mut fleet = kubernetes_fleet(&["n1", "w1"])?;
-            fleet.nodes.push(fleet.lab.host("w2")?);
-            fleet
-        }
-    };
+    let fleet = saved::kept_or(|| {
+        let mut fleet = kubernetes_fleet(&["n1", "w1"])?;
+        fleet.nodes.push(fleet.lab.host("w2")?);
+        Ok(fleet)
+    })?;
     selected_steps!(&fleet => forms_without_it, is_the_last_addon, joins_with_its_zone, machine_is_destroyed)
 }
 

@@ -5,11 +5,11 @@ use crate::support::fleets::{CLUSTER, FORM, SOON};
 use crate::support::updates::{UPGRADED, ensure_release};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
+use quorate_tests::lab::Lab;
 use quorate_tests::lab::apt::{self, Debian};
-use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::Fleet;
 use quorate_tests::product::browser::Browser;
-use quorate_tests::product::kubernetes::{self, kubectl};
+use quorate_tests::product::kubernetes;
 use std::path::Path;
 
 fn on_debian_13(folder: &Path) -> Result<Fleet> {
@@ -69,17 +69,7 @@ fn every_action_runs_from_the_browser() -> Result<()> {
             .map(drop)
     };
     let cluster = &format!("/clusters/{CLUSTER}");
-    let unschedulable = || {
-        kubectl(
-            n1,
-            &[
-                "get",
-                "node",
-                "w1",
-                "--output=jsonpath={.spec.unschedulable}",
-            ],
-        )
-    };
+    let unschedulable = || kubernetes::field(n1, "node/w1", ".spec.unschedulable");
 
     plan("/nodes/w1", "Drain", &[], "quorate node drain w1")?;
     confirm("done")?;
@@ -90,11 +80,7 @@ fn every_action_runs_from_the_browser() -> Result<()> {
     plan("/nodes/w1", "Reboot", &[], "quorate node reboot w1")?;
     confirm("running")?;
     let w1 = fleet.node("w1")?;
-    eventually(
-        FORM,
-        "w1 to power off",
-        || Ok((!w1.running()).then_some(())),
-    )?;
+    w1.wait_off(FORM)?;
     browser.screenshot("operation-running")?;
     w1.boot()?;
     browser.shows("#outcome", "done", FORM)?;

@@ -1,15 +1,14 @@
 //! From machines that have nothing to an air-gapped cluster with an application: pasted lines, a starter file and a bundle.
 
-use crate::support::expect::{all_ready, says_nothing_to_do};
+use crate::support::expect::{all_ready, says_nothing_to_do, wait_for_texts};
 use crate::support::fleets::{CLUSTER, FORM, SOON};
-use crate::support::nodes::node_command;
+use crate::support::nodes::{node_command, wait_joined};
 use crate::support::steps::steps;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::apt_source::AptSource;
 use quorate_tests::product::kubernetes::kubectl;
-use quorate_tests::product::packages::packages;
 use quorate_tests::product::registry::Registry;
 use quorate_tests::product::{Fleet, kubernetes, kubernetes_debs, registry};
 use sha2::{Digest, Sha256};
@@ -98,8 +97,7 @@ impl Site {
         .iter()
         .chain(&login))?;
         co.push(&folder.join("manifests/cni.yaml"), "/root/cni.yaml", 0o644)?;
-        co.push(&packages()?.agent, "/var/tmp/agent.deb", 0o644)?;
-        fleet.quorate(&["artifacts", "add", "/var/tmp/agent.deb"])?;
+        fleet.add_agent_package()?;
         Ok(Site {
             fleet,
             registry,
@@ -203,9 +201,7 @@ registries:
     }
 
     fn succeeds(&self, arguments: &[&str]) -> Result<()> {
-        let output = self.fleet.quorate_output(arguments, FORM)?;
-        println!("{arguments:?}:\n{}{}", output.stdout, output.stderr);
-        ensure!(output.success(), "{arguments:?} failed");
+        println!("{}", self.fleet.succeeds(arguments, FORM)?.printed());
         Ok(())
     }
 
@@ -234,12 +230,7 @@ registries:
             &["n2", "n3"],
             &["--cluster", CLUSTER, "--role", "control-plane"],
         )?;
-        self.fleet.during_operation(FORM, "both to join", || {
-            let joined = kubernetes::nodes(self.fleet.node("n1")?)?.len() == 4;
-            Ok(joined
-                && self.fleet.json(&["operation", "list"])?["operations"][0]["state"] == "done")
-        })?;
-        all_ready(&self.fleet, &["n1", "n2", "n3", "w1"])?;
+        wait_joined(&self.fleet, FORM, &["n1", "n2", "n3", "w1"])?;
         println!(
             "{}",
             self.fleet
@@ -280,20 +271,11 @@ registries:
     fn deleted_image(&self) -> Result<()> {
         const IMAGE: &str = "lab.example/app:1";
         let (co, node) = (&self.fleet.coordinator, self.fleet.node("w1")?);
-        co.ok([
-            "systemctl",
-            "stop",
-            "quorate-coordinator",
-            "docker-registry",
-        ])?;
+        let services = |verb| co.ok(["systemctl", verb, "quorate-coordinator", "docker-registry"]);
+        services("stop")?;
         node.ok(["ctr", "--namespace=k8s.io", "images", "rm", "--sync", IMAGE])?;
         let back = gets_image(node, IMAGE);
-        co.ok([
-            "systemctl",
-            "start",
-            "quorate-coordinator",
-            "docker-registry",
-        ])?;
+        services("start")?;
         self.fleet.wait_none_lost()?;
         back
     }
@@ -312,11 +294,8 @@ registries:
                 "9999",
             ],
         )?;
-        eventually(SOON, "the pod to run", || {
-            let status = kubectl(n1, &["get", "pod/pulled", "--output=jsonpath={.status}"])?;
-            ensure!(status.contains(r#""phase":"Running""#), "{status}");
-            Ok(Some(()))
-        })?;
+        let status = || kubernetes::field(n1, "pod/pulled", ".status");
+        wait_for_texts(SOON, &[r#""phase":"Running""#], status)?;
         let log = self.registry.proxy_log()?;
         ensure!(
             log.contains(&format!("CONNECT {}", self.registry.address)),
@@ -410,7 +389,6 @@ registries:
 /// Installs Helm, and leaves the chart in `/root/app` and `/root/app-1.0.0.tgz`.
 fn package_chart(host: &Host) -> Result<()> {
     host.push(&kit::helm("3.19")?, "/usr/bin/helm", 0o755)?;
-    host.ok(["mkdir", "-p", "/root/app/templates"])?;
     host.write("/root/app/Chart.yaml", CHART, 0o644)?;
     host.write("/root/app/templates/app.yaml", TEMPLATE, 0o644)?;
     host.ok(["helm", "package", "/root/app", "--destination=/root"])

@@ -1,9 +1,11 @@
 //! The keys of an adopted cluster are rotated the hard way: with a rollback, killed agents, a worker that is away, and other operations
 //! during the pause.
 
-use crate::support::adoption::{FLAG, IGNORED, adopt_and_apply, plain_cluster_in_use};
+use crate::support::adoption::{
+    IGNORED, adopt_and_apply, ensure_flag_is_kept, plain_cluster_in_use,
+};
 use crate::support::certificates::change_certificates;
-use crate::support::expect::{all_ready, ensure_says, ensure_serves};
+use crate::support::expect::{all_ready, ensure_serves, says};
 use crate::support::fleets::{CLUSTER, FORM, SOON, edit, sh};
 use crate::support::nodes::kill_agents;
 use crate::support::recovery::kubectl_retried;
@@ -106,6 +108,13 @@ fn roll_back(fleet: &Fleet) -> Result<()> {
     ensure_serves(fleet, "n1")
 }
 
+fn lose_w1(fleet: &Fleet, plan: &str) -> Result<()> {
+    fleet.node("w1")?.power_cut()?;
+    eventually(SOON, "the plan to name w1", || {
+        says(fleet, plan, 0, &["goes on without w1"]).map(Some)
+    })
+}
+
 fn trust_without_w1(fleet: &Fleet) -> Result<()> {
     let text = edit(
         &fleet.applied()?,
@@ -113,11 +122,7 @@ fn trust_without_w1(fleet: &Fleet) -> Result<()> {
         "  - {name: w2, roles: [worker]}\nkubernetes:\n",
     )?;
     fleet.write_file("grown.yaml", &(text + IGNORED))?;
-    fleet.node("w1")?.power_cut()?;
-    eventually(SOON, "the plan to name w1", || {
-        let plan = fleet.quorate_output(&["certificates", "rotate", "--dry-run"], SOON)?;
-        ensure_says(&plan, 0, &["goes on without w1"]).map(Some)
-    })?;
+    lose_w1(fleet, "certificates rotate --dry-run")?;
     change_certificates(fleet, &["rotate"]).map(drop)
 }
 
@@ -128,7 +133,7 @@ fn join_and_upgrade(fleet: &Fleet) -> Result<()> {
     kubernetes::add_release(fleet, &kit::next()?)?;
     let applied = |text: &str| {
         eventually(FORM, "the catch-up to end", || {
-            let newest = fleet.json(&["operation", "list"])?["operations"][0].take();
+            let newest = fleet.newest()?;
             Ok((newest["state"] != "running").then_some(()))
         })?;
         fleet.apply(text, UPGRADED)
@@ -140,22 +145,11 @@ fn join_and_upgrade(fleet: &Fleet) -> Result<()> {
 
 fn complete(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
-    fleet.node("w1")?.power_cut()?;
-    eventually(SOON, "the plan to name w1", || {
-        let plan =
-            fleet.quorate_output(&["certificates", "rotate", "--complete", "--dry-run"], SOON)?;
-        ensure_says(&plan, 0, &["goes on without w1"]).map(Some)
-    })?;
+    lose_w1(fleet, "certificates rotate --complete --dry-run")?;
     rotate_with_kill(fleet, &["--complete"], "SIGN")?;
     delegate_answers(fleet, "/etc/kubernetes", "200 200")?;
     delegate_answers(fleet, "/root/old", "401 401")?;
-    n1.ok([
-        "pgrep",
-        "--full",
-        "--",
-        &format!("^kube-apiserver .*{FLAG}"),
-    ])
-    .map(drop)
+    ensure_flag_is_kept(n1)
 }
 
 fn w1_catches_up(fleet: &Fleet) -> Result<()> {

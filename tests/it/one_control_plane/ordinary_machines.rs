@@ -183,10 +183,7 @@ fn user_files_survive_a_reset(fleet: &Fleet) -> Result<()> {
         "/var/lib/etcd/member",
         "/root/.kube/config",
     ] {
-        ensure!(
-            !n1.run(["test", "-e", ours])?.success(),
-            "{ours} is still there"
-        );
+        ensure!(!n1.has(ours)?, "{ours} is still there");
     }
     user_files_are_there(n1)
 }

@@ -1,6 +1,6 @@
 //! The removal of a dead worker after `purgeAfter`.
 
-use crate::support::expect::all_ready;
+use crate::support::expect::{all_ready, wait_status_has};
 use crate::support::failover::{
     BACK, node_detail, pod_nodes, run_on_one, running_containers, wait_self_fencing,
 };
@@ -44,17 +44,9 @@ fn a_worker_that_stays_dead_is_removed_automatically() -> Result<()> {
     ensure!(audit.contains("node-remove"), "{audit}");
 
     fleet.node(stays)?.power_cut()?;
-    eventually(
-        BACK,
-        &format!("the status to explain why {stays} is kept"),
-        || {
-            let waits = fleet.status("prod")?["waiting_on"].to_string();
-            ensure!(waits.contains("0 healthy workers, 1 are needed"), "{waits}");
-            Ok(Some(()))
-        },
-    )?;
-    let taints = ["get", "node", stays, "-o", "jsonpath={.spec.taints[*].key}"];
-    let taints = kubernetes::kubectl(n1, &taints)?;
+    let why = "0 healthy workers, 1 are needed";
+    wait_status_has(&fleet, BACK, "waiting_on", why)?;
+    let taints = kubernetes::field(n1, &format!("node/{stays}"), ".spec.taints[*].key")?;
     ensure!(!taints.contains("out-of-service"), "{taints}");
     fleet.node(stays)?.boot()?;
     all_ready(&fleet, &["n1", stays])?;
@@ -84,14 +76,7 @@ fn comes_back(fleet: &Fleet, text: &str, gone: &str, stays: &str) -> Result<()> 
     fleet.apply(&with_policy(text, "{policy: fence}"), FORM)?;
     all_ready(fleet, &["n1", "w1", "w2"])?;
     // Its Node object is new, so the labels must be set again.
-    let label = [
-        "get",
-        "node",
-        gone,
-        "-o",
-        "jsonpath={.metadata.labels.tier}",
-    ];
-    let label = kubernetes::kubectl(n1, &label)?;
+    let label = kubernetes::field(n1, &format!("node/{gone}"), ".metadata.labels.tier")?;
     ensure!(label == "app", "the label of {gone} is {label:?}");
     Ok(())
 }

@@ -36,8 +36,7 @@ fn a_cluster_of_an_earlier_release_goes_on() -> Result<()> {
     let operation = fleet.quorate(&["apply", "-f", &path, "--yes", "--no-wait"])?;
     fleet.coordinator.install_debs(&[&new.coordinator])?;
     fleet.wait_connected("n2")?;
-    let watched = fleet.quorate_output(&["operation", "watch", operation.trim()], FORM)?;
-    ensure!(watched.success(), "{watched:?}\n{}", fleet.journals());
+    fleet.wait_operation(operation.trim(), FORM)?;
     ensure_voters(n1, &["n1", "n2"])?;
     says_nothing_to_do(&fleet.apply(&grown, FORM)?)?;
 

@@ -127,7 +127,7 @@ fn upgrade_containerd(fleet: &Fleet) -> Result<()> {
 
 fn fails(fleet: &Fleet, text: &str, cause: &str) -> Result<()> {
     let output = fleet.try_apply(text, FORM)?;
-    let printed = format!("{}{}", output.stdout, output.stderr);
+    let printed = output.printed();
     println!("{printed}");
     // The plan before the failure names the setting too.
     let failure = printed.rsplit_once("failed after").map_or("", |it| it.1);

@@ -148,3 +148,9 @@ pub fn adopt_and_apply(fleet: &Fleet, from: &str, shown: &[&str]) -> Result<()> 
     fleet.wait_health(CLUSTER, "healthy", SOON)?;
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
 }
+
+/// The API server still runs with the flag that was added by hand.
+pub fn ensure_flag_is_kept(n1: &Host) -> Result<()> {
+    let command = format!("^kube-apiserver .*{FLAG}");
+    n1.ok(["pgrep", "--full", "--", &command]).map(drop)
+}

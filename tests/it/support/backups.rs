@@ -99,9 +99,7 @@ impl Offsite {
     /// Runs `quorate` on the coordinator's host with the key and the bucket's credentials.
     pub fn quorate(&self, fleet: &Fleet, words: &str) -> Result<Output> {
         for file in [KEY_FILE, CA_FILE] {
-            fleet
-                .coordinator
-                .write(file, self.host.read(file)?, 0o600)?;
+            fleet.coordinator.copy_from(&self.host, file)?;
         }
         let variables = format!(
             "AWS_ENDPOINT_URL={} AWS_CA_BUNDLE={CA_FILE} AWS_ACCESS_KEY_ID=quorate AWS_SECRET_ACCESS_KEY={SECRET_KEY}",
@@ -170,11 +168,7 @@ impl Offsite {
             5,
             &["no machine is connected as", "quorate token create --node"],
         )?;
-        each(&fleet.nodes, |it| fleet.enroll(it))?;
-        fleet
-            .nodes
-            .iter()
-            .try_for_each(|it| fleet.wait_connected(it.name()))
+        fleet.enroll_all(&fleet.nodes)
     }
 
     /// Returns what the command has printed.

@@ -47,15 +47,7 @@ pub fn change_certificates(fleet: &Fleet, words: &[&str]) -> Result<()> {
     let mut command = vec!["certificates"];
     command.extend(words);
     command.extend(["--cluster", CLUSTER, "--yes"]);
-    let output = fleet.quorate_output(&command, FORM)?;
-    ensure!(
-        output.success(),
-        "{command:?}: {}{}\n{}",
-        output.stdout,
-        output.stderr,
-        fleet.journals()
-    );
-    Ok(())
+    fleet.succeeds(&command, FORM).map(drop)
 }
 
 pub fn ensure_san(fleet: &Fleet, access: &Access, name: &str, wanted: bool) -> Result<()> {

@@ -48,13 +48,14 @@ pub fn upgrade(host: &Host, exit: i32, says: &str) -> Result<()> {
     ensure_says(&output, exit, &[says])
 }
 
+/// Runs [`coordinator`], and checks its exit code and that it prints the text.
+pub fn answers(fleet: &Fleet, words: &str, status: i32, text: &str) -> Result<()> {
+    ensure_says(&coordinator(fleet, words)?, status, &[text])
+}
+
 /// Adds these machines, which makes three coordinators.
 pub fn add(fleet: &Fleet, words: &str) -> Result<()> {
-    ensure_says(
-        &coordinator(fleet, &format!("add {words} --yes"))?,
-        0,
-        &["may fail"],
-    )?;
+    answers(fleet, &format!("add {words} --yes"), 0, "may fail")?;
     settled(fleet, 3)
 }
 

@@ -27,7 +27,7 @@ pub fn add_security(fleet: &Fleet, text: &str) -> Result<()> {
     println!("{}", applied.printed());
     ensure_says(&applied, 0, &["audit-log-maxage"])?;
     let encryption = eventually(SOON, "the encryption to begin", || {
-        let newest = fleet.json(&["operation", "list"])?["operations"][0].take();
+        let newest = fleet.newest()?;
         Ok(newest["id"]
             .as_str()
             .filter(|_| newest["kind"] != "apply")

@@ -1,11 +1,12 @@
 //! What tests expect of a cluster and of a command's output.
 
 use crate::support::fleets::{CLUSTER, FORM, SOON};
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Output, eventually};
 use quorate_tests::product::browser::Browser;
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::{Fleet, etcd, kubernetes, workload};
+use serde_json::Value;
 use std::time::Duration;
 
 pub fn ensure_voters(host: &Host, names: &[&str]) -> Result<()> {
@@ -16,14 +17,14 @@ pub fn ensure_voters(host: &Host, names: &[&str]) -> Result<()> {
 
 /// The message goes to standard error, because it is not data.
 pub fn says_nothing_to_do(output: &Output) -> Result<()> {
-    let printed = format!("{}{}", output.stdout, output.stderr);
+    let printed = output.printed();
     ensure!(printed.contains("othing to do"), "it said: {printed:?}");
     Ok(())
 }
 
 /// Checks the exit code, and that the output has each of the texts.
 pub fn ensure_says(output: &Output, status: i32, texts: &[&str]) -> Result<()> {
-    let printed = format!("{}{}", output.stdout, output.stderr);
+    let printed = output.printed();
     let missing = Vec::from_iter(texts.iter().filter(|it| !printed.contains(**it)));
     ensure!(
         output.status == status && missing.is_empty(),
@@ -31,6 +32,54 @@ pub fn ensure_says(output: &Output, status: i32, texts: &[&str]) -> Result<()> {
         output.status
     );
     Ok(())
+}
+
+/// Runs `quorate` with the words of the line, which must end soon, and checks it with [`ensure_says`].
+pub fn says(fleet: &Fleet, line: &str, status: i32, texts: &[&str]) -> Result<()> {
+    let output = fleet.quorate_output(&Vec::from_iter(line.split(' ')), SOON)?;
+    ensure_says(&output, status, texts).with_context(|| format!("quorate {line}"))
+}
+
+/// Waits until what `read` returns has each of the texts.
+pub fn wait_for_texts(
+    timeout: Duration,
+    texts: &[&str],
+    read: impl Fn() -> Result<String>,
+) -> Result<()> {
+    eventually(timeout, &format!("{texts:?}"), || {
+        let found = read()?;
+        ensure!(texts.iter().all(|text| found.contains(text)), "{found}");
+        Ok(Some(()))
+    })
+}
+
+/// Waits until this field of the cluster's status has the text.
+pub fn wait_status_has(fleet: &Fleet, timeout: Duration, field: &str, text: &str) -> Result<()> {
+    let read = || Ok(fleet.status(CLUSTER)?[field].to_string());
+    wait_for_texts(timeout, &[text], read)
+}
+
+/// The findings of `quorate check`.
+pub fn findings(fleet: &Fleet) -> Result<Vec<Value>> {
+    let check = fleet.report(&["check", CLUSTER])?;
+    let lines = check["lines"].as_array().context("no lines")?;
+    Ok(lines.iter().map(|line| line["finding"].clone()).collect())
+}
+
+/// Checks that each load balancer with the API's frontend forwards to exactly these members, and returns how many have it.
+pub fn ensure_backends(fleet: &Fleet, members: &[&str]) -> Result<usize> {
+    let (status, mut serving) = (fleet.status(CLUSTER)?, 0);
+    for balancer in status["load_balancers"].as_array().context("none")? {
+        let backends = balancer["backends"].as_array().into_iter().flatten();
+        let api = Vec::from_iter(backends.filter(|one| one["frontend"] == "api"));
+        let up = api.iter().filter(|one| one["up"] == true);
+        let mut up = Vec::from_iter(up.filter_map(|one| one["name"].as_str()));
+        up.sort_unstable();
+        ensure!(api.is_empty() || up == members, "up: {up:?}");
+        serving += usize::from(!api.is_empty());
+    }
+    ensure!(serving > 0, "{}", status["load_balancers"]);
+    Ok(serving)
 }
 
 /// Applies a file that has to fail with each of the texts.
@@ -43,11 +92,8 @@ pub fn all_ready(fleet: &Fleet, names: &[&str]) -> Result<()> {
         let nodes = kubernetes::nodes(fleet.node(names[0])?)?;
         let mut ready: Vec<String> = nodes.into_iter().filter(|n| n.1).map(|n| n.0).collect();
         ready.sort();
-        if ready == names {
-            Ok(Some(()))
-        } else {
-            bail!("Ready: {ready:?}")
-        }
+        ensure!(ready == names, "Ready: {ready:?}");
+        Ok(Some(()))
     })
 }
 

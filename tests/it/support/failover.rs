@@ -3,7 +3,6 @@
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::{Fleet, kubernetes};
-use serde_json::Value;
 use std::time::Duration;
 
 /// The documented limit from a power loss until the pods run on another node.
@@ -66,35 +65,22 @@ spec:
 
 /// The node of each of the two pods. Fails unless both are Ready.
 pub fn pod_nodes(n1: &Host) -> Result<Vec<String>> {
-    let list = kubernetes::kubectl(n1, &["get", "pods", "-o", "json"])?;
-    let list: Value = serde_json::from_str(&list)?;
-    let mut nodes = Vec::new();
-    for app in ["db", "web"] {
-        let pods = list["items"].as_array().context("no pods")?;
-        let ready = pods.iter().find(|pod| {
-            let conditions = pod["status"]["conditions"].as_array();
-            let mut all = conditions.into_iter().flatten();
-            pod["metadata"]["labels"]["app"] == app
-                && pod["metadata"]["deletionTimestamp"].is_null()
-                && all.any(|it| it["type"] == "Ready" && it["status"] == "True")
-        });
-        let node = ready.with_context(|| format!("{app} is not Ready: {list}"))?;
-        nodes.push(
-            node["spec"]["nodeName"]
-                .as_str()
-                .unwrap_or_default()
-                .to_owned(),
-        );
-    }
-    Ok(nodes)
+    let pods = kubernetes::ready_pods(n1, "app")?;
+    let node_of = |app: &str| {
+        let node = pods
+            .iter()
+            .find(|pod| pod[0] == app)
+            .map(|pod| pod[2].clone());
+        node.with_context(|| format!("{app} is not among the Ready pods {pods:?}"))
+    };
+    Ok(vec![node_of("db")?, node_of("web")?])
 }
 
 /// Starts both pods on one of two nodes. Returns that node, and the one to which they can move.
 pub fn run_on_one<'a>(fleet: &Fleet, [a, b]: [&'a str; 2]) -> Result<(&'a str, &'a str)> {
     let n1 = fleet.node("n1")?;
     let text = manifest(&kubernetes::sandbox_image()?, [a, b]);
-    n1.write("/root/workload.yaml", text, 0o644)?;
-    kubernetes::kubectl(n1, &["apply", "-f", "/root/workload.yaml"])?;
+    kubernetes::apply(n1, &text)?;
     eventually(BACK, "both pods to run on one node", || {
         let nodes = pod_nodes(n1)?;
         Ok([(a, b), (b, a)].into_iter().find(|it| nodes == [it.0; 2]))
@@ -103,17 +89,11 @@ pub fn run_on_one<'a>(fleet: &Fleet, [a, b]: [&'a str; 2]) -> Result<(&'a str, &
 
 /// The node's detail text in the status.
 pub fn node_detail(fleet: &Fleet, node: &str) -> Result<String> {
-    let nodes = fleet.status("prod")?["nodes"].clone();
-    let row = nodes
-        .as_array()
-        .context("no nodes")?
-        .iter()
-        .find(|it| it["name"] == node)
-        .cloned();
-    Ok(row.context("no such node")?["detail"]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned())
+    let status = fleet.status("prod")?;
+    let nodes = status["nodes"].as_array().context("no nodes")?;
+    let row = nodes.iter().find(|row| row["name"] == node);
+    let detail = row.context("no such node")?["detail"].as_str();
+    Ok(detail.unwrap_or_default().to_owned())
 }
 
 pub fn wait_untainted(fleet: &Fleet, node: &str) -> Result<()> {

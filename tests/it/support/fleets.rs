@@ -153,3 +153,10 @@ pub fn released_packages() -> Result<Packages> {
     let folder = std::env::var_os("QUORATE_RELEASED").context("QUORATE_RELEASED is not set")?;
     quorate_tests::product::packages::find(Path::new(&folder))
 }
+
+/// Creates a user, and returns the path of their context.
+pub fn create_user(fleet: &Fleet, name: &str, role: &str) -> Result<String> {
+    let context = format!("/root/{name}.yaml");
+    fleet.quorate(&["user", "create", name, "--role", role, "-o", &context])?;
+    Ok(context)
+}

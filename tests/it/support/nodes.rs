@@ -1,10 +1,10 @@
 //! Removes, reinstalls and disturbs nodes.
 
-use crate::support::expect::says_stopped;
+use crate::support::expect::{all_ready, says_stopped};
 use crate::support::fleets::{FORM, SOON};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Output, eventually};
-use quorate_tests::product::{Fleet, etcd};
+use quorate_tests::product::{Fleet, etcd, kubernetes};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -17,16 +17,22 @@ pub const NOTICED: Duration = Duration::from_secs(120);
 
 pub fn node_command(fleet: &Fleet, words: &[&str]) -> Result<Output> {
     let command = [&["node"], words, &["--yes", "--progress", "plain"]].concat();
-    let output = fleet.quorate_output(&command, REMOVAL)?;
-    ensure!(
-        output.success(),
-        "node {words:?} ended with {}:\n{}{}\n{}",
-        output.status,
-        output.stdout,
-        output.stderr,
-        fleet.journals()
-    );
-    Ok(output)
+    fleet.succeeds(&command, REMOVAL)
+}
+
+/// Starts a `node` command, and returns the operation's ID.
+pub fn begin_node_command(fleet: &Fleet, words: &[&str]) -> Result<String> {
+    let command = [&["node"], words, &["--yes", "--no-wait"]].concat();
+    Ok(fleet.quorate(&command)?.trim().to_owned())
+}
+
+/// Waits until joins by token have ended, and exactly these nodes are Ready.
+pub fn wait_joined(fleet: &Fleet, timeout: Duration, names: &[&str]) -> Result<()> {
+    fleet.during_operation(timeout, "the machines to join", || {
+        let joined = kubernetes::nodes(fleet.node(names[0])?)?.len() == names.len();
+        Ok(joined && fleet.newest()?["state"] == "done")
+    })?;
+    all_ready(fleet, names)
 }
 
 /// Waits for the last step, which revokes the node's certificate. A machine that enrolled earlier would be revoked
@@ -44,7 +50,7 @@ pub fn wait_removed(fleet: &Fleet, name: &str) -> Result<()> {
 
 /// Checks in the agents' log lines that the leader transferred leadership while `others` members paused their clients.
 pub fn ensure_leadership_transfer(output: &Output, others: usize) -> Result<()> {
-    let printed = format!("{}{}", output.stdout, output.stderr);
+    let printed = output.printed();
     let held = printed.matches("paused etcd clients for").count();
     ensure!(
         printed.contains("transferred etcd leadership to") && held == others,
@@ -103,10 +109,8 @@ pub fn kill_agents(fleet: &Fleet) -> Result<()> {
 }
 
 pub fn run_drill(fleet: &Fleet, words: &[&str]) -> Result<Value> {
-    let words: Vec<&str> = ["drill"].iter().chain(words).copied().collect();
-    let words: Vec<&str> = words.into_iter().chain(["--yes", "-o", "json"]).collect();
-    let output = fleet.quorate_output(&words, FORM)?;
-    ensure!(output.success(), "{output:?}\n{}", fleet.journals());
+    let command = [&["drill"], words, &["--yes", "-o", "json"]].concat();
+    let output = fleet.succeeds(&command, FORM)?;
     let shown: Value = serde_json::from_str(&output.stdout)?;
     ensure!(shown["lost"] == 0, "{shown}");
     fleet.wait_health("prod", "healthy", FORM)?;
@@ -126,8 +130,7 @@ pub fn drill_control_plane(fleet: &Fleet) -> Result<()> {
 pub fn stop_cluster(fleet: &Fleet) -> Result<()> {
     let plan = fleet.quorate(&["cluster", "stop", "prod", "--dry-run"])?;
     ensure!(plan.contains("an etcd snapshot is saved"), "{plan}");
-    let stopped = fleet.quorate_output(&["cluster", "stop", "prod", "--yes"], FORM)?;
-    ensure!(stopped.success(), "{stopped:?}\n{}", fleet.journals());
+    fleet.succeeds(&["cluster", "stop", "prod", "--yes"], FORM)?;
     let list = fleet.json(&["snapshot", "list"])?;
     let saved = list["snapshots"].as_array().map_or(0, Vec::len);
     ensure!(saved >= 2, "no snapshot was taken before the stop: {list}");

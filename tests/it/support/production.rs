@@ -12,8 +12,9 @@ mod form;
 pub mod ledger;
 mod watch;
 
+use super::expect::ensure_says;
 use super::fleets::{CLUSTER, FORM, SOON, edit, saved_cluster, without_node};
-use super::steps::timed;
+use super::steps::{is_selected, timed};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::lab::{Host, Output, eventually, with_margin};
 use quorate_tests::product::fleet::COORDINATOR;
@@ -51,10 +52,8 @@ pub fn run(steps: &[Step]) -> Result<()> {
 
 /// The cluster is formed with these packages, and saved under a name that must not begin with that of another.
 pub fn run_on(saved: &str, packages: &Packages, steps: &[Step]) -> Result<()> {
-    let wanted = std::env::var("QUORATE_STEPS").unwrap_or_default();
-    let is_wanted = |step: &&Step| wanted.split(',').any(|part| step.0.contains(part));
-    let steps = Vec::from_iter(steps.iter().filter(is_wanted));
-    ensure!(!steps.is_empty(), "QUORATE_STEPS={wanted} selects no step");
+    let steps = Vec::from_iter(steps.iter().filter(|step| is_selected(step.0)));
+    ensure!(!steps.is_empty(), "QUORATE_STEPS selects no step");
     let mut cluster = Production {
         watch: Watch::default(),
         fleet: saved_cluster(saved, &form::SOURCES, packages, |lab| {
@@ -144,7 +143,7 @@ impl Production {
 
     /// Runs `kubectl apply`. Pod Security's level is `baseline`.
     pub fn apply_manifest(&self, manifest: &str) -> Result<()> {
-        form::apply_manifest(self.alive()?, manifest)
+        kubernetes::apply(self.alive()?, manifest)
     }
 
     /// Runs `quorate` on the operator's own machine or else on a node that is alive, whatever its exit code.
@@ -160,6 +159,13 @@ impl Production {
     pub fn quorate(&self, arguments: &[&str]) -> Result<String> {
         let output = self.quorate_output(arguments, FORM)?;
         output.or_fail(&format!("quorate {arguments:?}"))
+    }
+
+    /// Runs `quorate` with the words of the line, and checks its exit code and that it prints each of the texts.
+    pub fn says(&self, line: &str, status: i32, texts: &[&str]) -> Result<()> {
+        let output = self.quorate_output(&Vec::from_iter(line.split(' ')), FORM)?;
+        println!("# quorate {line}\n{}", output.printed());
+        ensure_says(&output, status, texts)
     }
 
     /// Adds `-o json`. Exit code 3, for something unhealthy, is accepted.
@@ -185,22 +191,8 @@ impl Production {
 
     /// The name and the node of each ready pod in `default` with this label `app`.
     pub fn ready_pods(&self, app: &str) -> Result<Vec<(String, String)>> {
-        let listed = self.kubectl(&["get", "pods", "-l", &format!("app={app}"), "-o", "json"])?;
-        let listed: Value = serde_json::from_str(&listed)?;
-        let is_ready = |pod: &&Value| {
-            let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-            pod["metadata"]["deletionTimestamp"].is_null()
-                && conditions.any(|one| one["type"] == "Ready" && one["status"] == "True")
-        };
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let place = |pod: &Value| {
-            (
-                text(&pod["metadata"]["name"]),
-                text(&pod["spec"]["nodeName"]),
-            )
-        };
-        let pods = listed["items"].as_array().context("no pods")?;
-        Ok(pods.iter().filter(is_ready).map(place).collect())
+        let pods = kubernetes::ready_pods(self.alive()?, &format!("app={app}"))?;
+        Ok(pods.into_iter().map(|[_, pod, node]| (pod, node)).collect())
     }
 
     /// Waits until the cluster, the coordinators and both applications are whole. The machines are asked too, because after a short

@@ -22,14 +22,7 @@ pub fn recover_with_answer(fleet: &Fleet, words: &str, answer: &str) -> Result<O
 
 pub fn recover(fleet: &Fleet, words: &str) -> Result<String> {
     let output = recover_with_answer(fleet, words, CLUSTER)?;
-    ensure!(
-        output.success(),
-        "recover ended with {}:\n{}{}\n{}",
-        output.status,
-        output.stdout,
-        output.stderr,
-        fleet.journals()
-    );
+    fleet.ensure_success("recover", &output)?;
     Ok(output.stdout)
 }
 

@@ -1,9 +1,8 @@
 //! Has `check` name a fault, and `repair` mend it.
 
-use crate::support::expect::{checked, ensure_says};
+use crate::support::expect::{checked, ensure_says, wait_for_texts};
 use crate::support::fleets::FORM;
 use anyhow::{Result, ensure};
-use quorate_tests::lab::eventually;
 use quorate_tests::product::Fleet;
 use std::time::Duration;
 
@@ -12,11 +11,7 @@ const NAMED: Duration = Duration::from_secs(150);
 
 /// Waits until `check` has each of the texts.
 pub fn named(fleet: &Fleet, texts: &[&str]) -> Result<()> {
-    eventually(NAMED, "check to name the faults", || {
-        let found = checked(fleet)?;
-        ensure!(texts.iter().all(|it| found.contains(it)), "{found}");
-        Ok(Some(()))
-    })
+    wait_for_texts(NAMED, texts, || checked(fleet))
 }
 
 /// Waits until `check` has each of the texts, repairs, and checks that they are gone.

@@ -1,7 +1,7 @@
 //! Rotates endpoints under load. No request fails, no watch ends, and no reference to the old endpoint remains.
 
 use crate::support::fleets::{CLUSTER, MEMBERS, hosts};
-use crate::support::traffic::{ANSWERED, SOME};
+use crate::support::traffic::{ANSWERED, SOME, ensure_undisturbed};
 use anyhow::{Result, ensure};
 use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures, serves_as};
 use quorate_tests::product::{Fleet, endpoint};
@@ -82,8 +82,5 @@ pub fn rotate_to_external(
     endpoint::change(fleet, CLUSTER, &["drop"])?;
     endpoint::finish(fleet, &operation)?;
     endpoint::wait_converged(fleet, CLUSTER, to)?;
-    load.answered(SOME, ANSWERED)?;
-    let counts = load.finish()?;
-    println!("{from} -> {to}: {counts}");
-    ensure_no_failures(&counts, SOME)
+    ensure_undisturbed(load)
 }

@@ -37,6 +37,11 @@ pub fn without_failed_requests_at(
 ) -> Result<()> {
     let (_, load) = start_load(fleet, "n1", target)?;
     change().with_context(|| format!("the load so far: {}", load.counts()))?;
+    finish_without_failures(load)
+}
+
+/// Stops the load once [`SOME`] more requests have succeeded, and checks it with [`ensure_none_failed`].
+pub fn finish_without_failures(load: Load) -> Result<()> {
     load.answered(SOME, ANSWERED)?;
     ensure_none_failed(&load.finish()?)
 }

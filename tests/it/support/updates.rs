@@ -5,7 +5,6 @@ use crate::support::fleets::{CLUSTER, SOON};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, eventually};
-use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::{Fleet, kubernetes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -89,13 +88,7 @@ pub fn ensure_release(fleet: &Fleet, folder: &Path) -> Result<()> {
 
 /// The version of each node's kubelet.
 pub fn kubelets(host: &Host) -> Result<BTreeMap<String, String>> {
-    let each = r#"{.metadata.name} {.status.nodeInfo.kubeletVersion}{"\n"}"#;
-    let format = format!("--output=jsonpath={{range .items[*]}}{each}{{end}}");
-    let text = kubectl(host, &["get", "nodes", &format])?;
-    let pairs = text.lines().filter_map(|line| line.split_once(' '));
-    Ok(pairs
-        .map(|(name, version)| (name.to_owned(), version.to_owned()))
-        .collect())
+    kubernetes::by_name(host, &["nodes"], "{.status.nodeInfo.kubeletVersion}")
 }
 
 /// The process IDs of Kubernetes' programs on all nodes, as (node, program, ID).

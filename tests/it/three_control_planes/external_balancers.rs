@@ -22,10 +22,8 @@ const DELAY: &str = "shutdownDelay: 15s";
 #[test]
 #[ignore = "runs in tests/run full"]
 fn a_cluster_lives_behind_three_kinds_of_load_balancers() -> Result<()> {
-    let fleet = match std::env::var_os("QUORATE_LAB_ATTACH").filter(|value| value == "1") {
-        Some(_) => saved::kept()?,
-        None => kubernetes::fleet_of(Lab::open()?, &NODES, &kit::before_upgrade()?)?,
-    };
+    let fleet =
+        saved::kept_or(|| kubernetes::fleet_of(Lab::open()?, &NODES, &kit::before_upgrade()?))?;
     selected_steps!(&fleet => start_balancers, the_error_names_node_local, node_local_cures_it, grow, missing_backends_are_found,
         restart_without_a_delay, upgrade, rotate, reboot, remove)
 }
@@ -174,9 +172,7 @@ fn reboot(fleet: &Fleet) -> Result<()> {
     let n2 = fleet.node("n2")?;
     under_requests(fleet, || {
         fleet.quorate(&["node", "reboot", "n2", "--yes", "--no-wait"])?;
-        eventually(3 * SOON, "n2 to power off", || {
-            Ok((!n2.running()).then_some(()))
-        })?;
+        n2.wait_off(3 * SOON)?;
         n2.boot()?;
         fleet
             .wait_operation(&fleet.newest_operation()?, 3 * SOON)

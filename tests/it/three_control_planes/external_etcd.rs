@@ -1,13 +1,16 @@
 //! A Kubernetes cluster whose etcd runs on nodes of its own.
 
 use crate::support::certificates::change_certificates;
-use crate::support::expect::{all_ready, ensure_says, ensure_voters, says_nothing_to_do};
+use crate::support::expect::{
+    all_ready, ensure_apply_fails, ensure_voters, findings, says_nothing_to_do, system_field,
+};
 use crate::support::fleets::{CLUSTER, FORM, SOON, api_on};
-use crate::support::recovery::{kubectl_retried, restore_new_snapshot};
+use crate::support::nodes::begin_node_command;
+use crate::support::recovery::restore_new_snapshot;
 use crate::support::steps::steps;
-use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, start_load};
-use anyhow::{Context, Result, ensure};
-use quorate_tests::lab::Lab;
+use crate::support::traffic::{finish_without_failures, start_load};
+use anyhow::{Result, ensure};
+use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::{Fleet, kubernetes};
 
 const HOSTS: [&str; 8] = ["e1", "e2", "e3", "e4", "n1", "n2", "n3", "lb"];
@@ -37,16 +40,8 @@ fn ensure_topology(fleet: &Fleet, etcd: &[&str], control_planes: &[&str]) -> Res
         let pods = host.ok(["ls", MANIFESTS])?;
         ensure!(!pods.contains("etcd"), "{name} runs {pods}");
     }
-    let words = [
-        "-n",
-        "kube-system",
-        "get",
-        "configmap",
-        "kubeadm-config",
-        "-o",
-        "jsonpath={.data}",
-    ];
-    let config = kubectl_retried(fleet.node("n2")?, &words)?;
+    let read = || system_field(fleet.node("n2")?, "configmap/kubeadm-config", ".data").map(Some);
+    let config = eventually(SOON, "kubeadm-config", read)?;
     for name in ["e1", "e2", "e3", "e4"] {
         let listed = config.contains(&url(&name)?);
         ensure!(listed == etcd.contains(&name), "{name}: {config}");
@@ -63,18 +58,11 @@ fn form(fleet: &Fleet) -> Result<()> {
         text += &format!("  - {{name: {name}, address: {address}, roles: [etcd]}}\n");
     }
     // Debian 12 has etcd 3.4.
-    ensure_says(
-        &fleet.try_apply(&text, FORM)?,
-        1,
-        &["too old for Kubernetes"],
-    )?;
+    ensure_apply_fails(fleet, &text, &["too old for Kubernetes"])?;
     let text = text.replacen("UniqueMac", "UniqueMac, ExternalEtcdVersion", 1);
     fleet.apply(&text, FORM)?;
     ensure_topology(fleet, &FIRST, &["n1", "n2"])?;
-    let check = fleet.quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?;
-    let check: serde_json::Value = serde_json::from_str(&check.stdout)?;
-    let lines = check["lines"].as_array().context("no lines")?.iter();
-    let findings: Vec<_> = lines.map(|it| &it["finding"]).collect();
+    let findings = findings(fleet)?;
     ensure!(findings.iter().any(|it| it["name"] == "ApiServer"));
     // Nothing listens behind the frontend `web`.
     let mut fatal = findings.iter().filter(|it| it["severity"] == "fatal");
@@ -87,19 +75,9 @@ fn form(fleet: &Fleet) -> Result<()> {
 fn replace(fleet: &Fleet, old: &str, new: &str) -> Result<()> {
     let (_, load) = start_load(fleet, "n2", &api_on(fleet, "lb")?)?;
     let address = fleet.node(new)?.ip().to_string();
-    let words = [
-        "node",
-        "replace",
-        old,
-        new,
-        "--address",
-        &address,
-        "--yes",
-        "--no-wait",
-    ];
-    fleet.wait_operation(fleet.quorate(&words)?.trim(), FORM)?;
-    load.answered(SOME, ANSWERED)?;
-    ensure_none_failed(&load.finish()?)
+    let operation = begin_node_command(fleet, &["replace", old, new, "--address", &address])?;
+    fleet.wait_operation(&operation, FORM)?;
+    finish_without_failures(load)
 }
 
 fn replace_etcd_node(fleet: &Fleet) -> Result<()> {

@@ -102,21 +102,14 @@ fn with_ipv6(fleet: &Fleet, text: &str) -> Result<String> {
 }
 
 fn ensure_ipv6(fleet: &Fleet) -> Result<()> {
-    let printed = |what: &[&str]| kubernetes::kubectl(fleet.node("n2")?, what);
-    let service = [
-        "get",
-        "service",
-        "kubernetes",
-        "-o",
-        "jsonpath={.spec.clusterIP}",
-    ];
-    let service = printed(&service)?;
+    let n2 = fleet.node("n2")?;
+    let service = kubernetes::field(n2, "service/kubernetes", ".spec.clusterIP")?;
     ensure!(
         service.parse::<Ipv6Addr>().is_ok(),
         "the API is at {service}"
     );
     let addresses = "jsonpath={.items[*].status.addresses[?(@.type==\"InternalIP\")].address}";
-    let addresses = printed(&["get", "nodes", "-o", addresses])?;
+    let addresses = kubernetes::kubectl(n2, &["get", "nodes", "-o", addresses])?;
     for node in &fleet.nodes {
         let address = node.ip6().to_string();
         let mut known = addresses.split_whitespace();

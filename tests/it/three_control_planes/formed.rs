@@ -3,7 +3,7 @@
 mod ordinary_inputs;
 
 use crate::support::adoption::pods_settled;
-use crate::support::expect::{all_ready, ensure_says, says_nothing_to_do, system_field};
+use crate::support::expect::{all_ready, says_nothing_to_do, system_field, wait_status_has};
 use crate::support::fleets::{
     CLUSTER, FIVE_NODES, FORM, MEMBERS, SOON, api_on, behind_load_balancers, edit, hosts,
 };
@@ -39,11 +39,8 @@ fn nodes_are_as_the_file_says(fleet: &Fleet) -> Result<()> {
     }
     user_settings_are_applied(fleet, &MEMBERS)?;
     says_nothing_to_do(&fleet.apply(&fleet.applied()?, FORM)?)?;
-    let operations = fleet.json(&["operation", "list"])?;
-    ensure!(
-        operations["operations"][0]["rejected_etcd_calls"] == 0,
-        "{operations}"
-    );
+    let newest = fleet.newest()?;
+    ensure!(newest["rejected_etcd_calls"] == 0, "{newest}");
     Ok(())
 }
 
@@ -106,10 +103,7 @@ fn a_node_object_is_orphaned(fleet: &Fleet) -> Result<()> {
     let object = "{apiVersion: v1, kind: Node, metadata: {name: nobody}}";
     n1.write("/root/nobody.yaml", object, 0o644)?;
     kubernetes::kubectl(n1, &["create", "-f", "/root/nobody.yaml"])?;
-    eventually(FORM, "the Node to be listed as an orphan", || {
-        let orphans = fleet.status(CLUSTER)?["orphans"].to_string();
-        Ok(orphans.contains("the Node nobody").then_some(()))
-    })
+    wait_status_has(fleet, FORM, "orphans", "the Node nobody")
 }
 
 /// Nodes in the file are kept.
@@ -157,11 +151,7 @@ fn stop_and_start(fleet: &Fleet) -> Result<()> {
         let runs = node.run(["pidof", "etcd", "kube-apiserver", "kube-proxy"])?;
         ensure!(!runs.success(), "{node}: {runs:?}");
     }
-    ensure_says(
-        &fleet.quorate_output(&["cluster", "start", CLUSTER, "--yes"], FORM)?,
-        0,
-        &[],
-    )?;
+    fleet.succeeds(&["cluster", "start", CLUSTER, "--yes"], FORM)?;
     all_ready(fleet, &FIVE_NODES)?;
     ensure!(
         has_config_map(fleet.node("n2")?, "kept")?,

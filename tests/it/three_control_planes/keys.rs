@@ -1,12 +1,14 @@
 //! A running cluster gets the `security` section, and then all of its keys are rotated while clients use it.
 
 use crate::support::encryption::add_security;
-use crate::support::expect::{all_ready, ensure_says, ensure_serves, says_nothing_to_do};
+use crate::support::expect::{
+    all_ready, ensure_apply_fails, ensure_serves, says_nothing_to_do, system_field,
+};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, api_on, hosts, sh};
 use crate::support::nodes::kill;
 use crate::support::recovery::{kubectl_retried, recover, snapshot_on};
 use crate::support::steps::{steps, timed};
-use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, without_failed_requests};
+use crate::support::traffic::{finish_without_failures, without_failed_requests};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Lab, eventually};
@@ -77,9 +79,9 @@ fn secure(fleet: &Fleet) -> Result<()> {
     )?;
     let text = fleet.applied()? + "security: {profile: cis}\n";
     let label = "pod-security.kubernetes.io/enforce=privileged";
-    ensure_says(
-        &fleet.try_apply(&text, FORM)?,
-        1,
+    ensure_apply_fails(
+        fleet,
+        &text,
         &[&format!("kubectl label namespace host {label}")],
     )?;
     kubectl(n1, &["label", "namespace", "host", label])?;
@@ -134,12 +136,8 @@ fn start_callers(fleet: &Fleet) -> Result<()> {
         fleet.node("n1")?,
         kit::image_name(&kit::folder()?, "coredns")?,
     );
-    n1.write(
-        "/root/caller.yaml",
-        include_str!("keys/caller.yaml").replace("COREDNS_IMAGE", &image),
-        0o644,
-    )?;
-    kubectl(n1, &["apply", "-f", "/root/caller.yaml"])?;
+    let manifest = include_str!("keys/caller.yaml").replace("COREDNS_IMAGE", &image);
+    kubernetes::apply(n1, &manifest)?;
     kubectl(
         n1,
         &[
@@ -176,9 +174,7 @@ fn rotate(fleet: &Fleet, flags: &[&str], stages: &[&str]) -> Result<()> {
                 .success())
         })?;
         kill(&fleet.coordinator, "quorate-coordinator.service")?;
-        eventually(SOON, "the coordinator", || {
-            fleet.newest_operation().map(Some)
-        })?;
+        fleet.wait_coordinator()?;
     }
     fleet.wait_operation(&operation, STAGES)
 }
@@ -190,18 +186,13 @@ fn trust_both(fleet: &Fleet) -> Result<()> {
 fn complete(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     fleet.quorate(&["kubeconfig", CLUSTER, "-f", "/root/both"])?;
-    n1.write(
-        "/root/both",
-        fleet.coordinator.read_text("/root/both")?,
-        0o600,
-    )?;
+    n1.copy_from(&fleet.coordinator, "/root/both")?;
     let access = Access::kubeconfig(n1, "/root/both")?.writing();
     let load = Load::start(&fleet.lab, access, &[api_on(fleet, "lb1")?])?;
     load.at_rate(20);
     load.handshake_every(10.try_into()?);
     rotate(fleet, &["--complete"], &["SIGN", "RETIRE"])?;
-    load.answered(SOME, ANSWERED)?;
-    ensure_none_failed(&load.finish()?)
+    finish_without_failures(load)
 }
 
 fn no_call_failed(fleet: &Fleet) -> Result<()> {
@@ -258,19 +249,11 @@ fn only_new_cas_are_published(fleet: &Fleet, from: &str) -> Result<()> {
         ("client-ca-file", "ca.crt"),
         ("requestheader-client-ca-file", "front-proxy-ca.crt"),
     ] {
-        let field = format!("jsonpath={{.data.{key}}}");
-        let published = kubectl_retried(
-            host,
-            &[
-                "get",
-                "configmap",
-                "extension-apiserver-authentication",
-                "-n",
-                "kube-system",
-                "-o",
-                &field,
-            ],
-        )?;
+        let (map, path) = (
+            "configmap/extension-apiserver-authentication",
+            format!(".data.{key}"),
+        );
+        let published = eventually(SOON, map, || system_field(host, map, &path).map(Some))?;
         let (new, old) = (
             host.read_text(&format!("/etc/kubernetes/pki/{file}"))?,
             fleet

@@ -1,17 +1,15 @@
 //! Removes and replaces Kubernetes nodes while clients read, write and watch through the load balancer.
 
 use crate::support::expect::{
-    all_ready, ensure_nodes, ensure_says, ensure_voters, says_nothing_to_do,
+    all_ready, ensure_nodes, ensure_says, ensure_voters, says_nothing_to_do, wait_status_has,
 };
-use crate::support::fleets::{
-    CLUSTER, FORM, MEMBERS, SOON, api_on, behind_load_balancers, without_node,
-};
+use crate::support::fleets::{FORM, MEMBERS, SOON, api_on, behind_load_balancers, without_node};
 use crate::support::nodes::{
-    NOTICED, ensure_leadership_transfer, kill, kill_agents, make_etcd_leader, node_command,
-    reinstall, wait_removed,
+    NOTICED, begin_node_command, ensure_leadership_transfer, kill, kill_agents, make_etcd_leader,
+    node_command, reinstall, wait_removed,
 };
 use crate::support::steps::steps;
-use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, start_load};
+use crate::support::traffic::{ANSWERED, finish_without_failures, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, each, eventually};
 use quorate_tests::product::load::{Load, RATE};
@@ -33,16 +31,11 @@ fn load(fleet: &Fleet) -> Result<Load> {
     Ok(start_load(fleet, "n2", &api_on(fleet, "lb1")?)?.1)
 }
 
-fn finish(load: Load) -> Result<()> {
-    load.answered(SOME, ANSWERED)?;
-    ensure_none_failed(&load.finish()?)
-}
-
 fn remove_workers(fleet: &Fleet) -> Result<()> {
     let load = load(fleet)?;
     node_command(fleet, &["remove", "w1"])?;
     removed_without_its_kubelet(fleet, "w2")?;
-    finish(load)?;
+    finish_without_failures(load)?;
     // A file without the nodes changes nothing.
     let text = without_node(&without_node(&fleet.applied()?, "w1"), "w2");
     says_nothing_to_do(&fleet.apply(&text, FORM)?)?;
@@ -75,12 +68,7 @@ fn remove_the_leader_and_join_it_again(fleet: &Fleet) -> Result<()> {
     let load = load(fleet)?;
     let begun = fleet.quorate(&["node", "remove", "n1", "--yes", "--no-wait"])?;
     let why = "the storage check refuses to take n1 down: the command exited with code 1";
-    eventually(ANSWERED, "the storage check to block the removal", || {
-        Ok(fleet.status(CLUSTER)?["waiting_on"]
-            .to_string()
-            .contains(why)
-            .then_some(()))
-    })?;
+    wait_status_has(fleet, ANSWERED, "waiting_on", why)?;
     ensure_voters(n1, &MEMBERS)?;
     // The leadership transfer takes only milliseconds. A still higher rate would starve all hosts, which share two cores.
     load.at_rate(RATE);
@@ -93,7 +81,7 @@ fn remove_the_leader_and_join_it_again(fleet: &Fleet) -> Result<()> {
 
     fleet.enroll_again(n1)?;
     fleet.apply(&whole, FORM)?;
-    finish(load)?;
+    finish_without_failures(load)?;
     ensure_voters(n1, &MEMBERS)
 }
 
@@ -108,7 +96,7 @@ fn replace_a_dead_control_plane(fleet: &mut Fleet) -> Result<()> {
     })?;
     let (load, address) = (load(fleet)?, fleet.node("n4")?.ip().to_string());
     replaced_despite_crashes(fleet, &["n3", "n4", "--address", &address, "--dead"])?;
-    finish(load)?;
+    finish_without_failures(load)?;
     ensure_voters(fleet.node("n1")?, &["n1", "n2", "n4"])?;
     all_ready(fleet, &["n1", "n2", "n4"])
 }
@@ -116,9 +104,7 @@ fn replace_a_dead_control_plane(fleet: &mut Fleet) -> Result<()> {
 /// The coordinator and all agents are killed while the replacement is a learner. The operation finishes without
 /// intervention.
 fn replaced_despite_crashes(fleet: &Fleet, words: &[&str]) -> Result<()> {
-    let command = ["node", "replace", "--yes", "--no-wait"];
-    let command: Vec<&str> = command.iter().chain(words).copied().collect();
-    let operation = fleet.quorate(&command)?;
+    let operation = begin_node_command(fleet, &[&["replace"], words].concat())?;
     let n1 = fleet.node("n1")?;
     eventually(FORM, "the replacement to be a learner", || {
         let members = etcd::members(n1)?;
@@ -126,11 +112,8 @@ fn replaced_despite_crashes(fleet: &Fleet, words: &[&str]) -> Result<()> {
     })?;
     kill(&fleet.coordinator, "quorate-coordinator.service")?;
     kill_agents(fleet)?;
-    eventually(ANSWERED, "the coordinator to be back", || {
-        fleet.quorate(&["nodes"]).map(Some)
-    })?;
-    fleet.wait_operation(operation.trim(), FORM)?;
-    Ok(())
+    fleet.wait_coordinator()?;
+    fleet.wait_operation(&operation, FORM)
 }
 
 /// A fresh machine gets the name and the address of a running control plane.
@@ -142,7 +125,7 @@ fn reinstall_in_place(fleet: &mut Fleet) -> Result<()> {
     ensure!(fleet.node("n1")?.ip() == address, "it has another address");
     dies_as_a_learner(fleet, fleet.node("n1")?)?;
     fleet.wait_operation(begun.trim(), FORM)?;
-    finish(load)?;
+    finish_without_failures(load)?;
     ensure_voters(fleet.node("n2")?, &["n1", "n2", "n4"])?;
     all_ready(fleet, &["n1", "n2", "n4"])
 }

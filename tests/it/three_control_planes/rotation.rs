@@ -168,13 +168,7 @@ fn join_by_hand(fleet: &Fleet, endpoint: &Target, reissued: &str) -> Result<()> 
     );
     let mut words: Vec<&str> = line.split_whitespace().collect();
     words.push("--ignore-preflight-errors=SystemVerification");
-    let joined = host.run_within(JOIN, words)?;
-    ensure!(
-        joined.success(),
-        "{line}: {}{}",
-        joined.stdout,
-        joined.stderr
-    );
+    host.run_within(JOIN, words)?.or_fail(&line)?;
     let kubelet = host.read_text("/etc/kubernetes/kubelet.conf");
     let kubelet = kubelet.context("w3 has no kubelet.conf")?;
     ensure!(

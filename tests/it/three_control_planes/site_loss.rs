@@ -270,12 +270,7 @@ fn lose_and_rebuild(
     kubectl(n1, &["create", "serviceaccount", "robot"])?;
     let token = kubectl(n1, &["create", "token", "robot", "--duration=2h"])?;
     let kubeconfig = n1.read("/etc/kubernetes/admin.conf")?;
-    let node_uid = |fleet: &Fleet| {
-        kubectl(
-            fleet.node("n1")?,
-            &["get", "node", "n1", "-o", "jsonpath={.metadata.uid}"],
-        )
-    };
+    let node_uid = |fleet: &Fleet| kubernetes::field(fleet.node("n1")?, "node/n1", ".metadata.uid");
     let lost_node = node_uid(fleet)?;
     back_up(fleet)?;
     let verified = offsite.with_backup(fleet, "snapshot verify", 0, &["secrets", "nodes"])?;

@@ -3,11 +3,13 @@
 
 mod faults;
 
-use crate::support::adoption::{FLAG, IGNORED, adopt_and_apply, plain_cluster_in_use};
+use crate::support::adoption::{
+    IGNORED, adopt_and_apply, ensure_flag_is_kept, plain_cluster_in_use,
+};
 use crate::support::encryption::add_security;
 use crate::support::expect::{
-    all_ready, ask_api_server, ensure_cordoned, ensure_nodes, ensure_says, ensure_serves,
-    ensure_voters, says_nothing_to_do, system_field,
+    all_ready, ask_api_server, ensure_apply_fails, ensure_cordoned, ensure_nodes, ensure_says,
+    ensure_serves, ensure_voters, says_nothing_to_do, system_field,
 };
 use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, MEMBERS, SOON, edit, hosts};
 use crate::support::nodes::node_command;
@@ -20,7 +22,6 @@ use crate::support::updates::{PROGRAMS, Processes, ensure_release};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab, eventually};
-use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::load::Target;
 use quorate_tests::product::{Fleet, budget, kubernetes, virtual_ip};
 use std::collections::BTreeSet;
@@ -78,21 +79,8 @@ fn grow(fleet: &Fleet) -> Result<()> {
 
 fn edits_are_kept(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
-    n1.ok([
-        "pgrep",
-        "--full",
-        "--",
-        &format!("^kube-apiserver .*{FLAG}"),
-    ])?;
-    let capacity = kubectl(
-        n1,
-        &[
-            "get",
-            "node",
-            "w1",
-            "--output=jsonpath={.status.capacity.pods}",
-        ],
-    )?;
+    ensure_flag_is_kept(n1)?;
+    let capacity = kubernetes::field(n1, "node/w1", ".status.capacity.pods")?;
     ensure!(capacity == "77", "w1 has room for {capacity} pods");
     ensure_serves(fleet, "n1")
 }
@@ -180,16 +168,7 @@ fn bad_flag_is_rolled_back(fleet: &Fleet) -> Result<()> {
     )?;
     let before = Processes::of(fleet)?;
     without_failed_requests(fleet, || {
-        let output = fleet.try_apply(&bad, FORM)?;
-        let printed = format!("{}{}", output.stdout, output.stderr);
-        println!("{printed}");
-        let explained = output.status == 1 && printed.contains("unknown flag: --no-such-flag");
-        ensure!(
-            explained,
-            "apply ended with {}:\n{}",
-            output.status,
-            fleet.journals()
-        );
+        ensure_apply_fails(fleet, &bad, &["unknown flag: --no-such-flag"])?;
         for host in hosts(fleet, &MEMBERS)? {
             let manifest = host.read_text("/etc/kubernetes/manifests/kube-apiserver.yaml")?;
             ensure!(!manifest.contains("no-such-flag"), "{host} has the flag");

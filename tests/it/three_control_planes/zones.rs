@@ -36,10 +36,7 @@ fn opentofu_grows_a_cluster_to_three_zones_and_back() -> Result<()> {
         ("fewer_workers", |fleet| resize(fleet, 1, 2)),
         ("destroy", destroy),
     ];
-    let mut fleet = match std::env::var("QUORATE_LAB_ATTACH").is_ok_and(|value| value == "1") {
-        true => saved::kept()?,
-        false => cloud::open()?,
-    };
+    let mut fleet = saved::kept_or(cloud::open)?;
     cloud::configure(&fleet)?;
     steps
         .into_iter()

@@ -1,6 +1,6 @@
 //! A Deployment with a disruption budget, and a record of how many of its pods were ready.
 
-use super::kubernetes::kubectl;
+use super::kubernetes::{by_name, kubectl};
 use crate::kit::BUSYBOX;
 use crate::lab::{Background, Host, eventually};
 use anyhow::{Result, ensure};
@@ -68,13 +68,7 @@ pub fn remove(host: &Host) -> Result<()> {
 /// The name and the node of each pod.
 pub fn pods(host: &Host) -> Result<Vec<(String, String)>> {
     let selector = format!("--selector=app={DEPLOYMENT}");
-    let format =
-        r#"--output=jsonpath={range .items[*]}{.metadata.name} {.spec.nodeName}{"\n"}{end}"#;
-    let text = kubectl(host, &["get", "pods", &selector, format])?;
-    let pairs = text.lines().filter_map(|line| line.split_once(' '));
-    Ok(pairs
-        .map(|(pod, node)| (pod.to_owned(), node.to_owned()))
-        .collect())
+    by_name(host, &["pods", &selector], "{.spec.nodeName}").map(Vec::from_iter)
 }
 
 /// Records the number of ready pods, from a control plane that is not rebooted meanwhile.

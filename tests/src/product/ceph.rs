@@ -57,7 +57,7 @@ pub fn deploy(fleet: &Fleet, control_plane: &Host, workers: &[Host]) -> Result<(
         host.write(&format!("{DRIVER}/cephfs"), SCRIPT, 0o755)
     })?;
     let nodes = Vec::from_iter(workers.iter().map(|it| json!({"name": it.name()})));
-    apply(control_plane, OBJECTS)?;
+    kubernetes::apply(control_plane, OBJECTS)?;
     kubernetes::kubectl(
         control_plane,
         &[
@@ -68,7 +68,7 @@ pub fn deploy(fleet: &Fleet, control_plane: &Host, workers: &[Host]) -> Result<(
     )?;
     let metadata = json!({"name": NAMESPACE, "namespace": NAMESPACE});
     let cluster = json!({"apiVersion": "ceph.rook.io/v1", "kind": "CephCluster", "metadata": metadata, "spec": {"storage": {"nodes": nodes}}});
-    apply(control_plane, &cluster.to_string())?;
+    kubernetes::apply(control_plane, &cluster.to_string())?;
 
     let members = Vec::from_iter(
         monitors
@@ -145,11 +145,6 @@ pub fn wait_healthy(host: &Host) -> Result<()> {
     })
 }
 
-pub fn apply(control_plane: &Host, objects: &str) -> Result<()> {
-    control_plane.write("/root/objects.yaml", objects, 0o644)?;
-    kubernetes::kubectl(control_plane, &["apply", "-f", "/root/objects.yaml"]).map(drop)
-}
-
 /// The spec of a pod that runs a program of its host.
 pub fn pod_spec(command: &[&str], folders: &[&str]) -> Result<Value> {
     let folders = [&["/usr", "/bin", "/lib", "/lib64", "/etc"], folders].concat();
@@ -181,5 +176,5 @@ fn run(control_plane: &Host, daemon: &str, on: &Host, command: &[&str]) -> Resul
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "namespace": NAMESPACE},
         "spec": {"selector": {"matchLabels": labels}, "strategy": {"type": "Recreate"}, "template": {"metadata": {"labels": labels}, "spec": spec}},
     });
-    apply(control_plane, &deployment.to_string())
+    kubernetes::apply(control_plane, &deployment.to_string())
 }

@@ -19,15 +19,7 @@ pub const STAGES: [&str; 5] = ["accept", "switch", "soak", "drop", "retire"];
 
 /// The output of `endpoint show`. Exit code 3, for a stale reference, is accepted.
 pub fn show(fleet: &Fleet, cluster: &str) -> Result<Value> {
-    let words = ["endpoint", "show", cluster, "-o", "json"];
-    let output = fleet.quorate_output(&words, COMMAND)?;
-    ensure!(
-        matches!(output.status, 0 | 3),
-        "endpoint show ended with {}: {}",
-        output.status,
-        output.stderr
-    );
-    serde_json::from_str(&output.stdout).with_context(|| format!("not JSON: {}", output.stdout))
+    fleet.report(&["endpoint", "show", cluster])
 }
 
 /// Starts a rotation, and returns the operation's ID.
@@ -79,15 +71,7 @@ pub fn change(fleet: &Fleet, cluster: &str, words: &[&str]) -> Result<()> {
     let mut command = vec!["endpoint"];
     command.extend(words);
     command.extend(["--cluster", cluster, "--yes"]);
-    let output = fleet.quorate_output(&command, STAGE)?;
-    ensure!(
-        output.success(),
-        "{command:?} ended with {}: {}\n{}",
-        output.status,
-        output.printed(),
-        fleet.journals()
-    );
-    Ok(())
+    fleet.succeeds(&command, STAGE).map(drop)
 }
 
 /// Waits until the operation succeeds.

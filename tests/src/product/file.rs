@@ -9,6 +9,12 @@ pub fn etcd(name: &str, members: &[&Host], balancer: Option<&Host>) -> String {
     etcd_at(name, endpoint.as_deref(), members, balancer.as_slice())
 }
 
+/// The cluster `prod` of one member, whose packages come from an apt source. `key` is a file beside the cluster file.
+pub fn etcd_from(member: &Host, uri: &str, key: &str) -> String {
+    let apt = format!("{{uri: \"{uri}\", suite: lab, components: [main], key: {key}}}");
+    format!("{}install:\n  apt: {apt}\n", etcd("prod", &[member], None))
+}
+
 /// An etcd cluster with any endpoint, which need not be one of the load balancers.
 pub fn etcd_at(
     name: &str,
@@ -38,15 +44,6 @@ pub struct Etcd<'a> {
     pub external: bool,
     /// Use only the hosts' IPv6 addresses.
     pub ipv6: bool,
-    pub apt: Option<Apt<'a>>,
-}
-
-/// An apt source with the suite `lab` and the component `main`.
-#[derive(Clone, Copy)]
-pub struct Apt<'a> {
-    pub uri: &'a str,
-    /// A file beside the cluster file.
-    pub key: &'a str,
 }
 
 impl Etcd<'_> {
@@ -63,11 +60,6 @@ impl Etcd<'_> {
             text.push_str("loadBalancer: {mode: external, proveWithin: 20s}\n");
         } else if !self.balancers.is_empty() {
             text.push_str("loadBalancer: {mode: managed}\n");
-        }
-        if let Some(Apt { uri, key }) = self.apt {
-            text.push_str(&format!(
-                "install:\n  apt: {{uri: \"{uri}\", suite: lab, components: [main], key: {key}}}\n"
-            ));
         }
         text.push_str("nodes:\n");
         for (at, member) in self.members.iter().enumerate() {

@@ -84,10 +84,16 @@ impl Fleet {
         let mut init = vec!["init"];
         init.extend(at.iter().flat_map(|it| ["--advertise", it]));
         self.quorate(&init)?;
-        eventually(Duration::from_secs(60), "the coordinator to answer", || {
-            self.quorate(&["nodes", "-o", "json"]).map(Some)
-        })?;
-        Ok(())
+        self.wait_coordinator()
+    }
+
+    pub fn wait_coordinator(&self) -> Result<()> {
+        let answers = || self.json(&["nodes"]).map(|_| Some(()));
+        eventually(
+            Duration::from_secs(60),
+            "the coordinator to answer",
+            answers,
+        )
     }
 
     /// Starts a coordinator with another CA and no state on a new host, and returns the earlier one's host. No node is enrolled with it.
@@ -121,7 +127,7 @@ impl Fleet {
         names.iter().try_for_each(|it| self.wait_connected(it))
     }
 
-    fn enroll_all(&self, hosts: &[Host]) -> Result<()> {
+    pub fn enroll_all(&self, hosts: &[Host]) -> Result<()> {
         each(hosts, |host| self.enroll(host))?;
         for host in hosts {
             self.wait_connected(host.name())?;
@@ -212,28 +218,30 @@ impl Fleet {
         serde_json::from_str(&text).with_context(|| format!("not JSON: {text}"))
     }
 
-    /// The cluster's status. Exit code 3, for an unhealthy cluster, is accepted.
+    /// Like [`Self::quorate_output`], but a failure is an error that has the daemons' last lines.
+    pub fn succeeds(&self, arguments: &[&str], timeout: Duration) -> Result<Output> {
+        let output = self.quorate_output(arguments, timeout)?;
+        self.ensure_success(&arguments.join(" "), &output)?;
+        Ok(output)
+    }
+
+    /// Like [`Self::json`], but exit code 3, for something unhealthy, is accepted.
+    pub fn report(&self, arguments: &[&str]) -> Result<Value> {
+        let arguments = [arguments, &["-o", "json"]].concat();
+        let output = self.quorate_output(&arguments, Duration::from_secs(90))?;
+        ensure!(matches!(output.status, 0 | 3), "{arguments:?}: {output:?}");
+        serde_json::from_str(&output.stdout).with_context(|| format!("not JSON: {}", output.stdout))
+    }
+
     pub fn status(&self, cluster: &str) -> Result<Value> {
-        let output = self
-            .coordinator
-            .run(command(&["status", cluster, "-o", "json"]))?;
-        ensure!(
-            matches!(output.status, 0 | 3),
-            "status ended with {}: {}",
-            output.status,
-            output.stderr
-        );
-        let status: Value = serde_json::from_str(&output.stdout)
-            .with_context(|| format!("not JSON: {}", output.stdout))?;
-        Ok(status["clusters"][0].clone())
+        Ok(self.report(&["status", cluster])?["clusters"][0].clone())
     }
 
     /// Uploads a folder of packages, binaries, images.
     pub fn add_artifacts(&self, folder: &Path) -> Result<()> {
         self.coordinator.push_dir(folder, "/var/tmp/artifacts")?;
         let add = ["artifacts", "add", "/var/tmp/artifacts"];
-        let added = self.quorate_output(&add, Duration::from_secs(300))?;
-        added.or_fail("artifacts add")?;
+        self.succeeds(&add, Duration::from_secs(300))?;
         self.coordinator.ok(["rm", "-rf", "/var/tmp/artifacts"])?;
         Ok(())
     }
@@ -290,7 +298,7 @@ impl Fleet {
             if happened()? {
                 return Ok(Some(None));
             }
-            let newest = self.json(&["operation", "list"])?["operations"][0].clone();
+            let newest = self.newest()?;
             ensure!(newest["state"] == "failed", "the operation is {newest}");
             Ok(Some(Some(newest)))
         })?;
@@ -300,20 +308,25 @@ impl Fleet {
         }
     }
 
+    /// The newest operation, as `operation list` shows it.
+    pub fn newest(&self) -> Result<Value> {
+        Ok(self.json(&["operation", "list"])?["operations"][0].clone())
+    }
+
     /// The ID of the newest operation.
     pub fn newest_operation(&self) -> Result<String> {
-        let operations = self.json(&["operation", "list"])?;
-        let id = operations["operations"][0]["id"].as_str();
+        let newest = self.newest()?;
+        let id = newest["id"].as_str();
         Ok(id.context("no operation")?.to_owned())
     }
 
     /// Waits until the operation succeeds.
     pub fn wait_operation(&self, id: &str, timeout: Duration) -> Result<()> {
-        let output = self.quorate_output(&["operation", "watch", id], timeout)?;
-        self.ensure_success(&format!("operation {id}"), &output)
+        self.succeeds(&["operation", "watch", id], timeout)
+            .map(drop)
     }
 
-    fn ensure_success(&self, what: &str, output: &Output) -> Result<()> {
+    pub fn ensure_success(&self, what: &str, output: &Output) -> Result<()> {
         let (status, printed) = (output.status, output.printed());
         ensure!(
             output.success(),

@@ -207,16 +207,52 @@ pub fn kubectl(host: &Host, arguments: &[&str]) -> Result<String> {
     output.or_fail(&format!("kubectl {arguments:?} on {host}"))
 }
 
+/// A field of an object in the default namespace, or of one without a namespace.
+pub fn field(host: &Host, object: &str, path: &str) -> Result<String> {
+    kubectl(host, &["get", object, &format!("-o=jsonpath={{{path}}}")])
+}
+
+/// The output of a JSONPath template for each object that `kubectl get` lists, by the object's name.
+pub fn by_name(host: &Host, get: &[&str], template: &str) -> Result<BTreeMap<String, String>> {
+    let format =
+        format!(r#"-o=jsonpath={{range .items[*]}}{{.metadata.name}} {template}{{"\n"}}{{end}}"#);
+    let text = kubectl(host, &[&["get", format.as_str()], get].concat())?;
+    let pairs = text.lines().filter_map(|line| line.split_once(' '));
+    let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    Ok(pairs.collect())
+}
+
+pub fn apply(host: &Host, manifest: &str) -> Result<()> {
+    host.write("/root/manifest.yaml", manifest, 0o644)?;
+    kubectl(host, &["apply", "-f", "/root/manifest.yaml"]).map(drop)
+}
+
+fn is_ready(object: &Value) -> bool {
+    let conditions = object["status"]["conditions"].as_array();
+    let mut conditions = conditions.into_iter().flatten();
+    conditions.any(|one| one["type"] == "Ready" && one["status"] == "True")
+}
+
+/// The label `app`, the name and the node of each ready pod in `default` that is not being deleted.
+pub fn ready_pods(host: &Host, selector: &str) -> Result<Vec<[String; 3]>> {
+    let listed = kubectl(host, &["get", "pods", "-l", selector, "-o", "json"])?;
+    let listed: Value = serde_json::from_str(&listed)?;
+    let serves = |pod: &&Value| pod["metadata"]["deletionTimestamp"].is_null() && is_ready(pod);
+    let describe = |pod: &Value| {
+        let (metadata, node) = (&pod["metadata"], &pod["spec"]["nodeName"]);
+        [&metadata["labels"]["app"], &metadata["name"], node]
+            .map(|value| value.as_str().unwrap_or_default().to_owned())
+    };
+    let pods = listed["items"].as_array().context("no pods")?;
+    Ok(pods.iter().filter(serves).map(describe).collect())
+}
+
 /// Node objects: name, Ready, labels.
 pub fn nodes(host: &Host) -> Result<Vec<(String, bool, Value)>> {
     let list: Value = serde_json::from_str(&kubectl(host, &["get", "nodes", "-o", "json"])?)?;
     let items = list["items"].as_array().context("no items")?;
     let node = |item: &Value| {
-        let mut conditions = item["status"]["conditions"]
-            .as_array()
-            .into_iter()
-            .flatten();
-        let ready = conditions.any(|it| it["type"] == "Ready" && it["status"] == "True");
+        let ready = is_ready(item);
         let name = item["metadata"]["name"].as_str().unwrap_or_default();
         (name.to_owned(), ready, item["metadata"]["labels"].clone())
     };
@@ -226,14 +262,8 @@ pub fn nodes(host: &Host) -> Result<Vec<(String, bool, Value)>> {
 /// Each node's Ready status with the time of its last change. It differs if the node was NotReady in between.
 pub fn readiness(host: &Host) -> Result<BTreeMap<String, String>> {
     let ready = r#".status.conditions[?(@.type=="Ready")]"#;
-    let each =
-        format!("{{.metadata.name}} {{{ready}.status}} since {{{ready}.lastTransitionTime}}");
-    let format = format!(r#"jsonpath={{range .items[*]}}{each}{{"\n"}}{{end}}"#);
-    let text = kubectl(host, &["get", "nodes", "-o", &format])?;
-    let pairs = text.lines().filter_map(|line| line.split_once(' '));
-    Ok(pairs
-        .map(|(name, state)| (name.to_owned(), state.to_owned()))
-        .collect())
+    let template = format!("{{{ready}.status}} since {{{ready}.lastTransitionTime}}");
+    by_name(host, &["nodes"], &template)
 }
 
 /// Checks that these nodes of an earlier [`readiness`] have been Ready ever since.

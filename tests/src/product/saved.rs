@@ -28,7 +28,7 @@ pub fn fleet(
     packages: &Packages,
     form: impl FnOnce(Lab) -> Result<Fleet>,
 ) -> Result<Fleet> {
-    if std::env::var_os("QUORATE_LAB_ATTACH").is_some_and(|value| value == "1") {
+    if is_attached() {
         return kept();
     }
     if std::env::var_os("QUORATE_LAB_SAVE").is_some_and(|value| value == "0") {
@@ -60,6 +60,15 @@ pub fn fleet(
         tokens: record.tokens.into(),
         lab,
     })
+}
+
+fn is_attached() -> bool {
+    std::env::var_os("QUORATE_LAB_ATTACH").is_some_and(|value| value == "1")
+}
+
+/// The [`kept`] hosts if `QUORATE_LAB_ATTACH` asks for them, and otherwise new ones.
+pub fn kept_or(new: impl FnOnce() -> Result<Fleet>) -> Result<Fleet> {
+    if is_attached() { kept() } else { new() }
 }
 
 /// The hosts that an earlier test has kept, with power and on the network. They are kept again.

@@ -95,8 +95,7 @@ fn running_voter_is_only_reported(fleet: &Fleet, n1: &Host, voters: &[&str]) -> 
         .into_iter()
         .chain(["--yes", "--progress", "plain"])
         .collect();
-    let removed = fleet.quorate_output(&removal, FORM)?;
-    ensure!(removed.success(), "{removed:?}\n{}", fleet.journals());
+    fleet.succeeds(&removal, FORM)?;
     ensure_voters(n1, voters)?;
     // Its etcd exits once it has been removed from the member list.
     fleet.wait_health("prod", "healthy", CLEANED).map(drop)

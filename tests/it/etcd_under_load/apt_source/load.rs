@@ -1,11 +1,11 @@
 //! Tests that the load clients detect failures. Otherwise "0 failed" in other tests would prove nothing.
 
+use crate::support::expect::findings;
 use crate::support::fleets::FORM;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::Fleet;
 use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures, serves_as};
-use serde_json::Value;
 use std::time::Duration;
 
 /// These take four seconds on an idle machine.
@@ -57,12 +57,11 @@ pub fn clients_notice_a_wrong_name_and_a_dead_member(fleet: &Fleet) -> Result<()
 fn a_single_member_passes_checks(fleet: &Fleet) -> Result<()> {
     fleet.quorate(&["snapshot", "create"])?;
     eventually(FORM, "a check to pass", || {
-        let check = fleet.quorate_output(&["check", "-o", "json"], ANSWERED)?;
-        let check: Value = serde_json::from_str(&check.stdout).context("check")?;
-        let lines = check["lines"].as_array().context("no lines")?;
+        let all = findings(fleet)?;
         let finding = |name: &str| {
-            let mut findings = lines.iter().map(|line| &line["finding"]);
-            findings.find(|it| it["name"] == name).context("no finding")
+            all.iter()
+                .find(|one| one["name"] == name)
+                .context("no finding")
         };
         let snapshots = finding("Snapshots")?;
         let mentioned = snapshots["problem"]["code"] == "snapshot-single";

@@ -4,11 +4,11 @@ use crate::support::certificates::{
     certificate_serials, change_certificates, ensure_all_renewed, ensure_san,
 };
 use crate::support::fleets::CLUSTER;
-use crate::support::traffic::{ANSWERED, SOME};
+use crate::support::traffic::{ANSWERED, SOME, ensure_undisturbed};
 use anyhow::{Context, Result, ensure};
 use quorate_pki::{Ca, inspect_pem};
 use quorate_tests::lab::{Host, eventually};
-use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures};
+use quorate_tests::product::load::{Access, Load, Target};
 use quorate_tests::product::{Fleet, endpoint};
 use std::time::{Duration, SystemTime};
 
@@ -80,11 +80,7 @@ pub fn change_under_load(fleet: &Fleet) -> Result<()> {
     endpoint::wait_converged(fleet, CLUSTER, one)?;
 
     renews_automatically(fleet)?;
-    load.answered(SOME, ANSWERED)?;
-
-    let counts = load.finish()?;
-    println!("{counts}");
-    ensure_no_failures(&counts, SOME)?;
+    ensure_undisturbed(load)?;
 
     // Restore an old certificate by hand. The write is not atomic, so the load has been stopped.
     let n2 = fleet.node("n2")?;

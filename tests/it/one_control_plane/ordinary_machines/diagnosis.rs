@@ -1,10 +1,9 @@
 //! Faults that quorate must explain without anyone logging in to a node.
 
 use super::files::file_with;
-use crate::support::expect::{checked, says_nothing_to_do};
+use crate::support::expect::{checked, says_nothing_to_do, system_field, wait_for_texts};
 use crate::support::fleets::{CLUSTER, FORM, SOON, cluster_configuration};
-use anyhow::{Context, Result, ensure};
-use quorate_tests::lab::eventually;
+use anyhow::{Result, ensure};
 use quorate_tests::product::{Fleet, kubernetes};
 use std::time::{Duration, Instant};
 
@@ -49,10 +48,8 @@ pub fn a_crash_is_explained(fleet: &Fleet) -> Result<()> {
     let path = fleet.write_file("crash.yaml", &with_api_server_flag(fleet, "no-such-flag")?)?;
     let apply = ["apply", "-f", &path, "--yes"];
     let operation = fleet.quorate(&[&apply[..], &["--no-wait"]].concat())?;
-    eventually(FORM, "the API server's log to show the crash", || {
-        let log = fleet.quorate(&["logs", "n1", "kube-apiserver"])?;
-        Ok(log.contains(CRASH).then_some(()))
-    })?;
+    let log = || fleet.quorate(&["logs", "n1", "kube-apiserver"]);
+    wait_for_texts(FORM, &[CRASH], log)?;
     let start = Instant::now();
     fleet.quorate(&["operation", "cancel", operation.trim()])?;
     ensure!(
@@ -70,11 +67,8 @@ pub fn a_crash_is_explained(fleet: &Fleet) -> Result<()> {
     );
     ensure!(start.elapsed() < 2 * SOON, "it failed too late");
 
-    let operations = fleet.json(&["operation", "list"])?;
-    let id = operations["operations"][0]["id"]
-        .as_str()
-        .context("no operation")?;
-    let shown = fleet.quorate_output(&["operation", "show", id], SOON)?;
+    let id = fleet.newest_operation()?;
+    let shown = fleet.quorate_output(&["operation", "show", &id], SOON)?;
     ensure!(shown.stdout.contains(CRASH), "{shown:?}");
     let check = checked(fleet)?;
     ensure!(check.contains(CRASH), "{check}");
@@ -103,20 +97,10 @@ pub fn broken_dns_is_not_healthy(fleet: &Fleet) -> Result<()> {
         kubectl(&["patch", "configmap", "coredns", "--patch", &patch])?;
         kubectl(&["delete", "pods", "-l", "k8s-app=kube-dns", "--wait=false"])
     };
-    let good = kubectl(&[
-        "get",
-        "configmap",
-        "coredns",
-        "-o",
-        "jsonpath={.data.Corefile}",
-    ])?;
+    let good = system_field(fleet.node("n1")?, "configmap/coredns", ".data.Corefile")?;
     restart_with(".:53 {\n  no_such_plugin\n}\n")?;
     fleet.wait_health(CLUSTER, "degraded", SOON)?;
-    eventually(SOON, "check to quote CoreDNS", || {
-        let check = checked(fleet)?;
-        ensure!(check.contains("no_such_plugin"), "{check}");
-        Ok(Some(()))
-    })?;
+    wait_for_texts(SOON, &["no_such_plugin"], || checked(fleet))?;
     restart_with(&good)?;
     fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
 }

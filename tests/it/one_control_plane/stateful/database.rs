@@ -1,14 +1,14 @@
 //! A client commits rows while the node of the database fails.
 
 use super::WORKERS;
-use crate::support::expect::ensure_says;
+use crate::support::expect::{says, wait_for_texts};
 use crate::support::failover::{BACK, wait_self_fencing, wait_untainted};
 use crate::support::fleets::{CLUSTER, FORM, SOON, hosts, sh, with_policy};
 use crate::support::nodes::run_drill;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::kubernetes::kubectl;
-use quorate_tests::product::{Fleet, ceph};
+use quorate_tests::product::{Fleet, ceph, kubernetes};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::thread::sleep;
@@ -46,7 +46,7 @@ pub fn start(fleet: &Fleet) -> Result<()> {
     let set = json!({"serviceName": "db", "selector": {"matchLabels": labels}, "template": template, "volumeClaimTemplates": [claim]});
     let service = json!({"clusterIP": ADDRESS, "selector": labels, "ports": [{"port": 5432}]});
     for (version, kind, spec) in [("apps/v1", "StatefulSet", set), ("v1", "Service", service)] {
-        ceph::apply(
+        kubernetes::apply(
             n1,
             &json!({"apiVersion": version, "kind": kind, "metadata": {"name": "db"}, "spec": spec})
                 .to_string(),
@@ -68,22 +68,21 @@ fn fragile(fleet: &Fleet) -> Result<String> {
 }
 
 pub fn is_named_as_fragile(fleet: &Fleet) -> Result<()> {
-    eventually(BACK, "the database to be named", || {
-        Ok(fragile(fleet)?
-            .contains("because deadNodes is off: StatefulSet default/db")
-            .then_some(()))
-    })?;
-    ensure_says(
-        &fleet.quorate_output(&["drill", "volume", "--dry-run"], SOON)?,
+    let why = "because deadNodes is off: StatefulSet default/db";
+    wait_for_texts(BACK, &[why], || fragile(fleet))?;
+    says(
+        fleet,
+        "drill volume --dry-run",
         1,
         &["deadNodes: {policy: fence}"],
     )
 }
 
 fn node_of_database(fleet: &Fleet) -> Result<&Host> {
-    fleet.node(&kubectl(
+    fleet.node(&kubernetes::field(
         fleet.node("n1")?,
-        &["get", "pod", "db-0", "-o", "jsonpath={.spec.nodeName}"],
+        "pod/db-0",
+        ".spec.nodeName",
     )?)
 }
 
@@ -199,11 +198,8 @@ pub fn survives_a_partition(fleet: &Fleet) -> Result<()> {
 pub fn drill(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     ceph::wait_healthy(n1)?;
-    let unknown = fleet.quorate_output(
-        &["drill", "volume", "--storage-class", "fast", "--yes"],
-        SOON,
-    )?;
-    ensure_says(&unknown, 1, &["does not exist", "one of: ceph"])?;
+    let unknown = "drill volume --storage-class fast --yes";
+    says(fleet, unknown, 1, &["does not exist", "one of: ceph"])?;
     let measured = run_drill(fleet, &["volume", "--for", "60s"])?;
     println!("{measured}");
     ensure!(

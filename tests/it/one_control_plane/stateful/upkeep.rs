@@ -1,7 +1,8 @@
 //! Ceph holds back what it cannot spare, and keeps no trace of a reboot or of a node that has left.
 
-use crate::support::expect::{ensure_cordoned, ensure_says, sign_in};
+use crate::support::expect::{ensure_cordoned, says, sign_in};
 use crate::support::fleets::{CLUSTER, FORM, SOON, edit};
+use crate::support::nodes::begin_node_command;
 use crate::support::updates::UPGRADED;
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
@@ -26,13 +27,6 @@ fn wait_status(fleet: &Fleet, what: &str, holds: impl Fn(&Value) -> bool) -> Res
     })?;
     println!("{}", fleet.quorate_output(&["status"], SOON)?.stdout);
     Ok(())
-}
-
-fn begin(fleet: &Fleet, words: &[&str]) -> Result<String> {
-    Ok(fleet
-        .quorate(&[&["node"], words, &["--yes", "--no-wait"]].concat())?
-        .trim()
-        .to_owned())
 }
 
 fn wait_refusal(fleet: &Fleet, why: &str) -> Result<()> {
@@ -97,8 +91,9 @@ pub fn is_shown(fleet: &Fleet) -> Result<()> {
     wait_status(fleet, "Ceph to be healthy", |it| {
         it["ceph"]["health"] == "healthy" && it["ceph"]["spare_nodes"] == 1
     })?;
-    ensure_says(
-        &fleet.quorate_output(&["status"], SOON)?,
+    says(
+        fleet,
+        "status",
         0,
         &["4 of 4 OSDs up, 3 of 3 monitors in quorum"],
     )
@@ -128,7 +123,7 @@ pub fn holds_back_a_reboot(fleet: &Fleet) -> Result<()> {
             .to_string()
             .contains("ceph-osds")
     })?;
-    let reboot = begin(fleet, &["reboot", "w1"])?;
+    let reboot = begin_node_command(fleet, &["reboot", "w1"])?;
     wait_refusal(fleet, "Ceph cannot tolerate stopping w1")?;
     ensure_cordoned(n1, &[])?;
     ensure!(with_noout(fleet)? == [3]);
@@ -138,9 +133,8 @@ pub fn holds_back_a_reboot(fleet: &Fleet) -> Result<()> {
         &["scale", "deployment/rook-ceph-osd-3", "--replicas=1"],
     )?;
     fleet.during_operation(HEALED, "noout", || Ok(with_noout(fleet)? == [0, 3]))?;
-    // A lab host powers off when it reboots itself.
     let w1 = fleet.node("w1")?;
-    eventually(FORM, "w1 to stop", || Ok((!w1.running()).then_some(())))?;
+    w1.wait_off(FORM)?;
     w1.boot()?;
     fleet.wait_operation(&reboot, FORM)?;
     wait_tidy(fleet)?;
@@ -153,14 +147,14 @@ pub fn holds_back_a_reboot(fleet: &Fleet) -> Result<()> {
 }
 
 pub fn evacuates_a_node(fleet: &Fleet) -> Result<()> {
-    fleet.wait_operation(&begin(fleet, &["remove", "w4"])?, FORM)?;
+    fleet.wait_operation(&begin_node_command(fleet, &["remove", "w4"])?, FORM)?;
     wait_tidy(fleet)?;
     ensure_gone(fleet, ["w4", "osd-3", "osd.3", "mon.d"])?;
     ceph::wait_healthy(fleet.node("n1")?)
 }
 
 pub fn keeps_the_last_three(fleet: &Fleet) -> Result<()> {
-    let removal = begin(fleet, &["remove", "w3"])?;
+    let removal = begin_node_command(fleet, &["remove", "w3"])?;
     wait_refusal(fleet, "Ceph has no other node for the copies on w3")?;
     fleet.quorate(&["operation", "cancel", &removal])?;
     wait_tidy(fleet)?;
@@ -175,7 +169,7 @@ pub fn replaces_a_dead_node(fleet: &Fleet) -> Result<()> {
     fleet.stop_agent_and_cut_power(fleet.node("w3")?)?;
     let words = ["replace", "w3", "w4", "--dead"];
     let replacement = eventually(FORM, "w3 to count as dead", || {
-        begin(fleet, &words).map(Some)
+        begin_node_command(fleet, &words).map(Some)
     })?;
     fleet.wait_operation(&replacement, FORM)?;
     wait_status(fleet, "the monitor to be removed", |it| {
@@ -253,7 +247,7 @@ pub fn keeps_a_portable_osd(fleet: &Fleet) -> Result<()> {
     eventually(SOON, "the other OSD to be down", || {
         Ok(ceph(n1, "osd ok-to-stop 3").err())
     })?;
-    let removal = begin(fleet, &["remove", "w4"])?;
+    let removal = begin_node_command(fleet, &["remove", "w4"])?;
     wait_refusal(fleet, "Ceph cannot tolerate stopping w4")?;
     scale("--replicas=1")?;
     fleet.wait_operation(&removal, FORM)?;

@@ -4,7 +4,7 @@ use crate::support::coordinators;
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, sh, with_lab_settings};
 use crate::support::steps::steps;
 use anyhow::{Result, ensure};
-use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::packages::Packages;
 use quorate_tests::product::visitors::APPLICATIONS;
@@ -48,7 +48,7 @@ fn apply_the_starter(fleet: &Fleet) -> Result<()> {
     n1.ok(["install", "--directory", "--owner=quorate", &location])?;
     let backups = format!("backups: {{location: {location}, recipients: [{RECIPIENT}]}}\n");
     fleet.apply(&(text + &backups), FORM)?;
-    apply_manifest(n1, APPLICATIONS)
+    kubernetes::apply(n1, APPLICATIONS)
 }
 
 fn add_standbys(fleet: &Fleet) -> Result<()> {
@@ -72,9 +72,4 @@ fn await_applications_and_backup(fleet: &Fleet) -> Result<()> {
         ensure!(backups["newest"]["id"].is_string(), "{backups}");
         Ok(Some(()))
     })
-}
-
-pub fn apply_manifest(host: &Host, manifest: &str) -> Result<()> {
-    host.write("/root/manifest.yaml", manifest, 0o644)?;
-    kubectl(host, &["apply", "-f", "/root/manifest.yaml"]).map(drop)
 }

@@ -2,7 +2,7 @@
 
 use super::support_bundle;
 use crate::support::expect::sign_in;
-use crate::support::fleets::{CLUSTER, FORM};
+use crate::support::fleets::{CLUSTER, FORM, create_user};
 use crate::support::production::{LEASE_HOLDERS, Production, WITHDRAWAL};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
@@ -146,16 +146,8 @@ fn downloads(fleet: &Fleet, browser: &Browser) -> Result<()> {
 }
 
 fn viewer_is_refused(fleet: &Fleet, browser: &Browser) -> Result<()> {
-    fleet.quorate(&[
-        "user",
-        "create",
-        "vera",
-        "--role",
-        "viewer",
-        "-o",
-        "/root/vera.yaml",
-    ])?;
-    sign_in(fleet, browser, &["--context", "/root/vera.yaml"], "viewer")?;
+    let context = create_user(fleet, "vera", "viewer")?;
+    sign_in(fleet, browser, &["--context", &context], "viewer")?;
     let operation = fleet.newest_operation()?;
     browser.open("/actions/drain?node=w1")?;
     browser.shows("#confirm", "may see the plan, but not start it", SOON)?;

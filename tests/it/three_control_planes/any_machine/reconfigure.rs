@@ -77,7 +77,7 @@ pub fn audit_policy(cluster: &Production) -> Result<()> {
     for format in [&[][..], &["-o", "json"][..]] {
         let command = [&["plan", "-f", path.as_str()][..], format].concat();
         let plan = fleet.quorate_output(&command, SOON)?;
-        let printed = format!("{}{}", plan.stdout, plan.stderr);
+        let printed = plan.printed();
         ensure!(plan.success() && printed.contains(POLICY_FILE), "{printed}");
         ensure!(
             !printed.contains(AUDITED),
@@ -209,7 +209,7 @@ pub fn blocked_drain(cluster: &Production) -> Result<()> {
         "the node is drained",
     );
     let output = fleet.quorate_output(&["node", "drain", &node, "--yes"], FORM)?;
-    let printed = format!("{}{}", output.stdout, output.stderr);
+    let printed = output.printed();
     println!("{printed}");
     let names_pod = pods.iter().any(|it| printed.contains(&it.0));
     let explained = names_pod && printed.contains(budget::BUDGET);

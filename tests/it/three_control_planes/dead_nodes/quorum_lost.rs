@@ -59,7 +59,7 @@ fn no_member_is_removed(fleet: &Fleet) -> Result<()> {
         "two of three members to be detected as down",
         || {
             let output = fleet.quorate_output(&remove, SOON)?;
-            let printed = format!("{}{}", output.stdout, output.stderr);
+            let printed = output.printed();
             ensure!(!output.success(), "it was removed: {printed}");
             let numbers = printed.contains("1 of 3 voters respond; 2 are needed");
             Ok((output.status == QUORUM && numbers).then_some(()))

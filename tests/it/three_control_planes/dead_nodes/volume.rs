@@ -4,8 +4,8 @@
 use crate::support::failover::{BACK, FAILOVER, wait_self_fencing, wait_untainted};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
-use quorate_tests::product::Fleet;
 use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::product::{Fleet, kubernetes};
 use std::time::Instant;
 
 pub const WORKLOAD: &str = r"apiVersion: v1
@@ -35,14 +35,13 @@ spec:
 pub fn is_attached_elsewhere(fleet: &Fleet) -> Result<()> {
     wait_self_fencing(fleet)?;
     let n1 = fleet.node("n1")?;
-    n1.write("/root/workload.yaml", WORKLOAD, 0o644)?;
-    kubectl(n1, &["apply", "-f", "/root/workload.yaml"])?;
+    kubernetes::apply(n1, WORKLOAD)?;
     let dies = eventually(BACK, "the volume to be in use", || attach(n1))?;
 
     fleet.node(&dies)?.power_cut()?;
     let died = Instant::now();
     eventually(BACK, "the volume to be requested on another node", || {
-        let nodes = attachments(n1, "{.items[*].spec.nodeName}")?;
+        let nodes = attachments(n1, ".items[*].spec.nodeName")?;
         Ok((!nodes.is_empty() && !nodes.contains(&dies)).then_some(()))
     })?;
     let took = died.elapsed();
@@ -53,20 +52,12 @@ pub fn is_attached_elsewhere(fleet: &Fleet) -> Result<()> {
 }
 
 fn attachments(n1: &Host, path: &str) -> Result<String> {
-    kubectl(
-        n1,
-        &[
-            "get",
-            "volumeattachments",
-            "-o",
-            &format!("jsonpath={path}"),
-        ],
-    )
+    kubernetes::field(n1, "volumeattachments", path)
 }
 
 /// Marks the volume as attached. Returns the node once its kubelet reports the volume in use, which prevents a detach.
 pub fn attach(n1: &Host) -> Result<Option<String>> {
-    let name = attachments(n1, "{.items[0].metadata.name}")?;
+    let name = attachments(n1, ".items[0].metadata.name")?;
     let attached = r#"--patch={"status": {"attached": true}}"#;
     kubectl(
         n1,
@@ -78,7 +69,7 @@ pub fn attach(n1: &Host) -> Result<Option<String>> {
             attached,
         ],
     )?;
-    let node = attachments(n1, "{.items[0].spec.nodeName}")?;
+    let node = attachments(n1, ".items[0].spec.nodeName")?;
     let path = "jsonpath={.status.volumesInUse}{.status.volumesAttached}";
     let printed = kubectl(n1, &["get", "node", &node, "-o", path])?;
     Ok((printed.matches("disks.lab.example").count() == 2).then_some(node))

@@ -1,7 +1,6 @@
 //! The rotation of the coordinators' CA with standbys.
 
-use crate::support::coordinators::{coordinator, settled};
-use crate::support::expect::ensure_says;
+use crate::support::coordinators::{answers, settled};
 use crate::support::fleets::SOON;
 use crate::support::production::Production;
 use anyhow::{Context, Result, ensure};
@@ -50,11 +49,8 @@ pub fn rotates_with_standbys(cluster: &Production) -> Result<()> {
 fn rotate_and_lose_leaders(cluster: &Production) -> Result<()> {
     let (fleet, first) = (&cluster.fleet, cluster.leader()?);
     let rotate = |flags: &str, exit, says: &str| {
-        ensure_says(
-            &coordinator(fleet, &format!("rotate-ca --yes --timeout=1m{flags}"))?,
-            exit,
-            &[says],
-        )
+        let words = format!("rotate-ca --yes --timeout=1m{flags}");
+        answers(fleet, &words, exit, says)
     };
     let away = fleet
         .nodes

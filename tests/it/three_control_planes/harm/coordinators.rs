@@ -1,16 +1,10 @@
 //! Operations on the machines of the coordinators.
 
 use crate::support::coordinators;
-use crate::support::expect::ensure_says;
-use crate::support::fleets::{FORM, SOON};
+use crate::support::fleets::SOON;
 use crate::support::production::Production;
 use anyhow::Result;
 use quorate_tests::lab::eventually;
-
-fn expect(cluster: &Production, command: &str, exit: i32, text: &str) -> Result<()> {
-    let output = cluster.quorate_output(&Vec::from_iter(command.split(' ')), FORM)?;
-    ensure_says(&output, exit, &[text])
-}
 
 pub fn a_reboot_keeps_their_quorum(cluster: &Production) -> Result<()> {
     let (n3, reason) = (
@@ -19,10 +13,12 @@ pub fn a_reboot_keeps_their_quorum(cluster: &Production) -> Result<()> {
     );
     n3.ok(["systemctl", "stop", "quorate-etcd"])?;
     let refused = eventually(SOON, "the refusal", || {
-        expect(cluster, "node reboot n2 --dry-run", 7, reason).map(Some)
+        cluster
+            .says("node reboot n2 --dry-run", 7, &[reason])
+            .map(Some)
     })
-    .and_then(|()| expect(cluster, "node reboot n2 --yes", 7, reason))
-    .and_then(|()| expect(cluster, "node remove n2 --dry-run", 7, reason));
+    .and_then(|()| cluster.says("node reboot n2 --yes", 7, &[reason]))
+    .and_then(|()| cluster.says("node remove n2 --dry-run", 7, &[reason]));
     n3.ok(["systemctl", "start", "quorate-etcd"])?;
     refused.and(coordinators::settled(&cluster.fleet, 3))
 }
@@ -31,21 +27,15 @@ pub fn a_reboot_keeps_their_quorum(cluster: &Production) -> Result<()> {
 pub fn the_role_moves_and_the_last_stays(cluster: &mut Production) -> Result<()> {
     cluster.fleet.add(&["n4"])?;
     cluster.may_restart(&["n3"], "it is replaced");
-    expect(
-        cluster,
+    cluster.says(
         "node replace n3 n4 --move-coordinator --yes",
         0,
-        "n3 stops being a coordinator",
+        &["n3 stops being a coordinator"],
     )?;
     cluster.discard("n3")?;
     coordinators::settled(&cluster.fleet, 3)?;
-    expect(cluster, "coordinator list", 0, "n4")?;
+    cluster.says("coordinator list", 0, &["n4"])?;
 
     cluster.quorate(&["coordinator", "remove", "n2", "n4", "--yes"])?;
-    expect(
-        cluster,
-        "node remove n1 --yes",
-        5,
-        "n1 has the only coordinator",
-    )
+    cluster.says("node remove n1 --yes", 5, &["n1 has the only coordinator"])
 }

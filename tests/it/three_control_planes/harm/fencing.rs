@@ -149,9 +149,7 @@ pub fn a_hung_node_is_cut_off(cluster: &Production) -> Result<()> {
     host.heal()?;
     moved?;
     ensure!(before == after, "the shop's pods on {host} have stopped");
-    eventually(BACK, "the node to reboot", || {
-        Ok((!host.running()).then_some(()))
-    })?;
+    host.wait_off(BACK)?;
     let taints = cluster.kubectl(&["get", "node", &name, "-o=jsonpath={..taints}"])?;
     host.boot()?;
     ensure!(taints.contains("out-of-service"), "{taints}");

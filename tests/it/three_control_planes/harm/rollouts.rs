@@ -1,6 +1,6 @@
 //! Operations that go through all nodes, while the applications have visitors.
 
-use crate::support::expect::{ensure_cordoned, ensure_says};
+use crate::support::expect::{ensure_cordoned, ensure_says, says};
 use crate::support::fleets::{FORM, SOON};
 use crate::support::production::Production;
 use crate::support::traffic::without_failed_requests_at;
@@ -65,9 +65,7 @@ pub fn all_nodes_reboot_unnoticed(cluster: &Production) -> Result<()> {
         cluster.quorate(&["node", "reboot", "--all", "--yes", "--no-wait"])?;
         let operation = fleet.newest_operation()?;
         fleet.nodes.iter().try_for_each(|_| boot_next(cluster))?;
-        eventually(SOON, "the coordinators", || {
-            fleet.newest_operation().map(Some)
-        })?;
+        fleet.wait_coordinator()?;
         fleet.wait_operation(&operation, FORM).map(drop)
     })?;
 
@@ -134,19 +132,8 @@ pub fn a_key_rotation_drains_and_spares_a_workflow(cluster: &Production) -> Resu
     let old_proxy = proxy()?;
 
     cluster.may_restart(&["/"], "the pods read the new CA");
-    let rotate = [
-        "certificates",
-        "rotate",
-        "--key",
-        "kubernetes-ca",
-        "--yes",
-        "--no-wait",
-    ];
-    ensure_says(
-        &cluster.quorate_output(&rotate, SOON)?,
-        0,
-        &["default/workflow"],
-    )?;
+    let rotate = "certificates rotate --key kubernetes-ca --yes --no-wait";
+    says(&cluster.fleet, rotate, 0, &["default/workflow"])?;
     let operation = cluster.fleet.newest_operation()?;
     cluster
         .fleet

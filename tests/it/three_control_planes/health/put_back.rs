@@ -1,6 +1,6 @@
 //! What an operator has deleted or damaged returns with `apply` or `repair`.
 
-use crate::support::expect::{ensure_says, says_nothing_to_do, system_field};
+use crate::support::expect::{says_nothing_to_do, system_field, wait_for_texts};
 use crate::support::fleets::{FORM, SOON, edit, sh};
 use crate::support::production::{LEASE_HOLDERS, Production, production_steps};
 use anyhow::{Result, ensure};
@@ -50,14 +50,6 @@ fn copied(cluster: &Production, word: &str) -> Result<()> {
     })
 }
 
-fn says(cluster: &Production, command: &str, status: i32, texts: &[&str]) -> Result<()> {
-    let output = cluster
-        .fleet
-        .quorate_output(&Vec::from_iter(command.split(' ')), FORM)?;
-    println!("quorate {command}:\n{}", output.printed());
-    ensure_says(&output, status, texts)
-}
-
 fn an_addon_gets_its_level_and_deleted_objects_return(cluster: &Production) -> Result<()> {
     const APPLY: &str = "apply -f /root/cluster.yaml --yes";
     let (fleet, n1) = (&cluster.fleet, cluster.node("n1")?);
@@ -84,19 +76,14 @@ fn an_addon_gets_its_level_and_deleted_objects_return(cluster: &Production) -> R
         fleet.write_file("cluster.yaml", &edit(&original, "  addons:\n", &addons)?)
     };
     list("")?;
-    says(
-        cluster,
-        APPLY,
-        1,
-        &["own uses hostNetwork", "violates PodSecurity"],
-    )?;
+    cluster.says(APPLY, 1, &["own uses hostNetwork", "violates PodSecurity"])?;
     kubectl("-n kube-system annotate configmap/coredns edited=yes")?;
     list(", podSecurity: privileged")?;
     kubectl("label namespace own pod-security.kubernetes.io/enforce=restricted")?;
     let advice = "label namespace own pod-security.kubernetes.io/enforce-";
-    says(cluster, APPLY, 1, &["which quorate has not set", advice])?;
+    cluster.says(APPLY, 1, &["which quorate has not set", advice])?;
     kubectl(advice)?;
-    says(cluster, APPLY, 0, &[])?;
+    cluster.says(APPLY, 0, &[])?;
 
     kubectl("-n own scale deployment/on-host --replicas=2")?;
     kubectl("-n own delete configmap/settings")?;
@@ -107,7 +94,7 @@ fn an_addon_gets_its_level_and_deleted_objects_return(cluster: &Production) -> R
         "back ConfigMap own/settings",
         "back ConfigMap default/plain",
     ];
-    says(cluster, APPLY, 0, &named)?;
+    cluster.says(APPLY, 0, &named)?;
     ensure!(kubectl("-n own get deployment/on-host -o=jsonpath={.spec.replicas}")? == "2");
 
     kubectl("delete namespace own")?;
@@ -119,8 +106,7 @@ fn an_addon_gets_its_level_and_deleted_objects_return(cluster: &Production) -> R
         "rm /etc/kubernetes/manifests/kube-scheduler.yaml",
     )?;
     for view in ["check", "status prod"] {
-        says(
-            cluster,
+        cluster.says(
             view,
             3,
             &[
@@ -129,8 +115,7 @@ fn an_addon_gets_its_level_and_deleted_objects_return(cluster: &Production) -> R
             ],
         )?;
     }
-    says(
-        cluster,
+    cluster.says(
         "repair --yes",
         0,
         &[
@@ -143,8 +128,7 @@ fn an_addon_gets_its_level_and_deleted_objects_return(cluster: &Production) -> R
     ensure!(system_field(n1, "configmap/coredns", ".metadata.annotations.edited")? == "yes");
 
     kubectl("delete clusterrolebinding kubeadm:cluster-admins --wait=false")?;
-    says(
-        cluster,
+    cluster.says(
         APPLY,
         0,
         &["back ClusterRoleBinding kubeadm:cluster-admins"],
@@ -166,8 +150,8 @@ fn a_member_with_zeroed_pages_is_rebuilt(cluster: &Production) -> Result<()> {
         let plan = cluster.quorate_output(&["repair", "--rebuild-member=n2", "--dry-run"], FORM)?;
         Ok(plan.printed().contains("Cannot proceed").then_some(()))
     })?;
-    says(cluster, "check", 3, &["quorate repair"])?;
-    says(cluster, "repair --rebuild-member n3 --yes", 0, &[])
+    cluster.says("check", 3, &["quorate repair"])?;
+    cluster.says("repair --rebuild-member n3 --yes", 0, &[])
 }
 
 /// The lab's pod network ignores the Nodes' subnets, so they are only compared.
@@ -182,12 +166,7 @@ fn deleted_nodes_return_although_a_host_was_renamed(cluster: &mut Production) ->
     let before = nodes()?;
     sh(&worker, "hostname renamed")?;
     cluster.kubectl(&["delete", "node", "n2", "w1"])?;
-    says(
-        cluster,
-        "repair --yes",
-        0,
-        &["back Node n2", "back Node w1"],
-    )?;
+    cluster.says("repair --yes", 0, &["back Node n2", "back Node w1"])?;
     eventually(SOON, "the Nodes to be as they were", || {
         let after = nodes()?;
         ensure!(after == before, "{before}\n{after}");
@@ -213,23 +192,16 @@ fn kubelets_register_first(cluster: &Production) -> Result<()> {
     for name in ["n2", "w1"] {
         sh(cluster.node(name)?, "systemctl restart kubelet")?;
     }
-    eventually(2 * SOON, "status to name both", || {
-        let found = cluster.status()?["conditions"].to_string();
-        ensure!(
-            found.contains("role of Node n2") && found.contains("pod-subnet-changed"),
-            "{found}"
-        );
-        Ok(Some(()))
-    })?;
+    let found = || Ok(cluster.status()?["conditions"].to_string());
+    wait_for_texts(2 * SOON, &["role of Node n2", "pod-subnet-changed"], found)?;
     cluster.may_restart(&["w1"], "it is drained and rebooted");
     std::thread::scope(|scope| {
         // A lab host powers off when it reboots itself.
         scope.spawn(|| {
-            eventually(SOON, "w1 to stop", || Ok((!worker.running()).then_some(())))?;
+            worker.wait_off(SOON)?;
             worker.boot()
         });
-        says(
-            cluster,
+        cluster.says(
             "repair --yes",
             0,
             &["back the role of Node n2", "rebooting it"],

@@ -1,6 +1,6 @@
 //! etcd fills up, and its members' data is damaged.
 
-use crate::support::expect::{ask_api_server, ensure_voters};
+use crate::support::expect::{ask_api_server, ensure_voters, wait_for_texts};
 use crate::support::fleets::{
     CLUSTER, FORM, MEMBERS, STATIC_ETCD, edit, hosts, sh, with_users_config,
 };
@@ -98,16 +98,8 @@ fn fragmented(cluster: &Production) -> Result<()> {
     ensure!(write(fleet, "/history", QUOTA_MIB / 2)?, "etcd is full");
     without_failed_requests(fleet, || {
         compact(fleet.node("n1")?)?;
-        eventually(FORM, "every member to be defragmented", || {
-            let audit = fleet.quorate(&["audit"])?;
-            ensure!(
-                MEMBERS
-                    .iter()
-                    .all(|it| audit.contains(&format!("defragment on {it}"))),
-                "{audit}"
-            );
-            Ok(Some(()))
-        })?;
+        let texts = ["defragment on n1", "defragment on n2", "defragment on n3"];
+        wait_for_texts(FORM, &texts, || fleet.quorate(&["audit"]))?;
         fleet.wait_operation(&fleet.newest_operation()?, FORM)
     })
 }
@@ -149,12 +141,7 @@ fn restored(cluster: &Production) -> Result<()> {
             "pkill -STOP {STATIC_ETCD}; rm -r /var/lib/etcd/member/*; cp -a /var/tmp/member/. /var/lib/etcd/member; pkill -KILL {STATIC_ETCD}"
         ),
     )?;
-    let uid = || {
-        kubernetes::kubectl(
-            n1,
-            &["get", "node", "n3", "--output=jsonpath={.metadata.uid}"],
-        )
-    };
+    let uid = || kubernetes::field(n1, "node/n3", ".metadata.uid");
     let before = uid()?;
     let fault = "its data is damaged or out of date";
     // The fault itself fails requests, until the load balancers notice it.
@@ -210,7 +197,7 @@ fn full_of_data(cluster: &Production) -> Result<()> {
             !write(fleet, "/data/$(date +%s%N)", 2 * QUOTA_MIB)?,
             "etcd is not full"
         );
-        let newest = &fleet.json(&["operation", "list"])?["operations"][0];
+        let newest = fleet.newest()?;
         ensure!(newest["state"] == "failed", "{newest}");
         Ok(Some(()))
     })?;

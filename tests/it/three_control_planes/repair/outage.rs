@@ -3,8 +3,8 @@
 
 use crate::support::certificates::certificate_serials;
 use crate::support::coordinators::settled;
-use crate::support::expect::{ensure_says, ensure_serves};
-use crate::support::fleets::{CLUSTER, FORM, SOON, sh};
+use crate::support::expect::{ensure_serves, says};
+use crate::support::fleets::{CLUSTER, FORM, sh};
 use crate::support::production::Production;
 use anyhow::{Context, Result};
 use base64::Engine;
@@ -43,8 +43,9 @@ pub fn thirteen_months_off(cluster: &Production) -> Result<()> {
     each(&fleet.nodes, Host::power_cut)?;
     each(&fleet.nodes, Host::boot)?;
 
-    ensure_says(
-        &fleet.quorate_output(&["status"], SOON)?,
+    says(
+        fleet,
+        "status",
         1,
         &["your certificate expired", "quorate-recovery(7)"],
     )?;

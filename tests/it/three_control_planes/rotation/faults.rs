@@ -1,6 +1,7 @@
 //! Rotations that are rolled back, that run while a member is down, and during which the coordinator and agents are
 //! killed.
 
+use crate::support::expect::{ensure_backends, ensure_voters};
 use crate::support::fleets::{CLUSTER, MEMBERS, api_on};
 use crate::support::nodes::{kill, kill_agents};
 use crate::support::rotation::{ensure_names, leave_address, move_clients};
@@ -10,7 +11,6 @@ use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::load::{Access, Load, Target, ensure_no_failures};
 use quorate_tests::product::{Fleet, endpoint, etcd};
-use serde_json::Value;
 use std::time::{Duration, Instant};
 
 /// Time for a load balancer's health checks, or for a daemon to restart.
@@ -108,29 +108,6 @@ fn power_off(fleet: &Fleet, host: &Host) -> Result<()> {
     )
 }
 
-fn ensure_backends(fleet: &Fleet, members: &[&str]) -> Result<()> {
-    let status = fleet.status(CLUSTER)?;
-    let balancers = status["load_balancers"].as_array().context("none")?;
-    let serves = |balancer: &&Value| {
-        let backends = balancer["backends"].as_array();
-        backends.is_some_and(|all| all.iter().any(|one| one["frontend"] == "api"))
-    };
-    // A load balancer that no longer has the endpoint has no API frontend.
-    let serving: Vec<&Value> = balancers.iter().filter(serves).collect();
-    ensure!(!serving.is_empty(), "{balancers:?}");
-    for balancer in serving {
-        let backends = balancer["backends"].as_array().context("no backends")?;
-        let mut up: Vec<&str> = backends
-            .iter()
-            .filter(|one| one["frontend"] == "api" && one["up"] == true)
-            .filter_map(|one| one["name"].as_str())
-            .collect();
-        up.sort_unstable();
-        ensure!(up == members, "up: {up:?}");
-    }
-    Ok(())
-}
-
 /// Waits until the rotation reports that it is blocked by this node.
 fn held_up_by(fleet: &Fleet, host: &Host) -> Result<()> {
     eventually(BACK, &format!("the drop to wait for {host}"), || {
@@ -210,23 +187,11 @@ fn both_die_in_every_stage(fixture: &Fixture) -> Result<()> {
         }
         leave_address(&load, from)?;
         // The reply may be lost when the coordinator is killed, but the request is persisted.
-        let background = [
-            "quorate",
-            "endpoint",
-            "drop",
-            "--cluster",
-            CLUSTER,
-            "--yes",
-            "--no-wait",
-        ];
-        let dropped = eventually(BACK, "the drop to be accepted", || {
-            fleet.coordinator.ok(background).map(Some)
-        });
-        dropped?;
-        one_dies(3, "drop")?;
-        eventually(BACK, "the coordinator to be back", || {
-            fleet.quorate(&["nodes"]).map(Some)
+        eventually(BACK, "the drop to be accepted", || {
+            endpoint::change(fleet, CLUSTER, &["drop", "--no-wait"]).map(Some)
         })?;
+        one_dies(3, "drop")?;
+        fleet.wait_coordinator()?;
         endpoint::finish(fleet, &operation)?;
         fixture
             .settled(to, from)
@@ -236,7 +201,5 @@ fn both_die_in_every_stage(fixture: &Fixture) -> Result<()> {
         ensure_no_failures(&counts, SOME)?;
         (from, to) = (to, from);
     }
-    let voters = etcd::voters(fleet.node("n1")?)?;
-    ensure!(voters == MEMBERS, "{voters:?}");
-    Ok(())
+    ensure_voters(fleet.node("n1")?, &MEMBERS)
 }

@@ -1,6 +1,6 @@
 //! An upgrade that is refused at first, and then runs while processes are killed and machines are away.
 
-use crate::support::expect::{ask_api_server, ensure_says};
+use crate::support::expect::{ask_api_server, ensure_apply_fails, ensure_says};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, hosts};
 use crate::support::nodes::kill;
 use crate::support::traffic::{ensure_none_failed, start_load, without_failed_requests};
@@ -27,7 +27,7 @@ pub fn jump_is_refused(fleet: &Fleet) -> Result<()> {
         vec!["apply", "-f", &path, "--yes"],
     ] {
         let output = fleet.quorate_output(&command, SOON)?;
-        let named = format!("{}{}", output.stdout, output.stderr).contains(between);
+        let named = output.printed().contains(between);
         ensure!(!output.success() && named, "{output:?}");
     }
     ensure_release(fleet, &kit::release(kit::OLDEST)?)
@@ -45,11 +45,7 @@ pub fn checks_refuse(fleet: &Fleet) -> Result<()> {
         ask_api_server(host, &format!("/apis/{REMOVED}/flowschemas"))?;
     }
     let text = kubernetes::with_version(&fleet.applied()?, &kit::release(kit::PREVIOUS)?)?;
-    let output = fleet.try_apply(&text, FORM)?;
-    let printed = format!("{}{}", output.stdout, output.stderr);
-    println!("{printed}");
-    let named = [REMOVED, budget::BUDGET, "default/client"];
-    ensure!(output.status == 1 && named.iter().all(|it| printed.contains(it)));
+    ensure_apply_fails(fleet, &text, &[REMOVED, budget::BUDGET, "default/client"])?;
     before.ensure_kept(fleet, &[API_SERVER, "etcd", "kubelet"])?;
 
     kubectl(n1, &["delete", "pod", "client", "--grace-period=1"])?;
@@ -75,7 +71,7 @@ pub fn flags_that_the_target_lacks(fleet: &Fleet) -> Result<()> {
         ensure_says(&server, 1, &[GATE, "apiServer.extraArgs"])?;
         let defaults = format!("KUBELET_EXTRA_ARGS=--feature-gates={GATE}=true\n");
         w1.write(DEFAULTS, defaults, 0o644)?;
-        ensure_says(&fleet.try_apply(&text, FORM)?, 1, &[GATE, DEFAULTS])
+        ensure_apply_fails(fleet, &text, &[GATE, DEFAULTS])
     })?;
     w1.ok(["rm", DEFAULTS])?;
     before.ensure_kept(fleet, &PROGRAMS)

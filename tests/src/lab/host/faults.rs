@@ -41,6 +41,12 @@ impl Host {
         self.boot()
     }
 
+    /// Waits until a reboot from inside has powered the host off.
+    pub fn wait_off(&self, timeout: Duration) -> Result<()> {
+        let what = format!("{self} to power off");
+        eventually(timeout, &what, || Ok((!self.running()).then_some(())))
+    }
+
     fn end_by(&self, verb: &str) -> Result<()> {
         let supervisor = self.supervisor();
         let supervisor = supervisor.with_context(|| format!("{self} is not running"))?;

@@ -41,6 +41,15 @@ impl Host {
         String::from_utf8(self.read(path)?).with_context(|| format!("{self}: {path} is not UTF-8"))
     }
 
+    pub fn has(&self, path: &str) -> Result<bool> {
+        Ok(self.run(["test", "-e", path])?.success())
+    }
+
+    /// Copies a file of another host to the same path, where only root can read it.
+    pub fn copy_from(&self, other: &Host, path: &str) -> Result<()> {
+        self.write(path, other.read(path)?, 0o600)
+    }
+
     /// Copies a file of the machine into the host.
     pub fn push(&self, local: &Path, remote: &str, mode: u32) -> Result<()> {
         let file = File::open(local).with_context(|| format!("cannot open {}", local.display()))?;

@@ -2,7 +2,8 @@
 
 use crate::support::adoption::adopt;
 use crate::support::expect::ensure_says;
-use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, SOON, edit, hosts};
+use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, SOON, create_user, edit, hosts};
+use crate::support::nodes::begin_node_command;
 use crate::support::steps::steps;
 use anyhow::{Result, ensure};
 use quorate_tests::product::Fleet;
@@ -14,9 +15,7 @@ pub fn all(fleet: &mut Fleet) -> Result<()> {
 
 /// Creates a user, and returns the flag for their context.
 fn user(fleet: &Fleet, name: &str, role: &str) -> Result<String> {
-    let context = format!("/root/{name}.yaml");
-    fleet.quorate(&["user", "create", name, "--role", role, "-o", &context])?;
-    Ok(format!("--context={context}"))
+    Ok(format!("--context={}", create_user(fleet, name, role)?))
 }
 
 fn a_viewers_plan_has_no_value(fleet: &Fleet) -> Result<()> {
@@ -100,15 +99,7 @@ fn a_workers_token_yields_no_control_plane(fleet: &Fleet) -> Result<()> {
     host.install_debs(&[&fleet.packages.agent])?;
     let printed = fleet.quorate(&["token", "create", "--cluster", CLUSTER, "--role", "worker"])?;
     let address = format!("--address={}", host.ip());
-    fleet.quorate(&[
-        "node",
-        "replace",
-        "n3",
-        "cp4",
-        &address,
-        "--yes",
-        "--no-wait",
-    ])?;
+    begin_node_command(fleet, &["replace", "n3", "cp4", &address])?;
     let enrolled = host.run(["quorate-agent", "enroll", "--name=cp4", token_in(&printed)?])?;
     let refused = !enrolled.success() && enrolled.stderr.contains("does not cover");
     ensure!(refused, "{enrolled:?}");

@@ -3,8 +3,8 @@
 use crate::support::fleets::FORM;
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
-use quorate_tests::product::Fleet;
 use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::product::{Fleet, kubernetes};
 
 const CHART: &str = "apiVersion: v2\nname: sizes\nversion: 1.0.0\n";
 const TEMPLATE: &str =
@@ -25,10 +25,7 @@ pub fn helm_4_upgrades_an_edited_object(fleet: &Fleet) -> Result<()> {
         let patch = r#"--patch={"data": {"size": "edited"}}"#;
         kubectl(n1, &["patch", "configmap/sizes", patch])?;
         apply("large")?;
-        kubectl(
-            n1,
-            &["get", "configmap/sizes", "--output=jsonpath={.data.size}"],
-        )
+        kubernetes::field(n1, "configmap/sizes", ".data.size")
     });
     fleet.apply(&file, FORM)?;
     let size = upgraded?;

@@ -135,19 +135,12 @@ files:
         s1.read_text(CONFIG).unwrap_or_default() + NOTE,
         0o600,
     )?;
-    let forgotten =
-        fleet.quorate_output(&["cluster", "forget", "failed", "--reset", "--yes"], FORM)?;
+    fleet.succeeds(&["cluster", "forget", "failed", "--reset", "--yes"], FORM)?;
     ensure!(
         !output.success() && before.contains(CONFIG) && before.contains("/etc/planted-a"),
         "{before}{}{}",
         output.stdout,
         output.stderr
-    );
-    ensure!(
-        forgotten.success(),
-        "{}{}",
-        forgotten.stdout,
-        forgotten.stderr
     );
     let after = holders()?;
     ensure!(after.is_empty(), "the password is still in {after}");
