@@ -8,7 +8,9 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 use quorate_tests::bench;
+use quorate_tests::lab::apt::{self, Debian};
 use quorate_tests::lab::{Host, Lab};
+use quorate_tests::product::internet::Internet;
 use quorate_tests::simulation::command;
 use quorate_tests::{demo, kit};
 
@@ -166,6 +168,13 @@ fn download() -> Result<()> {
     Lab::download()?;
     kit::weed()?;
     kit::folder()?;
+    // A test that downloads these leaves the machine idle meanwhile.
+    let single = ["age", "etcd-client", "etcd-server", "haproxy", "keepalived"];
+    let single = single.into_iter().map(|name| vec![name]);
+    for names in single.chain(Internet::packages()) {
+        apt::with_dependencies(Debian::Bookworm, &names)?;
+    }
+    kit::etcd::patch_image()?;
     kit::release(kit::NEWEST).map(drop)
 }
 

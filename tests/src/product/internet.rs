@@ -27,7 +27,16 @@ pub struct Internet {
     signer: Signer,
 }
 
+fn for_nodes() -> Vec<&'static str> {
+    [&kit::NODE_PACKAGES[..], &["haproxy", "keepalived"]].concat()
+}
+
 impl Internet {
+    /// The sets of Debian packages that [`Self::start`] downloads.
+    pub fn packages() -> [Vec<&'static str>; 3] {
+        [registry::PACKAGES.to_vec(), vec!["nginx"], for_nodes()]
+    }
+
     pub fn start(lab: &Lab, host: &Host) -> Result<Self> {
         let registry = Registry::start(lab, host)?;
         host.install_folder(&lab.debs(&["nginx"])?)?;
@@ -45,8 +54,7 @@ impl Internet {
             registry,
             signer: Signer::new()?,
         };
-        let needed = [&kit::NODE_PACKAGES[..], &["haproxy", "keepalived"]].concat();
-        internet.publish_debs(&lab.debs(&needed)?, DEBIAN)?;
+        internet.publish_debs(&lab.debs(&for_nodes())?, DEBIAN)?;
         internet.publish_images(&kit::busybox_image()?)?;
         Ok(internet)
     }
@@ -64,11 +72,18 @@ impl Internet {
 
     /// Publishes the packages and images of a folder of [`kit`], as the Kubernetes project does with a minor release.
     pub fn release(&self, folder: &Path) -> Result<()> {
+        std::thread::scope(|scope| {
+            let images = scope.spawn(|| self.publish_images(&folder.join("images")));
+            self.release_packages(folder)?;
+            images.join().ok().context("the push has panicked")?
+        })
+    }
+
+    fn release_packages(&self, folder: &Path) -> Result<()> {
         let debs = kubernetes_debs::released(folder)?;
         let minor = &debs.minor;
         let at = format!("{APT_CDN}/repositories/isv:/kubernetes:/core:/stable:/v{minor}/deb");
-        self.publish_debs(debs.folder.path(), &at)?;
-        self.publish_images(&folder.join("images"))
+        self.publish_debs(debs.folder.path(), &at)
     }
 
     pub fn publish_images(&self, folder: &Path) -> Result<()> {

@@ -36,9 +36,12 @@ pub struct Registry {
     pub proxy: String,
 }
 
+pub(super) const PACKAGES: [&str; 4] =
+    ["ca-certificates", "docker-registry", "skopeo", "tinyproxy"];
+
 impl Registry {
     pub fn start(lab: &Lab, host: &Host) -> Result<Self> {
-        let debs = lab.debs(&["ca-certificates", "docker-registry", "skopeo", "tinyproxy"])?;
+        let debs = lab.debs(&PACKAGES)?;
         host.install_folder(&debs)?;
         let ip = host.ip().to_string();
         host.ok(["sh", "-ec", MAKE_CERTIFICATES, "sh", &ip])?;
