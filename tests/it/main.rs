@@ -1,6 +1,6 @@
 //! Tests on real hosts, which need root. `tests/run` skips those marked `#[ignore]`, and `tests/run full` runs them too.
 //!
-//! The file `minutes` has the order in which they start.
+//! Plain `tests/run` starts them in alphabetical order, and `tests/run full` in that of the file `minutes`.
 
 mod cloud_server;
 mod etcd;
