@@ -1,6 +1,7 @@
 //! The input and the output of the code that executes an order.
 
 use crate::paths::Paths;
+use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{
     Activity, ArtifactRef, ClusterConfig, Code, Distribution, JoinMaterial, NetworkAccess,
     NodeConfig, Order, OrderResult, OrderStatus, Problem,
@@ -122,6 +123,11 @@ impl Context {
         self.progress.line(line.as_ref());
     }
 
+    /// Says something that is shown even without `--verbose`.
+    pub fn warn(&self, line: impl std::fmt::Display) {
+        self.say(format!("{WARNING}{line}"));
+    }
+
     pub fn time_left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
@@ -148,6 +154,20 @@ pub struct Outcome {
 pub type Done = Result<Outcome, Problem>;
 
 impl Outcome {
+    /// A success with the fields that `fill` sets.
+    pub fn with(fill: impl FnOnce(&mut OrderResult)) -> Self {
+        let mut outcome = Outcome::done();
+        fill(&mut outcome.result);
+        outcome
+    }
+
+    pub fn sealed(material: JoinMaterial) -> Self {
+        Outcome {
+            sealed: Some(material),
+            ..Outcome::done()
+        }
+    }
+
     pub fn done() -> Self {
         Outcome {
             result: OrderResult {

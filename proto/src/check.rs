@@ -91,6 +91,24 @@ impl Finding {
     }
 }
 
+impl Problem {
+    pub fn warning(self, name: impl Into<FindingName>) -> Finding {
+        warning(name, self)
+    }
+
+    pub fn fatal(self, name: impl Into<FindingName>) -> Finding {
+        fatal(name, self)
+    }
+
+    /// Otherwise it is a warning.
+    pub fn fatal_if(self, is_fatal: bool, name: impl Into<FindingName>) -> Finding {
+        match is_fatal {
+            true => fatal(name, self),
+            false => warning(name, self),
+        }
+    }
+}
+
 /// A passed check. It includes what was observed, so that the user can verify it.
 pub fn ok(name: impl Into<FindingName>, seen: impl Into<String>) -> Finding {
     Finding::new(name, Severity::Ok, Some(Problem::new(Code::Ok, seen)))

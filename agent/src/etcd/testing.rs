@@ -27,7 +27,15 @@ pub struct TestCluster {
 }
 
 /// It is killed on drop.
-struct Process(Child);
+pub struct Process(pub Child);
+
+impl Process {
+    /// Starts the command and discards its output.
+    pub fn spawn(command: &mut Command) -> Self {
+        command.stdout(Stdio::null()).stderr(Stdio::null());
+        Process(command.spawn().unwrap())
+    }
+}
 
 pub fn require_etcd() {
     assert!(

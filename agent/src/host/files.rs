@@ -17,6 +17,7 @@ use std::fs::{self, DirEntry, File, Metadata};
 use std::io::{BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown, symlink};
 use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
 
 /// The name prefix of files that are still being written.
 pub const TEMP_PREFIX: &str = ".quorate-";
@@ -35,6 +36,24 @@ pub fn read(path: &Path) -> Result<Vec<u8>, Problem> {
 
 pub fn read_text(path: &Path) -> Result<String, Problem> {
     fs::read_to_string(path).map_err(|error| io_problem("read", path, &error))
+}
+
+/// A file that cannot be read counts as empty.
+pub fn text_or_empty(path: &Path) -> String {
+    fs::read_to_string(path).unwrap_or_default()
+}
+
+/// The text of a file, if it exists. It is erased from memory when it is dropped.
+pub fn read_secret(path: &Path) -> Result<Option<Zeroizing<String>>, Problem> {
+    let bytes = read_optional(path)?.map(Zeroizing::new);
+    Ok(bytes.map(|bytes| Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned())))
+}
+
+/// Turns an error into the problem that `task` cannot be done with `path`.
+pub fn cannot(task: &str, path: &Path) -> impl Fn(std::io::Error) -> Problem + Copy {
+    move |error| {
+        Problem::new(Code::File, format!("cannot {task}: {error}")).at(path.display().to_string())
+    }
 }
 
 /// Reads at most `limit` bytes from the offset `start` on.

@@ -36,7 +36,7 @@ pub async fn daemon_reload() -> Result<(), Problem> {
 
 /// Checks the state first, because enabling a unit that also has an init script takes a second or more.
 pub async fn enable(unit: &str) -> Result<(), Problem> {
-    if property(unit, "UnitFileState").await? == "enabled" {
+    if is_enabled(unit).await? {
         return Ok(());
     }
     systemctl(&["enable", unit]).await
@@ -87,6 +87,21 @@ pub async fn reset_failed(unit: &str) -> Result<(), Problem> {
         .run()
         .await?;
     Ok(())
+}
+
+/// Enables and starts a unit, even one that has failed too often.
+pub async fn bring_up(unit: &str) -> Result<(), Problem> {
+    enable(unit).await?;
+    reset_failed(unit).await?;
+    start(unit).await
+}
+
+pub async fn is_active(unit: &str) -> Result<bool, Problem> {
+    Ok(active_state(unit).await? == "active")
+}
+
+pub async fn is_enabled(unit: &str) -> Result<bool, Problem> {
+    Ok(property(unit, "UnitFileState").await? == "enabled")
 }
 
 /// Returns "active", "inactive", "activating", "failed" and so on.

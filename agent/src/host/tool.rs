@@ -197,6 +197,12 @@ impl<'a> Tool<'a> {
     }
 }
 
+/// Runs a program that must succeed within the default time, and returns what it printed.
+pub async fn stdout(program: &str, arguments: &[&str]) -> Result<String, Problem> {
+    let tool = Tool::new(program).args(arguments.iter().copied());
+    Ok(tool.ok().await?.stdout)
+}
+
 async fn collect(
     stream: Option<impl AsyncRead + Unpin>,
     limit: usize,

@@ -1,6 +1,7 @@
 //! A client for this node's API server that authenticates with kubeadm's `admin.conf`.
 
 use super::kubeconfig::{self, Kubeconfig};
+use super::types::Metadata;
 use crate::net::http::{Call, Connection, ContentType, Response, Target};
 use crate::paths::Paths;
 use hyper::Method;
@@ -296,6 +297,19 @@ impl Api {
         };
         let answer = self.call(call).await?;
         Ok(object_unless(&[404], path, answer)?.is_some())
+    }
+
+    /// Evicts a pod, unless its disruption budget forbids that. Returns `None` if another pod has its name by now.
+    pub async fn evict(&mut self, pod: &Metadata) -> Result<Option<Value>, Problem> {
+        let (name, namespace) = (&pod.name, &pod.namespace);
+        let eviction = serde_json::json!({
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": {"name": name, "namespace": namespace},
+            "deleteOptions": {"preconditions": {"uid": pod.uid}},
+        });
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{name}/eviction");
+        self.create(&path, &eviction).await
     }
 
     /// Deletes with `DeleteOptions`. Returns false if the object does not exist or a precondition fails.

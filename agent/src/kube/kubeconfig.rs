@@ -319,5 +319,11 @@ fn map_lines(text: &str, change: impl Fn(&str, &str) -> Option<String>) -> Strin
         .collect()
 }
 
+/// The problem of a kubeconfig in which a change has not found its place.
+pub fn not_updated(file: &Path, reason: impl std::fmt::Display) -> Problem {
+    let what = format!("cannot update the kubeconfig: {reason}");
+    Problem::new(Code::Kubeconfig, what).at(file.display().to_string())
+}
+
 #[cfg(test)]
 mod tests;

@@ -212,7 +212,7 @@ fn change(object: &mut Value, patch: &Value) -> (u16, Value) {
 }
 
 /// RFC 7396.
-fn merge(object: &mut Value, patch: &Value) {
+pub fn merge(object: &mut Value, patch: &Value) {
     let Some(changes) = patch.as_object() else {
         *object = patch.clone();
         return;

@@ -2,6 +2,7 @@
 
 use super::control_plane_role;
 use super::documents::{self, Kind, merge};
+use crate::context::Context;
 use quorate_proto::kubeadm::{guard, ours};
 use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig, Problem};
 use serde_json::{Value, json};
@@ -21,6 +22,11 @@ pub struct Config {
 }
 
 impl Config {
+    /// The configuration for the order's cluster and node.
+    pub fn of(context: &Context) -> Result<Self, Problem> {
+        Config::build(context.cluster()?, context.node()?)
+    }
+
     pub fn build(cluster: &ClusterConfig, node: &NodeConfig) -> Result<Self, Problem> {
         if cluster.version.is_empty() {
             return Err(documents::refused("the cluster has no Kubernetes version"));

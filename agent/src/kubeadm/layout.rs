@@ -70,6 +70,10 @@ impl<'a> Layout<'a> {
         self.kubernetes("manifests")
     }
 
+    pub fn manifest(&self, file: &str) -> PathBuf {
+        self.manifests().join(file)
+    }
+
     pub fn etcd_manifest(&self) -> PathBuf {
         self.paths.etcd_manifest()
     }

@@ -76,6 +76,11 @@ impl Documents {
             .unwrap_or(DEFAULT_REPOSITORY)
     }
 
+    /// Whether kubeadm's add-on `dns` or `proxy` is turned off.
+    pub fn disables(&self, addon: &str) -> bool {
+        self.field("ClusterConfiguration", &[addon, "disabled"]) == Some(&Value::Bool(true))
+    }
+
     /// The last document of a kind that has the field wins, as when they are merged.
     pub fn field(&self, kind: &str, path: &[&str]) -> Option<&Value> {
         self.0

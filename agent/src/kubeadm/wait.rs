@@ -51,6 +51,14 @@ pub async fn until<T>(
     }
 }
 
+/// The result of a probe that tests a condition.
+pub fn ready_if(is_ready: bool, otherwise: &str) -> Result<(), Problem> {
+    match is_ready {
+        true => Ok(()),
+        false => Err(Problem::new(Code::NotReady, otherwise)),
+    }
+}
+
 /// Like [`until`], for something that needs the kubelet and these static pods. Fails early if one of them cannot start.
 pub async fn until_started<T>(
     context: &Context,

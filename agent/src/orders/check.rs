@@ -30,10 +30,8 @@ const SECOND_LOOK: Duration = Duration::from_secs(1);
 
 pub async fn run(context: &Context, action: &Check) -> Done {
     if !action.drains.is_empty() {
-        let mut outcome = Outcome::done();
-        outcome.result.findings =
-            evictions::check(&mut Api::new(&context.paths)?, &action.drains).await?;
-        return Ok(outcome);
+        let findings = evictions::check(&mut Api::new(&context.paths)?, &action.drains).await?;
+        return Ok(Outcome::with(|result| result.findings = findings));
     }
     // A node outside any cluster can be checked too.
     let cluster = context.order.cluster.clone().unwrap_or_default();
@@ -45,18 +43,11 @@ pub async fn run(context: &Context, action: &Check) -> Done {
         findings.extend(approve_csrs::check(context, order).await);
     }
     // `all` applies only to preflight. A health check must be ignored by name, so that an unhealthy cluster is still reported.
-    let named = |check: &&String| !check.eq_ignore_ascii_case("all");
-    let ignored: Vec<String> = cluster
-        .ignore_preflight_errors
-        .iter()
-        .filter(named)
-        .cloned()
-        .collect();
+    let mut ignored = cluster.ignore_preflight_errors;
+    ignored.retain(|check| !check.eq_ignore_ascii_case("all"));
     findings.extend(drift::owned_files(&context.paths, &ignored));
     ignore(&mut findings, &ignored);
-    let mut outcome = Outcome::done();
-    outcome.result.findings = findings;
-    Ok(outcome)
+    Ok(Outcome::with(|result| result.findings = findings))
 }
 
 async fn check_all(
@@ -173,10 +164,7 @@ struct Roles {
 
 impl Roles {
     fn of(distribution: Distribution, markers: &Markers, voter: bool) -> Self {
-        let marked = [&markers.init, &markers.finished]
-            .iter()
-            .any(|marker| !marker.is_empty());
-        let member = marked || voter;
+        let member = !markers.init.is_empty() || !markers.finished.is_empty() || voter;
         let worker = !markers.worker.is_empty();
         let (etcd, containers) = match distribution {
             Distribution::Kubeadm => (member, member || worker),
@@ -194,25 +182,14 @@ impl Roles {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::marked;
 
     #[test]
     fn roles_follow_from_markers_and_voter_status() {
         use Distribution::{Etcd, Kubeadm, Unspecified};
-        let marker = || "sha256:0".to_owned();
-        let member = Markers {
-            finished: marker(),
-            ..Markers::default()
-        };
-        let worker = Markers {
-            worker: marker(),
-            load_balancer: marker(),
-            ..Markers::default()
-        };
-        let prepared = Markers {
-            prepared: marker(),
-            install: marker(),
-            ..Markers::default()
-        };
+        let member = marked(&["finished"]);
+        let worker = marked(&["worker", "load_balancer"]);
+        let prepared = marked(&["prepared", "install"]);
         for (distribution, markers, voter, expected) in [
             (Kubeadm, &member, true, (true, true, false)),
             (Kubeadm, &member, false, (true, true, false)),
@@ -244,10 +221,7 @@ mod tests {
 
     #[test]
     fn an_unfinished_join_is_reported_with_a_next_step() {
-        let mut markers = Markers {
-            prepared: "sha256:0".to_owned(),
-            ..Markers::default()
-        };
+        let mut markers = marked(&["prepared"]);
         let finding = unfinished("c1", &markers).expect("a finding");
         let problem = finding.problem.expect("problem");
         assert!(problem.what.contains("has not finished"), "{problem}");

@@ -81,12 +81,10 @@ pub async fn run(paths: &Paths) -> Outcome {
     }
     let mut files = files(paths);
     files.extend(tasks.join_all().await);
-    let mut outcome = Outcome::done();
-    outcome.result.collected = files
-        .into_iter()
-        .map(|(name, text)| (name, bounded(redact(&text))))
-        .collect();
-    outcome
+    files
+        .values_mut()
+        .for_each(|text| *text = bounded(redact(text)));
+    Outcome::with(|result| result.collected.extend(files))
 }
 
 async fn output(name: &str, tool: Tool<'_>) -> (String, String) {

@@ -4,7 +4,7 @@ use super::etcd::reset;
 use super::install::packages;
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::etcd::version;
-use crate::host::tool::Tool;
+use crate::host::tool::{self, Tool};
 use crate::host::{files, service};
 use crate::instance::Instance;
 use crate::paths::Paths;
@@ -61,13 +61,11 @@ pub async fn prepare(context: &Context, order: &PrepareCoordinator) -> Done {
 }
 
 async fn install_coordinator(context: &Context, order: &PrepareCoordinator) -> Result<(), Problem> {
-    let installed = Tool::new(QUORATE)
-        .arg("version")
-        .ok()
+    let installed = tool::stdout(QUORATE, &["version"])
         .await
         .unwrap_or_default();
     match &order.package {
-        _ if installed.stdout.split_whitespace().nth(1) == Some(&order.version) => Ok(()),
+        _ if installed.split_whitespace().nth(1) == Some(&order.version) => Ok(()),
         Some(package) => packages::install_file(context, package).await,
         None => Err(Problem::new(
             Code::PackageMissing,
@@ -85,10 +83,8 @@ async fn install_coordinator(context: &Context, order: &PrepareCoordinator) -> R
 
 /// The package is not installed, because it takes over /var/lib/etcd, and purging it would delete a control plane's data.
 async fn copy_etcd(context: &Context, order: &PrepareCoordinator) -> Result<(), Problem> {
-    let (installed, copy) = (
-        context.paths.at(version::PROGRAM),
-        own_paths(context).at(version::PROGRAM),
-    );
+    let installed = context.paths.at(version::PROGRAM);
+    let copy = own_paths(context).at(version::PROGRAM);
     let write = |from| files::write_atomic(&copy, &files::read(from)?, 0o755);
     let copied = match &order.etcd {
         Some(it) if it.kind() == ArtifactKind::Binary => write(&context.artifacts.fetch(it).await?),
@@ -124,10 +120,8 @@ async fn copy_etcd(context: &Context, order: &PrepareCoordinator) -> Result<(), 
 }
 
 async fn start_agent(context: &Context, order: &PrepareCoordinator) -> Result<(), Problem> {
-    let (paths, main) = (
-        own_paths(context),
-        AgentIdentity::load(&context.paths)?.ok_or_else(not_enrolled)?,
-    );
+    let paths = own_paths(context);
+    let main = AgentIdentity::load(&context.paths)?.ok_or_else(not_enrolled)?;
     let issued = IssuedCertificate {
         certificate_pem: sealed(context, SEALED_CERTIFICATE)?,
         ca_bundle_pem: sealed(context, SEALED_CA)?,

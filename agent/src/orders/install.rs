@@ -164,11 +164,7 @@ impl<'a> Inventory<'a> {
             installed.add(AGENT_PACKAGE, &lower, installed.held(AGENT_PACKAGE));
         }
         let containers = action.containerd.is_some();
-        let offer = Available {
-            installed: &installed,
-            artifacts: &action.artifacts,
-            apt: action.apt.is_some(),
-        };
+        let offer = Available::new(&installed, &action.artifacts, action.apt.is_some());
         let names = required::names(&action.packages, containers, cluster, &offer).await;
         let plan = packages::plan(&names, cluster, &offer)?;
         let packaged =
@@ -204,9 +200,8 @@ impl<'a> Inventory<'a> {
 
 /// The version of kubeadm determines the version of the cluster that it creates.
 async fn verify_kubeadm_version(cluster: &ClusterConfig) -> Result<(), Problem> {
-    match cluster.distribution() {
-        Distribution::Kubeadm => {}
-        Distribution::Etcd | Distribution::Unspecified => return Ok(()),
+    if cluster.distribution() != Distribution::Kubeadm {
+        return Ok(());
     }
     let there = required::version("kubeadm").await.ok_or_else(|| {
         Problem::new(Code::KubeadmMissing, "cannot determine the version of kubeadm")

@@ -3,7 +3,7 @@
 pub mod local_proxy;
 pub mod remove;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 pub mod virtual_ip;
 
 use crate::context::{Context, Done, Outcome};
@@ -154,7 +154,7 @@ async fn activate(
     let paths = &context.paths;
     let old = socket::process_id(paths, instance).await.ok();
     service::enable(instance.unit()).await?;
-    if service::active_state(instance.unit()).await? == "active" {
+    if service::is_active(instance.unit()).await? {
         context.say("reloading HAProxy");
         server_state::save(paths, instance, order).await;
         service::reload(instance.unit()).await?;
@@ -189,12 +189,9 @@ async fn restore(context: &Context, instance: Instance, file: &Path, present: Op
         Some(bytes) => BackupKind::Rotated.restore(file, bytes, 0o644),
         None => files::remove(file),
     };
-    let reloaded = match service::active_state(instance.unit()).await {
-        Ok(state) if state == "active" && present.is_some() => {
-            service::reload(instance.unit()).await
-        }
-        Ok(_) => Ok(()),
-        Err(problem) => Err(problem),
+    let reloaded = match service::is_active(instance.unit()).await {
+        Ok(true) if present.is_some() => service::reload(instance.unit()).await,
+        other => other.map(drop),
     };
     for problem in [restored.err(), reloaded.err()].into_iter().flatten() {
         context.say(format!("cannot restore the old configuration: {problem}"));

@@ -122,22 +122,16 @@ impl Retries {
 
 /// Builds the order's outcome, which always includes the number of rejected calls.
 fn outcome(ending: Result<OrderResult, Abort>, tries: &Retries) -> Outcome {
-    let (status, problem, result) = match ending {
-        Ok(result) => (OrderStatus::Succeeded, None, result),
-        Err(Abort::Refused(problem)) => {
-            (OrderStatus::Refused, Some(problem), OrderResult::default())
-        }
-        Err(Abort::Failed(problem)) => (OrderStatus::Failed, Some(problem), OrderResult::default()),
+    let (status, problem) = match &ending {
+        Ok(_) => (OrderStatus::Succeeded, None),
+        Err(Abort::Refused(problem)) => (OrderStatus::Refused, Some(problem.clone())),
+        Err(Abort::Failed(problem)) => (OrderStatus::Failed, Some(problem.clone())),
     };
-    Outcome {
-        result: OrderResult {
-            status: status as i32,
-            problem,
-            rejected_calls: tries.rejected,
-            ..result
-        },
-        sealed: None,
-    }
+    Outcome::with(|result| {
+        *result = ending.unwrap_or_default();
+        result.set_status(status);
+        (result.problem, result.rejected_calls) = (problem, tries.rejected);
+    })
 }
 
 /// Closes the connections to a member before its removal. etcd stalls for up to five seconds per stream that is full of data that a dead
@@ -170,6 +164,16 @@ fn describe(member: &Member) -> String {
     )
 }
 
+fn describe_all<'a>(members: impl IntoIterator<Item = &'a Member>) -> String {
+    Vec::from_iter(members.into_iter().map(describe)).join("; ")
+}
+
+/// The problem of an order that was planned for other members.
+fn outdated(code: Code, what: String, peer_url: &str) -> Problem {
+    let problem = Problem::new(code, what).at(peer_url);
+    problem.next("run `quorate plan` to review the current members")
+}
+
 fn has_peer_url(member: &Member, peer_url: &str) -> bool {
     member.peer_ur_ls.iter().any(|url| url == peer_url)
 }
@@ -190,14 +194,8 @@ fn voters_differ(members: &[Member], expected: &[u64], peer_url: &str) -> Proble
             .join(" ")
     };
     let expected = list(expected.iter().copied().collect());
-    Problem::new(
-        Code::VotersChanged,
-        format!(
-            "etcd's voters are [{}], but the order expects [{expected}]",
-            list(voters(members))
-        ),
-    )
-    .at(peer_url)
-    .because("the membership changed after this step was planned")
-    .next("run `quorate plan` to review the current members")
+    let present = list(voters(members));
+    let what = format!("etcd's voters are [{present}], but the order expects [{expected}]");
+    outdated(Code::VotersChanged, what, peer_url)
+        .because("the membership changed after this step was planned")
 }

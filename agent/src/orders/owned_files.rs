@@ -56,10 +56,8 @@ pub fn end(paths: &Paths) -> Result<(), Problem> {
         let Some(before) = record.before.take() else {
             return;
         };
-        let (present, managed) = (
-            read_all(paths, record),
-            written_files::load(paths).unwrap_or_default(),
-        );
+        let present = read_all(paths, record);
+        let managed = written_files::load(paths).unwrap_or_default();
         let fixed = fixed_paths(paths);
         // A file that has left the cluster file is the administrator's again.
         let is_ours = |path: &String| fixed.contains(path) || managed.contains_key(path);

@@ -41,16 +41,13 @@ pub async fn run(context: &Context, action: &Preflight) -> Done {
     if !findings::any_fatal(&findings) {
         markers::update(&context.paths, |it| it.preflight.clone_from(&action.digest))?;
     }
-    let mut outcome = Outcome::done();
-    outcome.result.findings = findings;
-    Ok(outcome)
+    Ok(Outcome::with(|result| result.findings = findings))
 }
 
 /// Checks from an existing member that a joining node's ports are reachable.
 pub async fn probe_ports(action: &TryPorts) -> Outcome {
-    let mut outcome = Outcome::done();
-    outcome.result.findings = reachability::check(&action.ports).await;
-    outcome
+    let findings = reachability::check(&action.ports).await;
+    Outcome::with(|result| result.findings = findings)
 }
 
 /// The checks that also apply to a running node whose version or settings change.

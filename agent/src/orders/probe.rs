@@ -56,9 +56,7 @@ pub async fn run(context: &Context, order: &ProbeEndpoint) -> Done {
     if hairpin != Some(Hairpin::Dropped) {
         caller.verify_cluster_id(&target).await?;
     }
-    let mut outcome = Outcome::done();
-    outcome.result.servers_seen = names;
-    Ok(outcome)
+    Ok(Outcome::with(|result| result.servers_seen = names))
 }
 
 async fn resolve(target: &(String, u16)) -> Result<Vec<SocketAddr>, Problem> {
@@ -78,9 +76,7 @@ async fn resolve(target: &(String, u16)) -> Result<Vec<SocketAddr>, Problem> {
         ))),
         Ok(Err(error)) => Err(unresolved(error.to_string())),
         Ok(Ok(addresses)) => {
-            let mut all: Vec<SocketAddr> = addresses.collect();
-            all.sort_unstable();
-            all.dedup();
+            let all = Vec::from_iter(std::collections::BTreeSet::from_iter(addresses));
             match all.is_empty() {
                 true => Err(unresolved("it has no address".to_owned())),
                 false => Ok(all),

@@ -25,7 +25,7 @@ pub async fn run(context: &Context, order: &Reboot) -> Done {
         context.say("this machine has already rebooted");
         return Ok(Outcome::done());
     }
-    if service::active_state(&format!("{UNIT}.timer")).await? == "active" {
+    if service::is_active(&format!("{UNIT}.timer")).await? {
         return Ok(Outcome::done());
     }
     let node = context.node()?;

@@ -34,10 +34,8 @@ pub async fn run(context: &Context, snapshot: &str) -> Done {
 }
 
 fn ensure_room(data: PathBuf, snapshot_bytes: u64) -> Result<(), Problem> {
-    let (folder, needed) = (
-        nearest_existing(data),
-        snapshot_bytes.saturating_add(WAL_BYTES),
-    );
+    let folder = nearest_existing(data);
+    let needed = snapshot_bytes.saturating_add(WAL_BYTES);
     let (free, _) = disk::space(&folder)?;
     if free >= needed {
         return Ok(());

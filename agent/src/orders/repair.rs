@@ -73,9 +73,7 @@ async fn start_services(context: &Context, wanted: impl Fn(&str) -> bool) -> Res
             unit::start(&context.paths).await?;
             continue;
         }
-        service::enable(&service).await?;
-        service::reset_failed(&service).await?;
-        service::start(&service).await?;
+        service::bring_up(&service).await?;
     }
     Ok(())
 }

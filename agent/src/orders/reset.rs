@@ -7,7 +7,6 @@ use crate::context::{Context, Distro, Done, Outcome};
 use crate::host::service;
 use crate::kubeadm::flag_files;
 use crate::state::{markers, restored_keys, rollback};
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Problem, Reset};
 
 /// The load balancer goes first, so that it stops sending clients to this node.
@@ -37,8 +36,8 @@ pub async fn run(context: &Context, order: &Reset) -> Done {
         };
     }
     if had_access && let Err(problem) = restart_containerd().await {
-        context.say(format!(
-            "{WARNING}containerd knows the cluster's passwords until it restarts: {problem}"
+        context.warn(format!(
+            "containerd knows the cluster's passwords until it restarts: {problem}"
         ));
     }
     Ok(Outcome::done())
@@ -62,7 +61,7 @@ async fn remove_provisions(context: &Context, order: &Reset) -> Result<bool, Pro
 /// Containers that are not the cluster's survive this.
 async fn restart_containerd() -> Result<(), Problem> {
     service::daemon_reload().await?;
-    match service::active_state(containerd::UNIT).await? == "active" {
+    match service::is_active(containerd::UNIT).await? {
         true => service::restart(containerd::UNIT).await,
         false => Ok(()),
     }
@@ -73,9 +72,10 @@ mod tests {
     use super::*;
     use crate::etcd::standalone;
     use crate::host::files;
+    use crate::orders::testing::{cluster_of, member};
     use crate::testing::context::{FakeArtifacts, context_under};
     use crate::testing::temp_root::{temp_paths, write_private};
-    use quorate_proto::v1::{ClusterConfig, Distribution, NodeConfig, Order};
+    use quorate_proto::v1::Distribution;
     use std::sync::Arc;
 
     #[tokio::test]
@@ -91,18 +91,9 @@ mod tests {
             files::write_atomic(&kept, b"# somebody's\n", 0o644).unwrap();
             write_private(&paths, LOGIN, "machine m login me password hunter2\n");
             let (mut context, said) = context_under(paths.clone(), FakeArtifacts::of(&[]));
-            context.order = Arc::new(Order {
-                cluster: Some(ClusterConfig {
-                    id: "older".into(),
-                    distribution: Distribution::Etcd as i32,
-                    ..ClusterConfig::default()
-                }),
-                node: Some(NodeConfig {
-                    member: true,
-                    ..NodeConfig::default()
-                }),
-                ..Order::default()
-            });
+            let order = Arc::make_mut(&mut context.order);
+            order.cluster.insert(cluster_of(Distribution::Etcd, "")).id = "older".into();
+            order.node = Some(member());
             assert!(run(&context, &Reset::default()).await.is_ok());
             assert!(said.lines()[0].contains(expected), "{:?}", said.lines());
             assert!(kept.exists());

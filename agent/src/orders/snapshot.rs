@@ -4,7 +4,7 @@ mod decrypt;
 pub mod import;
 pub mod receive;
 pub mod send;
-mod stream;
+pub(super) mod stream;
 pub mod verify;
 
 use super::preflight::disk;
@@ -34,9 +34,7 @@ pub async fn run(context: &Context, order: &TakeSnapshot) -> Done {
         "snapshot {} of {} bytes at revision {}",
         info.id, info.bytes, info.revision
     ));
-    let mut outcome = Outcome::done();
-    outcome.result.snapshot = Some(info);
-    Ok(outcome)
+    Ok(Outcome::with(|result| result.snapshot = Some(info)))
 }
 
 async fn take(

@@ -30,12 +30,14 @@ pub async fn run(context: &Context, order: &CheckStorage) -> Done {
             };
             let uids = nodes::uids(&mut Api::new(&context.paths)?).await?;
             let request = check::Request {
+                toolbox: &toolbox,
+                state: &State::read(&toolbox).await?,
                 node: &order.node,
                 node_uid: uids.get(&order.node).map_or("", String::as_str),
                 purpose: order.purpose(),
                 now_ms: now_ms(),
             };
-            check::run(&toolbox, &State::read(&toolbox).await?, &request).await?;
+            check::run(&request).await?;
         }
         None => {
             return Err(malformed("the order specifies no storage check"));
@@ -73,6 +75,7 @@ async fn run_check(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::fixtures::strings;
 
     fn order(node: &str) -> CheckStorage {
         CheckStorage {
@@ -83,14 +86,13 @@ mod tests {
 
     #[tokio::test]
     async fn the_exit_code_is_the_result_and_the_output_is_the_reason() {
-        let words = |line: &[&str]| line.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
         let within = Duration::from_secs(10);
-        let line = words(&["/usr/bin/test", "1", "=", "1"]);
+        let line = strings(&["/usr/bin/test", "1", "=", "1"]);
         let yes = run_check(&order("n3"), &line, within).await;
         assert_eq!(yes.map_err(|it| it.code), Ok(()));
         let script = r#"echo "$QUORATE_NODE: $0"; exit 7"#;
         // An argument is passed on without being split or interpreted.
-        let line = words(&["/bin/sh", "-c", script, "2 of 3; rm -rf"]);
+        let line = strings(&["/bin/sh", "-c", script, "2 of 3; rm -rf"]);
         let problem = run_check(&order("n3"), &line, within)
             .await
             .expect_err("a no");
@@ -99,9 +101,9 @@ mod tests {
             problem.what,
             "the command exited with code 7: n3: 2 of 3; rm -rf"
         );
-        let missing = run_check(&order("n3"), &words(&["/nonexistent/ceph"]), within).await;
+        let missing = run_check(&order("n3"), &strings(&["/nonexistent/ceph"]), within).await;
         assert_ne!(missing.expect_err("no answer").code, Code::StorageUnhealthy);
-        let slow = words(&["/bin/sleep", "30"]);
+        let slow = strings(&["/bin/sleep", "30"]);
         let late = run_check(&order("n3"), &slow, Duration::from_millis(200)).await;
         assert_ne!(late.expect_err("no answer").code, Code::StorageUnhealthy);
     }

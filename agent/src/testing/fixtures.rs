@@ -6,6 +6,12 @@ use quorate_pki::{Leaf, Name, Usage};
 use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig};
 use std::time::Duration;
 
+pub const DAY: Duration = Duration::from_secs(24 * 3600);
+
+pub fn strings(texts: &[&str]) -> Vec<String> {
+    texts.iter().map(|text| (*text).to_owned()).collect()
+}
+
 pub fn leaf(common_name: &str, names: &[&str], usage: Usage, validity: Duration) -> Leaf {
     Leaf {
         names: names.iter().map(|it| Name::parse(it).unwrap()).collect(),

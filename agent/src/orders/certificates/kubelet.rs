@@ -93,9 +93,8 @@ fn next_key(paths: &Paths) -> PathBuf {
 #[cfg(test)]
 pub mod tests {
     use super::*;
-    use crate::orders::testing::{context_at, write_at};
+    use crate::orders::testing::{context_at, material_of, write_at};
     use quorate_pki::{Ca, Leaf, Usage};
-    use quorate_proto::v1::JoinMaterial;
     use std::sync::Arc;
     use std::time::Duration;
 
@@ -104,19 +103,14 @@ pub mod tests {
     pub fn expired_certificates_are_replaced_once() {
         let root = tempfile::tempdir().unwrap();
         let (paths, long_ago) = (&Paths::under(root.path()), SystemTime::now() - 2 * YEAR);
-        let (layout, leaf) = (
-            Layout::of(paths),
-            Leaf::new("system:node:n1", Usage::Client, YEAR),
-        );
+        let layout = Layout::of(paths);
+        let leaf = Leaf::new("system:node:n1", Usage::Client, YEAR);
         let ca = Ca::create("n1-ca@1", 10 * YEAR, long_ago).unwrap();
         let old = ca.issue(&leaf, long_ago).unwrap();
         kubelet::install_client_pair(&layout, &old.issued.cert_pem, &old.key_pem).unwrap();
-        write_at(
-            paths,
-            "/var/lib/kubelet/pki/kubelet.crt",
-            &old.issued.cert_pem,
-        );
-        write_at(paths, "/var/lib/kubelet/pki/kubelet.key", &old.key_pem);
+        for (kind, text) in [("crt", &old.issued.cert_pem), ("key", &*old.key_pem)] {
+            write_at(paths, &format!("/var/lib/kubelet/pki/kubelet.{kind}"), text);
+        }
         write_at(
             paths,
             "/etc/kubernetes/kubelet.conf",
@@ -130,11 +124,7 @@ pub mod tests {
                 .sign_request(&csr, &leaf, SystemTime::now())
                 .unwrap()
                 .cert_pem;
-            let files = [(KUBELET_CERTIFICATE.to_owned(), signed.into_bytes())].into();
-            Some(Arc::new(JoinMaterial {
-                files,
-                ..JoinMaterial::default()
-            }))
+            Some(Arc::new(material_of(&[(KUBELET_CERTIFICATE, &signed)])))
         };
         let (superseded, latest) = (sign(&context), sign(&context));
         context.material = superseded;

@@ -8,7 +8,7 @@ use super::serving::issue_failed;
 use crate::context::{Context, Distro, Done};
 use crate::etcd::ports;
 use crate::host::key_pair::{Pair, first_certificate};
-use quorate_pki::{Ca, CertificateInfo, IssuedWithKey, SKEW};
+use quorate_pki::{Ca, CertificateInfo, IssuedWithKey};
 use quorate_proto::v1::{Code, Problem, RenewCertificates};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -28,10 +28,6 @@ fn is_verifiable(port: u16, without_quorum: bool) -> bool {
     !without_quorum || port == ports().peer
 }
 
-fn is_older(info: &CertificateInfo, since: SystemTime) -> bool {
-    info.issued < since
-}
-
 /// Returns the pair's certificate if it exists and was issued before `since`.
 fn issued_before(pair: &Pair, since: SystemTime) -> Result<Option<CertificateInfo>, Problem> {
     let (certificate, _) = pair.read()?;
@@ -39,7 +35,7 @@ fn issued_before(pair: &Pair, since: SystemTime) -> Result<Option<CertificateInf
         return Ok(None);
     }
     let info = first_certificate(&certificate).ok_or_else(|| unreadable(&pair.certificate()))?;
-    Ok(Some(info).filter(|info| is_older(info, since)))
+    Ok(Some(info).filter(|info| info.issued < since))
 }
 
 /// Reissues a certificate, by default with its current lifetime. It is never dated before `since`, which comes from the coordinator's
@@ -53,8 +49,7 @@ fn reissue(
 ) -> Result<IssuedWithKey, Problem> {
     let info =
         first_certificate(certificate).ok_or_else(|| unreadable(Path::new("certificate")))?;
-    let life = info.not_after.duration_since(info.issued);
-    let life = life.unwrap_or_default().max(SKEW);
+    let life = super::lifetime(&info);
     let now = SystemTime::now().max(since);
     ca.reissue(certificate, key, &info.names, validity.unwrap_or(life), now)
         .map_err(|error| issue_failed(&error))

@@ -44,7 +44,7 @@ fn update_sans(
     }
     let listed = Vec::from_iter(wanted.iter().map(ToString::to_string)).join(", ");
     context.say(format!("reissuing {location} for {listed}"));
-    let validity = subject.validity(&present);
+    let validity = subject.validity.unwrap_or(super::lifetime(&present));
     let issued = subject
         .ca
         .reissue(&certificate, &key, &wanted, validity, SystemTime::now())

@@ -52,12 +52,8 @@ fn sign(ca: &Ca, order: &SignClient, now: SystemTime) -> Done {
         .next("request a shorter validity, and renew the certificate before it expires"));
     }
     let leaf = Leaf {
-        common_name: order.common_name.clone(),
         organization: order.organization.clone(),
-        names: Vec::new(),
-        uri: None,
-        usage: Usage::Client,
-        validity,
+        ..Leaf::new(&order.common_name, Usage::Client, validity)
     };
     let issued = ca
         .sign_request(&order.csr_pem, &leaf, now)
@@ -66,9 +62,9 @@ fn sign(ca: &Ca, order: &SignClient, now: SystemTime) -> Done {
                 .at(&order.common_name)
                 .next("create a new key and certificate signing request")
         })?;
-    let mut outcome = Outcome::done();
-    outcome.result.client_certificate_pem = issued.cert_pem;
-    Ok(outcome)
+    Ok(Outcome::with(|result| {
+        result.client_certificate_pem = issued.cert_pem
+    }))
 }
 
 #[cfg(test)]

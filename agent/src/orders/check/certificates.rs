@@ -1,14 +1,13 @@
 //! Checks the expiry of the certificates on this node's disk.
 
-use crate::findings::{fatal, ok, warning};
+use crate::findings::ok;
 use crate::host::files;
 use crate::kube::kubeconfig::Kubeconfig;
 use crate::net::tls_probe::unix;
 use crate::observe::certificates::CertificateCache;
 use crate::paths::Paths;
 use quorate_pki::inspect_pem;
-use quorate_proto::v1::{CertificateInfo, CheckName, Code, Cure, Finding, Problem, Severity};
-use std::fs;
+use quorate_proto::v1::{CertificateInfo, CheckName, Code, Cure, Finding, Problem};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -93,21 +92,16 @@ fn evaluate_kubelet(certificate: &CertificateInfo, now: i64) -> Finding {
     let problem = Problem::new(Code::Certificate, what)
         .at(&certificate.location)
         .because("the kubelet never renews this certificate, or was not running when it was due");
-    let severity = match left <= 0 && certificate.kind == "kubelet-client" {
-        true => Severity::Fatal,
-        false => Severity::Warning,
-    };
-    Finding::new(CheckName::Certificate.of(file), severity, Some(problem))
+    let locks_out = left <= 0 && certificate.kind == "kubelet-client";
+    problem
+        .fatal_if(locks_out, CheckName::Certificate.of(file))
         .with_cure(Cure::RenewKubeletCertificates)
 }
 
 /// Returns the sorted paths of the `.crt` files below `folder`.
 fn certificate_files(folder: &Path, depth: usize) -> Vec<PathBuf> {
-    let Ok(entries) = fs::read_dir(folder) else {
-        return Vec::new();
-    };
     let mut files = Vec::new();
-    for path in entries.flatten().map(|entry| entry.path()) {
+    for path in files::readable_entries(folder).map(|entry| entry.path()) {
         if path.is_dir() && depth > 1 {
             files.extend(certificate_files(&path, depth - 1));
         } else if path.extension().is_some_and(|ending| ending == "crt") && !is_hidden(&path) {
@@ -168,37 +162,28 @@ fn evaluate(certificates: &[Certificate], now: SystemTime) -> Vec<Finding> {
 
 fn evaluate_one(certificate: &Certificate, now: SystemTime) -> Option<Finding> {
     let file = certificate.location.rsplit('/').next().unwrap_or_default();
-    let name = CheckName::Certificate.of(file);
-    let problem = |what: String| {
-        Problem::new(Code::Certificate, what)
-            .at(certificate.location.clone())
-            .next("quorate certificates shows how to renew each certificate")
-    };
-    let expiry = match &certificate.expiry {
-        Ok(expiry) => expiry,
-        Err(reason) => {
-            return Some(warning(
-                name,
-                problem(format!("{file} cannot be read")).because(reason.clone()),
-            ));
-        }
-    };
-    match expiry.duration_since(now) {
-        Ok(left) if left >= EXPIRY_WARNING => None,
-        Ok(left) => {
+    let (what, cause) = match certificate
+        .expiry
+        .as_ref()
+        .map(|end| end.duration_since(now))
+    {
+        Ok(Ok(left)) if left >= EXPIRY_WARNING => return None,
+        Ok(Ok(left)) => {
             let days = left.as_secs() / DAY.as_secs();
-            Some(warning(
-                name,
-                problem(format!("{file} expires in {days} days"))
-                    .because("it has not been renewed"),
-            ))
+            (format!("expires in {days} days"), "it has not been renewed")
         }
-        Err(_) => Some(fatal(
-            name,
-            problem(format!("{file} has expired"))
-                .because("it has not been renewed, or this node's clock is wrong"),
-        )),
-    }
+        Ok(Err(_)) => (
+            "has expired".to_owned(),
+            "it has not been renewed, or this node's clock is wrong",
+        ),
+        Err(reason) => ("cannot be read".to_owned(), reason.as_str()),
+    };
+    let problem = Problem::new(Code::Certificate, format!("{file} {what}"))
+        .at(&certificate.location)
+        .because(cause)
+        .next("quorate certificates shows how to renew each certificate");
+    let has_expired = certificate.expiry.as_ref().is_ok_and(|end| *end < now);
+    Some(problem.fatal_if(has_expired, CheckName::Certificate.of(file)))
 }
 
 #[cfg(test)]

@@ -15,12 +15,10 @@ pub fn owned_files(paths: &Paths, ignored: &[String]) -> Vec<Finding> {
         Err(problem) => return vec![warning(CheckName::OwnedFiles, problem)],
     };
     let finding = |(path, drift): (&String, &Option<Drift>)| {
-        let (name, what) = match (*drift)? {
-            Drift::Changed => (
-                CheckName::OwnedFile.of(path),
-                "differs from what quorate wrote",
-            ),
-            Drift::Deleted => (CheckName::OwnedFile.of(path), "was deleted"),
+        let name = CheckName::OwnedFile.of(path);
+        let what = match (*drift)? {
+            Drift::Changed => "differs from what quorate wrote",
+            Drift::Deleted => "was deleted",
         };
         let problem = Problem::new(Code::FileDrift, format!("{path} {what}"))
             .at(path)
@@ -42,10 +40,8 @@ pub fn owned_files(paths: &Paths, ignored: &[String]) -> Vec<Finding> {
 
 pub fn static_pods(paths: &Paths) -> Finding {
     const NAME: CheckName = CheckName::StaticPods;
-    let (live, parked) = (
-        Layout::of(paths).manifests().join(stop::MANIFEST),
-        stop::parked_path(paths, stop::MANIFEST),
-    );
+    let live = Layout::of(paths).manifest(stop::MANIFEST);
+    let parked = stop::parked_path(paths, stop::MANIFEST);
     if !live.exists() && parked.exists() {
         let problem = Problem::new(Code::Manifest, "the API server's manifest is set aside")
             .at(paths.on_host(&parked))

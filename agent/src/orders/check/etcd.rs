@@ -47,14 +47,15 @@ pub fn evaluate_pod(paths: &Paths) -> Option<Finding> {
         return Some(ok(NAME, "etcd does not start without its data"));
     }
     let what = "etcd would start even if its data were lost, which could corrupt the cluster";
-    Some(warning(
-        NAME,
+    Some(
         Problem::new(Code::EtcdDataUnguarded, what)
             .at(file.display().to_string())
             .because(
                 "`kubeadm upgrade` rewrote the manifest, or the cluster file has its own patches",
-            ),
-    ).with_cure(Cure::GuardEtcd))
+            )
+            .warning(NAME)
+            .with_cure(Cure::GuardEtcd),
+    )
 }
 
 /// A member without the check passes, because earlier releases did not turn it on, and doing so restarts etcd.
@@ -136,37 +137,33 @@ fn evaluate_member(view: &EtcdView) -> Finding {
         Problem::new(Code::EtcdUnhealthy, what).at(format!("member {:x}", view.member_id))
     };
     if view.learner {
-        return warning(
-            NAME,
-            problem("this member is still a learner and does not count toward the quorum".into())
-                .because("its join is in progress or was abandoned")
-                .next("quorate status shows what the cluster is waiting for"),
-        );
+        return problem(
+            "this member is still a learner and does not count toward the quorum".into(),
+        )
+        .because("its join is in progress or was abandoned")
+        .next("quorate status shows what the cluster is waiting for")
+        .warning(NAME);
     }
     if !view.linearizable {
-        return fatal(
-            NAME,
-            problem(
-                "etcd cannot serve linearizable reads: it cannot reach a majority of the members"
-                    .into(),
-            )
-            .because("members are down or the network between them is partitioned")
-            .next(format!(
-                "check the other members and TCP port {} between them",
-                crate::etcd::ports().peer
-            )),
-        );
+        return problem(
+            "etcd cannot serve linearizable reads: it cannot reach a majority of the members"
+                .into(),
+        )
+        .because("members are down or the network between them is partitioned")
+        .next(format!(
+            "check the other members and TCP port {} between them",
+            crate::etcd::ports().peer
+        ))
+        .fatal(NAME);
     }
     let lag = view.raft_index.saturating_sub(view.applied_index);
     if lag > MAX_APPLY_LAG {
-        return warning(
-            NAME,
-            problem(format!(
-                "etcd is {lag} entries behind in applying the committed log"
-            ))
-            .because("its disk or CPU is too slow")
-            .next("compare EtcdDiskLatency on this node with the other members"),
-        );
+        return problem(format!(
+            "etcd is {lag} entries behind in applying the committed log"
+        ))
+        .because("its disk or CPU is too slow")
+        .next("compare EtcdDiskLatency on this node with the other members")
+        .warning(NAME);
     }
     let role = match view.leader == view.member_id {
         true => "leader",
@@ -185,12 +182,10 @@ fn evaluate_member(view: &EtcdView) -> Finding {
 fn evaluate_alarms(view: &EtcdView) -> Finding {
     const NAME: CheckName = CheckName::EtcdAlarms;
     if !view.alarms_known && !view.learner {
-        return warning(
-            NAME,
-            Problem::new(Code::EtcdAlarmsUnknown, "cannot list etcd's alarms")
-                .because("etcd is overloaded or cannot reach the other members")
-                .next("quorate logs NODE etcd"),
-        );
+        return Problem::new(Code::EtcdAlarmsUnknown, "cannot list etcd's alarms")
+            .because("etcd is overloaded or cannot reach the other members")
+            .next("quorate logs NODE etcd")
+            .warning(NAME);
     }
     if view.alarms.is_empty() {
         return ok(NAME, "no alarm");
@@ -211,10 +206,9 @@ fn evaluate_alarms(view: &EtcdView) -> Finding {
         let problem = problem.because("the database reached its quota, so etcd refuses writes");
         return fatal(NAME, problem).with_cure(Cure::Defragment);
     }
-    fatal(
-        NAME,
-        problem.because("a member's data differs from the others', so etcd refuses writes"),
-    )
+    problem
+        .because("a member's data differs from the others', so etcd refuses writes")
+        .fatal(NAME)
 }
 
 /// Gives the finding of a CORRUPT alarm its cure or its next step.

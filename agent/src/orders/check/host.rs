@@ -33,21 +33,17 @@ fn evaluate_clock(answer: Result<String, Problem>) -> Finding {
     let next = "on the node, install chrony or systemd-timesyncd and point it to a time server that it can reach";
     match answer.as_deref() {
         Ok("yes") => ok(NAME, "the clock is synchronized"),
-        Ok(_) => warning(
-            NAME,
-            Problem::new(Code::ClockUnsynchronized, "the clock is not synchronized")
-                .because("no time service is running, or it cannot reach a time server")
-                .next(next),
-        ),
-        Err(problem) => warning(
-            NAME,
-            Problem::new(
-                Code::ClockUnknown,
-                "timedatectl cannot report whether the clock is synchronized",
-            )
-            .because(problem.what.clone())
-            .next(next),
-        ),
+        Ok(_) => Problem::new(Code::ClockUnsynchronized, "the clock is not synchronized")
+            .because("no time service is running, or it cannot reach a time server")
+            .next(next)
+            .warning(NAME),
+        Err(problem) => Problem::new(
+            Code::ClockUnknown,
+            "timedatectl cannot report whether the clock is synchronized",
+        )
+        .because(problem.what.clone())
+        .next(next)
+        .warning(NAME),
     }
 }
 
@@ -112,10 +108,7 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
             && !is_ignored(&cluster.ignore_preflight_errors, module.check_name())
         {
             let what = format!("the kernel module {} is not loaded", module.name());
-            findings.push(fatal(
-                module.check_name(),
-                Problem::new(Code::KernelModule, what),
-            ));
+            findings.push(Problem::new(Code::KernelModule, what).fatal(module.check_name()));
         }
     }
     for (key, wanted) in SYSCTLS {
@@ -135,10 +128,7 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
             .because("something changed it after the kubelet started, such as `sysctl -p` with another value in /etc/sysctl.conf");
         let name = CheckName::FileContent.of(&path);
         let unused = key.contains('6') && !cluster.pod_subnet.contains(':');
-        findings.push(match unused || key.contains("bridge") {
-            true => warning(name, problem),
-            false => fatal(name, problem),
-        });
+        findings.push(problem.fatal_if(!unused && !key.contains("bridge"), name));
     }
     findings.extend(
         prepare_host::lost_at_reboot(paths).map(|it| warning(CheckName::KernelSettings, it)),

@@ -42,13 +42,11 @@ fn evaluate_kubelet(view: &KubeView) -> Finding {
     if view.kubelet_healthy {
         return ok(NAME, "healthy");
     }
-    fatal(
-        NAME,
-        Problem::new(Code::KubeletUnhealthy, "the kubelet's health check failed")
-            .at("http://127.0.0.1:10248/healthz")
-            .because("it is down, or cannot reach containerd or the API server")
-            .next("quorate logs NODE kubelet"),
-    )
+    Problem::new(Code::KubeletUnhealthy, "the kubelet's health check failed")
+        .at("http://127.0.0.1:10248/healthz")
+        .because("it is down, or cannot reach containerd or the API server")
+        .next("quorate logs NODE kubelet")
+        .fatal(NAME)
 }
 
 fn evaluate_api(view: &KubeView) -> Finding {
@@ -56,20 +54,18 @@ fn evaluate_api(view: &KubeView) -> Finding {
     if view.api_ready {
         return ok(NAME, format!("ready, {}", view.api_version));
     }
-    let problem = view.api_problem.clone().unwrap_or_else(|| {
+    let mut problem = view.api_problem.clone().unwrap_or_else(|| {
         Problem::new(
             Code::ApiNotReady,
             "kube-apiserver on this node is not ready",
         )
     });
-    let problem = match problem.cause.is_empty() {
-        true => problem.because("it is starting, stopped, or waiting for etcd"),
-        false => problem,
-    };
-    let problem = match problem.next.is_empty() {
-        true => problem.next("quorate logs NODE kube-apiserver"),
-        false => problem,
-    };
+    if problem.cause.is_empty() {
+        problem = problem.because("it is starting, stopped, or waiting for etcd");
+    }
+    if problem.next.is_empty() {
+        problem = problem.next("quorate logs NODE kube-apiserver");
+    }
     fatal(NAME, problem)
 }
 

@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 pub fn evaluate(view: Option<&LoadBalancerView>) -> Vec<Finding> {
     const NAME: CheckName = CheckName::LoadBalancer;
     let Some(view) = view else {
-        return vec![warning(
-            NAME,
+        return vec![
             Problem::new(
                 Code::LoadBalancerUnknown,
                 "the state of the load balancer is not known",
             )
             .because("the agent has not observed it yet")
-            .next("quorate logs NODE haproxy"),
-        )];
+            .next("quorate logs NODE haproxy")
+            .warning(NAME),
+        ];
     };
     if !view.running {
         let problem = view.problem.clone().unwrap_or_else(|| {
@@ -47,8 +47,7 @@ pub fn evaluate(view: Option<&LoadBalancerView>) -> Vec<Finding> {
 pub fn evaluate_local_proxy(view: &LoadBalancerView) -> Finding {
     const NAME: CheckName = CheckName::LocalProxy;
     match &view.problem {
-        Some(problem) if view.running => warning(NAME, problem.clone()),
-        Some(problem) => fatal(NAME, problem.clone()),
+        Some(problem) => problem.clone().fatal_if(!view.running, NAME),
         None => Finding {
             name: NAME.to_string(),
             ..evaluate_frontend("api", &Vec::from_iter(&view.backends))
@@ -77,17 +76,11 @@ fn evaluate_frontend(frontend: &str, backends: &[&BackendState]) -> Finding {
     )
     .at(frontend)
     .because("the servers are down, or this node cannot reach them");
-    if down.len() == all {
-        fatal(
-            name,
-            problem.next("check the servers first; this frontend cannot serve any traffic"),
-        )
-    } else {
-        warning(
-            name,
-            problem.next("check these servers; the others handle the traffic in the meantime"),
-        )
-    }
+    let next = match down.len() == all {
+        true => "check the servers first; this frontend cannot serve any traffic",
+        false => "check these servers; the others handle the traffic in the meantime",
+    };
+    problem.next(next).fatal_if(down.len() == all, name)
 }
 
 #[cfg(test)]

@@ -54,7 +54,7 @@ async fn read(name: &str) -> Result<Unit, Problem> {
         sub: service::property(&unit, "SubState").await?,
         result: service::property(&unit, "Result").await?,
         restarts: restarts.parse().unwrap_or(0),
-        enabled: service::property(&unit, "UnitFileState").await? == "enabled",
+        enabled: service::is_enabled(&unit).await?,
     })
 }
 
@@ -70,12 +70,10 @@ fn evaluate(name: &str, unit: &Unit) -> Finding {
             // Starting it again would not remove the cause.
             result => {
                 let cause = format!("it failed with {result} after {} restarts", unit.restarts);
-                fatal(
-                    check,
-                    problem(what)
-                        .because(cause)
-                        .next(format!("quorate logs NODE {name}")),
-                )
+                problem(what)
+                    .because(cause)
+                    .next(format!("quorate logs NODE {name}"))
+                    .fatal(check)
             }
         };
     }
@@ -97,30 +95,14 @@ fn evaluate(name: &str, unit: &Unit) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::assert_explained;
+    use crate::orders::testing::{assert_explained, marked};
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
     #[test]
     fn markers_determine_the_expected_units() {
         use Distribution::{Etcd, Kubeadm, Unspecified};
-        let marker = || "sha256:0".to_owned();
-        let installed = Markers {
-            install: marker(),
-            ..Markers::default()
-        };
-        let first = Markers {
-            init: marker(),
-            ..Markers::default()
-        };
-        let worker = Markers {
-            worker: marker(),
-            ..Markers::default()
-        };
-        let both = Markers {
-            finished: marker(),
-            load_balancer: marker(),
-            ..Markers::default()
-        };
+        let [installed, first, worker] = ["install", "init", "worker"].map(|step| marked(&[step]));
+        let both = marked(&["finished", "load_balancer"]);
         type Row<'a> = (Distribution, &'a Markers, &'a [&'a str]);
         let table: [Row; 7] = [
             (Kubeadm, &installed, &[]),

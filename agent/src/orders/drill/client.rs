@@ -22,19 +22,29 @@ const OBJECTS: &str = "/api/v1/namespaces/kube-system/configmaps";
 const LABEL: &str = "quorate.dev/drill";
 
 pub enum Client {
-    Etcd {
-        local: EtcdAccess,
-        endpoint: EtcdAccess,
-        client: EtcdClient,
-        prefix: String,
-        lease: i64,
-    },
-    Kubernetes {
-        paths: Paths,
-        address: (String, u16),
-        api: Api,
-        id: String,
-    },
+    Etcd(Box<EtcdWriter>),
+    Kubernetes(Box<KubernetesWriter>),
+}
+
+pub struct EtcdWriter {
+    local: EtcdAccess,
+    endpoint: EtcdAccess,
+    client: EtcdClient,
+    prefix: String,
+    lease: i64,
+}
+
+pub struct KubernetesWriter {
+    paths: Paths,
+    address: (String, u16),
+    api: Api,
+    id: String,
+}
+
+impl KubernetesWriter {
+    fn connect(&self) -> Result<Api, Problem> {
+        Api::via_endpoint(&self.paths, &self.address.0, self.address.1)
+    }
 }
 
 impl Client {
@@ -42,14 +52,12 @@ impl Client {
         let id = context.order.id.to_ascii_lowercase();
         match context.distro()? {
             Distro::Kubeadm => {
-                let paths = context.paths.clone();
-                let api = Api::via_endpoint(&paths, &address.0, address.1)?;
-                let client = Client::Kubernetes {
-                    paths,
+                let client = Client::Kubernetes(Box::new(KubernetesWriter {
+                    paths: context.paths.clone(),
                     address: address.clone(),
-                    api,
+                    api: Api::via_endpoint(&context.paths, &address.0, address.1)?,
                     id,
-                };
+                }));
                 // Remove what an interrupted drill left behind.
                 client.clean().await?;
                 Ok(client)
@@ -67,37 +75,28 @@ impl Client {
         let lease = EtcdClient::new(&local, BULK_TIMEOUT)
             .grant_lease(LEASE_TTL)
             .await;
-        Ok(Client::Etcd {
+        Ok(Client::Etcd(Box::new(EtcdWriter {
             client: EtcdClient::new(&endpoint, WRITE_TIMEOUT),
             lease: lease?,
             prefix: format!("quorate/drill/{id}/"),
             local,
             endpoint,
-        })
+        })))
     }
 
     /// Reconnects after a failed write, as real clients do.
     pub async fn write(&mut self, number: u32) -> Result<(), Problem> {
         match self {
-            Client::Etcd {
-                client,
-                endpoint,
-                prefix,
-                lease,
-                ..
-            } => {
-                let written = client.put(format!("{prefix}{number}"), *lease).await;
+            Client::Etcd(etcd) => {
+                let key = format!("{}{number}", etcd.prefix);
+                let written = etcd.client.put(key, etcd.lease).await;
                 if written.is_err() {
-                    *client = EtcdClient::new(endpoint, WRITE_TIMEOUT);
+                    etcd.client = EtcdClient::new(&etcd.endpoint, WRITE_TIMEOUT);
                 }
                 written.map_err(Problem::from)
             }
-            Client::Kubernetes {
-                paths,
-                address,
-                api,
-                id,
-            } => {
+            Client::Kubernetes(kube) => {
+                let (id, api) = (&kube.id, &mut kube.api);
                 let object = json!({
                     "apiVersion": "v1",
                     "kind": "ConfigMap",
@@ -108,7 +107,7 @@ impl Client {
                     Err(_) => Err(Problem::new(Code::NoAnswer, "no response within 1 s")),
                 };
                 if written.is_err() {
-                    *api = Api::via_endpoint(paths, &address.0, address.1)?;
+                    kube.api = kube.connect()?;
                 }
                 written
             }
@@ -118,18 +117,13 @@ impl Client {
     /// Returns the numbers of all stored writes, using a linearizable read.
     pub async fn stored_writes(&self) -> Result<BTreeSet<u32>, Problem> {
         let names: Vec<String> = match self {
-            Client::Etcd {
-                endpoint, prefix, ..
-            } => {
-                let keys = EtcdClient::new(endpoint, BULK_TIMEOUT).keys(prefix).await;
-                keys?
+            Client::Etcd(etcd) => {
+                let client = EtcdClient::new(&etcd.endpoint, BULK_TIMEOUT);
+                client.keys(&etcd.prefix).await?
             }
-            Client::Kubernetes {
-                paths, address, id, ..
-            } => {
-                let mut api = Api::via_endpoint(paths, &address.0, address.1)?;
-                let path = format!("{OBJECTS}?labelSelector={LABEL}={id}");
-                let objects: Vec<Object> = api.list(&path).await?;
+            Client::Kubernetes(kube) => {
+                let path = format!("{OBJECTS}?labelSelector={LABEL}={}", kube.id);
+                let objects: Vec<Object> = kube.connect()?.list(&path).await?;
                 objects.into_iter().map(|it| it.metadata.name).collect()
             }
         };
@@ -140,13 +134,13 @@ impl Client {
     /// Removes the objects written by this and earlier drills.
     pub async fn clean(&self) -> Result<(), Problem> {
         match self {
-            Client::Etcd { local, lease, .. } => {
-                let revoked = EtcdClient::new(local, BULK_TIMEOUT).revoke(*lease).await;
-                revoked.map_err(|failure| failure.problem())
+            Client::Etcd(etcd) => {
+                let client = EtcdClient::new(&etcd.local, BULK_TIMEOUT);
+                Ok(client.revoke(etcd.lease).await?)
             }
-            Client::Kubernetes { paths, .. } => {
+            Client::Kubernetes(kube) => {
                 let path = format!("{OBJECTS}?labelSelector={LABEL}");
-                Api::new(paths)?.delete(&path).await.map(drop)
+                Api::new(&kube.paths)?.delete(&path).await.map(drop)
             }
         }
     }

@@ -6,7 +6,6 @@ use crate::kube::api::Api;
 use crate::kube::types::{Pod, VolumeClaim};
 use crate::kubeadm::ownership;
 use quorate_proto::v1::{Code, Measured, Problem, ReplacePod};
-use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -32,7 +31,10 @@ pub async fn run(context: &Context, order: &ReplacePod) -> Done {
         return Ok(Outcome::done());
     }
     let volumes = volumes(&mut api, order, &pod).await?;
-    evict(&mut api, &path, order, &pod).await?;
+    if api.evict(&pod.metadata).await?.is_none() {
+        let what = "the pod was replaced before it could be evicted";
+        return Err(Problem::new(Code::DrillChanged, what).at(&path));
+    }
     context.say(format!("evicted {}/{}", order.namespace, order.name));
     let (begun, wanted) = (Instant::now(), owner.ready(&before).len());
     let mut gap_start: Option<Instant> = None;
@@ -154,21 +156,4 @@ async fn volumes(
         volumes.insert(claim.clone(), claimed.spec.volume_name);
     }
     Ok(volumes)
-}
-
-async fn evict(api: &mut Api, path: &str, order: &ReplacePod, pod: &Pod) -> Result<(), Problem> {
-    let eviction = json!({
-        "apiVersion": "policy/v1",
-        "kind": "Eviction",
-        "metadata": {"name": order.name, "namespace": order.namespace},
-        "deleteOptions": {"preconditions": {"uid": pod.metadata.uid}},
-    });
-    match api.create(&format!("{path}/eviction"), &eviction).await? {
-        Some(_) => Ok(()),
-        None => Err(Problem::new(
-            Code::DrillChanged,
-            "the pod was replaced before it could be evicted",
-        )
-        .at(path)),
-    }
 }

@@ -27,6 +27,16 @@ enum Role {
     Kubernetes(ContainerScope),
 }
 
+impl Role {
+    fn unit(&self) -> &'static str {
+        match self {
+            Role::Balancer => Instance::Balancer.unit(),
+            Role::Etcd => unit::name(),
+            Role::Kubernetes(_) => kubelet::UNIT,
+        }
+    }
+}
+
 pub async fn run(context: &Context, order: &TakeDown) -> Done {
     let time = Duration::from_secs(order.seconds.into());
     if order.part() == DrillPart::Network {
@@ -124,13 +134,9 @@ async fn kill_and_wait(context: &Context, roles: &[Role], time: Duration) -> Res
     let set_timer = Tool::new("systemd-run").args(timer(roles, time + TIMER_DELAY));
     set_timer.ok().await?;
     for role in roles {
-        match role {
-            Role::Balancer => service::kill(Instance::Balancer.unit()).await?,
-            Role::Etcd => service::kill(unit::name()).await?,
-            Role::Kubernetes(whose) => {
-                service::kill(kubelet::UNIT).await?;
-                containers::kill(context, *whose).await?;
-            }
+        service::kill(role.unit()).await?;
+        if let Role::Kubernetes(whose) = role {
+            containers::kill(context, *whose).await?;
         }
     }
     context.say(format!("down for {} s", time.as_secs()));
@@ -168,12 +174,7 @@ fn timer(roles: &[Role], after: Duration) -> Vec<String> {
         "systemctl".to_owned(),
         "start".to_owned(),
     ];
-    let units = roles.iter().map(|role| match role {
-        Role::Balancer => Instance::Balancer.unit(),
-        Role::Etcd => unit::name(),
-        Role::Kubernetes(_) => kubelet::UNIT,
-    });
-    arguments.extend(units.map(str::to_owned));
+    arguments.extend(roles.iter().map(|role| role.unit().to_owned()));
     arguments
 }
 

@@ -6,14 +6,11 @@ use crate::context::Context;
 use crate::etcd::EtcdClient;
 use crate::etcd::testing::TestCluster;
 use crate::kube::testing::FakeApi;
-use crate::orders::testing::api_in_cluster;
+use crate::orders::testing::{api_in_cluster, context_on, eventually};
 use crate::paths::Paths;
-use crate::testing::context::{FakeArtifacts, context_under};
 use crate::testing::temp_root::temp_paths;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{
-    ClusterConfig, Distribution, Measure, Measured, NodeConfig, Order, Problem, ReplacePod,
-};
+use quorate_proto::v1::{Measure, Measured, NodeConfig, Problem, ReplacePod};
 use serde_json::{Value, json};
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -27,19 +24,10 @@ const SETTLE_TIME: Option<Duration> = Some(Duration::from_millis(500));
 const PODS: &str = "/api/v1/namespaces/shop/pods";
 
 pub fn context(paths: &Paths, id: &str, action: Action) -> Context {
-    let (mut context, _) = context_under(paths.clone(), FakeArtifacts::of(&[]));
+    let mut context = context_on(paths, NodeConfig::default());
     context.deadline += EXTRA_TIME;
-    context.order = Arc::new(Order {
-        id: id.to_owned(),
-        cluster: Some(ClusterConfig {
-            id: "c".into(),
-            distribution: Distribution::Kubeadm as i32,
-            ..ClusterConfig::default()
-        }),
-        node: Some(NodeConfig::default()),
-        action: Some(action),
-        ..Order::default()
-    });
+    let order = Arc::make_mut(&mut context.order);
+    (order.id, order.action) = (id.to_owned(), Some(action));
     context
 }
 
@@ -124,7 +112,7 @@ async fn kubernetes_writes_are_counted_and_removed() {
 
 fn pod(name: &str, ready: &str, controller: Value) -> Value {
     json!({
-        "metadata": {"name": name, "uid": name, "ownerReferences": [controller]},
+        "metadata": {"name": name, "namespace": "shop", "uid": name, "ownerReferences": [controller]},
         "spec": {"volumes": [{"persistentVolumeClaim": {"claimName": "data"}}]},
         "status": {"conditions": [{"type": "Ready", "status": ready}]},
     })
@@ -199,9 +187,7 @@ async fn replaced_on(volume: &str) -> Measured {
     let claim = "/api/v1/namespaces/shop/persistentvolumeclaims/data";
     api.put(claim, json!({"spec": {"volumeName": "pv-1"}}));
     let replacement = async {
-        while api.get(&format!("{PODS}/web-0/eviction")).is_null() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        eventually(async || !api.get(&format!("{PODS}/web-0/eviction")).is_null()).await;
         api.put(PODS, json!({"items": [other]}));
         tokio::time::sleep(Duration::from_secs(1)).await;
         api.put(claim, json!({"spec": {"volumeName": volume}}));

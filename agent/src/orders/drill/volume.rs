@@ -5,12 +5,13 @@ mod objects;
 use super::statistics::WriteStats;
 use crate::containerd;
 use crate::context::{Context, Done, Outcome};
-use crate::kube::api::{Api, percent_encode};
+use crate::json::lenient_structs;
+use crate::kube::api::Api;
 use crate::kube::objects::nodes::node_path;
-use crate::kube::types::{Event, Node, Object, PersistentVolume, Pod};
+use crate::kube::types::{Event, Metadata, Node, Object, PersistentVolume, Pod};
 use objects::{CLAIM, LABEL, NAMESPACE, POD, WRITER};
 use quorate_proto::v1::{Code, Measured, Problem, VolumeDrill};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -26,6 +27,11 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// Acknowledged writes required before the node may be cut off.
 const MIN_WRITES: usize = 10;
 const VOLUMES: &str = "/api/v1/persistentvolumes";
+const IS_DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
+
+lenient_structs! {
+    struct StorageClass { metadata: Metadata, provisioner: String }
+}
 
 pub async fn run(context: &Context, order: &VolumeDrill) -> Done {
     let mut api = Api::new(&context.paths)?;
@@ -39,20 +45,13 @@ pub async fn run(context: &Context, order: &VolumeDrill) -> Done {
     if let Err(problem) = clean_up(&mut api).await {
         context.say(problem.to_string());
     }
-    let mut outcome = Outcome::done();
-    outcome.result.measured = Some(measured?);
-    Ok(outcome)
+    measured.map(|measured| Outcome::with(|result| result.measured = Some(measured)))
 }
 
 /// The class that the drill uses. Its claim must get a new volume, because the drill deletes that afterwards.
 async fn storage_class(api: &mut Api, wanted: &str) -> Result<String, Problem> {
-    let classes: Vec<Value> = api.list("/apis/storage.k8s.io/v1/storageclasses").await?;
-    let name = |class: &Value| {
-        class["metadata"]["name"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned()
-    };
+    let classes: Vec<StorageClass> = api.list("/apis/storage.k8s.io/v1/storageclasses").await?;
+    let name = |class: &StorageClass| class.metadata.name.clone();
     let refuse = |what: String| {
         let names = Vec::from_iter(classes.iter().map(name)).join(", ");
         let next = match classes.is_empty() {
@@ -61,14 +60,12 @@ async fn storage_class(api: &mut Api, wanted: &str) -> Result<String, Problem> {
         };
         Err(Problem::new(Code::InvalidDrill, what).next(next))
     };
-    let is_default = |it: &&Value| {
-        it["metadata"]["annotations"]["storageclass.kubernetes.io/is-default-class"] == "true"
-    };
+    let is_default = |class: &&StorageClass| class.metadata.annotations.text(IS_DEFAULT) == "true";
     let class = match wanted {
         "" => classes
             .iter()
             .filter(is_default)
-            .max_by_key(|it| it["metadata"]["creationTimestamp"].as_str()),
+            .max_by_key(|class| class.metadata.creation_timestamp),
         _ => classes.iter().find(|it| name(it) == wanted),
     };
     let Some(class) = class else {
@@ -81,7 +78,7 @@ async fn storage_class(api: &mut Api, wanted: &str) -> Result<String, Problem> {
     let is_free = |it: &PersistentVolume| {
         it.spec.storage_class_name == name(class) && it.spec.claim_ref.name.is_empty()
     };
-    if class["provisioner"] == "kubernetes.io/no-provisioner" || volumes.iter().any(is_free) {
+    if class.provisioner == "kubernetes.io/no-provisioner" || volumes.iter().any(is_free) {
         return refuse(format!(
             "the storage class {} would give the drill an existing volume, which may have data",
             name(class)
@@ -210,22 +207,19 @@ fn pod_path() -> String {
 
 /// The newest write that the writer has acknowledged. It has then acknowledged all earlier ones too.
 async fn last_write(api: &Api) -> Option<u32> {
-    let log = api
-        .text(&format!("{}/log?tailLines=1", pod_path()), LOG_TIMEOUT)
-        .await?;
-    objects::numbers(&log, "wrote").last()
+    objects::numbers(&last_line(api).await?, "wrote").last()
+}
+
+async fn last_line(api: &Api) -> Option<String> {
+    let path = format!("{}/log?tailLines=1", pod_path());
+    api.text(&path, LOG_TIMEOUT).await
 }
 
 /// Explains a failure with Kubernetes' last warning, or else with the writer's last words.
 async fn stuck(api: &mut Api, code: Code, what: String) -> Problem {
-    let events = format!(
-        "/api/v1/namespaces/{NAMESPACE}/events?fieldSelector={}",
-        percent_encode("type=Warning")
-    );
+    let events = format!("/api/v1/namespaces/{NAMESPACE}/events?fieldSelector=type%3DWarning");
     let events: Vec<Event> = api.list(&events).await.unwrap_or_default();
-    let log = api
-        .text(&format!("{}/log?tailLines=1", pod_path()), LOG_TIMEOUT)
-        .await;
+    let log = last_line(api).await;
     let warning = events
         .into_iter()
         .max_by_key(|it| it.last_timestamp)

@@ -23,37 +23,31 @@ pub async fn wait_for_recovery(
     address: &(String, u16),
     settles: Option<Duration>,
 ) -> Result<Duration, Problem> {
-    let problem = |code: Code, what: &str| {
-        Problem::new(code, what)
-            .at(crate::kube::endpoint::format_host_port(address))
-            .next("quorate status; then repeat the drill")
+    let location = crate::kube::endpoint::format_host_port(address);
+    let fail = |code: Code, what: &str| {
+        let problem = Problem::new(code, what).at(&location);
+        Err(problem.next("quorate status; then repeat the drill"))
     };
     if !is_listening(address).await {
-        return Err(problem(
+        return fail(
             Code::DrillUnseen,
             "the drill's target is unreachable before the drill: it is down, or a firewall blocks it",
-        ));
+        );
     }
     if !wait_for_state(address, false, TAKE_DOWN_TIMEOUT).await {
-        return Err(problem(
-            Code::DrillNotBegun,
-            "the drill's target did not go down",
-        ));
+        return fail(Code::DrillNotBegun, "the drill's target did not go down");
     }
     let since = Instant::now();
     let within = context.time_left().saturating_sub(DEADLINE_MARGIN);
     if !wait_for_state(address, true, within).await {
-        return Err(problem(
+        return fail(
             Code::DrillNotBack,
             "the drill's target did not recover in time",
-        ));
+        );
     }
     let downtime = since.elapsed();
-    context.say(format!(
-        "{} is back after {:.1} s",
-        crate::kube::endpoint::format_host_port(address),
-        downtime.as_secs_f64()
-    ));
+    let seconds = downtime.as_secs_f64();
+    context.say(format!("{location} is back after {seconds:.1} s"));
     tokio::time::sleep(settles.unwrap_or(SETTLE_TIME)).await;
     Ok(downtime)
 }

@@ -55,10 +55,8 @@ async fn place_backup(
     itself: &MemberAddress,
     options: &str,
 ) -> Result<(), Problem> {
-    let (folder, restorer) = (
-        data_folder(&context.paths),
-        Restorer::find(&restore::programs()).await?,
-    );
+    let folder = data_folder(&context.paths);
+    let restorer = Restorer::find(&restore::programs()).await?;
     // The environment file says whose data it is, so it comes first.
     files::write_atomic(&environment_file(&context.paths), options.as_bytes(), 0o644)?;
     from_backup::place_data(

@@ -25,8 +25,5 @@ pub async fn run(context: &Context, order: &ExportJoinMaterial) -> Done {
             .files
             .extend(content.map(|it| (name.to_owned(), it)));
     }
-    Ok(Outcome {
-        sealed: Some(material),
-        ..Outcome::done()
-    })
+    Ok(Outcome::sealed(material))
 }

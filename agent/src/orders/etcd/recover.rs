@@ -63,9 +63,7 @@ fn backup_dir(paths: &Paths, recovery: &str) -> Result<PathBuf, Problem> {
 /// Backs up the data and makes every later start force a new cluster. etcd must be stopped.
 pub(super) fn force_new_cluster(paths: &Paths, recovery: &str) -> Result<(), Problem> {
     restore::back_up_once(&data_folder(paths), &backup_dir(paths, recovery)?)?;
-    let file = environment_file(paths);
-    let text = environment::with_force_flag(&files::read_text(&file)?, recovery);
-    files::write_atomic(&file, text.as_bytes(), 0o644)
+    edit_options(paths, |text| environment::with_force_flag(text, recovery))
 }
 
 async fn restore_snapshot(
@@ -108,16 +106,17 @@ pub(super) async fn from_snapshot(
     restore::swap_data(&data, &backup_dir(paths, recovery)?, restored).await?;
     data::make_folder(&data)?;
     data::chown_tree_to_etcd(&data.join("member"))?;
-    let file = environment_file(paths);
-    let text = environment::as_restored(&files::read_text(&file)?, recovery);
-    files::write_atomic(&file, text.as_bytes(), 0o644)
+    edit_options(paths, |text| environment::as_restored(text, recovery))
 }
 
 /// Stops forcing a new cluster on each start. This must happen before another member joins.
 pub(super) fn stop_forcing(paths: &Paths) -> Result<(), Problem> {
+    edit_options(paths, environment::without_force_flag)
+}
+
+fn edit_options(paths: &Paths, edit: impl FnOnce(&str) -> String) -> Result<(), Problem> {
     let file = environment_file(paths);
-    let text = environment::without_force_flag(&files::read_text(&file)?);
-    files::write_atomic(&file, text.as_bytes(), 0o644)
+    files::write_atomic(&file, edit(&files::read_text(&file)?).as_bytes(), 0o644)
 }
 
 #[cfg(test)]

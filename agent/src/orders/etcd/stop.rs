@@ -11,7 +11,7 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
     ownership::require(context)?;
     context.say(format!("stopping etcd on this node: {}", order.reason));
     // A member that is not running cannot be the leader.
-    if !order.for_good && service::active_state(unit::name()).await? == "active" {
+    if !order.for_good && service::is_active(unit::name()).await? {
         let via = LocalMember::local(context)?;
         before_stop::require_quorum_of_others(&via).await?;
         before_stop::give_up_leadership(&via).await?;

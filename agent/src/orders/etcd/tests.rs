@@ -5,17 +5,18 @@ use crate::etcd::ports;
 use crate::etcd::restore::{self, Restorer};
 use crate::etcd::standalone::environment::{self, RecoveryState, StartMode};
 use crate::etcd::standalone::{certificates, data_folder, environment_file};
-use crate::etcd::testing::{ETCD, require_etcd, unique_network};
+use crate::etcd::testing::{ETCD, Process, require_etcd, unique_network};
 use crate::etcd::{EtcdAccess, EtcdClient, recovery};
 use crate::host::files;
 use crate::net::http::plain_get;
-use crate::orders::testing::{Process, write_file};
+use crate::orders::snapshot::stream;
+use crate::orders::testing::{eventually, until_ok, write_file};
 use crate::paths::Paths;
 use crate::testing::fixtures::{member_at, node_named};
 use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig};
 use std::net::IpAddr;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const CALL_WITHIN: Duration = Duration::from_secs(5);
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
@@ -78,11 +79,8 @@ impl Node {
     }
 
     async fn wait_until_it_answers(&self) {
-        let (client, since) = (self.client(), Instant::now());
-        while let Err(failure) = client.status().await {
-            assert!(since.elapsed() < STARTS_WITHIN, "{}", failure.problem());
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let client = self.client();
+        until_ok(async || client.status().await).await;
     }
 }
 
@@ -121,11 +119,7 @@ async fn join(client: &EtcdClient, first: &Node, second: &Node) -> (u64, String,
     let options = render(second, StartMode::Join(id), &both);
     let process = second.start(&options);
     second.wait_until_it_answers().await;
-    let since = Instant::now();
-    while client.promote(id).await.is_err() {
-        assert!(since.elapsed() < STARTS_WITHIN);
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    until_ok(async || client.promote(id).await).await;
     (id, options, process)
 }
 
@@ -180,11 +174,7 @@ pub async fn a_survivor_forms_a_cluster_of_one_from_its_data() {
     let client = first.client();
     let (id, _, other) = join(&client, &first, &second).await;
     drop(other);
-    let since = Instant::now();
-    while client.linearizable_read().await.is_ok() {
-        assert!(since.elapsed() < STARTS_WITHIN);
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    eventually(async || client.linearizable_read().await.is_err()).await;
     drop(process);
 
     let copy = paths.at("/var/lib/etcd/quorate.before-r1");
@@ -226,13 +216,7 @@ async fn a_member_is_restored_from_a_snapshot() {
     serves(&node).await;
     let before = node.client().status().await.unwrap().header.unwrap();
     let saved = paths.at("/saved.db");
-    let whole = node.client().snapshot().await;
-    let mut stream = whole.map_err(|failure| failure.problem()).unwrap();
-    let mut bytes = Vec::new();
-    while let Some(piece) = stream.message().await.unwrap() {
-        bytes.extend(piece.blob);
-    }
-    std::fs::write(&saved, &bytes).unwrap();
+    stream::save(&node.client(), &saved).await.unwrap();
     drop(process);
 
     let restorer = Restorer::find(&["etcdutl".into(), "etcdctl".into()]).await;
@@ -245,7 +229,7 @@ async fn a_member_is_restored_from_a_snapshot() {
     };
     // A snapshot that fails etcd's hash check changes nothing.
     let damaged = paths.at("/damaged.db");
-    let mut wrong = bytes.clone();
+    let mut wrong = std::fs::read(&saved).unwrap();
     wrong[5_000] ^= 1;
     std::fs::write(&damaged, &wrong).unwrap();
     let refused = recover::from_snapshot(&paths, "r1", async |folder: &std::path::Path| {
@@ -275,9 +259,6 @@ async fn a_member_is_restored_from_a_snapshot() {
 }
 
 async fn serves(node: &Node) {
-    let (client, since) = (node.client(), Instant::now());
-    while let Err(failure) = client.linearizable_read().await {
-        assert!(since.elapsed() < STARTS_WITHIN, "{}", failure.problem());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let client = node.client();
+    until_ok(async || client.linearizable_read().await).await;
 }

@@ -35,12 +35,6 @@ pub fn cases() -> Vec<Case> {
         (SEALED_KEY, &it.key_pem),
         (SEALED_STANDBY, "{}"),
     ];
-    let material = JoinMaterial {
-        files: files
-            .map(|(name, text)| (name.to_owned(), text.into()))
-            .into(),
-        ..JoinMaterial::default()
-    };
     let prepare = PrepareCoordinator {
         agent_name: "n1.coordinator".into(),
         agent_id: "other".into(),
@@ -52,12 +46,8 @@ pub fn cases() -> Vec<Case> {
         Action::RenewContext(RenewContext::default()),
         Action::RemoveCoordinator(RemoveCoordinator {}),
     ];
-    actions
-        .map(|action| Case {
-            material: Some(material.clone()),
-            ..case(Distribution::Kubeadm, action, earlier_coordinator)
-        })
-        .into()
+    let cases = actions.map(|action| case(Distribution::Kubeadm, action, earlier_coordinator));
+    cases.map(|case| case.with_files(&files)).into()
 }
 
 fn earlier_coordinator(env: &TestEnv<'_>) {

@@ -1,19 +1,21 @@
 //! Cases for standalone etcd members and load balancers.
 
 use super::fake_machine::STORAGE_CHECK;
-use super::harness::{Case, TestEnv, case, cluster, member};
+use super::harness::{Case, TestEnv, case, cluster};
 use crate::etcd::standalone::certificates;
 use crate::host::files;
 use crate::orders::etcd::join_material::{CA_CERTIFICATE, CA_KEY};
-use crate::paths::Paths;
+use crate::orders::load_balancer::tests::{backend, frontend, order};
+use crate::orders::testing::member;
+use crate::testing::temp_root::temp_paths;
 use quorate_pki::KeyRequest;
 use quorate_proto::v1::Distribution::Etcd;
 use quorate_proto::v1::check_storage::By;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    Backend, CheckStorage, ConfigureLoadBalancer, CreateCa, DrillPart, ExportJoinMaterial,
-    Frontend, HealthCheck, JoinMaterial, PrepareMember, RenewCertificates, Reset, SetServingNames,
-    SignClient, StartNode, StopNode, StopServing, StorageCommand, TakeDown,
+    CheckStorage, ConfigureLoadBalancer, CreateCa, DrillPart, ExportJoinMaterial, HealthCheck,
+    PrepareMember, RenewCertificates, Reset, SetServingNames, SignClient, StartNode, StopNode,
+    StopServing, StorageCommand, TakeDown,
 };
 
 const UNIT: &str = "etcd.service";
@@ -75,23 +77,14 @@ fn has_certificates(env: &TestEnv<'_>) {
 
 /// The etcd package has already enabled its unit.
 pub fn prepare_member() -> Case {
-    let elsewhere = tempfile::tempdir().expect("a folder");
-    let paths = Paths::under(elsewhere.path());
+    let (_root, paths) = temp_paths();
     certificates::create(&paths, &cluster(Etcd)).expect("a CA");
-    let file = |name: &str| {
-        let bytes = files::read(&paths.etcd_pki().join(name));
-        (name.to_owned(), bytes.expect("written"))
-    };
+    let read = |name: &str| files::read_text(&paths.etcd_pki().join(name)).expect("written");
+    let [certificate, key] = [CA_CERTIFICATE, CA_KEY].map(read);
     let order = PrepareMember { digest: "d".into() };
-    Case {
-        material: Some(JoinMaterial {
-            files: [file(CA_CERTIFICATE), file(CA_KEY)].into(),
-            ..JoinMaterial::default()
-        }),
-        ..case(Etcd, Action::PrepareMember(order), |env| {
-            env.machine().unit(UNIT).enabled = true;
-        })
-    }
+    let setup = |env: &TestEnv<'_>| env.machine().unit(UNIT).enabled = true;
+    case(Etcd, Action::PrepareMember(order), setup)
+        .with_files(&[(CA_CERTIFICATE, &certificate), (CA_KEY, &key)])
 }
 
 /// Sets up a member that is also a load balancer.
@@ -177,21 +170,8 @@ pub fn check_storage() -> Case {
 
 /// Replaces a configuration that an administrator wrote.
 pub fn balancer_order() -> ConfigureLoadBalancer {
-    ConfigureLoadBalancer {
-        digest: "sha256:0a".into(),
-        frontends: vec![Frontend {
-            name: "api".into(),
-            port: 6443,
-            backends: vec![Backend {
-                name: "n1".into(),
-                address: "10.0.0.1".into(),
-                port: 6443,
-            }],
-            check: HealthCheck::Readyz as i32,
-        }],
-        stats_port: 8404,
-        virtual_ip: None,
-    }
+    let servers = vec![backend("n1", "10.0.0.1", 6443)];
+    order(vec![frontend("api", 6443, HealthCheck::Readyz, servers)])
 }
 
 pub fn configure_load_balancer() -> Case {

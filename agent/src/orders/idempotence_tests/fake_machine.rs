@@ -1,7 +1,7 @@
 //! Fakes a machine's programs and local servers. It models only their effects on files, units, images and containers.
 
 use crate::host::tool::Output;
-use crate::kubeadm::layout::SHARED_KEYS;
+use crate::kubeadm::layout::{KUBECONFIGS, SHARED_KEYS, SUPER_ADMIN};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::fs::{self, Permissions};
@@ -154,12 +154,8 @@ impl Machine {
                 return self.property(name, unit).to_owned();
             }
             ["daemon-reload"] => self.read(),
-            ["enable", unit] => {
-                self.unit(unit).enabled = true;
-                self.read();
-            }
-            ["disable", unit] => {
-                self.unit(unit).enabled = false;
+            [verb @ ("enable" | "disable"), unit] => {
+                self.unit(unit).enabled = *verb == "enable";
                 self.read();
             }
             ["start", "--no-block", unit] | ["start", unit] => {
@@ -312,14 +308,8 @@ impl Machine {
                 }
             }
             ["init", "phase", "kubeconfig", "all", ..] => {
-                for name in [
-                    "admin",
-                    "super-admin",
-                    "kubelet",
-                    "controller-manager",
-                    "scheduler",
-                ] {
-                    make(&self.root.join(format!("etc/kubernetes/{name}.conf")));
+                for name in KUBECONFIGS.into_iter().chain([SUPER_ADMIN]) {
+                    make(&self.root.join("etc/kubernetes").join(name));
                 }
             }
             ["init", "phase", "kubelet-start", ..] => self.start_kubelet(),

@@ -8,6 +8,7 @@ use crate::host::files;
 use crate::host::key_pair::first_certificate;
 use crate::kube::testing::FakeApi;
 use crate::orders;
+use crate::orders::testing::{cluster_of, material_of, member};
 use crate::paths::Paths;
 use crate::state::markers;
 use crate::testing::context::{FakeArtifacts, context_under};
@@ -60,12 +61,10 @@ pub fn case(distribution: Distribution, action: Action, setup: fn(&TestEnv<'_>))
     }
 }
 
-pub fn member() -> NodeConfig {
-    NodeConfig {
-        name: "n1".into(),
-        address: "10.0.0.1".into(),
-        member: true,
-        ..NodeConfig::default()
+impl Case {
+    pub fn with_files(mut self, files: &[(&str, &str)]) -> Case {
+        self.material = Some(material_of(files));
+        self
     }
 }
 
@@ -76,9 +75,7 @@ pub fn cluster(distribution: Distribution) -> ClusterConfig {
     };
     ClusterConfig {
         id: CLUSTER.into(),
-        distribution: distribution as i32,
-        version: version.into(),
-        ..ClusterConfig::default()
+        ..cluster_of(distribution, version)
     }
 }
 

@@ -12,9 +12,8 @@ use quorate_pki::Ca;
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    ArtifactKind, ArtifactRef, ContainerdConfig, CreateCa, FinishMember, Init, Install,
-    JoinMaterial, JoinWorker, PrepareMember, Reset, SetEtcdServers, SetNodeEndpoint, StartMember,
-    StopNode, StopServing,
+    ArtifactKind, ArtifactRef, ContainerdConfig, CreateCa, FinishMember, Init, Install, JoinWorker,
+    PrepareMember, Reset, SetEtcdServers, SetNodeEndpoint, StartMember, StopNode, StopServing,
 };
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -110,15 +109,9 @@ pub fn create_ca() -> Case {
 }
 
 pub fn prepare_member() -> Case {
-    let file = |name: &str| (name.to_owned(), b"of the cluster\n".to_vec());
+    let files = SHARED_KEYS.map(|name| (name, "of the cluster\n"));
     let order = PrepareMember { digest: "d".into() };
-    Case {
-        material: Some(JoinMaterial {
-            files: SHARED_KEYS.map(file).into(),
-            ..JoinMaterial::default()
-        }),
-        ..case(Kubeadm, Action::PrepareMember(order), |_| {})
-    }
+    case(Kubeadm, Action::PrepareMember(order), |_| {}).with_files(&files)
 }
 
 pub fn init() -> Case {
@@ -160,14 +153,9 @@ pub fn join_worker() -> Case {
         env.runs(CONTAINERD);
         env.machine().unit(KUBELET).enabled = false;
     };
-    let order = worker(case(Kubeadm, Action::JoinWorker(order), setup));
-    Case {
-        material: Some(JoinMaterial {
-            token: "abcdef.0123456789abcdef".into(),
-            ..JoinMaterial::default()
-        }),
-        ..order
-    }
+    let mut case = worker(case(Kubeadm, Action::JoinWorker(order), setup));
+    case.material.get_or_insert_default().token = "abcdef.0123456789abcdef".into();
+    case
 }
 
 fn runs(env: &TestEnv<'_>) {
@@ -243,32 +231,24 @@ pub fn configure_local_proxy() -> Case {
 }
 
 pub fn remove_local_proxy() -> Case {
-    case(
-        Kubeadm,
-        Action::ConfigureLocalProxy(Default::default()),
-        |env| {
-            env.belongs(|markers| markers.local_proxy = "d".into());
-            env.write("/etc/quorate/local-proxy.cfg", "global\n");
-            env.write(
-                "/etc/systemd/system/quorate-local-proxy.service",
-                "[Unit]\n",
-            );
-            env.runs("quorate-local-proxy.service");
-        },
-    )
+    let order = Action::ConfigureLocalProxy(Default::default());
+    case(Kubeadm, order, |env| {
+        env.belongs(|markers| markers.local_proxy = "d".into());
+        env.write("/etc/quorate/local-proxy.cfg", "global\n");
+        env.write(
+            "/etc/systemd/system/quorate-local-proxy.service",
+            "[Unit]\n",
+        );
+        env.runs("quorate-local-proxy.service");
+    })
 }
 
 /// With external etcd, the first control plane receives only the etcd CA.
 pub fn prepare_first_control_plane() -> Case {
     let ca = Ca::create("etcd", Duration::from_secs(3_600), SystemTime::now()).expect("a CA");
-    let file = |name: &str, text: &str| (name.to_owned(), text.as_bytes().to_vec());
     Case {
         etcd_servers: vec![EXTERNAL_ETCD.into()],
-        material: Some(JoinMaterial {
-            files: [file("ca.crt", ca.cert_pem()), file("ca.key", ca.key_pem())].into(),
-            ..JoinMaterial::default()
-        }),
-        ..prepare_member()
+        ..prepare_member().with_files(&[("ca.crt", ca.cert_pem()), ("ca.key", ca.key_pem())])
     }
 }
 

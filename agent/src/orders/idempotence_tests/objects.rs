@@ -1,11 +1,11 @@
 //! Cases for orders that change Kubernetes objects from a control plane.
 
-use super::harness::{Case, TestEnv, case, member};
+use super::harness::{Case, TestEnv, case};
 use crate::kube::objects::{kube_proxy, nodes, serving_csrs};
 use crate::kube::types::Pod;
 use crate::orders::kubeadm::approve_csrs::tests::{NAMES, SUBJECT, request};
 use crate::orders::kubeadm::endpoint::tests::put_config_maps;
-use crate::orders::testing::{endpoint_at, kube_proxy_pod};
+use crate::orders::testing::{endpoint_at, kube_proxy_pod, member};
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
@@ -72,21 +72,17 @@ pub fn upload_config() -> Case {
 
 pub fn approve_serving() -> Case {
     static REQUEST: LazyLock<Value> = LazyLock::new(|| request(SUBJECT, NAMES));
-    let nodes = vec![member()];
-    case(
-        Kubeadm,
-        Action::ApproveServing(ApproveServing {
-            nodes,
-            ..ApproveServing::default()
-        }),
-        |env| {
-            is_control_plane(env);
-            env.api
-                .put(serving_csrs::LIST, json!({"items": [*REQUEST]}));
-            let approval = format!("{}/csr-1/approval", serving_csrs::PATH);
-            env.api.put(&approval, REQUEST.clone());
-        },
-    )
+    let order = ApproveServing {
+        nodes: vec![member()],
+        ..ApproveServing::default()
+    };
+    case(Kubeadm, Action::ApproveServing(order), |env| {
+        is_control_plane(env);
+        env.api
+            .put(serving_csrs::LIST, json!({"items": [*REQUEST]}));
+        let approval = format!("{}/csr-1/approval", serving_csrs::PATH);
+        env.api.put(&approval, REQUEST.clone());
+    })
 }
 
 pub fn configure_node() -> Case {

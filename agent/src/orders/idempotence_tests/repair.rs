@@ -1,38 +1,33 @@
 //! Cases for the orders that repair and patch a node.
 
-use super::harness::{Case, case};
+use super::harness::{Case, TestEnv, case};
 use quorate_proto::v1::Distribution::{Etcd, Kubeadm};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Cure, DiscardMember, PatchNode, Repair};
 
-fn repair(cure: Cure, check: &str) -> Action {
-    Action::Repair(Repair {
+fn repair(cure: Cure, check: &str, setup: fn(&TestEnv<'_>)) -> Case {
+    let order = Repair {
         cure: cure.to_string(),
         checks: vec![check.to_owned()],
-    })
+    };
+    case(Kubeadm, Action::Repair(order), setup)
 }
 
 pub fn start_services() -> Case {
-    case(
-        Kubeadm,
-        repair(Cure::StartServices, "Service-kubelet"),
-        |env| env.belongs(|_| {}),
-    )
+    repair(Cure::StartServices, "Service-kubelet", |env| {
+        env.belongs(|_| {})
+    })
 }
 
 pub fn prepare_host() -> Case {
-    case(
-        Kubeadm,
-        repair(Cure::PrepareHost, "KernelSettings"),
-        |env| {
-            super::kubeadm::has_kernel(env);
-            env.write(
-                "/var/lib/kubelet/config.yaml",
-                "kind: KubeletConfiguration\n",
-            );
-            env.write("/etc/fstab", "/swap.img none swap sw 0 0\n");
-        },
-    )
+    repair(Cure::PrepareHost, "KernelSettings", |env| {
+        super::kubeadm::has_kernel(env);
+        env.write(
+            "/var/lib/kubelet/config.yaml",
+            "kind: KubeletConfiguration\n",
+        );
+        env.write("/etc/fstab", "/swap.img none swap sw 0 0\n");
+    })
 }
 
 pub fn discard_member() -> Case {

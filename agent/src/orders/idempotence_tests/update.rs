@@ -1,10 +1,10 @@
 //! Cases for the orders that write files and reboot.
 
-use super::harness::{Case, case};
+use super::harness::{Case, TestEnv, case};
 use crate::orders::testing::write_at;
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{JoinMaterial, NodeFile, Reboot, WriteFiles};
+use quorate_proto::v1::{NodeFile, Reboot, WriteFiles};
 
 const FILE: &str = "/etc/audit-policy.yaml";
 
@@ -18,14 +18,8 @@ pub fn write_files() -> Case {
         }],
         keep_earlier: false,
     };
-    let mut material = JoinMaterial::default();
-    material.files.insert(FILE.into(), b"new".to_vec());
-    Case {
-        material: Some(material),
-        ..case(Kubeadm, Action::WriteFiles(order), |env| {
-            write_at(&env.paths, FILE, "old")
-        })
-    }
+    let setup = |env: &TestEnv<'_>| write_at(&env.paths, FILE, "old");
+    case(Kubeadm, Action::WriteFiles(order), setup).with_files(&[(FILE, "new")])
 }
 
 pub fn reboot() -> Case {

@@ -99,10 +99,7 @@ fn install_path(paths: &Paths, artifact: &ArtifactRef) -> PathBuf {
 
 /// `sha256:<hex>` of an executable file; absent if it is missing or not executable.
 async fn digest(digests: &mut Digests, path: PathBuf) -> Result<Option<String>, Problem> {
-    let failed = |error: io::Error| {
-        Problem::new(Code::File, format!("cannot read the binary: {error}"))
-            .at(path.display().to_string())
-    };
+    let failed = files::cannot("read the binary", &path);
     let file = match File::open(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened.map_err(failed)?,
@@ -202,10 +199,7 @@ pub fn copy(from: &Path, to: &Path) -> Result<Metadata, Problem> {
         File::open(folder)?.sync_all()?;
         file.metadata()
     };
-    write().map_err(|error| {
-        Problem::new(Code::File, format!("cannot install the binary: {error}"))
-            .at(to.display().to_string())
-    })
+    write().map_err(files::cannot("install the binary", to))
 }
 
 /// Enables the kubelet's unit so that it starts at boot, but does not start it before it is configured. If `packaged`, the kubelet's
@@ -297,7 +291,7 @@ fn ensure_kubeadm_drop_in(context: &Context) -> Result<bool, Problem> {
 }
 
 pub async fn enable(context: &Context, unit: &str) -> Result<(), Problem> {
-    if service::property(unit, "UnitFileState").await? == "enabled" {
+    if service::is_enabled(unit).await? {
         return Ok(());
     }
     service::enable(unit).await?;
@@ -308,9 +302,10 @@ pub async fn enable(context: &Context, unit: &str) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{binary_artifact, context_at, write_file};
+    use crate::orders::testing::{binary_artifact, cluster_of, context_at, write_at, write_file};
     use crate::testing::context::{FakeArtifacts, context_under};
     use crate::testing::temp_root::temp_paths;
+    use quorate_proto::v1::Distribution;
     use sha2::{Digest, Sha256};
     use std::fs;
 
@@ -334,10 +329,7 @@ mod tests {
             ],
             ..Install::default()
         };
-        let cluster = ClusterConfig {
-            version: "v1.33.13".into(),
-            ..ClusterConfig::default()
-        };
+        let cluster = cluster_of(Distribution::Kubeadm, "v1.33.13");
         let digests = |packaged: &str| -> Vec<String> {
             select(&action, &cluster, |name| name == packaged)
                 .iter()
@@ -397,8 +389,7 @@ mod tests {
                 files::write_if_changed(&file, text.as_bytes(), 0o644).expect("written");
             }
             if package_has_one {
-                let packaged = paths.at(PACKAGED_DROPINS[0]);
-                files::write_if_changed(&packaged, b"[Service]", 0o644).expect("written");
+                write_at(&paths, PACKAGED_DROPINS[0], "[Service]");
             }
             let context = context_at(&paths);
             assert_eq!(ensure_kubeadm_drop_in(&context), Ok(changes), "{name}");

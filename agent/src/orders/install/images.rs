@@ -18,7 +18,6 @@ use crate::host::tool::Tool;
 use crate::paths::Paths;
 use crate::state::markers;
 use quorate_proto::limits::eviction_reserve;
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef, Code, Problem};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +49,16 @@ struct Imported {
     digest: String,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pushed: bool,
+}
+
+impl Imported {
+    fn new(archive: &str, digest: &str, pushed: bool) -> Self {
+        Imported {
+            archive: archive.to_owned(),
+            digest: digest.to_owned(),
+            pushed,
+        }
+    }
 }
 
 fn imports_file(paths: &Paths) -> PathBuf {
@@ -185,8 +194,8 @@ pub async fn ensure_imported(
         match import_all(context, batch, fetches).await {
             // The holder of a push token must not be able to stop a join, an upgrade or the other imports.
             Err(problem) if batch[0].pushed.is_some() && problem.code == Code::ImageImport => {
-                context.say(format!(
-                    "{WARNING}skipped the pushed image {}: {}",
+                context.warn(format!(
+                    "skipped the pushed image {}: {}",
                     batch[0].name, problem.what
                 ));
                 skipped.insert(&batch[0].digest);
@@ -201,19 +210,12 @@ pub async fn ensure_imported(
             .iter()
             .any(|source| source.digest == *archive && source.pushed.is_some());
         if skipped.contains(archive) {
-            let (archive, digest) = (archive.clone(), String::new());
+            let absent = Imported::new(archive, "", pushed);
             // The tag's earlier image stays in use, if the import has left it alone.
             let earlier = recorded
                 .get(tag)
                 .filter(|earlier| after.get(tag) == Some(&earlier.digest));
-            imports.insert(
-                tag.clone(),
-                earlier.cloned().unwrap_or(Imported {
-                    archive,
-                    digest,
-                    pushed,
-                }),
-            );
+            imports.insert(tag.clone(), earlier.cloned().unwrap_or(absent));
             continue;
         }
         if let Some(unchanged) = recorded.get(tag)
@@ -231,15 +233,7 @@ pub async fn ensure_imported(
             replaced.push(tag.as_str());
         }
         ctr(&["images", "label", tag, PINNED]).ok().await?;
-        let archive = archive.clone();
-        imports.insert(
-            tag.clone(),
-            Imported {
-                archive,
-                digest,
-                pushed,
-            },
-        );
+        imports.insert(tag.clone(), Imported::new(archive, &digest, pushed));
     }
     // The kubelet may collect the images of an archive that has left the artifacts.
     let is_removed = |tag: &&String| !imports.contains_key(*tag) && after.contains_key(*tag);
@@ -286,11 +280,8 @@ async fn import_all(
     }
     fetches.add(needed);
     let mut running = Running {
-        imports: JoinSet::new(),
-        archives: Vec::new(),
-        done: 0,
         total: needed.iter().map(image_count).sum(),
-        meter: Meter::default(),
+        ..Running::default()
     };
     // containerd unpacks at its own priority, so one import at a time leaves the cores to etcd and the other pods.
     let serves = context.paths.kubernetes().join("kubelet.conf").exists();
@@ -330,6 +321,7 @@ fn check_room(root: &Path, archive: &ArtifactRef) -> Result<(), Problem> {
 }
 
 /// The imports in progress, oldest first, and how many images are done.
+#[derive(Default)]
 struct Running<'a> {
     imports: JoinSet<Result<String, Problem>>,
     archives: Vec<(tokio::task::Id, &'a ArtifactRef)>,

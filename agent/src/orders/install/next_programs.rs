@@ -5,7 +5,7 @@ use super::packages::origin::Origin;
 use super::{Inventory, binaries};
 use crate::context::Context;
 use crate::host::files::{self, TEMP_PREFIX};
-use crate::host::tool::Tool;
+use crate::host::tool;
 use crate::kubeadm::command::KUBEADM;
 use quorate_proto::v1::Problem;
 use std::path::PathBuf;
@@ -31,12 +31,8 @@ impl NextPrograms {
                 binaries::copy(&cached, &next.file(name))?;
             } else if let Some(deb) = package(context, inventory, name).await? {
                 files::make_folder(&next.0, 0o700)?;
-                let paths = [&deb, &next.0].map(|it| it.display().to_string());
-                Tool::new("dpkg-deb")
-                    .arg("--extract")
-                    .args(paths)
-                    .ok()
-                    .await?;
+                let [deb, folder] = [&deb, &next.0].map(|it| it.display().to_string());
+                tool::stdout("dpkg-deb", &["--extract", &deb, &folder]).await?;
             }
         }
         Ok(next)

@@ -17,8 +17,8 @@ pub mod required;
 use super::Inventory;
 use super::downloads::Downloads;
 use crate::context::Context;
-use crate::host::files;
 use crate::host::tool::Tool;
+use crate::host::{files, tool};
 use apt::{Mode, Request};
 use dependencies::{Closure, Control, closure, parse_control};
 use installed::Installed;
@@ -223,16 +223,10 @@ fn explain(problem: Problem, closure: &Closure, apt: bool) -> Problem {
 /// Verifies that every package is installed, and holds them if requested. For a virtual package, its provider is held.
 async fn hold(context: &Context, action: &Install, plan: &Plan) -> Result<(), Problem> {
     let now = Installed::read().await?;
-    let packaged = plan
-        .origins
-        .keys()
-        .filter(|name| plan.comes_as_package(name));
-    let packaged: Vec<&str> = packaged.map(String::as_str).collect();
-    let absent: Vec<&str> = packaged
-        .iter()
-        .filter(|name| now.provided_version(name).is_none())
-        .copied()
-        .collect();
+    let mut packaged = Vec::from_iter(plan.origins.keys().map(String::as_str));
+    packaged.retain(|name| plan.comes_as_package(name));
+    let mut absent = packaged.clone();
+    absent.retain(|name| now.provided_version(name).is_none());
     if !absent.is_empty() {
         return Err(Problem::new(
             Code::PackageMissing,
@@ -305,10 +299,7 @@ pub async fn copy_out(
                 .join(files::entries(&folder.0)?.pop().unwrap_or_default())
         }
     };
-    Tool::new("dpkg-deb")
-        .args(["--extract", &deb.display().to_string(), &staging])
-        .ok()
-        .await?;
+    tool::stdout("dpkg-deb", &["--extract", &deb.to_string_lossy(), &staging]).await?;
     files::write_atomic(
         to,
         &files::read(&folder.0.join(path.trim_start_matches('/')))?,
@@ -371,8 +362,5 @@ async fn read_control(path: &Path) -> Result<Control, Problem> {
 /// Hard-links the cached file, or copies it if the file system has no hard links.
 fn link(from: &Path, to: &Path) -> Result<(), Problem> {
     let linked = std::fs::hard_link(from, to).or_else(|_| std::fs::copy(from, to).map(drop));
-    linked.map_err(|error| {
-        let what = format!("cannot stage the package file: {error}");
-        Problem::new(Code::File, what).at(to.display().to_string())
-    })
+    linked.map_err(files::cannot("stage the package file", to))
 }

@@ -42,7 +42,7 @@ pub async fn prepare_host(paths: Paths) -> Result<(), Problem> {
 fn keep_node_name(paths: &Paths, name: &str) -> Result<(), Problem> {
     const FLAG: &str = "--hostname-override";
     const START: &str = "KUBELET_KUBEADM_ARGS=\"";
-    let texts = KUBELET_FLAGS.map(|file| files::read_text(&paths.at(file)).unwrap_or_default());
+    let texts = KUBELET_FLAGS.map(|file| files::text_or_empty(&paths.at(file)));
     let is_named = texts
         .iter()
         .any(|text| flags::value(text, &[FLAG]).is_some());

@@ -9,10 +9,9 @@ use crate::containerd::config::{
 use crate::containerd::{CONFIG, DRAFT, UNIT, access, logins};
 use crate::context::Context;
 use crate::host::backups::{self, BackupKind};
-use crate::host::tool::Tool;
+use crate::host::tool::{self, Tool};
 use crate::host::{files, service};
 use crate::kubeadm::user_settings::Documents;
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, ContainerdConfig, NetworkAccess, Problem};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -54,7 +53,7 @@ pub async fn configure(
     drop_ins.extend(access::drop_in(&wanted, generation, host).map(|it| (String::new(), it)));
     let text = render(&settings, host, &drop_ins)?;
     if !always_pull && !text.contains(FALLBACK_HOSTS) {
-        context.say(format!("{WARNING}pods with imagePullPolicy: Always need their registry on this node, because containerd has registry.mirrors, registry.configs.tls, image verifiers or settings of the transfer service"));
+        context.warn("pods with imagePullPolicy: Always need their registry on this node, because containerd has registry.mirrors, registry.configs.tls, image verifiers or settings of the transfer service");
     }
     // A drop-in may have a login too.
     let has_password = logins::record(&context.paths, &text, host)?;
@@ -68,7 +67,7 @@ pub async fn configure(
     cni_plugins(context, generation)?;
     super::binaries::enable(context, UNIT).await?;
     let draft = context.paths.at(DRAFT);
-    if draft.exists() || service::active_state(UNIT).await? != "active" {
+    if draft.exists() || !service::is_active(UNIT).await? {
         context.say("restarting containerd");
         if let Err(problem) = restart().await {
             return Err(roll_back(context, previous, mode, problem).await);
@@ -92,7 +91,7 @@ pub fn access_files(context: &Context) -> Vec<PathBuf> {
 async fn write_access_files(context: &Context, wanted: &NetworkAccess) -> Result<(), Problem> {
     for file in access::overriding_files(&context.paths, wanted) {
         let file = context.paths.on_host(&file);
-        context.say(format!("{WARNING}{file} is not quorate's, so it stays and replaces the cluster file's mirrors for this registry"));
+        context.warn(format!("{file} is not quorate's, so it stays and replaces the cluster file's mirrors for this registry"));
     }
     let wanted = access::files(&context.paths, wanted);
     let mut changed = access_files(context);
@@ -149,25 +148,20 @@ pub async fn generation() -> Result<Generation, Problem> {
 
 /// With the output of `containerd --version`.
 async fn installed() -> Result<(Generation, String), Problem> {
-    let output = Tool::new("containerd")
-        .arg("--version")
-        .ok()
+    let output = tool::stdout("containerd", &["--version"])
         .await
         .map_err(|problem| {
             problem
                 .because("containerd is neither installed nor among the packages of this order")
                 .next("add containerd's .deb file with `quorate artifacts add`, or set install.hostSources in the cluster file")
         })?;
-    Generation::parse(&output.stdout)
-        .zip(Some(output.stdout.clone()))
-        .ok_or_else(|| {
-            Problem::new(
-                Code::ContainerdVersion,
-                "this version of containerd is not supported",
-            )
-            .at(output.stdout.trim())
+    let generation = Generation::parse(&output).ok_or_else(|| {
+        let what = "this version of containerd is not supported";
+        Problem::new(Code::ContainerdVersion, what)
+            .at(output.trim())
             .next("install containerd 1.6 or later")
-        })
+    })?;
+    Ok((generation, output))
 }
 
 /// Returns the replaced text, if any. containerd validates the new file before it replaces the old one.
@@ -212,12 +206,9 @@ fn cni_plugins(context: &Context, generation: Generation) -> Result<(), Problem>
     if generation.is_2_1_or_later() {
         return Ok(());
     }
-    let Ok(entries) = std::fs::read_dir(&from) else {
-        return Ok(());
-    };
     let to = context.paths.at(CNI_ADDONS_DIR);
     let mut copied = 0;
-    for entry in entries.flatten() {
+    for entry in files::readable_entries(&from) {
         let target = to.join(entry.file_name());
         if target.exists() || !entry.path().is_file() {
             continue;
@@ -314,8 +305,7 @@ mod tests {
             (&debian, "loopback", "debian"),
             (&addons, "loopback", "add-on"),
         ] {
-            std::fs::create_dir_all(folder).expect("folder");
-            std::fs::write(folder.join(name), text).expect("write");
+            write_file(&folder.join(name), text, 0o644);
         }
         let (context, said) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
         cni_plugins(&context, Generation::One).expect("first");

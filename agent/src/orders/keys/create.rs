@@ -54,13 +54,10 @@ pub fn export(context: &Context, order: &RotateKeys) -> Done {
         .flat_map(KeyFiles::names)
         .map(file)
         .collect();
-    Ok(Outcome {
-        sealed: Some(JoinMaterial {
-            files: files.ok_or_else(missing_keys)?,
-            ..JoinMaterial::default()
-        }),
-        ..Outcome::done()
-    })
+    Ok(Outcome::sealed(JoinMaterial {
+        files: files.ok_or_else(missing_keys)?,
+        ..JoinMaterial::default()
+    }))
 }
 
 /// The new CA has a name of its own, because verifiers pick a CA by its name.
@@ -91,7 +88,7 @@ async fn service_account_key(context: &Context, key: KeyFiles) -> Result<Vec<Str
     let staged = Layout::of(&context.paths).staged_pki();
     files::remove_tree(&staged)?;
     files::make_folder(&staged, 0o700)?;
-    let config = Config::build(context.cluster()?, context.node()?)?;
+    let config = Config::of(context)?;
     phase(
         context,
         &["certs", "sa"],

@@ -5,9 +5,10 @@ use crate::context::{Context, Distro};
 use crate::etcd::standalone::certificates::{LEAF_VALIDITY, let_etcd_read_key};
 use crate::host::files;
 use crate::host::key_pair::{Pair, first_certificate};
-use crate::kube::kubeconfig::{Kubeconfig, with_pair};
-use crate::kubeadm::layout::{KUBECONFIGS, KUBELET_CONF, Layout, SUPER_ADMIN};
+use crate::kube::kubeconfig::Kubeconfig;
+use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{pki, trust};
+use crate::orders::certificates::{client_kubeconfigs, embed, lifetime};
 use quorate_pki::{Ca, IssuedWithKey, signed_by};
 use quorate_proto::v1::{ClusterKey, Code, Problem};
 use std::path::Path;
@@ -23,13 +24,9 @@ pub(super) fn follow(
     let Some(stem) = key.bundle.strip_suffix(".crt") else {
         return Ok(());
     };
-    let (layout, ca) = (
-        Layout::of(&context.paths),
-        (
-            pki::load_ca_at(&pki.file(stem))?,
-            files::read_text(&pki.file(key.bundle))?,
-        ),
-    );
+    let layout = Layout::of(&context.paths);
+    let signer = pki::load_ca_at(&pki.file(stem))?;
+    let ca = (signer, files::read_text(&pki.file(key.bundle))?);
     let pairs = match pki.distro {
         Distro::Kubeadm => {
             Vec::from_iter(pki::signed_by(stem).iter().map(|it| pki::pair(&layout, it)))
@@ -51,34 +48,14 @@ pub(super) fn follow(
         }
     }
 
-    let names = KUBECONFIGS
-        .into_iter()
-        .chain([SUPER_ADMIN])
-        .filter(|it| *it != KUBELET_CONF);
-    for file in names
-        .map(|it| layout.kubernetes(it))
-        .filter(|it| key.key == ClusterKey::KubernetesCa && it.exists())
-    {
+    let mut kubeconfigs = client_kubeconfigs(&layout);
+    kubeconfigs.retain(|file| key.key == ClusterKey::KubernetesCa && file.exists());
+    for file in kubeconfigs {
         keep(&file)?;
         trust::embed(&layout, &file)?;
-        if let Some(new) = replacement(
-            context,
-            &ca,
-            &Kubeconfig::read(&file)?.certificate_pem,
-            &file,
-        )? {
-            let text = with_pair(
-                &Zeroizing::new(files::read_text(&file)?),
-                &new.issued.cert_pem,
-                &new.key_pem,
-            )
-            .map_err(|reason| {
-                Problem::new(
-                    Code::Kubeconfig,
-                    format!("cannot update the kubeconfig: {reason}"),
-                )
-                .at(file.display().to_string())
-            })?;
+        let config = Kubeconfig::read(&file)?;
+        if let Some(new) = replacement(context, &ca, &config.certificate_pem, &file)? {
+            let text = embed(&file, &Zeroizing::new(files::read_text(&file)?), &new)?;
             files::write_like(&file, &file, text.as_bytes())?;
         }
     }
@@ -101,11 +78,7 @@ fn replacement(
     };
     context.say(format!("reissuing {location}"));
     // The end of the old CA may have shortened its life.
-    let life = info
-        .not_after
-        .duration_since(info.issued)
-        .unwrap_or_default()
-        .max(LEAF_VALIDITY);
+    let life = lifetime(&info).max(LEAF_VALIDITY);
     let issued = ca.reissue(certificate, "", &info.names, life, SystemTime::now());
     issued.map(Some).map_err(|error| {
         Problem::new(

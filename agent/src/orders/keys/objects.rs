@@ -53,26 +53,22 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
 
 async fn wait_for_root_cas(context: &Context, api: &mut Api) -> Result<(), Problem> {
     let cas = bundle::read(&Layout::of(&context.paths).pki().join("ca.crt"))?;
-    wait::until(
-        context,
-        "kube-controller-manager to publish the CAs",
-        CONTROLLER_TIMEOUT,
-        async || {
-            let all: Vec<ConfigMap> = api.list(ROOT_CAS).await?;
-            // A --root-ca-file of the user's may have more.
-            let lacks = |it: &&ConfigMap| {
-                cas.iter()
-                    .any(|ca| !bundle::blocks(it.data.text("ca.crt")).contains(ca))
-            };
-            match all.iter().find(lacks) {
-                Some(it) => Err(Problem::new(
-                    Code::NotReady,
-                    format!("ConfigMap {} lacks a CA", it.metadata.qualified_name()),
-                )),
-                None => Ok(()),
-            }
-        },
-    )
+    let what = "kube-controller-manager to publish the CAs";
+    wait::until(context, what, CONTROLLER_TIMEOUT, async || {
+        let all: Vec<ConfigMap> = api.list(ROOT_CAS).await?;
+        // A --root-ca-file of the user's may have more.
+        let lacks = |it: &&ConfigMap| {
+            cas.iter()
+                .any(|ca| !bundle::blocks(it.data.text("ca.crt")).contains(ca))
+        };
+        match all.iter().find(lacks) {
+            Some(it) => Err(Problem::new(
+                Code::NotReady,
+                format!("ConfigMap {} lacks a CA", it.metadata.qualified_name()),
+            )),
+            None => Ok(()),
+        }
+    })
     .await
 }
 
@@ -82,7 +78,7 @@ async fn encrypt_secrets(context: &Context, api: &mut Api) -> Result<(), Problem
     let failed = |what: String| Problem::new(Code::KeyRotation, what);
     let prefix = encryption::prefix(&layout.pki())?
         .ok_or_else(|| failed("no key encrypts on this control plane".to_owned()))?;
-    let manifest = files::read_text(&layout.manifests().join("kube-apiserver.yaml"))?;
+    let manifest = files::read_text(&layout.manifest("kube-apiserver.yaml"))?;
     let root = flags::value(&manifest, &["--etcd-prefix"]).unwrap_or("/registry");
     let folder = format!("/{}/secrets", root.trim_matches('/'));
     let etcd = etcd(context).await?;

@@ -12,7 +12,7 @@ use crate::kube::{evictions, key_users};
 use crate::kubeadm::layout::Layout;
 use crate::state::next_keys::NextKeys;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
-use quorate_proto::v1::{CheckName, ClusterKey, Code, KeyStage, Problem, RotateKeys};
+use quorate_proto::v1::{CheckName, ClusterKey, Code, Finding, KeyStage, Problem, RotateKeys};
 
 /// Bounds the objects that a message names.
 const NAMED: usize = 10;
@@ -20,7 +20,7 @@ const NAMED: usize = 10;
 pub async fn run(context: &Context, order: &RotateKeys) -> Done {
     let (keys, mut api) = (KeyFiles::of(order)?, Api::new(&context.paths)?);
     let has = |key| keys.iter().any(|it| it.key == key);
-    let mut warnings = Vec::new();
+    let mut warnings: Vec<Finding> = Vec::new();
     let mut warn = |names: Vec<String>, what: &str, next: &str| {
         let more = if names.len() > NAMED {
             " and others"
@@ -31,8 +31,8 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
             "{what}: {}{more}",
             names[..names.len().min(NAMED)].join(", ")
         );
-        warnings
-            .extend((!names.is_empty()).then(|| Problem::new(Code::KeyRotation, what).next(next)));
+        let problem = Problem::new(Code::KeyRotation, what).next(next);
+        warnings.extend((!names.is_empty()).then(|| warning(CheckName::KeyRotation, problem)));
     };
 
     let count = |key: &&KeyFiles| {
@@ -89,7 +89,6 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
         );
     }
 
-    let mut outcome = Outcome::done();
     let mut refusals = obstacles(context, &keys)?;
     // There is no rollback once the completion is admitted.
     if order.stage() == KeyStage::Sign
@@ -104,21 +103,15 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
     let refusals = refusals
         .into_iter()
         .map(|it| fatal(CheckName::KeyRotation, it));
-    outcome.result.findings = refusals
-        .chain(
-            warnings
-                .into_iter()
-                .map(|it| warning(CheckName::KeyRotation, it)),
-        )
-        .collect();
-    Ok(outcome)
+    let findings = refusals.chain(warnings).collect();
+    Ok(Outcome::with(|result| result.findings = findings))
 }
 
 /// The keys that the administrator manages on this control plane.
 pub(super) fn obstacles(context: &Context, keys: &[KeyFiles]) -> Result<Vec<Problem>, Problem> {
     let layout = Layout::of(&context.paths);
     // An interrupted order may have set the manifest aside, after this check.
-    let manifest = files::read_text(&layout.manifests().join("kube-apiserver.yaml")).ok();
+    let manifest = files::read_text(&layout.manifest("kube-apiserver.yaml")).ok();
     let node = &context.node()?.name;
     let obstacle = |key: &KeyFiles| {
         let path = format!("{CERTIFICATES}/{}", key.bundle);

@@ -5,18 +5,20 @@ use crate::kube::kubeconfig::Kubeconfig;
 use crate::kubeadm::kubelet::{CURRENT, SERVING, install_client_pair};
 use crate::kubeadm::trust;
 use crate::orders::certificates;
-use crate::orders::testing::{context_at, write_at};
+use crate::orders::testing::{
+    context_at, context_on, kubeconfig_with, material_of, store_pair, write_at,
+};
 use crate::paths::Paths;
 use crate::state::next_keys::NextKeys;
+use crate::testing::fixtures::DAY;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_pki::{Ca, Leaf, Usage, pair_matches, signed_by};
 use quorate_proto::cure::{KUBELET_CAS, KUBELET_CERTIFICATE};
-use quorate_proto::v1::{JoinMaterial, KeyStage, NodeConfig, Order};
+use quorate_proto::v1::{KeyStage, NodeConfig};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
 const MANIFEST: &str = "- --cluster-signing-cert-file=/etc/kubernetes/pki/ca.crt\n";
 
 fn ca(name: &str) -> Ca {
@@ -31,25 +33,15 @@ fn leaf() -> Leaf {
 fn node(paths: &Paths, ca: &Ca) {
     let pair = ca.issue(&leaf(), SystemTime::now()).unwrap();
     let (certificate, key) = (pair.issued.cert_pem.as_str(), pair.key_pem.as_str());
-    for (name, text) in [
-        ("ca.crt", ca.cert_pem()),
-        ("ca.key", ca.key_pem()),
-        ("apiserver.crt", certificate),
-        ("apiserver.key", key),
-    ] {
-        write_at(paths, &format!("/etc/kubernetes/pki/{name}"), text);
-    }
+    store_pair(&Layout::of(paths), "ca", ca.cert_pem(), ca.key_pem());
+    store_pair(&Layout::of(paths), "apiserver", certificate, key);
     install_client_pair(&Layout::of(paths), certificate, key).unwrap();
     write_at(
         paths,
         &format!("/var/lib/kubelet/pki/{SERVING}"),
         certificate,
     );
-    let [cas, certificate, key] = [ca.cert_pem(), certificate, key].map(|it| STANDARD.encode(it));
-    let text = format!(
-        "clusters:\n- name: c\n  cluster:\n    server: https://c\n    certificate-authority-data: {cas}\ncontexts:\n- {{name: x, context: {{cluster: c, user: u}}}}\n\
-         current-context: x\nusers:\n- name: u\n  user:\n    client-certificate-data: {certificate}\n    client-key-data: {key}\n"
-    );
+    let text = kubeconfig_with(ca, &pair);
     for name in ["admin.conf", "kubelet.conf"] {
         write_at(paths, &format!("/etc/kubernetes/{name}"), &text);
     }
@@ -115,46 +107,19 @@ fn take_server_to(paths: &Paths, stage: KeyStage, new: &Ca, signer: &Ca, trusted
 }
 
 fn take_worker_to(paths: &Paths, signer: &Ca, trusted: &str) {
-    let (layout, mut context) = (Layout::of(paths), context_at(paths));
-    let joined = || {
-        layout
-            .pki()
-            .join("ca.crt")
-            .metadata()
-            .unwrap()
-            .modified()
-            .unwrap()
-    };
-    let (before, csr) = (
-        joined(),
-        certificates::kubelet::request(&context, true)
-            .unwrap()
-            .result
-            .csr_pem,
-    );
-    let signed = signer
-        .sign_request(&csr, &leaf(), SystemTime::now())
-        .unwrap()
-        .cert_pem;
-    let files = [
-        (KUBELET_CERTIFICATE.to_owned(), signed.into()),
-        (KUBELET_CAS.to_owned(), trusted.into()),
-    ];
-    context.material = Some(Arc::new(JoinMaterial {
-        files: files.into(),
-        ..JoinMaterial::default()
-    }));
-    context.order = Arc::new(Order {
-        node: Some(NodeConfig::default()),
-        ..Order::default()
-    });
+    let (layout, mut context) = (Layout::of(paths), context_on(paths, NodeConfig::default()));
+    let ca_file = layout.pki().join("ca.crt");
+    let joined = || ca_file.metadata().unwrap().modified().unwrap();
+    let before = joined();
+    let request = certificates::kubelet::request(&context, true).unwrap();
+    let signed = signer.sign_request(&request.result.csr_pem, &leaf(), SystemTime::now());
+    let signed = signed.unwrap().cert_pem;
+    let material = material_of(&[(KUBELET_CERTIFICATE, &signed), (KUBELET_CAS, trusted)]);
+    context.material = Some(Arc::new(material));
     kubelet::replace_files(&context).unwrap();
 
     let read = |file: PathBuf| files::read_text(&file).unwrap();
-    assert_eq!(
-        (read(layout.pki().join("ca.crt")).as_str(), joined()),
-        (trusted, before)
-    );
+    assert_eq!((&*read(ca_file.clone()), joined()), (trusted, before));
     assert!(read(layout.kubernetes("kubelet.conf")).contains(&STANDARD.encode(trusted)));
     let client = read(layout.kubelet("pki").join(CURRENT));
     assert!(pair_matches(&client, &client) && signed_by(&client, signer.cert_pem()).unwrap());

@@ -77,10 +77,8 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
     let (manifests, mut done) = (pinned(&action.manifests, pins_flannel), 0);
     pod_security::label_namespaces(&mut api, &manifests, true).await?;
     let mut workloads = Vec::new();
-    let is_restore = context
-        .cluster()
-        .is_ok_and(|cluster| !cluster.restore.is_empty());
-    for stage in manifests.split_inclusive(ends_stage) {
+    let is_restore = context.restored_snapshot().is_some();
+    for stage in manifests.split_inclusive(|manifest| manifest.wait) {
         let range = done..done + stage.len();
         done = range.end;
         let mut contents = Vec::new();
@@ -141,10 +139,6 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
         workload::record_addons(&mut api, &records).await?;
     }
     Ok(())
-}
-
-fn ends_stage(manifest: &Manifest) -> bool {
-    manifest.wait
 }
 
 fn pinned(manifests: &[Manifest], pins_flannel: bool) -> Vec<Manifest> {

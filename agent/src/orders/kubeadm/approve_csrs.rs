@@ -38,9 +38,7 @@ pub async fn run(context: &Context, order: &ApproveServing) -> Done {
         api.merge(&format!("{PATH}/{name}/approval"), &approval(request))
             .await?;
     }
-    let mut outcome = Outcome::done();
-    outcome.result.findings = refusals;
-    Ok(outcome)
+    Ok(Outcome::with(|result| result.findings = refusals))
 }
 
 /// The warnings that [`run`] would have. There are none if the API server does not answer, which another check reports.

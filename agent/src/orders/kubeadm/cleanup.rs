@@ -100,10 +100,7 @@ fn etcd_data(context: &Context) -> String {
     let in_use = manifest
         .and_then(|text| etcd_manifest::data_dir(&text))
         .ok();
-    let configured = || {
-        let config = Config::build(context.cluster().ok()?, context.node().ok()?).ok()?;
-        Some(config.etcd_data().to_owned())
-    };
+    let configured = || Some(Config::of(context).ok()?.etcd_data().to_owned());
     let folder = in_use.or_else(configured);
     folder.unwrap_or_else(|| ETCD_DATA.to_owned())
 }

@@ -5,10 +5,9 @@ use crate::host::{bundle, files, flags};
 use crate::kube::api::Api;
 use crate::kube::objects::cluster_info;
 use crate::kube::objects::tokens::TOKENS;
-use crate::kube::types::ConfigMap;
 use crate::kubeadm::bootstrap_token::{self, SECRETS, Token};
 use crate::kubeadm::layout::Layout;
-use crate::kubeadm::wait::until;
+use crate::kubeadm::wait::{self, until};
 use crate::kubeadm::{baseline, flag_files, ownership, pki};
 use crate::paths::Paths;
 use crate::state::{restored_keys, written_files};
@@ -46,10 +45,7 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
     } else {
         material.token = create_token(context, &action.for_node).await?;
     }
-    Ok(Outcome {
-        sealed: Some(material),
-        ..Outcome::done()
-    })
+    Ok(Outcome::sealed(material))
 }
 
 /// Fails if the keys of the Secrets could be missing, so that such a backup never replaces a good one.
@@ -83,10 +79,8 @@ fn for_joiner(context: &Context, joiner: &str) -> Result<Vec<FlagFile>, Problem>
 
 /// A new API server gets only the flags of the cluster file. Without this one, it could not read the Secrets that the others encrypt.
 fn refuse_own_encryption(context: &Context, joiner: &str) -> Result<(), Problem> {
-    let file = Layout::of(&context.paths)
-        .manifests()
-        .join("kube-apiserver.yaml");
-    let manifest = files::read_text(&file).unwrap_or_default();
+    let file = Layout::of(&context.paths).manifest("kube-apiserver.yaml");
+    let manifest = files::text_or_empty(&file);
     let Some(path) = flags::value(&manifest, &[&format!("--{FLAG}")]) else {
         return Ok(());
     };
@@ -127,20 +121,12 @@ async fn create_token(context: &Context, node: &str) -> Result<String, Problem> 
         .next("run the command again"));
     }
 
-    let signed = until(
-        context,
-        "the token's signature",
-        SIGNING_TIMEOUT,
-        async || {
-            let info: ConfigMap = api.get_or_empty(cluster_info::PATH).await?;
-            match cluster_info::signer_ids(&info).contains(&token.id) {
-                true => Ok(()),
-                false => Err(Problem::new(Code::NotReady, "not signed yet").at("cluster-info")),
-            }
-        },
-    )
-    .await;
-    if signed.is_err() {
+    let what = "the token's signature";
+    let signed = until(context, what, SIGNING_TIMEOUT, async || {
+        let signers = cluster_info::signer_ids(&api.get_or_empty(cluster_info::PATH).await?);
+        wait::ready_if(signers.contains(&token.id), "not signed yet")
+    });
+    if signed.await.is_err() {
         context
             .say("cluster-info is not signed for the token yet; the joining node will wait for it");
     }
@@ -150,15 +136,14 @@ async fn create_token(context: &Context, node: &str) -> Result<String, Problem> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{context_at, write_at};
+    use crate::orders::testing::{context_on, write_at};
     use crate::testing::temp_root::temp_paths;
     use std::sync::Arc;
 
     #[test]
     fn a_garbled_encryption_file_fails_a_backup() {
         let (_root, paths) = temp_paths();
-        let mut context = context_at(&paths);
-        Arc::make_mut(&mut context.order).node = Some(Default::default());
+        let context = context_on(&paths, Default::default());
         let pod = "{kind: Pod, spec: {containers: [{command: [a, --encryption-provider-config=/key], \
             volumeMounts: [{name: a, mountPath: /key}]}], volumes: [{name: a, hostPath: {path: /key}}]}}";
         write_at(&paths, "/etc/kubernetes/manifests/kube-apiserver.yaml", pod);
@@ -172,9 +157,7 @@ mod tests {
     #[test]
     fn encryption_that_only_the_manifest_has_stops_a_join() {
         let (_root, paths) = temp_paths();
-        let mut context = context_at(&paths);
-        let order = Arc::make_mut(&mut context.order);
-        (order.cluster, order.node) = (Some(Default::default()), Some(Default::default()));
+        let mut context = context_on(&paths, Default::default());
         assert_eq!(refuse_own_encryption(&context, "n4"), Ok(()));
         let manifest = "    - --encryption-provider-config=/etc/enc.yaml\n";
         write_at(

@@ -40,7 +40,7 @@ pub async fn run(context: &Context, action: &JoinWorker) -> Done {
             context.say("cleaning up after an incomplete earlier join");
             cleanup::run(context).await?;
         }
-        let config = Config::build(context.cluster()?, context.node()?)?;
+        let config = Config::of(context)?;
         let material = context.material()?;
         let text = config.for_join(&material.token, &material.ca_hashes);
         // kubeadm starts the kubelet but does not enable it, and a reset has disabled it.
@@ -123,10 +123,7 @@ mod tests {
         let mut asked = 0;
         let health = async || {
             asked += 1;
-            match asked < 3 {
-                true => Err(Problem::new(Code::KubeletUnhealthy, "it starts")),
-                false => Ok(()),
-            }
+            wait::ready_if(asked >= 3, "it starts")
         };
         assert!(wait_for_kubelet(&context, health).await);
     }
@@ -135,7 +132,6 @@ mod tests {
     fn recognizes_a_completed_join() {
         let answer = |status| Response {
             status,
-            body: bytes::Bytes::new(),
             ..Response::default()
         };
         for (status, expected) in [

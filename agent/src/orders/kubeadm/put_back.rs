@@ -52,10 +52,8 @@ pub async fn list(context: &Context, order: &ListMissing) -> Done {
 
 pub async fn run(context: &Context, action: &ApplyManifests, order: &PutBack) -> Done {
     ownership::require(context)?;
-    let (mut api, copies) = (
-        Api::new(&context.paths)?,
-        Copies::load(&context.paths, &context.cluster()?.id),
-    );
+    let mut api = Api::new(&context.paths)?;
+    let copies = Copies::load(&context.paths, &context.cluster()?.id);
     if order.objects.iter().any(|name| name == ADMINS) {
         authorize_admins(context, &mut api).await?;
     }
@@ -124,7 +122,7 @@ async fn generate(context: &Context, wanted: &BuiltIn) -> Result<Value, Problem>
 /// Without this binding only `system:masters` may do anything, so a short-lived certificate of that group creates it.
 async fn authorize_admins(context: &Context, api: &mut Api) -> Result<(), Problem> {
     const GROUP: &str = "kubeadm:cluster-admins";
-    let config = Config::build(context.cluster()?, context.node()?)?.for_init();
+    let config = Config::of(context)?.for_init();
     let words = [
         "kubeconfig",
         "user",

@@ -14,10 +14,7 @@ pub async fn run(context: &Context, action: &Reset) -> Done {
     ));
     cleanup::run(context).await?;
     // Without its configuration, the kubelet would restart in a loop after the next boot.
-    if service::property(kubelet::UNIT, "UnitFileState")
-        .await
-        .is_ok_and(|state| state == "enabled")
-    {
+    if service::is_enabled(kubelet::UNIT).await == Ok(true) {
         service::disable(kubelet::UNIT).await?;
     }
     // Clear the markers after the cleanup, so that the node still reports its cluster after an interrupted reset.

@@ -1,7 +1,7 @@
 //! Carries out the steps that spread the cluster DNS over nodes and zones.
 
 use crate::cluster_dns::placement::{self, BUDGET, Step};
-use crate::cluster_dns::snapshot::{self, BUDGETS, CONFIG_MAPS, PODS, record_path};
+use crate::cluster_dns::snapshot::{self, BUDGETS, CONFIG_MAPS, record_path};
 use crate::context::{Context, Done, Outcome};
 use crate::kube::api::Api;
 use crate::kube::health::workload::Workload;
@@ -78,19 +78,12 @@ async fn take(context: &Context, api: &mut Api, step: Step) -> Result<bool, Prob
 
 /// A refused eviction does not fail the order. It counts as a try, and DNS keeps running where it is.
 async fn evict(context: &Context, api: &mut Api, pod: &Metadata) -> Option<Value> {
-    let eviction = json!({
-        "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name},
-        "deleteOptions": {"preconditions": {"uid": pod.uid}},
-    });
-    let pod = &pod.name;
+    let name = &pod.name;
     context.say(format!(
-        "evicting the DNS pod {pod}, which shares its node or zone with another one"
+        "evicting the DNS pod {name}, which shares its node or zone with another one"
     ));
-    let path = format!("{PODS}/{pod}/eviction");
-    api.create(&path, &eviction)
-        .await
-        .unwrap_or_else(|problem| {
-            context.say(format!("cannot evict the DNS pod {pod}: {}", problem.what));
-            None
-        })
+    api.evict(pod).await.unwrap_or_else(|problem| {
+        context.say(format!("cannot evict the DNS pod {name}: {}", problem.what));
+        None
+    })
 }

@@ -170,10 +170,9 @@ fn running_version(config_map: &ConfigMap) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::fault_injection;
     use crate::host::tool::Output;
     use crate::kube::testing::FakeApi;
-    use crate::orders::testing::context_at;
+    use crate::orders::testing::{context_at, with_programs};
 
     fn document(kind: Kind, body: &str) -> Vec<String> {
         let (api_version, kind) = (kind.api_version(), kind.name());
@@ -225,9 +224,7 @@ mod tests {
                 "a.example/kube-proxy:v1\na.example/coredns:v2\n",
             ))
         };
-        fault_injection::begin(|_| true, play, None);
-        let result = update_coredns(&context, "").await;
-        fault_injection::end();
+        let result = with_programs(play, update_coredns(&context, "")).await;
         assert_eq!(result, Ok(()));
         assert_eq!(api.get(&path)["spec"], spec("a.example/coredns:v2"));
     }

@@ -1,11 +1,11 @@
 //! Tests the rendered configuration with a real HAProxy.
 
 use super::*;
-use crate::etcd::testing::unique_network;
+use crate::etcd::testing::{Process, unique_network};
 use crate::haproxy::config::{IpFamily, intact_digest, render};
 use crate::haproxy::{Instance::Balancer, server_state};
 use crate::observe::load_balancer::view;
-use crate::orders::testing::{Process, write_at};
+use crate::orders::testing::{eventually, until_ok, write_at};
 use crate::testing::temp_root::temp_paths;
 use quorate_proto::v1::{Backend, Frontend, HealthCheck, Markers};
 use std::net::{IpAddr, SocketAddr};
@@ -13,7 +13,7 @@ use std::process::Command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-fn backend(name: &str, address: &str, port: u32) -> Backend {
+pub fn backend(name: &str, address: &str, port: u32) -> Backend {
     Backend {
         name: name.into(),
         address: address.into(),
@@ -21,7 +21,7 @@ fn backend(name: &str, address: &str, port: u32) -> Backend {
     }
 }
 
-fn frontend(name: &str, port: u32, check: HealthCheck, backends: Vec<Backend>) -> Frontend {
+pub fn frontend(name: &str, port: u32, check: HealthCheck, backends: Vec<Backend>) -> Frontend {
     Frontend {
         name: name.into(),
         port,
@@ -30,7 +30,7 @@ fn frontend(name: &str, port: u32, check: HealthCheck, backends: Vec<Backend>) -
     }
 }
 
-fn order(frontends: Vec<Frontend>) -> ConfigureLoadBalancer {
+pub fn order(frontends: Vec<Frontend>) -> ConfigureLoadBalancer {
     ConfigureLoadBalancer {
         digest: "sha256:0a".into(),
         frontends,
@@ -267,20 +267,19 @@ async fn the_running_process_is_observed() {
 
     let _process = start_haproxy(root.path(), &text, address(9));
 
-    let since = Instant::now();
-    let seen = loop {
+    let seen = until_ok(async || {
         let seen = view(&paths, &markers).await.unwrap();
         let down = |index: usize| {
             seen.backends
                 .get(index)
                 .is_some_and(|b| b.detail.starts_with("DOWN"))
         };
-        if seen.backends.first().is_some_and(|b| b.up) && down(1) && down(2) {
-            break seen;
+        match seen.backends.first().is_some_and(|first| first.up) && down(1) && down(2) {
+            true => Ok(seen),
+            false => Err(format!("{seen:?}")),
         }
-        assert!(since.elapsed() < Duration::from_secs(30), "{seen:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    };
+    })
+    .await;
     assert!(seen.running);
     assert_eq!(seen.problem, None);
     assert_eq!(seen.backends[2].frontend, "etcd");
@@ -325,17 +324,10 @@ async fn a_new_process_loads_the_saved_server_state() {
         let server: Vec<&str> = known.lines().nth(2)?.split(' ').collect();
         Some(format!("{} {}", server.get(5)?, server.get(12)?))
     };
-    let until = async |expected: &str| {
-        let since = Instant::now();
-        while health().await.as_deref() != Some(expected) {
-            assert!(since.elapsed() < Duration::from_secs(30), "{expected}");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
 
     server_state::clear(&paths, Balancer).unwrap();
     let first = start();
-    until("2 3").await;
+    eventually(async || health().await.as_deref() == Some("2 3")).await;
     server_state::save(&paths, Balancer, &order).await;
     let kept = std::fs::read_to_string(paths.at(Balancer.state_file())).unwrap();
     let (head, server) = kept.trim_end().rsplit_once('\n').unwrap();
@@ -347,14 +339,7 @@ async fn a_new_process_loads_the_saved_server_state() {
     drop(first);
     std::fs::remove_file(paths.at(Balancer.socket())).unwrap();
     let _second = start();
-    let since = Instant::now();
-    let found = loop {
-        if let Some(health) = health().await {
-            break health;
-        }
-        assert!(since.elapsed() < Duration::from_secs(30));
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    };
+    let found = until_ok(async || health().await.ok_or("HAProxy does not answer")).await;
     assert!(
         found.starts_with("0 "),
         "the saved state was not loaded: {found}"

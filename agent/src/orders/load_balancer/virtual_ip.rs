@@ -43,7 +43,7 @@ pub async fn apply(context: &Context, order: &ConfigureLoadBalancer) -> Result<(
 async fn activate() -> Result<(), Problem> {
     let uptime = async || service::uptime(UNIT).await.map(Option::unwrap_or_default);
     // It starts along with HAProxy, so it may have read the old files a moment ago.
-    if service::active_state(UNIT).await? == "active" {
+    if service::is_active(UNIT).await? {
         tokio::time::sleep(RELOAD_AFTER.saturating_sub(uptime().await?)).await;
         if uptime().await? >= RELOAD_AFTER {
             return service::reload(UNIT).await;

@@ -1,6 +1,8 @@
 //! Adds a member as a learner, which does not affect the quorum while it catches up.
 
-use super::{Abort, LocalMember, Retries, describe, has_peer_url, outcome, voters, voters_differ};
+use super::{
+    Abort, LocalMember, Retries, describe_all, has_peer_url, outcome, voters, voters_differ,
+};
 use crate::context::{Context, Done};
 use crate::etcd::{EtcdRefusal, version};
 use quorate_proto::etcd::{Member, MemberAddResponse};
@@ -154,27 +156,19 @@ fn address_taken(id: u64, order: &AddMember) -> Problem {
 }
 
 fn too_many_learners(members: &[Member], order: &AddMember) -> Problem {
-    let learners: Vec<String> = members
-        .iter()
-        .filter(|member| member.is_learner)
-        .map(describe)
-        .collect();
-    Problem::new(
-        Code::LearnerInTheWay,
-        format!(
-            "cannot add another learner while etcd has {}",
-            learners.join("; ")
-        ),
-    )
-    .at(&order.peer_url)
-    .because("an earlier join did not finish")
-    .next("promote that learner or remove it")
+    let learners = describe_all(members.iter().filter(|member| member.is_learner));
+    let what = format!("cannot add another learner while etcd has {learners}");
+    Problem::new(Code::LearnerInTheWay, what)
+        .at(&order.peer_url)
+        .because("an earlier join did not finish")
+        .next("promote that learner or remove it")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::orders::membership::tests::{learner, voter};
+    use crate::testing::fixtures::member_at;
 
     fn order(expected: &[u64]) -> AddMember {
         AddMember {
@@ -211,18 +205,14 @@ mod tests {
         members[0]
             .peer_ur_ls
             .push("https://[2001:db8::1]:2380".into());
-        let pairs: Vec<(String, String)> = initial_cluster(&members, 4, "n4")
-            .into_iter()
-            .map(|address| (address.name, address.peer_url))
-            .collect();
         let expected = [
             ("n1", "https://10.0.0.1:2380"),
             ("n1", "https://[2001:db8::1]:2380"),
             ("unstarted-3", "https://10.0.0.3:2380"),
             ("n4", "https://10.0.0.4:2380"),
         ]
-        .map(|(name, url)| (name.to_owned(), url.to_owned()));
-        assert_eq!(pairs, expected);
+        .map(|(name, url)| member_at(name, url));
+        assert_eq!(initial_cluster(&members, 4, "n4"), expected);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Promotes a learner to a voter once it has caught up.
 
-use super::{Abort, LocalMember, Retries, describe, has_peer_url, outcome};
+use super::{Abort, LocalMember, Retries, describe_all, has_peer_url, outcome, outdated};
 use crate::context::{Context, Done};
 use crate::etcd::EtcdRefusal;
 use quorate_proto::etcd::Member;
@@ -91,18 +91,9 @@ fn promoted(order: &PromoteMember) -> OrderResult {
 }
 
 fn missing(members: &[Member], order: &PromoteMember) -> Problem {
-    let list: Vec<String> = members.iter().map(describe).collect();
-    Problem::new(
-        Code::MemberMissing,
-        format!(
-            "etcd has no member {:x} with this peer URL; the members are: {}",
-            order.member_id,
-            list.join("; ")
-        ),
-    )
-    .at(&order.peer_url)
-    .because("the learner has been removed")
-    .next("run `quorate plan` to review the current members")
+    let (id, list) = (order.member_id, describe_all(members));
+    let what = format!("etcd has no member {id:x} with this peer URL; the members are: {list}");
+    outdated(Code::MemberMissing, what, &order.peer_url).because("the learner has been removed")
 }
 
 fn not_started(order: &PromoteMember) -> Problem {

@@ -1,6 +1,6 @@
 //! Removes a member by ID and peer URL, but only if a quorum of started, healthy voters remains.
 
-use super::{Abort, LocalMember, Retries, describe, has_peer_url, outcome};
+use super::{Abort, LocalMember, Retries, describe, describe_all, has_peer_url, outcome, outdated};
 use crate::context::{Context, Done};
 use crate::etcd::{EtcdClient, EtcdRefusal, alarms};
 use quorate_proto::etcd::{Member, StatusResponse};
@@ -164,11 +164,7 @@ pub(super) async fn healthy_members(
 ) -> Vec<(u64, u64)> {
     let mut probes = tokio::task::JoinSet::new();
     for member in rest {
-        for url in &member.client_ur_ls {
-            let Some(access) = via.access.for_url(url) else {
-                continue;
-            };
-            let client = EtcdClient::new(&access, PROBE_TIMEOUT);
+        for client in clients(via, member) {
             let id = member.id;
             probes.spawn(async move {
                 let status = client.status().await.ok()?;
@@ -180,6 +176,12 @@ pub(super) async fn healthy_members(
     healthy.sort_unstable();
     healthy.dedup_by_key(|(id, _)| *id);
     healthy
+}
+
+/// A client for each of the member's addresses.
+fn clients(via: &LocalMember, member: &Member) -> Vec<EtcdClient> {
+    let client = |url: &String| Some(EtcdClient::new(&via.access.for_url(url)?, PROBE_TIMEOUT));
+    member.client_ur_ls.iter().filter_map(client).collect()
 }
 
 /// The process at a member's address must be that member, belong to this cluster, and have a leader.
@@ -196,11 +198,7 @@ async fn move_leader(via: &LocalMember, target: &Member, healthy: &[(u64, u64)])
     let Some((transferee, _)) = healthy.iter().max_by_key(|(_, applied)| *applied) else {
         return;
     };
-    for url in &target.client_ur_ls {
-        let Some(access) = via.access.for_url(url) else {
-            continue;
-        };
-        let leader = EtcdClient::new(&access, PROBE_TIMEOUT);
+    for leader in clients(via, target) {
         if let Err(failure) = leader.move_leader(*transferee).await {
             tracing::warn!(member = %describe(target), "cannot transfer leadership before the removal: {}", failure.problem());
             continue;
@@ -217,27 +215,15 @@ async fn move_leader(via: &LocalMember, target: &Member, healthy: &[(u64, u64)])
 }
 
 fn mismatch(members: &[Member], order: &RemoveMember) -> Problem {
-    let list: Vec<String> = members.iter().map(describe).collect();
-    Problem::new(
-        Code::MemberMismatch,
-        format!(
-            "etcd member {:x} has a different peer URL; the members are: {}",
-            order.member_id,
-            list.join("; ")
-        ),
-    )
-    .at(&order.peer_url)
-    .next("run `quorate plan` to review the current members")
+    let (id, list) = (order.member_id, describe_all(members));
+    let what = format!("etcd member {id:x} has a different peer URL; the members are: {list}");
+    outdated(Code::MemberMismatch, what, &order.peer_url)
 }
 
 fn is_voter(order: &RemoveMember) -> Problem {
-    Problem::new(
-        Code::MemberIsVoter,
-        format!("etcd member {:x} is now a voter", order.member_id),
-    )
-    .at(&order.peer_url)
-    .because("it was promoted after this step was planned")
-    .next("run `quorate plan` to review the current members")
+    let what = format!("etcd member {:x} is now a voter", order.member_id);
+    outdated(Code::MemberIsVoter, what, &order.peer_url)
+        .because("it was promoted after this step was planned")
 }
 
 fn started(order: &RemoveMember) -> Problem {
@@ -274,11 +260,7 @@ fn removes_itself(target: &Member) -> Problem {
 }
 
 fn would_lose_quorum(target: &Member, rest: &[Member], healthy: &[(u64, u64)]) -> Problem {
-    let missing: Vec<String> = rest
-        .iter()
-        .filter(|member| !healthy.iter().any(|(id, _)| *id == member.id))
-        .map(describe)
-        .collect();
+    let is_missing = |member: &&Member| !healthy.iter().any(|(id, _)| *id == member.id);
     let what = match rest {
         [] => "it is the last voter; removing it would destroy the cluster's data".to_owned(),
         _ => format!(
@@ -286,7 +268,7 @@ fn would_lose_quorum(target: &Member, rest: &[Member], healthy: &[(u64, u64)]) -
             healthy.len(),
             rest.len(),
             rest.len() / 2 + 1,
-            missing.join("; ")
+            describe_all(rest.iter().filter(is_missing))
         ),
     };
     Problem::new(Code::QuorumWouldBeLost, what)

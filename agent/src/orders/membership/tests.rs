@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::etcd::testing::TestCluster;
+use crate::orders::testing::eventually;
 use quorate_proto::v1::{AddMember, MemberAddress, PromoteMember, RemoveMember};
 
 /// Well above etcd's health interval of 5 s, to allow for a busy machine.
@@ -31,8 +32,7 @@ fn via(cluster: &TestCluster, number: u8, within: Duration) -> LocalMember {
 
 async fn voters(cluster: &TestCluster) -> Vec<u64> {
     let members = via(cluster, 1, AMPLE).members().await.unwrap();
-    let voters = members.iter().filter(|member| !member.is_learner);
-    voters.map(|member| member.id).collect()
+    Vec::from_iter(super::voters(&members))
 }
 
 fn order_to_add(cluster: &TestCluster, number: u8, expected_voters: Vec<u64>) -> AddMember {
@@ -185,11 +185,7 @@ async fn leadership_is_transferred_before_a_member_stops() {
         // Only the leader can transfer leadership.
         let leads = usize::from(first != before);
         before_stop::give_up_leadership(&both[leads]).await.unwrap();
-        let since = Instant::now();
-        while leader().await == before || leader().await == 0 {
-            assert!(since.elapsed() < AMPLE, "it still leads");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        eventually(async || ![0, before].contains(&leader().await)).await;
     }
     let now = leader().await;
     let follows = usize::from(first == now);
@@ -303,14 +299,8 @@ async fn a_member_refuses_to_stop_after_another_has_died() {
     join(&mut cluster, 2).await;
     join(&mut cluster, 3).await;
     let third = via(&cluster, 3, AMPLE);
-    let knows_that_it_votes = async {
-        while !third.client.status().await.is_ok_and(|it| !it.is_learner) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(AMPLE, knows_that_it_votes)
-        .await
-        .unwrap();
+    let knows_that_it_votes = async || third.client.status().await.is_ok_and(|it| !it.is_learner);
+    eventually(knows_that_it_votes).await;
     before_stop::require_quorum_of_others(&third).await.unwrap();
     let leader = third.client.status().await.unwrap().leader;
     let first = via(&cluster, 1, AMPLE).client.status().await.unwrap();

@@ -93,8 +93,11 @@ async fn pause_in_rounds(
         if !wait_for_call(metrics, leader, before).await {
             break;
         }
-        if let Some(held) = pause_once(metrics, gate, before).await? {
-            return Ok(Some(held));
+        let hold = gate.hold().await?;
+        let led = wait_for_new_leader(metrics, gate, &hold, before).await;
+        gate.release().await?;
+        if led? {
+            return Ok(Some(hold.elapsed()));
         }
     }
     Ok(None)
@@ -113,17 +116,6 @@ async fn wait_for_call(metrics: &Metrics, leader: &[Vec<SocketAddr>], before: u6
         tokio::time::sleep(POLL).await;
     }
     false
-}
-
-async fn pause_once(
-    metrics: &Metrics,
-    gate: &Gate,
-    before: u64,
-) -> Result<Option<Duration>, Problem> {
-    let hold = gate.hold().await?;
-    let led = wait_for_new_leader(metrics, gate, &hold, before).await;
-    gate.release().await?;
-    Ok(led?.then(|| hold.elapsed()))
 }
 
 /// Signals when no request is in flight. Returns whether the leader changed before the pause expired.

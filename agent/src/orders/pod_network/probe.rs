@@ -58,9 +58,7 @@ pub async fn run(context: &Context, order: &ProbeNetwork) -> Done {
             .await
             .unwrap_or_default();
     }
-    let mut outcome = Outcome::done();
-    outcome.result.network_probed = Some(probed);
-    Ok(outcome)
+    Ok(Outcome::with(|result| result.network_probed = Some(probed)))
 }
 
 fn probe(

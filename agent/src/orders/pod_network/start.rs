@@ -40,6 +40,7 @@ lenient_structs! {
     struct Tenant { spec: TenantSpec }
     struct TenantSpec { node_name: String, priority: i32 }
 }
+
 pub const TENANTS: &str =
     "/api/v1/pods?fieldSelector=status.phase!%3DSucceeded,status.phase!%3DFailed";
 
@@ -234,12 +235,8 @@ fn verdict(
         let scheduled = pod.status.conditions.get(ConditionType::PodScheduled);
         return match scheduled.filter(|condition| condition.status == ConditionStatus::False) {
             Some(refusal) => Some(untried(START, node, &refusal.message)),
-            None => is_late.then(|| {
-                fatal(
-                    START,
-                    of_cluster("new pods are not scheduled", "kube-scheduler"),
-                )
-            }),
+            None => is_late
+                .then(|| of_cluster("new pods are not scheduled", "kube-scheduler").fatal(START)),
         };
     }
     let container = pod.status.container_statuses.first();
@@ -286,11 +283,8 @@ fn verdict(
 }
 
 fn passed(name: CheckName, node: &str, what: &str) -> Finding {
-    Finding::new(
-        name,
-        Severity::Ok,
-        Some(Problem::new(Code::Ok, what).at(node)),
-    )
+    let seen = Problem::new(Code::Ok, what).at(node);
+    Finding::new(name, Severity::Ok, Some(seen))
 }
 
 async fn read_log(api: Api, pod: String, node: String) -> Finding {

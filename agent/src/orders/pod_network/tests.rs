@@ -3,14 +3,14 @@
 use super::jobs::{self, jobs_in, pods_in};
 use super::start;
 use crate::kube::testing::FakeApi;
-use crate::testing::context::{FakeArtifacts, context_under};
+use crate::orders::testing::context_at;
 use quorate_proto::v1::{EndTrial, Severity, StartTrial};
 use serde_json::json;
 
 #[tokio::main(flavor = "current_thread")]
 pub async fn a_repeated_trial_quotes_each_node_and_removes_only_its_own() {
     let api = FakeApi::start().await;
-    let (context, _) = context_under(api.paths.clone(), FakeArtifacts::of(&[]));
+    let context = context_at(&api.paths);
     let waits = |reason| json!({"containerStatuses": [{"state": {"waiting": {"reason": reason}}}]});
     let runs = json!({"podIP": "10.244.0.2", "containerStatuses": [{"state": {"running": {}}}]});
     let evicted = json!({"phase": "Failed", "reason": "Evicted", "message": "DiskPressure"});

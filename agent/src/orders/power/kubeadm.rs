@@ -11,7 +11,7 @@ pub async fn stop(context: &Context) -> Result<(), Problem> {
     ownership::require(context)?;
     context.say("stopping the kubelet");
     service::stop_and_disable(kubelet::UNIT).await?;
-    if service::active_state(containerd::UNIT).await? != "active" {
+    if !service::is_active(containerd::UNIT).await? {
         context.say("containerd is not running, so there are no containers to stop");
         return Ok(());
     }
@@ -26,8 +26,6 @@ pub async fn start(context: &Context) -> Result<(), Problem> {
     ownership::require(context)?;
     context.say("starting the kubelet");
     service::start(containerd::UNIT).await?;
-    service::enable(kubelet::UNIT).await?;
-    service::reset_failed(kubelet::UNIT).await?;
-    service::start(kubelet::UNIT).await?;
+    service::bring_up(kubelet::UNIT).await?;
     wait::kubelet(context).await
 }

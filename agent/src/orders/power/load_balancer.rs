@@ -17,9 +17,7 @@ pub async fn stop(context: &Context) -> Result<(), Problem> {
 pub async fn start(context: &Context) -> Result<(), Problem> {
     if is_managed(context)? {
         context.say("starting HAProxy");
-        service::enable(Balancer.unit()).await?;
-        service::reset_failed(Balancer.unit()).await?;
-        service::start(Balancer.unit()).await?;
+        service::bring_up(Balancer.unit()).await?;
     }
     Ok(())
 }

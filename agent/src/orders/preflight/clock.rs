@@ -3,7 +3,7 @@
 //! Each side can prove only one direction. A delayed or rerun order makes this clock look ahead, so the agent detects only that it is
 //! behind. A delayed report makes it look behind, so the coordinator detects only that it is ahead.
 
-use crate::findings::{fatal, ok, warning};
+use crate::findings::ok;
 use quorate_proto::v1::{CheckName, Code, Finding, Preflight, Problem};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -41,11 +41,7 @@ fn evaluate(behind: i64, ahead: i64) -> Finding {
     )
     .because("one of the two machines does not synchronize its time")
     .next("install and start chrony or systemd-timesyncd on both");
-    if offset > FATAL_OFFSET_MS {
-        fatal(NAME, problem)
-    } else {
-        warning(NAME, problem)
-    }
+    problem.fatal_if(offset > FATAL_OFFSET_MS, NAME)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Checks disk latency for etcd, and free space.
 
 use crate::containerd::host_config;
-use crate::findings::{fatal, ok, warning};
+use crate::findings::ok;
 use crate::host::files::nearest_existing;
 use crate::paths::Paths;
 use nix::sys::statvfs::statvfs;
@@ -75,16 +75,14 @@ fn p99(samples: &mut [Duration]) -> Duration {
 const LATENCY: CheckName = CheckName::EtcdDiskLatency;
 
 fn unmeasured(location: &str, reason: String) -> Finding {
-    warning(
-        LATENCY,
-        Problem::new(
-            Code::DiskUnmeasured,
-            format!("cannot measure the disk's latency: {reason}"),
-        )
-        .at(location)
-        .because("the disk is full or not writable")
-        .next("try to write a file in that directory, and check `dmesg`"),
+    Problem::new(
+        Code::DiskUnmeasured,
+        format!("cannot measure the disk's latency: {reason}"),
     )
+    .at(location)
+    .because("the disk is full or not writable")
+    .next("try to write a file in that directory, and check `dmesg`")
+    .warning(LATENCY)
 }
 
 fn evaluate_latency(latency: Latency, location: &str) -> Finding {
@@ -103,11 +101,7 @@ fn evaluate_latency(latency: Latency, location: &str) -> Finding {
             SLOW.as_millis()
         ))
         .next("move etcd's data to a faster, dedicated disk");
-    if latency.p99 > TOO_SLOW {
-        fatal(LATENCY, problem)
-    } else {
-        warning(LATENCY, problem)
-    }
+    problem.fatal_if(latency.p99 > TOO_SLOW, LATENCY)
 }
 
 /// The free and the total bytes of the file system that holds an existing directory.
@@ -129,12 +123,10 @@ pub fn check_space(folder: PathBuf, holds: DiskPurpose) -> Finding {
     let folder = nearest_existing(folder);
     match space(&folder) {
         Ok((free, size)) => evaluate_space(holds, &folder.display().to_string(), free, size),
-        Err(problem) => warning(
-            SPACE,
-            problem
-                .because("the file system is damaged, or its server is unreachable")
-                .next("check `df` and `dmesg` on the node"),
-        ),
+        Err(problem) => problem
+            .because("the file system is damaged, or its server is unreachable")
+            .next("check `df` and `dmesg` on the node")
+            .warning(SPACE),
     }
 }
 
@@ -168,11 +160,7 @@ fn evaluate_space(holds: DiskPurpose, location: &str, free: u64, size: u64) -> F
         .at(location)
         .because(consequence)
         .next("free space or enlarge the disk");
-    if free < minimum_gib * GIB {
-        fatal(SPACE, problem)
-    } else {
-        warning(SPACE, problem)
-    }
+    problem.fatal_if(free < minimum_gib * GIB, SPACE)
 }
 
 #[cfg(test)]

@@ -5,11 +5,11 @@ mod resolver;
 
 use super::role::Role;
 use crate::context::Context;
-use crate::findings::{ok, warning};
+use crate::findings::ok;
 use crate::host::service;
 use quorate_proto::cidr;
 use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, NodeConfig, Problem};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 pub async fn check(
@@ -47,8 +47,7 @@ pub async fn check(
 }
 
 pub(super) async fn active(unit: &str) -> bool {
-    let state = service::active_state(unit).await;
-    state.is_ok_and(|state| state == "active")
+    service::is_active(unit).await == Ok(true)
 }
 
 /// ufw's unit is active even when the firewall is disabled.
@@ -62,13 +61,11 @@ fn evaluate_firewall(name: CheckName, active: bool) -> Finding {
         return ok(name, "not active");
     }
     let program = name.as_ref().to_lowercase();
-    warning(
-        name,
-        Problem::new(Code::Firewall, format!("{program} is active"))
-            .at(program)
-            .because("it may drop traffic between the cluster's nodes and pods")
-            .next("allow the cluster's ports and the pod network in the firewall, or stop it"),
-    )
+    Problem::new(Code::Firewall, format!("{program} is active"))
+        .at(program)
+        .because("it may drop traffic between the cluster's nodes and pods")
+        .next("allow the cluster's ports and the pod network in the firewall, or stop it")
+        .warning(name)
 }
 
 /// `NAME=value` lines.
@@ -87,21 +84,13 @@ pub(crate) fn parse(text: &str) -> BTreeMap<String, String> {
 }
 
 fn addresses(cluster: &ClusterConfig, node: &NodeConfig) -> Vec<String> {
-    let endpoint = cluster
-        .endpoint
-        .as_ref()
-        .map(|endpoint| endpoint.host.clone());
     let subnets = [&cluster.pod_subnet, &cluster.service_subnet];
     let subnets = subnets.into_iter().flat_map(|list| list.split(','));
-    let subnets = subnets.map(|subnet| subnet.trim().to_owned());
-    let mut addresses: Vec<String> = std::iter::once(node.address.clone())
-        .chain(endpoint)
-        .chain(subnets)
-        .filter(|address| !address.is_empty())
-        .collect();
-    addresses.sort();
-    addresses.dedup();
-    addresses
+    let mut addresses = BTreeSet::from_iter(subnets.map(str::trim));
+    addresses.insert(&node.address);
+    addresses.extend(cluster.endpoint.iter().map(|endpoint| &*endpoint.host));
+    addresses.remove("");
+    addresses.into_iter().map(str::to_owned).collect()
 }
 
 /// kubeadm writes the proxy's variables into the control plane's pods, and the kubelet and kubectl read them too.
@@ -133,17 +122,13 @@ pub(crate) fn evaluate_proxy(
         );
     }
     let through = through.join(",");
-    warning(
-        NAME,
-        // Do not show the proxy's URL, which may contain a password.
-        Problem::new(
-            Code::Proxy,
-            format!("a proxy is set and would be used for {through}"),
-        )
+    // Do not show the proxy's URL, which may contain a password.
+    let what = format!("a proxy is set and would be used for {through}");
+    Problem::new(Code::Proxy, what)
         .at("/etc/environment")
         .because("NO_PROXY does not list them, and a proxy cannot reach cluster-internal addresses")
-        .next(format!("add {through} to NO_PROXY on the node")),
-    )
+        .next(format!("add {through} to NO_PROXY on the node"))
+        .warning(NAME)
 }
 
 /// Whether an exception matches the address by name, by domain, or as a CIDR block that contains it.

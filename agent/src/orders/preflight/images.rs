@@ -2,7 +2,7 @@
 
 use crate::containerd::host_config;
 use crate::containerd::images::list_or_empty;
-use crate::findings::{fatal, ok, warning};
+use crate::findings::ok;
 use crate::net::dial::{DialResult, connect};
 use crate::paths::Paths;
 use quorate_proto::kubeadm::is_image;
@@ -130,19 +130,15 @@ fn evaluate(
         .iter()
         .all(|image| has_mirror_or_proxy(registry(image)))
     {
-        return warning(
-            NAME,
-            problem
-                .because("no artifact contains them, and their registry is not directly reachable, but containerd has a mirror or a proxy configured")
-                .next("no action is needed if the mirror or proxy serves these images"),
-        );
+        return problem
+            .because("no artifact contains them, and their registry is not directly reachable, but containerd has a mirror or a proxy configured")
+            .next("no action is needed if the mirror or proxy serves these images")
+            .warning(NAME);
     }
-    fatal(
-        NAME,
-        problem
-            .because("no artifact contains them, and this node cannot reach their registry")
-            .next("save them on a machine with network access (`docker save`, `ctr images export`; `kubeadm config images list` lists kubeadm's images) and run `quorate artifacts add FOLDER`"),
-    )
+    problem
+        .because("no artifact contains them, and this node cannot reach their registry")
+        .next("save them on a machine with network access (`docker save`, `ctr images export`; `kubeadm config images list` lists kubeadm's images) and run `quorate artifacts add FOLDER`")
+        .fatal(NAME)
 }
 
 #[cfg(test)]

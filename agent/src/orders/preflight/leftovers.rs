@@ -3,7 +3,7 @@
 use super::environment::active;
 use super::role::Role;
 use crate::context::Context;
-use crate::findings::{fatal, ok, warning};
+use crate::findings::ok;
 use crate::haproxy::{Instance::Balancer, config};
 use crate::host::files;
 use crate::kubeadm::ownership::RESET_WARNING;
@@ -81,18 +81,16 @@ fn evaluate_marker(marker: &str, cluster: &str, file: &Path) -> Finding {
     if marker.is_empty() || marker == cluster {
         return ok(NAME, "this node is not part of another cluster");
     }
-    fatal(
-        NAME,
-        Problem::new(
-            Code::OtherCluster,
-            format!("this node is part of the cluster {marker}"),
-        )
-        .because("it was not reset: it was never removed from that cluster, or was unreachable during its removal")
-        .next(format!(
-            "on that cluster's coordinator: quorate node remove NAME; if that coordinator is lost: quorate adopt; if the cluster no longer exists, on this node: `kubeadm reset` or stop its etcd, then rm {} ({RESET_WARNING})",
-            file.display()
-        )),
+    Problem::new(
+        Code::OtherCluster,
+        format!("this node is part of the cluster {marker}"),
     )
+    .because("it was not reset: it was never removed from that cluster, or was unreachable during its removal")
+    .next(format!(
+        "on that cluster's coordinator: quorate node remove NAME; if that coordinator is lost: quorate adopt; if the cluster no longer exists, on this node: `kubeadm reset` or stop its etcd, then rm {} ({RESET_WARNING})",
+        file.display()
+    ))
+    .fatal(NAME)
 }
 
 fn candidates(role: Role, documents: &Documents) -> Vec<Leftover> {
@@ -158,13 +156,11 @@ fn evaluate_leftover(location: &Leftover, found: &[String]) -> Finding {
     if found.is_empty() {
         return ok(name, format!("no {path}"));
     }
-    fatal(
-        name,
-        Problem::new(Code::Leftover, what)
-            .at(path.clone())
-            .because("this machine was part of another cluster")
-            .next(format!("if that cluster's data is no longer needed, run `kubeadm reset` or stop its etcd, then remove this path; {RESET_WARNING}")),
-    )
+    Problem::new(Code::Leftover, what)
+        .at(path.clone())
+        .because("this machine was part of another cluster")
+        .next(format!("if that cluster's data is no longer needed, run `kubeadm reset` or stop its etcd, then remove this path; {RESET_WARNING}"))
+        .fatal(name)
 }
 
 /// quorate replaces the whole file. The one from HAProxy's package has no frontends.
@@ -183,10 +179,7 @@ fn evaluate_haproxy(config: &str, active: bool) -> Finding {
         .at(Balancer.config_file())
         .because("quorate replaces the file, and restores it when the node is removed")
         .next("use another machine as the load balancer, or add HAProxyConfig to ignorePreflightErrors to have the file replaced");
-    match active {
-        true => fatal(NAME, problem),
-        false => warning(NAME, problem),
-    }
+    problem.fatal_if(active, NAME)
 }
 
 fn evaluate_cni(files: &[String]) -> Finding {
@@ -194,16 +187,14 @@ fn evaluate_cni(files: &[String]) -> Finding {
     if files.is_empty() {
         return ok(NAME, format!("{CNI} is empty"));
     }
-    warning(
-        NAME,
-        Problem::new(
-            Code::LeftoverCni,
-            format!("{CNI} contains a pod network configuration: {}", files.join(", ")),
-        )
-        .at(CNI)
-        .because("an earlier cluster or podman left it; the file that sorts first takes precedence over the new network's file")
-        .next("remove the files unless they are meant for this cluster"),
+    Problem::new(
+        Code::LeftoverCni,
+        format!("{CNI} contains a pod network configuration: {}", files.join(", ")),
     )
+    .at(CNI)
+    .because("an earlier cluster or podman left it; the file that sorts first takes precedence over the new network's file")
+    .next("remove the files unless they are meant for this cluster")
+    .warning(NAME)
 }
 
 fn evaluate_sockets(sockets: &[String]) -> Finding {
@@ -212,16 +203,14 @@ fn evaluate_sockets(sockets: &[String]) -> Finding {
     match sockets.len() {
         0 => ok(NAME, "no container runtime yet"),
         1 => ok(NAME, sockets_text),
-        _ => warning(
-            NAME,
-            Problem::new(
-                Code::SeveralRuntimes,
-                format!("several container runtimes: {sockets_text}"),
-            )
-            .at("/run")
-            .because("kubeadm cannot choose among them; quorate uses containerd")
-            .next("remove the other container runtimes"),
-        ),
+        _ => Problem::new(
+            Code::SeveralRuntimes,
+            format!("several container runtimes: {sockets_text}"),
+        )
+        .at("/run")
+        .because("kubeadm cannot choose among them; quorate uses containerd")
+        .next("remove the other container runtimes")
+        .warning(NAME),
     }
 }
 
@@ -230,18 +219,16 @@ fn evaluate_kubelet(active: bool, configured: bool) -> Finding {
     if !(active && configured) {
         return ok(NAME, "no kubelet of another cluster is running");
     }
-    fatal(
-        NAME,
-        Problem::new(
-            Code::OtherKubelet,
-            "a kubelet that belongs to another cluster is running",
-        )
-        .at(KUBELET_CONF)
-        .because("this machine is a node of a cluster that quorate did not create")
-        .next(format!(
-            "to manage that cluster: quorate adopt; or remove the node from it: drain it, delete its Node object and run `kubeadm reset`; {RESET_WARNING}"
-        )),
+    Problem::new(
+        Code::OtherKubelet,
+        "a kubelet that belongs to another cluster is running",
     )
+    .at(KUBELET_CONF)
+    .because("this machine is a node of a cluster that quorate did not create")
+    .next(format!(
+        "to manage that cluster: quorate adopt; or remove the node from it: drain it, delete its Node object and run `kubeadm reset`; {RESET_WARNING}"
+    ))
+    .fatal(NAME)
 }
 
 #[cfg(test)]
@@ -250,6 +237,7 @@ mod tests {
     use crate::orders::preflight::role::testing::{
         control_plane, etcd_member, load_balancer, worker,
     };
+    use crate::orders::testing::write_at;
     use crate::state::markers;
     use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
@@ -305,9 +293,8 @@ mod tests {
     #[test]
     fn only_files_that_containerd_reads_count_as_networks() {
         let (_root, paths) = temp_paths();
-        fs::create_dir_all(paths.at(CNI)).expect("folder");
         for name in [".kubernetes-cni-keep", "README", "10-flannel.conflist"] {
-            fs::write(paths.at(CNI).join(name), "").expect("written");
+            write_at(&paths, &format!("{CNI}/{name}"), "");
         }
         assert_eq!(networks(&paths), ["10-flannel.conflist"]);
     }

@@ -3,7 +3,7 @@
 use super::environment;
 use super::role::Role;
 use crate::context::Context;
-use crate::findings::{fatal, ok, warning};
+use crate::findings::{ok, warning};
 use crate::host::swap;
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
@@ -35,12 +35,10 @@ fn evaluate_user(root: bool) -> Finding {
     if root {
         return ok(NAME, "runs as root");
     }
-    fatal(
-        NAME,
-        Problem::new(Code::NotRoot, "the agent does not run as root")
-            .because("its unit was changed")
-            .next("remove User= from overrides of quorate-agent.service"),
-    )
+    Problem::new(Code::NotRoot, "the agent does not run as root")
+        .because("its unit was changed")
+        .next("remove User= from overrides of quorate-agent.service")
+        .fatal(NAME)
 }
 
 fn evaluate_cpus(cpus: usize) -> Finding {
@@ -48,14 +46,12 @@ fn evaluate_cpus(cpus: usize) -> Finding {
     if cpus >= MIN_CPUS {
         return ok(NAME, format!("{cpus} CPUs"));
     }
-    fatal(
-        NAME,
-        Problem::new(
-            Code::FewCpus,
-            format!("this node has {cpus} CPU, but a control plane needs {MIN_CPUS}"),
-        )
-        .next("give the machine more CPUs, or add NumCPU to ignorePreflightErrors"),
+    Problem::new(
+        Code::FewCpus,
+        format!("this node has {cpus} CPU, but a control plane needs {MIN_CPUS}"),
     )
+    .next("give the machine more CPUs, or add NumCPU to ignorePreflightErrors")
+    .fatal(NAME)
 }
 
 fn memory_mb(meminfo: &str) -> Option<u64> {
@@ -69,20 +65,18 @@ fn memory_mb(meminfo: &str) -> Option<u64> {
 fn evaluate_memory(megabytes: Option<u64>) -> Finding {
     const NAME: CheckName = CheckName::Mem;
     match megabytes {
-        None => warning(
-            NAME,
-            Problem::new(Code::MemoryUnknown, "cannot read the amount of memory")
-                .at("/proc/meminfo"),
-        ),
+        None => Problem::new(Code::MemoryUnknown, "cannot read the amount of memory")
+            .at("/proc/meminfo")
+            .warning(NAME),
         Some(size) if size >= MIN_MEMORY_MB => ok(NAME, format!("{size} MB of memory")),
-        Some(size) => fatal(
-            NAME,
-            Problem::new(
-                Code::LittleMemory,
-                format!("this node has {size} MB of memory, but a control plane needs {MIN_MEMORY_MB} MB"),
-            )
-            .next("give the machine more memory, or add Mem to ignorePreflightErrors"),
-        ),
+        Some(size) => Problem::new(
+            Code::LittleMemory,
+            format!(
+                "this node has {size} MB of memory, but a control plane needs {MIN_MEMORY_MB} MB"
+            ),
+        )
+        .next("give the machine more memory, or add Mem to ignorePreflightErrors")
+        .fatal(NAME),
     }
 }
 
@@ -108,18 +102,15 @@ fn evaluate_swap(devices: &[String], allowed: bool, installed: bool) -> Finding 
     }
     let problem = Problem::new(Code::SwapOn, format!("swap is on: {devices}")).at("/proc/swaps");
     if installed {
-        fatal(
-            NAME,
-            problem.because("something turned it on again after the installation"),
-        )
-        .with_cure(Cure::PrepareHost)
+        problem
+            .because("something turned it on again after the installation")
+            .fatal(NAME)
+            .with_cure(Cure::PrepareHost)
     } else {
-        warning(
-            NAME,
-            problem
-                .because("the kubelet does not start while swap is on")
-                .next("no action is needed; the installation turns swap off permanently"),
-        )
+        problem
+            .because("the kubelet does not start while swap is on")
+            .next("no action is needed; the installation turns swap off permanently")
+            .warning(NAME)
     }
 }
 
@@ -135,13 +126,13 @@ fn evaluate_os(release: &str) -> Finding {
     if family.any(|id| id == "debian" || id == "ubuntu") {
         return ok(NAME, name);
     }
-    warning(
-        NAME,
-        Problem::new(Code::OsUntested, format!("the operating system is {name}"))
-            .at("/etc/os-release")
-            .because("quorate supports Debian and its derivatives, and installs packages with apt and dpkg")
-            .next("use Debian or Ubuntu"),
-    )
+    Problem::new(Code::OsUntested, format!("the operating system is {name}"))
+        .at("/etc/os-release")
+        .because(
+            "quorate supports Debian and its derivatives, and installs packages with apt and dpkg",
+        )
+        .next("use Debian or Ubuntu")
+        .warning(NAME)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Checks the node's name and address, and that the cluster's endpoint resolves.
 
-use crate::findings::{fatal, ok, warning};
+use crate::findings::{ok, warning};
 use crate::net::interfaces;
 use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, NodeConfig, Problem};
 use std::net::IpAddr;
@@ -57,18 +57,16 @@ fn evaluate_endpoint(host: &str, found: &[IpAddr]) -> Finding {
     if !found.is_empty() {
         return ok(NAME, format!("{host} is {}", join(found)));
     }
-    fatal(
-        NAME,
-        Problem::new(
-            Code::EndpointUnresolved,
-            format!("the cluster's endpoint {host} does not resolve on this node"),
-        )
-        .at(host)
-        .because("the name is not in DNS or /etc/hosts, or this node's resolver is not responding")
-        .next(format!(
-            "make `getent hosts {host}` work on the node, or use an address as endpoint"
-        )),
+    Problem::new(
+        Code::EndpointUnresolved,
+        format!("the cluster's endpoint {host} does not resolve on this node"),
     )
+    .at(host)
+    .because("the name is not in DNS or /etc/hosts, or this node's resolver is not responding")
+    .next(format!(
+        "make `getent hosts {host}` work on the node, or use an address as endpoint"
+    ))
+    .fatal(NAME)
 }
 
 fn join(addresses: &[IpAddr]) -> String {
@@ -83,28 +81,26 @@ fn evaluate_address(address: &str, own: &[IpAddr]) -> Finding {
     if parsed.is_some_and(|parsed| own.contains(&parsed)) {
         return ok(NAME, format!("{address} is on this machine"));
     }
-    fatal(
-        NAME,
-        Problem::new(
-            Code::AddressElsewhere,
-            format!("the address {address} is not on this machine"),
-        )
-        .at(address)
-        .because(format!("this machine has {}", join(own)))
-        .next("correct the node's address in the cluster file"),
+    Problem::new(
+        Code::AddressElsewhere,
+        format!("the address {address} is not on this machine"),
     )
+    .at(address)
+    .because(format!("this machine has {}", join(own)))
+    .next("correct the node's address in the cluster file")
+    .fatal(NAME)
 }
 
 fn evaluate_hostname(node: &str, host: &str, found: &[IpAddr], own: &[IpAddr]) -> Finding {
     const NAME: CheckName = CheckName::Hostname;
     if !is_dns_name(node) {
-        return fatal(
-            NAME,
-            Problem::new(Code::NodeName, format!("{node:?} is not a valid node name"))
-                .at(node)
-                .because("a node name has at most 253 characters: lowercase letters, digits, '-' and '.'")
-                .next("rename the node in the cluster file"),
-        );
+        return Problem::new(Code::NodeName, format!("{node:?} is not a valid node name"))
+            .at(node)
+            .because(
+                "a node name has at most 253 characters: lowercase letters, digits, '-' and '.'",
+            )
+            .next("rename the node in the cluster file")
+            .fatal(NAME);
     }
     let problem = |what: String, next: &str| {
         warning(NAME, Problem::new(Code::Hostname, what).at(node).next(next))

@@ -2,7 +2,7 @@
 
 use super::role::Role;
 use crate::context::Context;
-use crate::findings::{fatal, ok, warning};
+use crate::findings::ok;
 use crate::instance::Instance;
 use crate::net::listeners::{HAPROXY, port_owners};
 use quorate_proto::kubeadm::LOCAL_PROXY;
@@ -36,22 +36,15 @@ pub fn check(
     balancer: &[OwnPort],
 ) -> Vec<Finding> {
     let wanted = required_ports(role, cluster, balancer);
-    if role.managed {
-        return wanted
-            .iter()
-            .map(|(port, purpose)| {
-                ok(
-                    CheckName::Port.of(port),
-                    format!("{purpose}: used by this cluster"),
-                )
-            })
-            .collect();
-    }
-    let holder = port_owners(&context.paths);
-    wanted
-        .iter()
-        .map(|(port, purpose)| evaluate(*port, purpose, holder(*port)))
-        .collect()
+    let holder = (!role.managed).then(|| port_owners(&context.paths));
+    let finding = |(port, purpose): (u16, Purpose)| match &holder {
+        Some(holder) => evaluate(port, &purpose, holder(port)),
+        None => ok(
+            CheckName::Port.of(port),
+            format!("{purpose}: used by this cluster"),
+        ),
+    };
+    wanted.into_iter().map(finding).collect()
 }
 
 fn required_ports(role: Role, cluster: &ClusterConfig, balancer: &[OwnPort]) -> RequiredPorts {
@@ -95,19 +88,15 @@ fn evaluate(port: u16, purpose: &Purpose, holder: Option<String>) -> Finding {
     .at(format!("port {port}"));
     let takes_over = matches!(purpose, Purpose::Balancer(_)) && holder.starts_with(HAPROXY);
     if takes_over {
-        return warning(
-            CheckName::Port.of(port),
-            problem
-                .because("HAProxy is already running on this node, and its configuration will be replaced")
-                .next("no action is needed if that is intended; the previous file is kept next to the new one"),
-        );
+        return problem
+            .because("HAProxy is already running on this node, and its configuration will be replaced")
+            .next("no action is needed if that is intended; the previous file is kept next to the new one")
+            .warning(CheckName::Port.of(port));
     }
-    fatal(
-        CheckName::Port.of(port),
-        problem
-            .because("another cluster or service is running on this machine")
-            .next("stop and disable it, or use another machine"),
-    )
+    problem
+        .because("another cluster or service is running on this machine")
+        .next("stop and disable it, or use another machine")
+        .fatal(CheckName::Port.of(port))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Checks that this node can reach other machines on the cluster's ports.
 
-use crate::findings::{fatal, ok, warning};
+use crate::findings::ok;
 use crate::net::dial::{DialResult, connect};
 use crate::net::http::authority;
 use quorate_proto::v1::{CheckName, Code, Finding, PeerPort, Problem};
@@ -40,29 +40,23 @@ fn evaluate(peer: &PeerPort, answer: &DialResult) -> Finding {
         DialResult::Refused if !peer.required => {
             ok(name, format!("{target} is reachable, nothing listens there yet"))
         }
-        DialResult::Refused => fatal(
-            name,
-            Problem::new(Code::PeerRefused, format!("{target} refuses connections"))
-                .at(target)
-                .because("the service there is down or listens on another address, or a firewall rejects the connection")
-                .next("start the service on that node"),
-        ),
+        DialResult::Refused => Problem::new(Code::PeerRefused, format!("{target} refuses connections"))
+            .at(target)
+            .because("the service there is down or listens on another address, or a firewall rejects the connection")
+            .next("start the service on that node")
+            .fatal(name),
         DialResult::NoResponse(reason) => {
             let problem = Problem::new(Code::PeerUnreachable, format!("{target} is not reachable: {reason}"))
                 .at(target);
             match peer.may_be_away {
-                false => fatal(
-                    name,
-                    problem
-                        .because("a firewall drops the packets, there is no route, or the machine is down")
-                        .next(format!("allow TCP port {} from this node", peer.port)),
-                ),
-                true => warning(
-                    name,
-                    problem
-                        .because("the machine is down, or the address exists only once the cluster is running")
-                        .next("no action is needed if that is expected"),
-                ),
+                false => problem
+                    .because("a firewall drops the packets, there is no route, or the machine is down")
+                    .next(format!("allow TCP port {} from this node", peer.port))
+                    .fatal(name),
+                true => problem
+                    .because("the machine is down, or the address exists only once the cluster is running")
+                    .next("no action is needed if that is expected")
+                    .warning(name),
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use super::role::Role;
 use crate::context::Context;
-use crate::findings::{fatal, ok, warning};
+use crate::findings::ok;
 use crate::host::routes::{self, Route};
 use crate::kubeadm::user_settings::Documents;
 use crate::net::interfaces;
@@ -20,15 +20,12 @@ pub fn check(
     documents: &Documents,
     action: &Preflight,
 ) -> Option<Finding> {
-    let no_proxy = documents
-        .field("ClusterConfiguration", &["proxy", "disabled"])
-        .is_some_and(|it| *it == true);
     // IPVS makes each Service's address a local one.
     let ipvs = documents
         .field("KubeProxyConfiguration", &["mode"])
         .is_some_and(|it| *it == "ipvs");
     let routes = routes::read(&context.paths);
-    if !role.runs_containers() || no_proxy || ipvs || routes.is_empty() {
+    if !role.runs_containers() || documents.disables("proxy") || ipvs || routes.is_empty() {
         return None;
     }
     let services = cidr::parse(cluster.service_subnet.split(',').next()?)?;
@@ -55,10 +52,7 @@ fn evaluate(services: IpNet, routes: &[Route], interface: &str, is_needed: bool)
         .at(services.to_string())
         .because("pods in the host's network, such as those of Flannel and Calico, could not connect to any Service")
         .next(format!("ip route add {services} dev {interface}, and add that route to the machine's network configuration"));
-    match is_needed {
-        true => fatal(NAME, problem),
-        false => warning(NAME, problem),
-    }
+    problem.fatal_if(is_needed, NAME)
 }
 
 #[cfg(test)]

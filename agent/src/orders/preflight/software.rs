@@ -32,17 +32,14 @@ pub async fn check(
         Ok(installed) => (installed, None),
         Err(problem) => (Installed::default(), Some(problem)),
     };
-    let offer = Available {
-        installed: &installed,
-        artifacts: &action.artifacts,
-        apt: action.apt,
-    };
+    let offer = Available::new(&installed, &action.artifacts, action.apt);
     let mut findings = match unknown {
         None => check_packages(role, cluster, &action.wanted_packages, &offer).await,
-        Some(problem) => vec![fatal(
-            CheckName::Packages,
-            problem.because("this is not a Debian-based system"),
-        )],
+        Some(problem) => vec![
+            problem
+                .because("this is not a Debian-based system")
+                .fatal(CheckName::Packages),
+        ],
     };
     if action.external_etcd {
         findings.extend(external_etcd::check(cluster, &offer, action.first_member).await);
@@ -189,17 +186,15 @@ fn evaluate_kubelet(kubelet: Option<Version>, cluster: Option<Version>) -> Findi
         return ok(NAME, format!("kubelet {shown}"));
     }
     let (major, minor, patch) = cluster;
-    fatal(
-        NAME,
-        Problem::new(
-            Code::KubeletVersion,
-            format!("kubelet {shown} is incompatible with the cluster's v{major}.{minor}.{patch}"),
-        )
-        .because(format!(
-            "a kubelet may not be newer than the API server, nor more than {KUBELET_SKEW} minor versions older"
-        ))
-        .next("provide the cluster's version as a package or an artifact, or remove the installed one"),
+    Problem::new(
+        Code::KubeletVersion,
+        format!("kubelet {shown} is incompatible with the cluster's v{major}.{minor}.{patch}"),
     )
+    .because(format!(
+        "a kubelet may not be newer than the API server, nor more than {KUBELET_SKEW} minor versions older"
+    ))
+    .next("provide the cluster's version as a package or an artifact, or remove the installed one")
+    .fatal(NAME)
 }
 
 fn evaluate_containerd(
@@ -237,8 +232,9 @@ fn evaluate_containerd(
 mod tests {
     use super::*;
     use crate::orders::preflight::role::testing::{control_plane, etcd_member};
+    use crate::orders::testing::{binary_artifact, cluster_of, deb};
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
-    use quorate_proto::v1::{ArtifactKind, ArtifactRef, Distribution};
+    use quorate_proto::v1::{ArtifactRef, Distribution};
 
     #[test]
     fn kubelet_within_the_skew() {
@@ -259,20 +255,10 @@ mod tests {
     /// An outdated kubelet is not a problem if it will be replaced.
     #[test]
     fn detects_whether_the_installed_kubelet_is_replaced() {
-        let cluster = ClusterConfig {
-            distribution: Distribution::Kubeadm as i32,
-            version: "v1.33.13".into(),
-            ..ClusterConfig::default()
-        };
-        let artifact = |kind: ArtifactKind| ArtifactRef {
-            name: "kubelet".into(),
-            package: "kubelet".into(),
-            version: "1.33.13".into(),
-            kind: kind as i32,
-            ..ArtifactRef::default()
-        };
-        let deb = [artifact(ArtifactKind::Deb)];
-        let program = [artifact(ArtifactKind::Binary)];
+        let cluster = cluster_of(Distribution::Kubeadm, "v1.33.13");
+        let deb = [deb("kubelet", "1.33.13")];
+        let mut program = [binary_artifact("kubelet")];
+        program[0].version = "1.33.13".into();
         type Row<'a> = (Option<&'a str>, &'a [ArtifactRef], bool, bool);
         let table: [Row; 9] = [
             (Some("1.29.9-1.1"), &[], true, true),
@@ -292,11 +278,7 @@ mod tests {
             if let Some(version) = package {
                 installed.add("kubelet", version, false);
             }
-            let offer = Available {
-                installed: &installed,
-                artifacts,
-                apt,
-            };
+            let offer = Available::new(&installed, artifacts, apt);
             let seen = replaces_kubelet(control_plane(), &cluster, &offer);
             assert_eq!(seen, expected, "{package:?} {artifacts:?} {apt}");
             let joined = Role {
@@ -331,11 +313,7 @@ mod tests {
         let installed = Installed::parse("runc\t1.1\tinstall\tinstalled\t\n");
         let cluster = ClusterConfig::default();
         for (apt, socat) in [(false, Fatal), (true, Good)] {
-            let offer = Available {
-                installed: &installed,
-                artifacts: &[],
-                apt,
-            };
+            let offer = Available::new(&installed, &[], apt);
             let packages = ["runc".to_owned(), "socat".to_owned()];
             let findings = check_packages(etcd_member(), &cluster, &packages, &offer).await;
             let seen: Vec<_> = findings
@@ -361,17 +339,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_fresh_machine_is_judged_by_the_containerd_that_it_will_get() {
-        let artifacts = [ArtifactRef {
-            package: "containerd".into(),
-            version: "1:1.6.20~ds1-1+deb12u3".into(),
-            kind: ArtifactKind::Deb as i32,
-            ..ArtifactRef::default()
-        }];
-        let offer = Available {
-            installed: &Installed::default(),
-            artifacts: &artifacts,
-            apt: false,
-        };
+        let artifacts = [deb("containerd", "1:1.6.20~ds1-1+deb12u3")];
+        let installed = Installed::default();
+        let offer = Available::new(&installed, &artifacts, false);
         let version = future_containerd(&ClusterConfig::default(), &offer).await;
         assert_eq!(version, Some((1, 6, 20)));
     }

@@ -2,7 +2,7 @@
 
 use super::role::Role;
 use crate::context::Context;
-use crate::findings::{fatal, ok, warning};
+use crate::findings::ok;
 use crate::host::routes::{self, Route};
 use crate::kubeadm::user_settings::DEFAULT_SERVICE_SUBNET;
 use crate::net::interfaces;
@@ -77,12 +77,10 @@ fn evaluate_subnet(
     let blocks = match parse_list(subnet) {
         Ok(blocks) => blocks,
         Err(wrong) => {
-            return fatal(
-                name,
-                Problem::new(Code::Subnet, format!("{wrong:?} is not a valid CIDR block"))
-                    .at(subnet)
-                    .next("use CIDR notation, such as 10.244.0.0/16, in kubernetes.podSubnet and kubernetes.serviceSubnet"),
-            );
+            return Problem::new(Code::Subnet, format!("{wrong:?} is not a valid CIDR block"))
+                .at(subnet)
+                .next("use CIDR notation, such as 10.244.0.0/16, in kubernetes.podSubnet and kubernetes.serviceSubnet")
+                .fatal(name);
         }
     };
     let taken = |address: &IpAddr| {
@@ -90,14 +88,12 @@ fn evaluate_subnet(
         Some((*address, block))
     };
     if let Some((address, block)) = addresses.iter().find_map(taken) {
-        return fatal(
-            name,
-            overlap(
-                block,
-                format!("{address}, an address of the cluster's machines"),
-                "traffic to that address would go to pods or services instead",
-            ),
-        );
+        return overlap(
+            block,
+            format!("{address}, an address of the cluster's machines"),
+            "traffic to that address would go to pods or services instead",
+        )
+        .fatal(name);
     }
     let foreign = |route: &&Route| {
         let container = CONTAINER_INTERFACES
@@ -128,11 +124,7 @@ fn evaluate_subnet(
                 with,
                 "traffic to these addresses would go to pods or services instead",
             );
-            if is_attached(route) {
-                fatal(name, problem)
-            } else {
-                warning(name, problem)
-            }
+            problem.fatal_if(is_attached(route), name)
         }
     }
 }
@@ -158,14 +150,12 @@ fn evaluate_subnets(pods: &str, services: &str) -> Finding {
         .flat_map(|pod| services.iter().map(move |service| (pod, service)));
     match pairs.find(|(pod, service)| cidr::overlap(pod, service)) {
         None => ok(NAME, "the pod and service subnets do not overlap"),
-        Some((pod, service)) => fatal(
-            NAME,
-            overlap(
-                pod,
-                format!("the service subnet {service}"),
-                "a service and a pod would have the same address",
-            ),
-        ),
+        Some((pod, service)) => overlap(
+            pod,
+            format!("the service subnet {service}"),
+            "a service and a pod would have the same address",
+        )
+        .fatal(NAME),
     }
 }
 

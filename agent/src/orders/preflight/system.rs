@@ -4,7 +4,7 @@ mod kernel_config;
 
 use super::role::Role;
 use crate::context::Context;
-use crate::findings::{fatal, ok, warning};
+use crate::findings::ok;
 use crate::host::kernel::{MODULES, Module, unavailable};
 use crate::host::version::parse_version;
 use crate::kubeadm::user_settings::Documents;
@@ -86,14 +86,12 @@ fn evaluate_kernel(release: &str) -> Finding {
         return ok(NAME, format!("kernel {release}"));
     }
     let (major, minor) = MIN_KERNEL;
-    fatal(
-        NAME,
-        Problem::new(
-            Code::OldKernel,
-            format!("the kernel is {release:?}, but {major}.{minor} or later is required"),
-        )
-        .next("install a newer kernel and reboot"),
+    Problem::new(
+        Code::OldKernel,
+        format!("the kernel is {release:?}, but {major}.{minor} or later is required"),
     )
+    .next("install a newer kernel and reboot")
+    .fatal(NAME)
 }
 
 fn read_cgroups(paths: &Paths) -> Cgroups {
@@ -118,23 +116,18 @@ fn evaluate_groups(groups: &Cgroups, version: Option<Version>, v1_allowed: bool)
         Cgroups::V1(enabled_controllers) => (1, GROUPS_V1.as_slice(), enabled_controllers),
         Cgroups::V2(enabled_controllers) => (2, GROUPS_V2.as_slice(), enabled_controllers),
     };
-    let missing: Vec<&str> = needed
-        .iter()
-        .filter(|name| !enabled_controllers.iter().any(|group| group == *name))
-        .copied()
-        .collect();
+    let mut missing = needed.to_vec();
+    missing.retain(|name| !enabled_controllers.iter().any(|group| group == name));
     if !missing.is_empty() {
         let missing = missing.join(", ");
-        return fatal(
-            NAME,
-            Problem::new(
-                Code::CgroupsMissing,
-                format!("cgroup controllers are missing: {missing}"),
-            )
-            .at("/sys/fs/cgroup")
-            .because("the kernel's command line disables them")
-            .next("enable them (cgroup_enable=memory) and reboot"),
-        );
+        return Problem::new(
+            Code::CgroupsMissing,
+            format!("cgroup controllers are missing: {missing}"),
+        )
+        .at("/sys/fs/cgroup")
+        .because("the kernel's command line disables them")
+        .next("enable them (cgroup_enable=memory) and reboot")
+        .fatal(NAME);
     }
     if number == 2 {
         return ok(NAME, "the host uses cgroup v2");
@@ -142,19 +135,15 @@ fn evaluate_groups(groups: &Cgroups, version: Option<Version>, v1_allowed: bool)
     let refuses = version.is_some_and(|it| Minor::of(it) >= CGROUP_V2_ONLY);
     let problem = Problem::new(Code::CgroupsV1, "the host uses cgroup v1").at("/sys/fs/cgroup");
     if refuses && !v1_allowed {
-        fatal(
-            NAME,
-            problem
-                .because("the kubelet of this version does not start with cgroup v1")
-                .next("boot with systemd.unified_cgroup_hierarchy=1, or set failCgroupV1: false in a KubeletConfiguration"),
-        )
+        problem
+            .because("the kubelet of this version does not start with cgroup v1")
+            .next("boot with systemd.unified_cgroup_hierarchy=1, or set failCgroupV1: false in a KubeletConfiguration")
+            .fatal(NAME)
     } else {
-        warning(
-            NAME,
-            problem
-                .because("cgroup v1 support is in maintenance mode")
-                .next("boot with systemd.unified_cgroup_hierarchy=1"),
-        )
+        problem
+            .because("cgroup v1 support is in maintenance mode")
+            .next("boot with systemd.unified_cgroup_hierarchy=1")
+            .warning(NAME)
     }
 }
 
@@ -166,13 +155,11 @@ fn evaluate_forwarding(key: &str, value: &str, installed: bool) -> Finding {
             name,
             "packets are not forwarded yet; the installation enables forwarding",
         ),
-        (_, true) => fatal(
-            name,
-            Problem::new(Code::NoForwarding, "the kernel does not forward packets")
-                .at(key)
-                .because("something set it to 0 after the installation")
-                .next(format!("on the node: echo 1 >{key}")),
-        ),
+        (_, true) => Problem::new(Code::NoForwarding, "the kernel does not forward packets")
+            .at(key)
+            .because("something set it to 0 after the installation")
+            .next(format!("on the node: echo 1 >{key}"))
+            .fatal(name),
     }
 }
 
@@ -187,20 +174,17 @@ fn evaluate_module(module: Module, active: bool, stored: &str) -> Finding {
             format!("{} can be loaded", module.name()),
         );
     }
-    fatal(
-        module.check_name(),
-        unavailable(module).because("it is neither loaded nor among the running kernel's modules"),
-    )
+    unavailable(module)
+        .because("it is neither loaded nor among the running kernel's modules")
+        .fatal(module.check_name())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::findings::{fatal, warning};
+    use crate::testing::fixtures::strings;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
-
-    fn groups_of(names: &[&str]) -> Vec<String> {
-        names.iter().map(|name| (*name).to_owned()).collect()
-    }
 
     #[test]
     fn kernels_and_forwarding() {
@@ -229,9 +213,9 @@ mod tests {
 
     #[test]
     fn control_groups_by_version() {
-        let one = Cgroups::V1(groups_of(&GROUPS_V1));
-        let two = Cgroups::V2(groups_of(&GROUPS_V2));
-        let no_memory = Cgroups::V2(groups_of(&["cpu", "cpuset", "pids"]));
+        let one = Cgroups::V1(strings(&GROUPS_V1));
+        let two = Cgroups::V2(strings(&GROUPS_V2));
+        let no_memory = Cgroups::V2(strings(&["cpu", "cpuset", "pids"]));
         for (groups, version, allowed, expected) in [
             (&two, Some((1, 36, 0)), false, Good),
             (&one, Some((1, 33, 13)), false, Warning),

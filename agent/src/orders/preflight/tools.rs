@@ -1,6 +1,6 @@
 //! Checks for programs that the kubelet and kubeadm call. Only minimal Debian installations lack them.
 
-use crate::findings::{fatal, ok};
+use crate::findings::ok;
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 
@@ -36,15 +36,13 @@ fn evaluate(tool: &str, package: &str, is_installed: bool) -> Finding {
     if is_installed {
         return ok(name, format!("{tool} is installed"));
     }
-    fatal(
-        name,
-        Problem::new(
-            Code::ToolMissing,
-            format!("{tool} is not installed on this node"),
-        )
-        .because("the system was installed without it, and the kubelet needs it")
-        .next(format!("apt-get install {package}")),
+    Problem::new(
+        Code::ToolMissing,
+        format!("{tool} is not installed on this node"),
     )
+    .because("the system was installed without it, and the kubelet needs it")
+    .next(format!("apt-get install {package}"))
+    .fatal(name)
 }
 
 #[cfg(test)]

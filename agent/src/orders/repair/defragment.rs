@@ -42,10 +42,8 @@ async fn defragment(
     }
     let before = client.status().await?;
     // etcd writes a second copy, and releases before 3.5.17 crash if that fills the disk.
-    let (needed, free) = (
-        before.db_size_in_use.unsigned_abs() + SPARE_BYTES,
-        disk::space(data)?.0,
-    );
+    let needed = before.db_size_in_use.unsigned_abs() + SPARE_BYTES;
+    let free = disk::space(data)?.0;
     if free < needed {
         let what = format!(
             "defragmenting etcd needs {} MiB, and {} MiB are free",

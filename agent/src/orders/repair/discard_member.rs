@@ -8,7 +8,6 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::{etcd_manifest, ownership};
 use crate::orders::kubeadm::control_plane::{rejoin, stop};
 use crate::state::markers;
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, DiscardMember, Problem};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -58,11 +57,7 @@ pub async fn run(context: &Context, order: &DiscardMember) -> Done {
 /// Returns etcd's data directory.
 async fn stop_control_plane(context: &Context) -> Result<PathBuf, Problem> {
     ownership::require(context)?;
-    stop::all(
-        context,
-        &Config::build(context.cluster()?, context.node()?)?,
-    )
-    .await?;
+    stop::all(context, &Config::of(context)?).await?;
     let manifest = rejoin::keep_etcd_manifest(&context.paths)?;
     if let Some(wal) = etcd_manifest::wal_dir(&manifest) {
         return Err(Problem::new(
@@ -74,8 +69,8 @@ async fn stop_control_plane(context: &Context) -> Result<PathBuf, Problem> {
     }
     // A failure of this order would lead to a reset, which ends the pods for certain.
     if let Err(problem) = rejoin::divert_kubelet(&context.paths).await {
-        context.say(format!(
-            "{WARNING}the kubelet has no API server until this node has rejoined: {problem}"
+        context.warn(format!(
+            "the kubelet has no API server until this node has rejoined: {problem}"
         ));
     }
     Ok(context.paths.at(&etcd_manifest::data_dir(&manifest)?))

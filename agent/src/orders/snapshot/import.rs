@@ -71,34 +71,28 @@ async fn put(
 
 /// Copies the file to the snapshot store's disk, verifying etcd's checksum.
 fn copy(file: &Path, part: &Path) -> Result<super::stream::Saved, Problem> {
-    let fail = |path: &Path| {
-        let location = path.display().to_string();
-        move |error: std::io::Error| {
-            Problem::new(Code::File, format!("cannot copy a snapshot: {error}"))
-                .at(location.clone())
-        }
-    };
-    let mut from = File::open(file).map_err(fail(file))?;
+    let [unreadable, unwritable] = [file, part].map(|path| files::cannot("copy a snapshot", path));
+    let mut from = File::open(file).map_err(unreadable)?;
     let mut to = OpenOptions::new()
         .create(true)
         .write(true)
         .truncate(true)
         .mode(0o600)
         .open(part)
-        .map_err(fail(part))?;
+        .map_err(unwritable)?;
     let (mut verifier, mut chunk) = (Verifier::default(), vec![0; CHUNK_BYTES]);
     loop {
-        let read = from.read(&mut chunk).map_err(fail(file))?;
+        let read = from.read(&mut chunk).map_err(unreadable)?;
         if read == 0 {
             break;
         }
         verifier.update(&chunk[..read]);
-        to.write_all(&chunk[..read]).map_err(fail(part))?;
+        to.write_all(&chunk[..read]).map_err(unwritable)?;
     }
     let saved = verifier
         .finish()
         .map_err(|problem| problem.at(file.display().to_string()))?;
-    to.sync_all().map_err(fail(part))?;
+    to.sync_all().map_err(unwritable)?;
     Ok(saved)
 }
 

@@ -1,6 +1,7 @@
 //! Streams a snapshot to the coordinator.
 
 use crate::context::{Context, Done, Outcome};
+use crate::host::files;
 use crate::link::dial;
 use crate::link::failure::LinkFailure;
 use crate::paths::Paths;
@@ -65,10 +66,7 @@ async fn feed(
     transfer: String,
     sender: mpsc::Sender<SnapshotPart>,
 ) -> Result<(), Problem> {
-    let fail = |error: std::io::Error| {
-        let problem = Problem::new(Code::File, format!("cannot read a snapshot: {error}"));
-        problem.at(path.display().to_string())
-    };
+    let fail = files::cannot("read a snapshot", path);
     let mut file = File::open(path).await.map_err(fail)?;
     let mut part = Part::Transfer(transfer);
     loop {

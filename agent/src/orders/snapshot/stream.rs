@@ -1,6 +1,7 @@
 //! Streams an etcd snapshot to a file and verifies etcd's checksum, without holding the whole snapshot in memory.
 
 use crate::etcd::EtcdClient;
+use crate::host::files;
 use quorate_proto::v1::{Code, Problem};
 use sha2::{Digest, Sha256};
 use std::path::Path;
@@ -39,10 +40,7 @@ pub async fn write(
     path: &Path,
     stalled: fn() -> Problem,
 ) -> Result<Saved, Problem> {
-    let fail = |error: std::io::Error| {
-        let problem = Problem::new(Code::File, format!("cannot write a snapshot: {error}"));
-        problem.at(path.display().to_string())
-    };
+    let fail = files::cannot("write a snapshot", path);
     let mut file = OpenOptions::new()
         .create(true)
         .write(true)

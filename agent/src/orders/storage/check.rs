@@ -5,7 +5,9 @@ use crate::ceph::state::{Health, State};
 use crate::ceph::toolbox::{Toolbox, ceph, change};
 use quorate_proto::v1::{Code, Problem, StoragePurpose};
 
-pub struct Request<'a> {
+pub struct Request<'a, T> {
+    pub toolbox: &'a T,
+    pub state: &'a State,
     /// Empty if all nodes will stop.
     pub node: &'a str,
     pub node_uid: &'a str,
@@ -13,12 +15,8 @@ pub struct Request<'a> {
     pub now_ms: i64,
 }
 
-pub async fn run(
-    toolbox: &impl Toolbox,
-    state: &State,
-    request: &Request<'_>,
-) -> Result<(), Problem> {
-    let node = request.node;
+pub async fn run(request: &Request<'_, impl Toolbox>) -> Result<(), Problem> {
+    let (toolbox, state, node) = (request.toolbox, request.state, request.node);
     // A warning may be harmless, such as one about old clients. The daemons' checks or the placement groups decide.
     if state.health == Health::Error || (node.is_empty() && !state.is_clean()) {
         return Err(refusal(format!(
@@ -27,13 +25,7 @@ pub async fn run(
         )));
     }
     if node.is_empty() {
-        return set_noout(
-            toolbox,
-            state,
-            &Vec::from_iter(state.osds.keys().copied()),
-            request,
-        )
-        .await;
+        return set_noout(request, &Vec::from_iter(state.osds.keys().copied())).await;
     }
     // A portable OSD stops with the node, but never leaves with it.
     let (own, portable) = (state.osds_of(node), state.portable_osds_on(node));
@@ -47,17 +39,17 @@ pub async fn run(
     )
     .await?;
     if request.purpose == StoragePurpose::Evacuate {
-        evacuate(toolbox, state, &own, request).await?;
+        evacuate(request, &own).await?;
         return ask(toolbox, &["osd", "ok-to-stop"], &portable, &cannot).await;
     }
     ask(toolbox, &["osd", "ok-to-stop"], &osds, &cannot).await?;
     match request.purpose {
-        StoragePurpose::Stop => set_noout(toolbox, state, &osds, request).await,
+        StoragePurpose::Stop => set_noout(request, &osds).await,
         // Ceph lets an OSD stop that is down already, even if it has the only current copy.
         _ if !own.is_empty() && state.groups.iter().any(|it| !it.active) => Err(refusal(format!(
             "some of Ceph's placement groups do not serve, and may need the OSDs of {node}"
         ))),
-        StoragePurpose::Remove => mark_out(toolbox, state, &own, request).await,
+        StoragePurpose::Remove => mark_out(request, &own).await,
         StoragePurpose::Unspecified | StoragePurpose::Evacuate => Ok(()),
     }
 }
@@ -86,12 +78,8 @@ async fn ask(
 
 /// The flag is set on single OSDs, so that Ceph still reacts to a failure elsewhere, and Rook's flag on the host is left alone. It ends on
 /// the OSDs of the operation's earlier nodes, which are back.
-async fn set_noout(
-    toolbox: &impl Toolbox,
-    state: &State,
-    osds: &[OsdId],
-    request: &Request<'_>,
-) -> Result<(), Problem> {
+async fn set_noout(request: &Request<'_, impl Toolbox>, osds: &[OsdId]) -> Result<(), Problem> {
+    let Request { toolbox, state, .. } = *request;
     let mut ledger = state.ledger.clone();
     let is_back = |id: &&OsdId| !osds.contains(id) && state.osds.get(id).is_some_and(|it| it.up);
     let back = Vec::from_iter(ledger.noout.keys().filter(is_back).copied());
@@ -115,12 +103,8 @@ async fn set_noout(
 }
 
 /// Moves the data off a node that still runs. The check refuses until that is done.
-async fn evacuate(
-    toolbox: &impl Toolbox,
-    state: &State,
-    osds: &[OsdId],
-    request: &Request<'_>,
-) -> Result<(), Problem> {
+async fn evacuate(request: &Request<'_, impl Toolbox>, osds: &[OsdId]) -> Result<(), Problem> {
+    let Request { toolbox, state, .. } = *request;
     let node = request.node;
     let instead =
         format!("cancel the operation, and add OSDs or run `quorate node replace {node} NEW`");
@@ -139,7 +123,7 @@ async fn evacuate(
             "Ceph would be nearly full without {node}: {instead}"
         )));
     }
-    mark_out(toolbox, state, osds, request).await?;
+    mark_out(request, osds).await?;
     let mut stuck = state
         .groups
         .iter()
@@ -158,12 +142,8 @@ async fn evacuate(
     .await
 }
 
-async fn mark_out(
-    toolbox: &impl Toolbox,
-    state: &State,
-    osds: &[OsdId],
-    request: &Request<'_>,
-) -> Result<(), Problem> {
+async fn mark_out(request: &Request<'_, impl Toolbox>, osds: &[OsdId]) -> Result<(), Problem> {
+    let Request { toolbox, state, .. } = *request;
     let monitors = state.monitors_of(request.node);
     if osds.is_empty() && monitors.is_empty() {
         return Ok(());
@@ -188,6 +168,7 @@ async fn mark_out(
 mod tests {
     use super::*;
     use crate::ceph::testing::{Recorder, departure_of_w4, healthy};
+    use crate::testing::fixtures::strings;
     use StoragePurpose::{Evacuate, Remove, Stop, Unspecified};
 
     /// The reason for a refusal, and the commands.
@@ -202,12 +183,14 @@ mod tests {
             ..Recorder::default()
         };
         let request = Request {
+            toolbox: &toolbox,
+            state,
             node,
             node_uid: "old",
             purpose,
             now_ms: 7,
         };
-        let answer = run(&toolbox, state, &request).await;
+        let answer = run(&request).await;
         (answer.err().unwrap_or_default().what, toolbox.calls())
     }
 
@@ -247,10 +230,7 @@ mod tests {
             ("n1", Evacuate, vec![]),
         ] {
             let (why, found) = check(&healthy(), node, purpose, "").await;
-            assert_eq!(
-                (why.as_str(), found),
-                ("", calls.iter().map(|it| (*it).to_owned()).collect())
-            );
+            assert_eq!((why.as_str(), found), ("", strings(&calls)));
         }
     }
 
@@ -265,59 +245,30 @@ mod tests {
 
     #[tokio::test]
     async fn a_refusal_changes_nothing() {
-        type Change = fn(&mut State);
-        let cases: [(Change, &str, StoragePurpose, &str, &str); 8] = [
-            (
-                |it| it.health = Health::Error,
-                "n1",
-                Stop,
-                "",
-                "Ceph reports",
-            ),
-            (
-                |it| it.groups[0].clean = false,
-                "",
-                Stop,
-                "",
-                "Ceph reports",
-            ),
-            (|_| {}, "w4", Evacuate, "mon ok", "cannot tolerate"),
-            (|_| {}, "w4", Stop, "osd ok", "cannot tolerate"),
-            (
-                |it| it.groups[0].active = false,
-                "w4",
-                Remove,
-                "",
-                "do not serve",
-            ),
-            (
-                |it| it.osds.values_mut().for_each(|it| it.used_kb = 70),
-                "w4",
-                Evacuate,
-                "",
-                "nearly full",
-            ),
-            (
-                |it| *it = departure_of_w4(),
-                "w4",
-                Evacuate,
-                "safe-to",
-                "is moving its data",
-            ),
-            (
-                |it| {
-                    *it = departure_of_w4();
-                    (it.groups[0].acting, it.groups[0].placed) = (vec![1, 2, 3], false);
-                },
-                "w4",
-                Evacuate,
-                "",
-                "no other node",
-            ),
-        ];
-        for (change, node, purpose, refuses, expected) in cases {
-            let mut state = healthy();
+        let with = |mut state: State, change: fn(&mut State)| {
             change(&mut state);
+            state
+        };
+        let broken = with(healthy(), |ceph| ceph.health = Health::Error);
+        let unclean = with(healthy(), |ceph| ceph.groups[0].clean = false);
+        let inactive = with(healthy(), |ceph| ceph.groups[0].active = false);
+        let full = with(healthy(), |ceph| {
+            ceph.osds.values_mut().for_each(|osd| osd.used_kb = 70)
+        });
+        let moving = departure_of_w4();
+        let stuck = with(departure_of_w4(), |ceph| {
+            (ceph.groups[0].acting, ceph.groups[0].placed) = (vec![1, 2, 3], false);
+        });
+        for (state, node, purpose, refuses, expected) in [
+            (broken, "n1", Stop, "", "Ceph reports"),
+            (unclean, "", Stop, "", "Ceph reports"),
+            (healthy(), "w4", Evacuate, "mon ok", "cannot tolerate"),
+            (healthy(), "w4", Stop, "osd ok", "cannot tolerate"),
+            (inactive, "w4", Remove, "", "do not serve"),
+            (full, "w4", Evacuate, "", "nearly full"),
+            (moving, "w4", Evacuate, "safe-to", "is moving its data"),
+            (stuck, "w4", Evacuate, "", "no other node"),
+        ] {
             let (why, calls) = check(&state, node, purpose, refuses).await;
             assert!(why.contains(expected), "{expected}: {why}");
             assert!(calls.iter().all(|it| it.contains("-to-")), "{calls:?}");

@@ -26,18 +26,9 @@ pub async fn run(context: &Context, order: &TidyCeph) -> Done {
     let mut state = State::read(&toolbox).await?;
     let mut due = chores(&state, &nodes::uids(&mut api).await?, now_ms());
     due.retain(|chore| !order.only_noout || matches!(chore, Chore::ClearNoout(_)));
+    let mut objects = RookObjects { api, namespace };
     for chore in due {
-        let done = carry_out(
-            &toolbox,
-            &mut RookObjects {
-                api: &mut api,
-                namespace,
-            },
-            &mut state,
-            chore,
-        )
-        .await?;
-        context.say(done);
+        context.say(carry_out(&toolbox, &mut objects, &mut state, chore).await?);
     }
     Ok(Outcome::done())
 }
@@ -108,7 +99,7 @@ async fn carry_out(
 }
 
 struct RookObjects<'a> {
-    api: &'a mut Api,
+    api: Api,
     namespace: &'a str,
 }
 

@@ -1,6 +1,6 @@
 //! Decides whether a cluster can be updated. Pure.
 
-use crate::findings::{fatal, ok, warning};
+use crate::findings::ok;
 use crate::host::version::parse_version;
 use quorate_proto::releases::{self, Minor, Version, dotted};
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
@@ -37,14 +37,14 @@ pub fn removed_apis(metrics: &str, from: Version, to: Version) -> Finding {
     );
     let next =
         "move the clients to the newer APIs; the API server remembers a request until it restarts";
-    fatal(
-        CheckName::RemovedAPIs,
-        Problem::new(Code::ApiRemoved, what).next(next),
-    )
+    Problem::new(Code::ApiRemoved, what)
+        .next(next)
+        .fatal(CheckName::RemovedAPIs)
 }
 
 /// `target` is the version in the tag of the image that kubeadm has chosen.
 pub fn etcd(running: Version, target: Version) -> Finding {
+    const NAME: CheckName = CheckName::EtcdVersion;
     let (from, to) = (Minor::of(running), Minor::of(target));
     let seen = format!("etcd {}", dotted(running));
     let problem = |verb: &str, needed: String| {
@@ -52,22 +52,17 @@ pub fn etcd(running: Version, target: Version) -> Finding {
             .next("upgrade etcd first; with kubeadm, set etcd.local.imageTag in the ClusterConfiguration for that step")
     };
     if to > from.next() {
-        return fatal(
-            CheckName::EtcdVersion,
-            problem("must", from.next().to_string()),
-        );
+        return problem("must", from.next().to_string()).fatal(NAME);
     }
     let or_later = |version| format!("{} or later", dotted(version));
     match releases::etcd_upgrade(to).filter(|_| from < to) {
-        Some(rule) if rule.applies_to(running) => fatal(
-            CheckName::EtcdVersion,
-            problem("must", or_later(rule.required)),
-        ),
-        Some(rule) if running < rule.through => warning(
-            CheckName::EtcdVersion,
-            problem("should", or_later(rule.through)),
-        ),
-        Some(_) | None => ok(CheckName::EtcdVersion, seen),
+        Some(rule) if rule.applies_to(running) => {
+            problem("must", or_later(rule.required)).fatal(NAME)
+        }
+        Some(rule) if running < rule.through => {
+            problem("should", or_later(rule.through)).warning(NAME)
+        }
+        Some(_) | None => ok(NAME, seen),
     }
 }
 

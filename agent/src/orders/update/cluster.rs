@@ -16,7 +16,6 @@ use crate::orders::kubeadm::addons::rollouts::{Failures, read_workloads};
 use crate::orders::kubeadm::upload_config;
 use quorate_proto::releases::{Minor, PROXY_MODE_PINNED};
 use quorate_proto::v1::{Problem, UpdateCluster, UploadConfig};
-use serde_json::json;
 
 pub async fn run(context: &Context, order: &UpdateCluster) -> Done {
     ownership::require(context)?;
@@ -28,9 +27,9 @@ pub async fn run(context: &Context, order: &UpdateCluster) -> Done {
         ("proxy", Workload::kube_proxy()),
         ("dns", Workload::coredns()),
     ] {
-        let disabled =
-            documents.field("ClusterConfiguration", &[key, "disabled"]) == Some(&json!(true));
-        if !disabled && let Some(before) = workload.rollout(&mut api).await? {
+        if !documents.disables(key)
+            && let Some(before) = workload.rollout(&mut api).await?
+        {
             addons.push((workload, before.available));
         }
     }
@@ -106,6 +105,7 @@ async fn wait_for_rollout(
 mod tests {
     use super::*;
     use crate::kube::testing::FakeApi;
+    use serde_json::json;
 
     #[tokio::test]
     async fn kube_proxys_mode_is_pinned_from_the_release_on_in_which_kubeadm_does_so() {

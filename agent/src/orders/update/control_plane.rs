@@ -26,7 +26,6 @@ use crate::orders::kubeadm::control_plane::finish::controllers;
 use crate::orders::kubeadm::control_plane::{images, reconfigure, stop};
 use crate::orders::membership::before_stop;
 use crate::state::rollback::{Part, Rollback};
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, Install, Problem, SetServingNames, UpdateControlPlane};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -41,14 +40,10 @@ type Manifests = BTreeMap<String, String>;
 
 pub async fn run(context: &Context, order: &UpdateControlPlane, install: &Install) -> Done {
     ownership::require(context)?;
-    let config = Config::build(context.cluster()?, context.node()?)?;
-    let rollback = open_rollback(context)?;
-    let generated = attempt::run(
-        context,
-        rollback,
-        async |context, rollback| update(context, order, install, &config, rollback).await,
-        async |rollback| undo(context, rollback).await,
-    )
+    let config = Config::of(context)?;
+    let generated = undoable(context, async |context, rollback| {
+        update(context, order, install, &config, rollback).await
+    })
     .await?;
     baseline::store(&context.paths, generated)?;
     reconfigure::record(context, &config)?;
@@ -56,8 +51,11 @@ pub async fn run(context: &Context, order: &UpdateControlPlane, install: &Instal
     Ok(Outcome::done())
 }
 
-/// Keeps the current manifests, unless an interrupted update has kept earlier ones.
-fn open_rollback(context: &Context) -> Result<Rollback, Problem> {
+/// Makes a change, and undoes it if it fails. It goes back to the current manifests, unless an interrupted update has kept earlier ones.
+async fn undoable<T>(
+    context: &Context,
+    change: impl AsyncFnOnce(&Context, &mut Rollback) -> Result<T, Problem>,
+) -> Result<T, Problem> {
     let mut rollback = Rollback::open(&context.paths, Part::ControlPlane)?;
     if rollback.record.manifests.is_empty() {
         for pod in CONTROL_PLANE {
@@ -68,7 +66,10 @@ fn open_rollback(context: &Context) -> Result<Rollback, Problem> {
         }
         rollback.save()?;
     }
-    Ok(rollback)
+    attempt::run(context, rollback, change, async |rollback| {
+        undo(context, rollback).await
+    })
+    .await
 }
 
 async fn update(
@@ -247,7 +248,7 @@ async fn converge(
         .await?;
         // A larger quota ends the alarm, and the update of the cluster's objects needs to write.
         if restarts_etcd && let Err(problem) = alarms::disarm_if_room(context).await {
-            context.say(format!("{WARNING}{problem}"));
+            context.warn(problem);
         }
     }
     replace(context, wanted, API_SERVER, rollback).await?;
@@ -262,7 +263,7 @@ async fn converge(
 }
 
 fn differs(context: &Context, wanted: &Manifests, pod: &str) -> bool {
-    let live = files::read_text(&manifest(context, pod)).unwrap_or_default();
+    let live = files::text_or_empty(&manifest(context, pod));
     let text = wanted.get(pod);
     text.is_some_and(|it| !manifests::same(it, &live))
 }
@@ -292,18 +293,12 @@ async fn wait_replaced(
         let running = containers::ids(pod).await?;
         let is_new = running.is_disjoint(&rollback.record.replaced);
         let Some(id) = running.first().filter(|_| is_new) else {
-            return Err(Problem::new(
-                Code::NotReady,
-                "its new container is not running",
-            ));
+            let what = "its new container is not running";
+            return Err(Problem::new(Code::NotReady, what));
         };
-        match manifests::is_run_by(&current(context, pod)?, &containers::arguments(id).await?) {
-            true => Ok(()),
-            false => Err(Problem::new(
-                Code::NotReady,
-                "its container has other flags than its manifest",
-            )),
-        }
+        let matches =
+            manifests::is_run_by(&current(context, pod)?, &containers::arguments(id).await?);
+        wait::ready_if(matches, "its container has other flags than its manifest")
     })
     .await
 }

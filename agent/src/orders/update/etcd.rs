@@ -87,7 +87,7 @@ fn require_data(context: &Context) -> Result<(), Problem> {
 async fn stop(context: &Context) -> Result<(), Problem> {
     before_stop::wait_until_restart_is_safe(context).await?;
     context.say("stopping etcd");
-    match service::active_state(unit::name()).await? == "active" {
+    match service::is_active(unit::name()).await? {
         true => quiesce::stop(context).await,
         false => service::stop(unit::name()).await,
     }

@@ -2,7 +2,7 @@
 
 use crate::containerd;
 use crate::context::Context;
-use crate::findings::{fatal, ok, warning};
+use crate::findings::{fatal, ok};
 use crate::host::tool::{Output, Tool};
 use crate::host::{files, service};
 use crate::json::array;
@@ -15,6 +15,8 @@ use crate::orders::install::next_programs::{KUBELET, NextPrograms};
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use serde_json::Value;
 
+const OF_KUBELET: CheckName = CheckName::KubeletFlags;
+const OF_SERVERS: CheckName = CheckName::ControlPlaneFlags;
 const DEFAULTS: &str = "/etc/default/kubelet";
 const EXTRA_ARGS: &str = "KUBELET_EXTRA_ARGS=";
 /// The kubelet validates its flags and feature gates, and then fails to read this file, which cannot exist.
@@ -37,7 +39,7 @@ pub async fn kubelet(
     let generated = match baseline::next_kubelet(context, &next.program(KUBEADM), config).await {
         Ok(generated) => generated,
         // kubeadm's patches may be among the files that the update has yet to write.
-        Err(problem) => return Ok(unchecked(CheckName::KubeletFlags, KUBELET, problem.what)),
+        Err(problem) => return Ok(unchecked(OF_KUBELET, KUBELET, problem.what)),
     };
     let text = |name: &str| generated.get(name).map_or("", String::as_str);
     let settings: Value = serde_saphyr::from_str(text("config.yaml")).unwrap_or_default();
@@ -71,21 +73,19 @@ async fn ask_kubelet(program: &str, version: &str, sources: Vec<Source>) -> Find
             .await
         {
             Ok(output) if output.stderr.contains(NO_CONFIG) => {}
-            Ok(output) => {
-                return refused(CheckName::KubeletFlags, KUBELET, version, &place, &output);
-            }
-            Err(problem) => return unchecked(CheckName::KubeletFlags, KUBELET, problem.what),
+            Ok(output) => return refused(OF_KUBELET, KUBELET, version, &place, &output),
+            Err(problem) => return unchecked(OF_KUBELET, KUBELET, problem.what),
         }
     }
     ok(
-        CheckName::KubeletFlags,
+        OF_KUBELET,
         "the kubelet accepts its flags and feature gates",
     )
 }
 
 /// The environment file overrides the unit's own variables.
 async fn extra_args(context: &Context) -> Option<Source> {
-    let file = files::read_text(&context.paths.at(DEFAULTS)).unwrap_or_default();
+    let file = files::text_or_empty(&context.paths.at(DEFAULTS));
     if let Some(flags) = variable(&file, EXTRA_ARGS) {
         return Some((DEFAULTS.to_owned(), flags));
     }
@@ -125,19 +125,14 @@ pub async fn servers(context: &Context, images: &[String]) -> Result<Vec<Finding
         let run = containerd::ctr(&["run", "--rm", image, CONTAINER, program, "--version"]);
         let place = format!("{key}.extraArgs of the ClusterConfiguration");
         found.push(match run.args(given.iter().filter_map(flag)).run().await {
-            Ok(output) if output.success() => ok(
-                CheckName::ControlPlaneFlags,
-                format!("{program} accepts its flags"),
-            ),
-            Ok(output) if is_about_flags(&reason(&output)) => refused(
-                CheckName::ControlPlaneFlags,
-                program,
-                &cluster.version,
-                &place,
-                &output,
-            ),
-            Ok(output) => unchecked(CheckName::ControlPlaneFlags, program, reason(&output)),
-            Err(problem) => unchecked(CheckName::ControlPlaneFlags, program, problem.what),
+            Ok(output) if output.success() => {
+                ok(OF_SERVERS, format!("{program} accepts its flags"))
+            }
+            Ok(output) if is_about_flags(&reason(&output)) => {
+                refused(OF_SERVERS, program, &cluster.version, &place, &output)
+            }
+            Ok(output) => unchecked(OF_SERVERS, program, reason(&output)),
+            Err(problem) => unchecked(OF_SERVERS, program, problem.what),
         });
     }
     Ok(found)
@@ -167,10 +162,9 @@ fn refused(
 
 fn unchecked(check: CheckName, program: &str, cause: String) -> Finding {
     let what = format!("cannot check the flags of {program} in advance");
-    warning(
-        check,
-        Problem::new(Code::FlagsUnchecked, what).because(cause),
-    )
+    Problem::new(Code::FlagsUnchecked, what)
+        .because(cause)
+        .warning(check)
 }
 
 /// The last line of a Kubernetes program's errors, without the prefix of its log.

@@ -161,20 +161,10 @@ async fn wait_ready(context: &Context) -> Result<(), Problem> {
         let answer = connection.call(Call::get(&path), REQUEST_TIMEOUT).await?;
         let node: Node = from_bytes(&answer.body);
         let reported = &node.status.node_info.kubelet_version;
-        if version.as_ref().is_some_and(|it| it != reported) {
-            return Err(Problem::new(
-                Code::NotReady,
-                "the Node does not report the installed kubelet's version",
-            ));
-        }
+        let stale = "the Node does not report the installed kubelet's version";
+        wait::ready_if(version.as_ref().is_none_or(|own| own == reported), stale)?;
         let message = node.status.conditions.ready().map(|it| it.message.as_str());
-        match node.is_ready() {
-            true => Ok(()),
-            false => Err(Problem::new(
-                Code::NotReady,
-                message.unwrap_or("the Node is not Ready"),
-            )),
-        }
+        wait::ready_if(node.is_ready(), message.unwrap_or("the Node is not Ready"))
     })
     .await
 }

@@ -7,7 +7,7 @@ use crate::state::rollback::Rollback;
 use crate::state::{markers, written_files};
 use quorate_proto::v1::{NodeFile, Problem, WriteFiles};
 use std::os::unix::fs::MetadataExt;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Component, Path};
 
 pub fn run(context: &Context, order: &WriteFiles) -> Done {
     write(context, order, None)?;
@@ -21,10 +21,7 @@ pub fn update(
     order: Option<&WriteFiles>,
     rollback: &mut Rollback,
 ) -> Result<(), Problem> {
-    match order {
-        Some(order) => write(context, order, Some(rollback)),
-        None => Ok(()),
-    }
+    order.map_or(Ok(()), |order| write(context, order, Some(rollback)))
 }
 
 /// Records the files marker.
@@ -38,7 +35,7 @@ pub fn record(context: &Context, order: Option<&WriteFiles>) -> Result<(), Probl
 /// Removes or restores all files, for a reset.
 pub fn remove_all(context: &Context) -> Result<(), Problem> {
     files::remove_tree(&written_files::copies(&context.paths))?;
-    if !record_file(context).exists() {
+    if !context.paths.written_files().exists() {
         return Ok(());
     }
     record(context, Some(&WriteFiles::default()))?;
@@ -50,7 +47,7 @@ fn write(
     order: &WriteFiles,
     mut rollback: Option<&mut Rollback>,
 ) -> Result<(), Problem> {
-    let record = record_file(context);
+    let record = context.paths.written_files();
     let mut keep = |file: &Path| match rollback.as_mut() {
         Some(rollback) => rollback.keep(file),
         None => Ok(()),
@@ -135,52 +132,43 @@ fn content<'a>(context: &'a Context, file: &NodeFile) -> Result<&'a [u8], Proble
     }
 }
 
-fn record_file(context: &Context) -> PathBuf {
-    context.paths.written_files()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::material_of;
+    use crate::testing::fixtures::strings;
     use crate::testing::temp_root::{temp_context, write_private};
-    use quorate_proto::v1::JoinMaterial;
     use std::sync::Arc;
 
-    fn order(files: &[NodeFile]) -> WriteFiles {
-        WriteFiles {
-            files: files.to_vec(),
+    fn deliver(
+        context: &mut Context,
+        names: &[&str],
+        content: &str,
+        keep_earlier: bool,
+    ) -> Result<(), Problem> {
+        let contents = Vec::from_iter(names.iter().map(|name| (*name, content)));
+        context.material = Some(Arc::new(material_of(&contents)));
+        let file = |path| NodeFile { path, mode: 0o600 };
+        let order = WriteFiles {
+            files: strings(names).into_iter().map(file).collect(),
+            keep_earlier,
             ..WriteFiles::default()
-        }
+        };
+        write(context, &order, None)
     }
 
     #[test]
     fn an_earlier_coordinators_files_are_kept_until_the_reset() {
         let (_root, mut context) = temp_context();
         let mut apply = |names: &[&str], content: &str, keep_earlier| {
-            let contents = names.iter().map(|it| ((*it).to_owned(), content.into()));
-            context.material = Some(Arc::new(JoinMaterial {
-                files: contents.collect(),
-                ..JoinMaterial::default()
-            }));
-            let files = names.iter().map(|it| NodeFile {
-                path: (*it).to_owned(),
-                mode: 0o644,
-            });
-            let order = WriteFiles {
-                keep_earlier,
-                ..order(&Vec::from_iter(files))
-            };
-            write(&context, &order, None).unwrap();
+            deliver(&mut context, names, content, keep_earlier).unwrap();
         };
         apply(&["/etc/a", "/etc/b", "/etc/c"], "first", false);
         apply(&["/etc/a", "/etc/b"], "earlier", false);
         apply(&["/etc/a"], "new", true);
         apply(&["/etc/a"], "newer", true);
         let copies = written_files::copies(&context.paths);
-        let kept = || {
-            ["etc/a", "etc/b", "etc/c"]
-                .map(|it| files::read_text(&copies.join(it)).unwrap_or_default())
-        };
+        let kept = || ["etc/a", "etc/b", "etc/c"].map(|it| files::text_or_empty(&copies.join(it)));
         assert_eq!(kept(), ["earlier", "earlier", ""]);
         assert!(!context.paths.at("/etc/b").exists());
         remove_all(&context).unwrap();
@@ -191,36 +179,18 @@ mod tests {
     fn the_administrators_file_returns_and_others_are_removed() {
         let (_root, mut context) = temp_context();
         let names = ["/etc/theirs", "/etc/ours"];
-        let mut material = JoinMaterial::default();
-        material
-            .files
-            .extend(names.map(|it| (it.to_owned(), b"new".to_vec())));
-        context.material = Some(Arc::new(material));
+        let paths = context.paths.clone();
         write_private(&context.paths, names[0], "old");
-        let wanted = names.map(|it| NodeFile {
-            path: it.to_owned(),
-            mode: 0o600,
-        });
-        let read = |path: &str| files::read_text(&context.paths.at(path)).ok();
+        let read = |path: &str| files::read_text(&paths.at(path)).ok();
         for _ in 0..2 {
-            write(&context, &order(&wanted), None).unwrap();
+            deliver(&mut context, &names, "new", false).unwrap();
             assert_eq!(read(names[0]).as_deref(), Some("new"));
         }
-        let impossible = NodeFile {
-            path: "/etc/theirs/file".to_owned(),
-            mode: 0o600,
-        };
-        let material = Arc::make_mut(context.material.as_mut().unwrap());
-        material.files.insert(impossible.path.clone(), Vec::new());
-        write(&context, &order(&[impossible]), None).unwrap_err();
+        deliver(&mut context, &["/etc/theirs/file"], "", false).unwrap_err();
         remove_all(&context).unwrap();
         assert_eq!(names.map(read), [Some("old".to_owned()), None]);
         for path in ["etc/x", "/etc/../x", "/"] {
-            let file = NodeFile {
-                path: path.to_owned(),
-                mode: 0o600,
-            };
-            let problem = write(&context, &order(&[file]), None).unwrap_err();
+            let problem = deliver(&mut context, &[path], "", false).unwrap_err();
             assert!(problem.what.contains("absolute"), "{path}");
         }
     }

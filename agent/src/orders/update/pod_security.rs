@@ -16,10 +16,8 @@ const NAMESPACES: &str = "/api/v1/namespaces";
 
 pub async fn check(context: &Context, api: &mut Api) -> Result<Option<Finding>, Problem> {
     let documents = &context.cluster()?.kubeadm_documents;
-    let manifest = Layout::of(&context.paths)
-        .manifests()
-        .join("kube-apiserver.yaml");
-    let manifest = files::read_text(&manifest).unwrap_or_default();
+    let manifest = Layout::of(&context.paths).manifest("kube-apiserver.yaml");
+    let manifest = files::text_or_empty(&manifest);
     let is_new = |it: &PodSecurity| {
         security::names(documents, &it.config()) && !manifest.contains(&it.config())
     };

@@ -118,16 +118,12 @@ async fn check_cluster(context: &Context, order: &PrepareUpdate) -> Result<Vec<F
     if let Some((from, to)) = versions.filter(|(from, to)| from.1 < to.1) {
         found.push(match api.text("/metrics", METRICS_TIMEOUT).await {
             Some(metrics) => checks::removed_apis(&metrics, from, to),
-            None => findings::warning(
-                CheckName::RemovedAPIs,
-                Problem::new(
-                    Code::ApiRefused,
-                    "cannot read the API server's metrics, so the use of removed APIs is unknown",
-                )
-                .next(
-                    "look for apiserver_requested_deprecated_apis in `kubectl get --raw /metrics`",
-                ),
-            ),
+            None => Problem::new(
+                Code::ApiRefused,
+                "cannot read the API server's metrics, so the use of removed APIs is unknown",
+            )
+            .next("look for apiserver_requested_deprecated_apis in `kubectl get --raw /metrics`")
+            .warning(CheckName::RemovedAPIs),
         });
     }
     found.extend(pod_security::check(context, &mut api).await?);
@@ -140,10 +136,8 @@ async fn check_cluster(context: &Context, order: &PrepareUpdate) -> Result<Vec<F
 }
 
 fn refuse_if_fatal(context: &Context, mut found: Vec<Finding>) -> Result<(), Problem> {
-    let (node, ignored) = (
-        &context.node()?.name,
-        &context.cluster()?.ignore_preflight_errors,
-    );
+    let node = &context.node()?.name;
+    let ignored = &context.cluster()?.ignore_preflight_errors;
     findings::ignore(&mut found, ignored);
     preflight::report_findings(context, &found, ignored);
     found.retain(|it| it.severity() == Severity::Fatal);

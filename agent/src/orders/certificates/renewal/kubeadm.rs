@@ -1,20 +1,20 @@
 //! Renews the certificates that `kubeadm certs renew all` would. kubeadm is not used, because a kill between its writes of key and
 //! certificate leaves the API server with a mismatched pair. The kubelet renews its own certificate unless that has expired.
 
-use super::{is_older, is_verifiable, issued_before, kubelet, reissue, renew_pair, unreadable};
+use super::{is_verifiable, issued_before, kubelet, reissue, renew_pair, unreadable};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::host::key_pair::first_certificate;
-use crate::kube::kubeconfig::{Kubeconfig, with_pair};
-use crate::kubeadm::layout::{KUBECONFIGS, KUBELET_CONF, Layout, SUPER_ADMIN};
+use crate::kube::kubeconfig::Kubeconfig;
+use crate::kubeadm::layout::{KUBELET_CONF, Layout};
 use crate::kubeadm::pki::{PAIRS, load_ca, pair};
 use crate::kubeadm::{ownership, pending_restarts, root_kubeconfig, wait};
 use crate::orders::certificates::serving::servers::ServingPair;
 use crate::orders::certificates::serving::verify;
-use quorate_pki::Ca;
+use crate::orders::certificates::{client_kubeconfigs, embed};
 use quorate_proto::kubeadm::API_PORT;
 use quorate_proto::ports::EtcdPorts;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::Problem;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -78,17 +78,12 @@ fn renew_pairs(
     since: SystemTime,
 ) -> Result<(), Problem> {
     let layout = Layout::of(&context.paths);
-    let mut signer: Option<Ca> = None;
     for stem in stems {
         let pair = pair(&layout, stem);
-        if issued_before(&pair, since)?.is_none() {
-            continue;
+        if issued_before(&pair, since)?.is_some() {
+            let signer = load_ca(&layout, ca)?;
+            renew_pair(context, &signer, &pair, None, since, |_| Ok(()))?;
         }
-        let signer = match &signer {
-            Some(signer) => signer,
-            None => signer.insert(load_ca(&layout, ca)?),
-        };
-        renew_pair(context, signer, &pair, None, since, |_| Ok(()))?;
     }
     Ok(())
 }
@@ -98,34 +93,21 @@ fn kubeconfigs(
     since: SystemTime,
 ) -> Result<Vec<(PathBuf, Zeroizing<String>)>, Problem> {
     let mut changes = Vec::new();
-    let names = KUBECONFIGS.iter().filter(|name| **name != KUBELET_CONF);
-    for name in names.chain([&SUPER_ADMIN]) {
-        let file = layout.kubernetes(name);
-        let Some(bytes) = files::read_optional(&file)?.map(Zeroizing::new) else {
+    for file in client_kubeconfigs(layout) {
+        let Some(text) = files::read_secret(&file)? else {
             continue;
         };
         let config = Kubeconfig::read(&file)?;
-        let info = first_certificate(&config.certificate_pem).ok_or_else(|| unreadable(&file))?;
-        if !is_older(&info, since) {
+        let (certificate, key) = (&config.certificate_pem, &config.key_pem);
+        let info = first_certificate(certificate).ok_or_else(|| unreadable(&file))?;
+        if info.issued >= since {
             continue;
         }
-        let signer = load_ca(layout, "ca")?;
-        let new = reissue(
-            &signer,
-            &config.certificate_pem,
-            &config.key_pem,
-            None,
-            since,
-        )?;
-        let text = Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned());
-        let changed = with_pair(&text, &new.issued.cert_pem, &new.key_pem).map_err(|reason| {
-            Problem::new(
-                Code::Kubeconfig,
-                format!("cannot update the kubeconfig: {reason}"),
-            )
-            .at(file.display().to_string())
-            .because("kubeadm did not write the file, or it was edited by hand")
-            .next("renew it with `kubeadm certs renew`")
+        let new = reissue(&load_ca(layout, "ca")?, certificate, key, None, since)?;
+        let changed = embed(&file, &text, &new).map_err(|problem| {
+            problem
+                .because("kubeadm did not write the file, or it was edited by hand")
+                .next("renew it with `kubeadm certs renew`")
         })?;
         changes.push((file, changed));
     }
@@ -135,15 +117,12 @@ fn kubeconfigs(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{context_at, write_file};
-    use crate::testing::fixtures;
+    use crate::orders::certificates::lifetime;
+    use crate::orders::testing::{context_at, kubeconfig_with, store_pair, write_file};
+    use crate::testing::fixtures::{self, DAY};
     use crate::testing::temp_root::temp_paths;
-    use base64::Engine;
-    use base64::engine::general_purpose::STANDARD;
-    use quorate_pki::{Leaf, Usage, pair_matches};
+    use quorate_pki::{Ca, Leaf, Usage, pair_matches};
     use std::time::Duration;
-
-    const DAY: Duration = Duration::from_secs(24 * 3600);
 
     fn leaf(name: &str, usage: Usage) -> Leaf {
         Leaf {
@@ -155,8 +134,7 @@ mod tests {
     /// Creates the cluster's CA and stores it where kubeadm does.
     fn stored_ca(layout: &Layout, created: SystemTime) -> Ca {
         let ca = Ca::create("kubernetes", 3650 * DAY, created).unwrap();
-        write_file(&layout.pki().join("ca.crt"), ca.cert_pem(), 0o600);
-        write_file(&layout.pki().join("ca.key"), ca.key_pem(), 0o600);
+        store_pair(layout, "ca", ca.cert_pem(), ca.key_pem());
         ca
     }
 
@@ -167,11 +145,9 @@ mod tests {
         let layout = Layout::of(&context.paths);
         let (now, then) = (SystemTime::now(), SystemTime::now() - 30 * DAY);
         let ca = stored_ca(&layout, then);
-        let write = |name: &str, text: &str| write_file(&layout.pki().join(name), text, 0o600);
         for (stem, at) in [("apiserver", then), ("apiserver-kubelet-client", now)] {
             let issued = ca.issue(&leaf(stem, Usage::Both), at).unwrap();
-            write(&format!("{stem}.crt"), &issued.issued.cert_pem);
-            write(&format!("{stem}.key"), &issued.key_pem);
+            store_pair(&layout, stem, &issued.issued.cert_pem, &issued.key_pem);
         }
         let read = |stem: &str| pair(&layout, stem).read().unwrap();
         let before = (read("apiserver").0, read("apiserver-kubelet-client").0);
@@ -182,10 +158,7 @@ mod tests {
         assert_ne!(certificate, before.0);
         assert!(pair_matches(&certificate, &key));
         assert_eq!(read("apiserver-kubelet-client").0, before.1);
-        let life = |pem: &str| {
-            let info = first_certificate(pem).unwrap();
-            info.not_after.duration_since(info.issued).unwrap()
-        };
+        let life = |pem: &str| lifetime(&first_certificate(pem).unwrap());
         let (old, new) = (life(&before.0), life(&certificate));
         assert!(
             old.abs_diff(new) < Duration::from_secs(5),
@@ -219,14 +192,11 @@ mod tests {
         let ca = stored_ca(&layout, then);
         for name in ["admin.conf", "kubelet.conf"] {
             let issued = ca.issue(&leaf("admin", Usage::Client), then).unwrap();
-            let encode = |text: &str| STANDARD.encode(text);
-            let text = format!(
-                "clusters:\n- cluster:\n    certificate-authority-data: {}\n    server: https://lb:6443\n  name: c\ncontexts:\n- context: {{cluster: c, user: u}}\n  name: x\ncurrent-context: x\nusers:\n- name: u\n  user:\n    client-certificate-data: {}\n    client-key-data: {}\n",
-                encode(ca.cert_pem()),
-                encode(&issued.issued.cert_pem),
-                encode(&issued.key_pem),
+            write_file(
+                &layout.kubernetes(name),
+                &kubeconfig_with(&ca, &issued),
+                0o600,
             );
-            write_file(&layout.kubernetes(name), &text, 0o600);
         }
         let changes = kubeconfigs(&layout, SystemTime::now()).unwrap();
         assert_eq!(changes.len(), 1);

@@ -7,7 +7,7 @@ use crate::kubeadm::kubelet::CURRENT;
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::pki::load_ca;
 use quorate_pki::inspect_pem;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::Problem;
 use std::fs;
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -19,23 +19,17 @@ pub fn renew_if_expired(
     since: SystemTime,
 ) -> Result<Option<(PathBuf, Zeroizing<String>)>, Problem> {
     let link = layout.kubelet("pki").join(CURRENT);
-    let Some(bytes) = files::read_optional(&link)?.map(Zeroizing::new) else {
+    let Some(both) = files::read_secret(&link)? else {
         return Ok(None);
     };
-    let both = Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned());
     // A certificate that cannot be parsed is left to the kubelet.
     let all = inspect_pem(&both).unwrap_or_default();
     if all.iter().all(|it| it.not_after > SystemTime::now()) {
         return Ok(None);
     }
     // Keep the symbolic link, because the kubelet does not renew a regular file.
-    let file = fs::canonicalize(&link).map_err(|error| {
-        Problem::new(
-            Code::File,
-            format!("cannot resolve the symbolic link: {error}"),
-        )
-        .at(link.display().to_string())
-    })?;
+    let file =
+        fs::canonicalize(&link).map_err(files::cannot("resolve the symbolic link", &link))?;
     let new = reissue(&load_ca(layout, "ca")?, &both, &both, None, since)?;
     // The kubelet exits if any certificate in the file has expired, so only the key stays.
     let blocks = both.split_inclusive("-----END CERTIFICATE-----\n");
@@ -47,14 +41,11 @@ pub fn renew_if_expired(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::write_file;
-    use crate::testing::fixtures::leaf;
+    use crate::orders::testing::{store_pair, write_file};
+    use crate::testing::fixtures::{DAY, leaf};
     use crate::testing::temp_root::temp_paths;
     use quorate_pki::{Ca, Leaf, Usage, pair_matches};
     use std::os::unix::fs::symlink;
-    use std::time::Duration;
-
-    const DAY: Duration = Duration::from_secs(24 * 3600);
 
     #[test]
     fn renews_only_an_expired_certificate() {
@@ -67,9 +58,7 @@ mod tests {
         );
 
         let ca = Ca::create("kubernetes", 3650 * DAY, now - 400 * DAY).unwrap();
-        for (name, text) in [("ca.crt", ca.cert_pem()), ("ca.key", ca.key_pem().as_str())] {
-            write_file(&layout.pki().join(name), text, 0o600);
-        }
+        store_pair(&layout, "ca", ca.cert_pem(), ca.key_pem());
         let folder = layout.kubelet("pki");
         let file = folder.join("kubelet-client-1.pem");
         let leaf = Leaf {

@@ -58,18 +58,18 @@ pub fn same(present: &[Name], wanted: &[Name]) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
+pub mod tests {
     use super::*;
 
-    fn parse(texts: &[&str]) -> Vec<Name> {
+    pub fn names(texts: &[&str]) -> Vec<Name> {
         texts.iter().map(|it| Name::parse(it).unwrap()).collect()
     }
 
     #[test]
     fn adds_and_drops_sans_but_keeps_the_nodes_own() {
         let own = NodeSans {
-            required: parse(&["n1", "10.0.0.1"]),
-            kept: parse(&["10.96.0.1"]),
+            required: names(&["n1", "10.0.0.1"]),
+            kept: names(&["10.96.0.1"]),
         };
         let kubeadm = [
             "kubernetes",
@@ -78,9 +78,9 @@ mod tests {
             "10.96.0.1",
             "10.0.0.1",
         ];
-        let with = |more: &[&str]| parse(&[&kubeadm[..], more].concat());
+        let with = |more: &[&str]| names(&[&kubeadm[..], more].concat());
         let desired = |present: &[Name], add: &[&str], drop: &[&str]| {
-            desired_sans(present, &parse(add), &parse(drop), &own)
+            desired_sans(present, &names(add), &names(drop), &own)
         };
         let (a, b) = ("a.example", "b.example");
         // The SANs besides kubeadm's, those to add, those to drop, and the result besides kubeadm's.
@@ -99,14 +99,14 @@ mod tests {
             assert_eq!(wanted, with(expected), "{add:?} {drop:?}");
         }
         let from_nothing = desired(&[], &["fd00:0::1"], &[]);
-        assert_eq!(from_nothing, parse(&["n1", "10.0.0.1", "fd00::1"]));
+        assert_eq!(from_nothing, names(&["n1", "10.0.0.1", "fd00::1"]));
     }
 
     #[test]
     fn comparison_ignores_order_and_case() {
         let upper = [Name::Dns("N1".into()), Name::Dns("a".into())];
-        assert!(same(&upper, &parse(&["a", "n1"])));
-        assert!(!same(&upper, &parse(&["a"])));
-        assert!(!same(&parse(&["10.0.0.1"]), &parse(&["10.0.0.10"])));
+        assert!(same(&upper, &names(&["a", "n1"])));
+        assert!(!same(&upper, &names(&["a"])));
+        assert!(!same(&names(&["10.0.0.1"]), &names(&["10.0.0.10"])));
     }
 }

@@ -9,7 +9,7 @@ use crate::host::key_pair::Pair;
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::user_settings::DEFAULT_SERVICE_SUBNET;
 use crate::kubeadm::{ownership as kubeadm_claim, pki};
-use quorate_pki::{Ca, CertificateInfo, Name, SKEW};
+use quorate_pki::{Ca, Name};
 use quorate_proto::kubeadm::{API_PORT, first_service};
 use quorate_proto::v1::{Code, Problem};
 use std::net::{IpAddr, SocketAddr};
@@ -39,27 +39,15 @@ impl ServerSpec {
             Distro::Etcd => etcd(context),
         }
     }
-
-    pub fn validity(&self, present: &CertificateInfo) -> Duration {
-        self.validity.unwrap_or_else(|| {
-            let life = present.not_after.duration_since(present.issued);
-            life.unwrap_or_default().max(SKEW)
-        })
-    }
 }
 
 fn kubeadm(context: &Context) -> Result<ServerSpec, Problem> {
     kubeadm_claim::require(context)?;
     let layout = Layout::of(&context.paths);
     let (address, name) = node(context)?;
-    let manifest = files::read_optional(&layout.manifests().join("kube-apiserver.yaml"))?;
+    let manifest = files::read_optional(&layout.manifest("kube-apiserver.yaml"))?;
     let ranges = service_ranges(&String::from_utf8_lossy(&manifest.unwrap_or_default()))
-        .unwrap_or_else(|| {
-            context
-                .cluster()
-                .map(|it| it.service_subnet.clone())
-                .unwrap_or_default()
-        });
+        .unwrap_or(context.cluster()?.service_subnet.clone());
     let service = first_service(&ranges).or_else(|| first_service(DEFAULT_SERVICE_SUBNET));
     Ok(ServerSpec {
         ca: pki::load_ca(&layout, "ca")?,

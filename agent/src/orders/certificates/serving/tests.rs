@@ -1,6 +1,7 @@
 //! Tests that a real etcd serves new SANs.
 
 use super::names::NodeSans;
+use super::names::tests::names;
 use super::*;
 use crate::etcd::testing::TestCluster;
 use crate::host::key_pair::Pair;
@@ -32,8 +33,6 @@ async fn etcd_serves_the_new_names_without_a_restart() {
     let serving = &subject.serving[0];
     let (_root, paths) = temp_paths();
     let (context, said) = context_under(paths, FakeArtifacts::of(&[]));
-    let names =
-        |texts: &[&str]| -> Vec<Name> { texts.iter().map(|it| Name::parse(it).unwrap()).collect() };
     let look = async || {
         let host = serving.address.ip().to_string();
         crate::net::tls_probe::probe(serving.address, &host, Duration::from_secs(5))

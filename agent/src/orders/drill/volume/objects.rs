@@ -78,10 +78,7 @@ pub fn elsewhere(node: &Node) -> Value {
 }
 
 fn architecture(node: &Node) -> &str {
-    node.metadata
-        .labels
-        .get("kubernetes.io/arch")
-        .unwrap_or_default()
+    node.metadata.labels.text("kubernetes.io/arch")
 }
 
 fn affinity(node: &Node, operator: &str) -> Value {

@@ -15,7 +15,7 @@ const POLL: Duration = Duration::from_secs(1);
 
 /// `replaced`: the tags that now have other content.
 pub async fn reset(context: &Context, replaced: &[&str]) -> Result<(), Problem> {
-    if replaced.is_empty() || service::active_state(kubelet::UNIT).await? != "active" {
+    if replaced.is_empty() || !service::is_active(kubelet::UNIT).await? {
         return Ok(());
     }
     let markers = markers::load(&context.paths)?;

@@ -8,8 +8,7 @@ use crate::containerd::cri::Cri;
 use crate::containerd::hosts_file::{self, Hosts, Position};
 use crate::containerd::images::ImageDigests;
 use crate::containerd::{CONFIG, UNIT, host_config, leases};
-use crate::host::files;
-use crate::host::tool::Tool;
+use crate::host::{files, tool};
 use crate::net::dial::{DialResult, connect};
 use crate::paths::Paths;
 use http::{Method, Request, Response, StatusCode, header};
@@ -37,6 +36,11 @@ const MAX_CONNECTIONS: usize = 32;
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 /// The path of the agent's URL in [`Position::First`].
 const FIRST: &str = "/first";
+
+crate::json::lenient_structs! {
+    struct Manifest { media_type: Option<String>, manifests: Option<Vec<Descriptor>> }
+    struct Descriptor { digest: String }
+}
 
 struct Fallback {
     paths: Paths,
@@ -258,8 +262,8 @@ impl Fallback {
                 (!is_up_to_registry).then_some(current)?
             }
         };
-        let (json, size) = manifest(&blobs, &digest)?;
-        let implied = match json["manifests"].is_array() {
+        let (manifest, size) = manifest(&blobs, &digest)?;
+        let implied = match manifest.manifests.is_some() {
             true => "application/vnd.oci.image.index.v1+json",
             false => "application/vnd.oci.image.manifest.v1+json",
         };
@@ -268,11 +272,9 @@ impl Fallback {
             digest,
             "no registry provides the image, so the node's copy is used"
         );
+        let media_type = manifest.media_type.as_deref().unwrap_or(implied);
         let response = Response::builder()
-            .header(
-                header::CONTENT_TYPE,
-                json["mediaType"].as_str().unwrap_or(implied),
-            )
+            .header(header::CONTENT_TYPE, media_type)
             .header(header::CONTENT_LENGTH, size)
             .header("docker-content-digest", digest);
         response.body(String::new()).ok()
@@ -310,12 +312,10 @@ async fn may_have_proxy() -> bool {
         vec!["show-environment"],
         vec!["show", "--property=Environment,EnvironmentFiles", UNIT],
     ] {
-        let Ok(output) = Tool::new("systemctl").args(arguments).ok().await else {
+        let Ok(output) = tool::stdout("systemctl", &arguments).await else {
             return true;
         };
-        if output.stdout.to_lowercase().contains("_proxy=")
-            || output.stdout.contains("EnvironmentFiles=/")
-        {
+        if output.to_lowercase().contains("_proxy=") || output.contains("EnvironmentFiles=/") {
             return true;
         }
     }
@@ -337,22 +337,17 @@ fn requested(uri: &http::Uri) -> Option<(String, String)> {
 
 /// Whether `digest` is the image `top`, or one of its platforms.
 fn contains(blobs: &Path, top: &str, digest: &str) -> bool {
-    let lists = |(json, _): (Value, usize)| {
-        json["manifests"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .any(|entry| entry["digest"] == digest)
-    };
-    top == digest || manifest(blobs, top).is_some_and(lists)
+    let platforms = || manifest(blobs, top).and_then(|(index, _)| index.manifests);
+    top == digest || platforms().is_some_and(|all| all.iter().any(|entry| entry.digest == digest))
 }
 
 /// A manifest in containerd's content store, and its size.
-fn manifest(blobs: &Path, digest: &str) -> Option<(Value, usize)> {
+fn manifest(blobs: &Path, digest: &str) -> Option<(Manifest, usize)> {
     let file =
         quorate_proto::token::is_pin(digest).then(|| blobs.join(digest.replace(':', "/")))?;
     let bytes = std::fs::read(file).ok()?;
-    Some((serde_json::from_slice(&bytes).ok()?, bytes.len()))
+    let json: Value = serde_json::from_slice(&bytes).ok()?;
+    Some((json.into(), bytes.len()))
 }
 
 #[cfg(test)]
@@ -367,11 +362,7 @@ mod tests {
         let registry = upstream.local_addr().unwrap().to_string();
         let [index, platform, other] =
             ["a", "b", "c"].map(|digit| format!("sha256:{}", digit.repeat(64)));
-        let imported = Imported {
-            archive: String::new(),
-            pushed: false,
-            digest: index.clone(),
-        };
+        let imported = Imported::new("", &index, false);
         record(
             &paths,
             &Imports::from([(format!("{registry}/web:1"), imported)]),

@@ -1,4 +1,5 @@
 use super::*;
+use crate::orders::testing::with_programs;
 
 fn archive(name: &str, images: &[&str]) -> ArtifactRef {
     ArtifactRef {
@@ -50,15 +51,7 @@ fn a_tag_is_current_only_with_the_digest_from_its_newest_archive() {
     for (archives, tags, expected) in table {
         let (mut imports, mut there) = (Imports::new(), ImageDigests::new());
         for (tag, archive, now) in tags {
-            let (archive, digest) = ((*archive).to_owned(), "1".to_owned());
-            imports.insert(
-                (*tag).to_owned(),
-                Imported {
-                    archive,
-                    digest,
-                    pushed: false,
-                },
-            );
+            imports.insert((*tag).to_owned(), Imported::new(archive, "1", false));
             there.insert((*tag).to_owned(), (*now).to_owned());
         }
         let needed = outdated(archives, &imports, &there).into_iter();
@@ -74,11 +67,7 @@ fn a_tag_is_current_only_with_the_digest_from_its_newest_archive() {
 
 #[test]
 fn a_tag_that_a_pull_has_moved_is_not_moved_back() {
-    let imported = Imported {
-        archive: "old".into(),
-        digest: "1".into(),
-        pushed: false,
-    };
+    let imported = Imported::new("old", "1", false);
     let imports = Imports::from([("r/web:latest".into(), imported)]);
     let listed =
         ImageDigests::from(["r/web:latest", "r/web@2"].map(|name| (name.into(), "2".into())));
@@ -107,19 +96,13 @@ async fn a_compressed_archive_is_decompressed_and_stays_in_the_cache() {
 
 #[tokio::test]
 async fn a_failed_import_leaves_only_the_archive() {
-    use crate::host::fault_injection;
     use crate::host::tool::Output;
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("archive");
     std::fs::write(&file, [0x1f_u8, 0x8b]).unwrap();
     std::fs::write(file.with_extension("plain"), "layers").unwrap();
-    fault_injection::begin(
-        |_| true,
-        |words: &[&str], _: &str| words.contains(&"gzip").then(Output::default),
-        None,
-    );
-    let imported = import("pause".into(), file, None).await;
-    fault_injection::end();
+    let play = |words: &[&str], _: &str| words.contains(&"gzip").then(Output::default);
+    let imported = with_programs(play, import("pause".into(), file, None)).await;
     assert_eq!(imported.unwrap_err().code, "image-import");
     assert_eq!(files::entries(folder.path()).unwrap(), ["archive"]);
 }

@@ -153,22 +153,14 @@ async fn update_named(context: &Context, source: &AptSource) -> Result<Option<St
 /// Explains a failure by what apt said about its sources.
 pub fn source_problem(says: &str) -> Problem {
     let has = |markers: &[&str]| markers.iter().any(|mark| says.contains(mark));
-    let replace_key = "put the source's current key into install.apt.key, or, if the host's own apt sources name the source, into their keyring";
-    let (cause, next) = if has(&EXPIRED_KEY) {
-        (
-            "the signing key of a package source has expired",
-            replace_key,
-        )
+    let mut next = "put the source's current key into install.apt.key, or, if the host's own apt sources name the source, into their keyring";
+    let cause = if has(&EXPIRED_KEY) {
+        "the signing key of a package source has expired"
     } else if has(&MISSING_KEY) {
-        (
-            "a package source is signed with a key that apt does not have",
-            replace_key,
-        )
+        "a package source is signed with a key that apt does not have"
     } else {
-        (
-            "a package source is unreachable, or its signature does not match its key",
-            "correct install.apt in the cluster file, or the host's own sources",
-        )
+        next = "correct install.apt in the cluster file, or the host's own sources";
+        "a package source is unreachable, or its signature does not match its key"
     };
     failed(says).because(cause).next(next)
 }
@@ -319,12 +311,8 @@ pub async fn hold(packages: &[String]) -> Result<(), Problem> {
     if packages.is_empty() {
         return Ok(());
     }
-    Tool::new("apt-mark")
-        .args(["hold", "--"])
-        .args(packages.iter().cloned())
-        .ok()
-        .await
-        .map(|_| ())
+    let mark = Tool::new("apt-mark").args(["hold", "--"]).args(packages);
+    mark.ok().await.map(drop)
 }
 
 #[cfg(test)]

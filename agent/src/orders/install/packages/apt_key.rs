@@ -17,7 +17,7 @@ const MAX_KEY_BYTES: u64 = 1024 * 1024;
 
 /// Writes the cluster file's key, or keeps the renewed copy that the node has. Returns whether the file has changed.
 pub fn keep(context: &Context, key: &str) -> Result<bool, Problem> {
-    let present = files::read_text(&context.paths.at(KEY)).unwrap_or_default();
+    let present = files::text_or_empty(&context.paths.at(KEY));
     write(context, renewed(key, &present).as_deref().unwrap_or(key))
 }
 
@@ -48,10 +48,9 @@ fn renewed(key: &str, candidate: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::fault_injection;
     use crate::host::tool::Output;
     use crate::orders::install::packages::{apt, apt_source};
-    use crate::orders::testing::context_at;
+    use crate::orders::testing::{context_at, with_programs};
     use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::AptSource;
 
@@ -84,10 +83,9 @@ mod tests {
             }
             Some(Output::fake(0, ""))
         };
-        fault_injection::begin(|_| true, play, None);
         let request = apt::Request::default();
-        let done = apt::install_from_sources(&context, &request, Some(&source)).await;
-        fault_injection::end();
+        let installing = apt::install_from_sources(&context, &request, Some(&source));
+        let done = with_programs(play, installing).await;
         apt_source::configure(&context, &source).unwrap();
         (done, key())
     }

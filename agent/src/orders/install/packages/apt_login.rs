@@ -20,7 +20,7 @@ pub fn store(paths: &Paths, fields: &str) -> Result<String, Problem> {
 
 /// Removes the login together with the source, which apt could no longer read. If there is one, `before` runs first.
 pub fn remove(paths: &Paths, before: impl FnOnce() -> Result<(), Problem>) -> Result<(), Problem> {
-    let source = files::read_text(&paths.at(SOURCES)).unwrap_or_default();
+    let source = files::text_or_empty(&paths.at(SOURCES));
     if !paths.at(AUTH).exists() && split_login(&source).is_none() {
         return Ok(());
     }

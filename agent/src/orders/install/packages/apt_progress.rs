@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 pub const APT_CACHE: &str = "/var/cache/apt/archives";
 
+#[derive(Default)]
 pub struct AptProgress {
     /// What apt does while it prints nothing that says otherwise.
     first: Option<Task>,
@@ -28,13 +29,9 @@ impl AptProgress {
         AptProgress {
             first,
             task: first,
-            packages: 0,
-            unpacked: 0,
-            set_up: 0,
-            package: String::new(),
             cached_before: size_of_files(&cache),
             cache,
-            to_download: 0,
+            ..AptProgress::default()
         }
     }
 

@@ -47,8 +47,7 @@ pub fn configure(context: &Context, source: &AptSource) -> Result<bool, Problem>
 fn find_host_file(paths: &Paths, source: &AptSource) -> Option<PathBuf> {
     let wanted = parse_stanzas(&source.line);
     let ours = paths.at(SOURCES);
-    let folder = std::fs::read_dir(paths.at(HOST_SOURCES_DIR));
-    let entries = folder.into_iter().flatten().flatten();
+    let entries = files::readable_entries(&paths.at(HOST_SOURCES_DIR));
     let files = entries.map(|it| it.path()).filter(|file| *file != ours);
     std::iter::once(paths.at(HOST_SOURCES))
         .chain(files)

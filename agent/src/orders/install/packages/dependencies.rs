@@ -88,11 +88,7 @@ pub fn closure(wanted: &[String], available: &[Control], installed: &Installed) 
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
-    fn deb(text: &str) -> Control {
-        parse_control(text)
-    }
+    use super::{parse_control as deb, *};
 
     fn names(set: &BTreeSet<String>) -> Vec<&str> {
         set.iter().map(String::as_str).collect()

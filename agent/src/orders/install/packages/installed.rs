@@ -1,6 +1,6 @@
 //! Reads the installed Debian packages from dpkg's database.
 
-use crate::host::tool::Tool;
+use crate::host::tool;
 use quorate_proto::debian::relation::{self, Relation};
 use quorate_proto::v1::Problem;
 use std::collections::BTreeMap;
@@ -25,27 +25,21 @@ pub struct Package {
 
 impl Installed {
     pub async fn read() -> Result<Self, Problem> {
-        let output = Tool::new("dpkg-query")
-            .args(["--show", "--showformat", FORMAT])
-            .ok()
-            .await?;
-        Ok(Self::parse(&output.stdout))
+        let listing = tool::stdout("dpkg-query", &["--show", "--showformat", FORMAT]).await?;
+        Ok(Self::parse(&listing))
     }
 
     pub fn parse(text: &str) -> Self {
         let mut installed = Installed::default();
         for line in text.lines() {
-            let mut fields = line.split('\t');
-            let (Some(name), Some(version), Some(want), Some(state)) =
-                (fields.next(), fields.next(), fields.next(), fields.next())
-            else {
+            let fields = Vec::from_iter(line.split('\t'));
+            let [name, version, want, state, ..] = fields[..] else {
                 continue;
             };
             match state {
                 "installed" | "triggers-awaited" | "triggers-pending" => {
                     installed.add(name, version, want == "hold");
-                    for (provided, version) in relation::provided(fields.next().unwrap_or_default())
-                    {
+                    for (provided, version) in relation::provided(fields.get(4).unwrap_or(&"")) {
                         installed
                             .provided
                             .insert(provided, (name.to_owned(), version.unwrap_or_default()));

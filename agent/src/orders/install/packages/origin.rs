@@ -25,6 +25,16 @@ pub struct Available<'a> {
     pub apt: bool,
 }
 
+impl<'a> Available<'a> {
+    pub fn new(installed: &'a Installed, artifacts: &'a [ArtifactRef], apt: bool) -> Self {
+        Self {
+            installed,
+            artifacts,
+            apt,
+        }
+    }
+}
+
 /// Follows Debian policy (letters, digits, plus, minus and dot), so that apt cannot mistake a name for an option or a file.
 fn is_package_name(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_lowercase() || c.is_ascii_digit())
@@ -60,11 +70,7 @@ pub fn choose_origin(package: &str, cluster: &ClusterConfig, offer: &Available<'
     {
         return Origin::Present;
     }
-    let provider = || {
-        asked
-            .is_none()
-            .then(|| provider(offer.artifacts, package))?
-    };
+    let provider = || provider(offer.artifacts, package).filter(|_| asked.is_none());
     if let Some(artifact) = artifact.or_else(provider) {
         return Origin::Artifact(artifact.digest.clone());
     }
@@ -116,10 +122,8 @@ pub fn program<'a>(
     name: &str,
     cluster: &ClusterConfig,
 ) -> Option<&'a ArtifactRef> {
-    let fits = |version: &str| {
-        version.is_empty()
-            || version.trim_start_matches('v') == cluster.version.trim_start_matches('v')
-    };
+    let wanted = cluster.version.trim_start_matches('v');
+    let fits = |version: &str| version.is_empty() || version.trim_start_matches('v') == wanted;
     of_kind(artifacts, ArtifactKind::Binary)
         .filter(|artifact| PROGRAMS.contains(&name) && artifact.name == name)
         .filter(|artifact| fits(&artifact.version))
@@ -144,19 +148,13 @@ pub fn candidates<'a>(
 ) -> Vec<&'a ArtifactRef> {
     of_kind(artifacts, ArtifactKind::Deb)
         .filter(|artifact| {
-            let best = newest(
-                artifacts,
-                &artifact.package,
-                required_version(&artifact.package, cluster),
-            );
-            best.is_some_and(|best| best.digest == artifact.digest)
-        })
-        .filter(|artifact| {
             let asked = required_version(&artifact.package, cluster);
-            installed.version(&artifact.package).is_none_or(|there| {
-                compare(there, &artifact.version) == Ordering::Less
-                    || asked.is_some_and(|asked| !version::matches(there, asked))
-            })
+            let best = newest(artifacts, &artifact.package, asked);
+            best.is_some_and(|best| best.digest == artifact.digest)
+                && installed.version(&artifact.package).is_none_or(|there| {
+                    compare(there, &artifact.version) == Ordering::Less
+                        || asked.is_some_and(|asked| !version::matches(there, asked))
+                })
         })
         .collect()
 }
@@ -219,25 +217,11 @@ pub fn required_version<'a>(package: &str, cluster: &'a ClusterConfig) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::binary_artifact;
+    use crate::orders::testing::{binary_artifact, cluster_of, deb};
     use quorate_proto::v1::Distribution;
 
-    fn deb(package: &str, version: &str) -> ArtifactRef {
-        ArtifactRef {
-            digest: format!("sha256:{package}{version}"),
-            kind: ArtifactKind::Deb as i32,
-            package: package.into(),
-            version: version.into(),
-            ..ArtifactRef::default()
-        }
-    }
-
     fn cluster() -> ClusterConfig {
-        ClusterConfig {
-            distribution: Distribution::Kubeadm as i32,
-            version: "v1.33.13".into(),
-            ..ClusterConfig::default()
-        }
+        cluster_of(Distribution::Kubeadm, "v1.33.13")
     }
 
     fn installed(packages: &[(&str, &str)]) -> Installed {
@@ -255,11 +239,8 @@ mod tests {
         artifacts: &[ArtifactRef],
         apt: bool,
     ) -> Origin {
-        let offer = Available {
-            installed: &installed(version.map(|it| (package, it)).as_slice()),
-            artifacts,
-            apt,
-        };
+        let installed = installed(version.map(|it| (package, it)).as_slice());
+        let offer = Available::new(&installed, artifacts, apt);
         choose_origin(package, &cluster(), &offer)
     }
 
@@ -333,15 +314,8 @@ mod tests {
         ];
         for (listing, artifacts, expected) in table {
             let installed = &Installed::parse(listing);
-            let way = choose_origin(
-                "containerd",
-                &cluster,
-                &Available {
-                    installed,
-                    artifacts,
-                    apt: true,
-                },
-            );
+            let offer = Available::new(installed, artifacts, true);
+            let way = choose_origin("containerd", &cluster, &offer);
             assert_eq!(kind(&way), expected, "{listing}");
         }
     }
@@ -375,16 +349,9 @@ mod tests {
             ("3.5.16", "etcd-server=3.5.16-*"),
             ("3.4.23+dfsg-4", "etcd-server=3.4.23+dfsg-4"),
         ] {
-            let cluster = ClusterConfig {
-                distribution: Distribution::Etcd as i32,
-                version: version.into(),
-                ..ClusterConfig::default()
-            };
-            let offer = Available {
-                installed: &Installed::default(),
-                artifacts: &[],
-                apt: true,
-            };
+            let cluster = cluster_of(Distribution::Etcd, version);
+            let installed = Installed::default();
+            let offer = Available::new(&installed, &[], true);
             assert_eq!(
                 kind(&choose_origin("etcd-server", &cluster, &offer)),
                 expected
@@ -411,11 +378,7 @@ mod tests {
             deb("kubeadm", "1.34.0-1.1"),
         ];
         let there = installed(&[("socat", "1.7")]);
-        let names: Vec<String> = candidates(&artifacts, &cluster(), &there)
-            .iter()
-            .map(|artifact| format!("{} {}", artifact.package, artifact.version))
-            .collect();
-        assert_eq!(names, ["runc 1.1.12"]);
+        assert_eq!(candidates(&artifacts, &cluster(), &there), [&artifacts[1]]);
     }
 
     #[test]

@@ -6,7 +6,6 @@ use crate::context::{Context, Done, Outcome};
 use crate::host::{files, pending_reboot};
 use crate::keepalived::hand_over;
 use crate::state::markers;
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{PatchNode, PatchState, Problem};
 
 /// The cluster file and `quorate node upgrade-agent` decide the versions of these packages, so they stay even if they are not held.
@@ -31,8 +30,8 @@ pub async fn run(context: &Context, order: &PatchNode) -> Done {
                 "correct the host's apt sources, or point them to a mirror that it can reach",
             ));
         }
-        (Some(says), false) => context.say(format!(
-            "{WARNING}an apt source is unusable, so updates may be missing: {says}"
+        (Some(says), false) => context.warn(format!(
+            "an apt source is unusable, so updates may be missing: {says}"
         )),
         (None, _) => {}
     }
@@ -63,7 +62,7 @@ pub async fn run(context: &Context, order: &PatchNode) -> Done {
 /// A new kernel is a new package. `upgrade` never removes one, and leaves the held ones alone.
 async fn upgrade(context: &Context, options: &[&str]) -> Result<String, Problem> {
     // apt takes the first pin that matches, so the host's own follow.
-    let own = files::read_text(&context.paths.at("/etc/apt/preferences")).unwrap_or_default();
+    let own = files::text_or_empty(&context.paths.at("/etc/apt/preferences"));
     let file = context.paths.runtime().join("apt-preferences");
     files::write_atomic(&file, format!("{PINS}\n{own}").as_bytes(), 0o644)?;
     let pins = format!("Dir::Etc::Preferences={}", file.display());

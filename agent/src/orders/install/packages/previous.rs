@@ -3,10 +3,10 @@
 use super::installed::Installed;
 use super::{apt, dpkg_repair};
 use crate::context::Context;
-use crate::host::files;
 use crate::host::tool::Tool;
+use crate::host::{files, tool};
 use crate::state::rollback::Rollback;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::Problem;
 use std::path::Path;
 
 /// The fields of dpkg's status that a package's control file must not have.
@@ -132,9 +132,7 @@ fn copy_contents(root: &Path, listed: &str) -> Result<Vec<String>, Problem> {
                 Ok(link) => std::os::unix::fs::symlink(link, &target),
                 Err(_) => std::fs::copy(path, &target).map(drop),
             };
-            copied.map_err(|error| {
-                Problem::new(Code::File, format!("cannot copy a package's file: {error}")).at(path)
-            })?;
+            copied.map_err(files::cannot("copy a package's file", Path::new(path)))?;
             contents.push(path.to_owned());
         }
     }
@@ -142,8 +140,7 @@ fn copy_contents(root: &Path, listed: &str) -> Result<Vec<String>, Problem> {
 }
 
 async fn query(arguments: &[&str]) -> Result<String, Problem> {
-    let tool = Tool::new("dpkg-query").args(arguments.iter().copied());
-    Ok(tool.ok().await?.stdout)
+    tool::stdout("dpkg-query", arguments).await
 }
 
 fn conffiles(listed: &str, contents: &[String]) -> String {

@@ -18,9 +18,8 @@ pub async fn names(
     offer: &Available<'_>,
 ) -> Vec<String> {
     let mut names = packages.to_vec();
-    match cluster.distribution() {
-        Distribution::Kubeadm if containers => {}
-        Distribution::Kubeadm | Distribution::Etcd | Distribution::Unspecified => return names,
+    if cluster.distribution() != Distribution::Kubeadm || !containers {
+        return names;
     }
     let mut from_source = false;
     for name in PROGRAMS {
@@ -75,7 +74,7 @@ pub async fn version(program: &str) -> Option<String> {
 mod tests {
     use super::*;
     use crate::orders::install::packages::installed::Installed;
-    use crate::orders::testing::binary_artifact;
+    use crate::orders::testing::{binary_artifact, cluster_of};
     use quorate_proto::v1::Problem;
 
     #[test]
@@ -101,11 +100,7 @@ mod tests {
     async fn only_kubernetes_nodes_require_its_binaries() {
         let artifacts = PROGRAMS.map(binary_artifact);
         let installed = Installed::default();
-        let offer = Available {
-            installed: &installed,
-            artifacts: &artifacts,
-            apt: false,
-        };
+        let offer = Available::new(&installed, &artifacts, false);
         let packages = ["kubelet".to_owned(), "socat".to_owned()];
         let all = ["kubelet", "socat", "kubeadm", "kubectl"];
         for (distribution, containers, expected) in [
@@ -113,10 +108,7 @@ mod tests {
             (Distribution::Kubeadm, false, &["kubelet", "socat"]),
             (Distribution::Etcd, true, &["kubelet", "socat"]),
         ] {
-            let cluster = ClusterConfig {
-                distribution: distribution as i32,
-                ..ClusterConfig::default()
-            };
+            let cluster = cluster_of(distribution, "");
             let names = names(&packages, containers, &cluster, &offer).await;
             assert_eq!(names, expected, "{distribution:?} {containers}");
         }

@@ -20,7 +20,7 @@ use base64::prelude::BASE64_STANDARD;
 use quorate_proto::helm::{Helm, lacks_remote_schema};
 use quorate_proto::v1::{ApplyManifests, Chart, Code, Problem};
 use serde_json::{Value, json};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const DIGEST_LABEL: &str = "quorate.dev/digest";
 const REVISION_LABEL: &str = "quorate.dev/revision";
@@ -40,8 +40,7 @@ pub async fn install(
 ) -> Result<u64, Problem> {
     let mut digest = files::sha256(json!(chart).to_string().as_bytes()).unwrap_or_default();
     digest.truncate(DIGEST_LENGTH);
-    // The values may be secret, so Helm reads them from /run.
-    let folder = context.paths.runtime().join("helm");
+    let folder = home(context);
     let history = revisions(api, name, &chart.namespace).await?;
     if chart.keep_data && !history.is_empty() {
         super::data::keep(api, objects(context, action, name, chart, false).await?).await?;
@@ -58,7 +57,7 @@ pub async fn install(
         {
             api.delete(&path(attempt, chart)).await?;
         }
-        let program = Program::fetch(context, action, chart, &folder).await?;
+        let program = Program::fetch(context, action, chart).await?;
         let tool = program
             .tool(&["rollback", name, &target.to_string()])
             .arg(format!("--timeout={}s", action.wait_seconds));
@@ -81,26 +80,26 @@ pub async fn install(
         // An upgrade that finishes a rollback must not run the old version's migrations.
         flags.extend(rollback.map(|_| "--no-hooks".to_owned()));
         files::remove_tree(&folder)?;
-        let upgraded = upgrade(context, action, name, chart, flags, &folder).await;
+        let upgraded = upgrade(context, action, name, chart, flags).await;
         files::remove_tree(&folder)?;
         upgraded?;
         context.say(format!("installed the chart {name}"));
     }
-    Ok(revisions(api, name, &chart.namespace)
-        .await?
-        .iter()
-        .map(number)
-        .max()
-        .unwrap_or_default())
+    let history = revisions(api, name, &chart.namespace).await?;
+    Ok(history.iter().map(number).max().unwrap_or_default())
+}
+
+/// The values may be secret, so Helm reads them from /run.
+fn home(context: &Context) -> PathBuf {
+    context.paths.runtime().join("helm")
+}
+
+fn label<'a>(revision: &'a Object, key: &str) -> &'a str {
+    revision.metadata.labels.text(key)
 }
 
 fn number(revision: &Object) -> u64 {
-    revision
-        .metadata
-        .labels
-        .text("version")
-        .parse()
-        .unwrap_or_default()
+    label(revision, "version").parse().unwrap_or_default()
 }
 
 fn is_own(revision: &Object) -> bool {
@@ -130,9 +129,8 @@ fn to_undo<'a>(
             && (labels.text("status") == "deployed" || last_good == Some(labels.text("version")))
     })?;
     // A rollback has the labels of its target.
-    let is_attempt = |revision: &Object| {
-        is_wanted(revision) && revision.metadata.labels.text("status") != "pending-upgrade"
-    };
+    let is_attempt =
+        |revision: &Object| is_wanted(revision) && label(revision, "status") != "pending-upgrade";
     let failed = *newest_first[..at]
         .iter()
         .find(|revision| !is_attempt(revision))?;
@@ -185,12 +183,11 @@ async fn upgrade(
     name: &str,
     chart: &Chart,
     mut flags: Vec<String>,
-    folder: &Path,
 ) -> Result<(), Problem> {
-    let program = Program::fetch(context, action, chart, folder).await?;
-    let version = Helm::of(&program.tool(&["version", "--short"]).ok().await?.stdout)?;
+    let program = Program::fetch(context, action, chart).await?;
+    let version = Helm::of(&program.stdout(&["version", "--short"]).await?)?;
     let write = |name: &str, content: &[u8]| {
-        let file = folder.join(name);
+        let file = home(context).join(name);
         files::write_atomic(&file, content, 0o600).map(|()| file.display().to_string())
     };
     flags.push(format!("--timeout={}s", action.wait_seconds));
@@ -256,21 +253,9 @@ pub async fn objects(
     chart: &Chart,
     pins_flannel: bool,
 ) -> Result<Vec<Value>, Problem> {
-    let program = Program::fetch(
-        context,
-        action,
-        chart,
-        &context.paths.runtime().join("helm"),
-    )
-    .await?;
-    let mut all = read(
-        &program
-            .tool(&["show", "crds", &program.archive])
-            .ok()
-            .await?
-            .stdout,
-    );
-    let mut yaml = program.tool(&["get", "manifest", name]).ok().await?.stdout;
+    let program = Program::fetch(context, action, chart).await?;
+    let mut all = read(&program.stdout(&["show", "crds", &program.archive]).await?);
+    let mut yaml = program.stdout(&["get", "manifest", name]).await?;
     files::remove_tree(Path::new(&program.home))?;
     if pins_flannel {
         yaml = flannel::in_manifest(&yaml);
@@ -300,12 +285,12 @@ impl Program {
         context: &Context,
         action: &ApplyManifests,
         chart: &Chart,
-        folder: &Path,
     ) -> Result<Self, Problem> {
         let artifact = action.helm.as_ref().ok_or_else(|| {
             Problem::new(Code::ManifestsRefused, "the artifacts have no helm binary")
                 .next("quorate artifacts pull -f FILE")
         })?;
+        let folder = home(context);
         // /run does not allow programs to be executed.
         let (helm, archive) = (context.paths.state().join("helm"), folder.join("chart.tgz"));
         binaries::copy(&context.artifacts.fetch(artifact).await?, &helm)?;
@@ -327,6 +312,10 @@ impl Program {
                 format!("--kube-apiserver=https://{}", authority(&host, port)),
             ],
         })
+    }
+
+    async fn stdout(&self, words: &[&str]) -> Result<String, Problem> {
+        Ok(self.tool(words).ok().await?.stdout)
     }
 
     fn tool<'a>(&self, words: &[&str]) -> Tool<'a> {

@@ -7,6 +7,11 @@ use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
+crate::json::lenient_structs! {
+    struct Discovery { resources: Vec<Resource> }
+    struct Resource { kind: String, name: String, namespaced: bool }
+}
+
 /// Parses as Kubernetes does, and skips the documents that it cannot.
 pub fn read(yaml: &str) -> Vec<Value> {
     let objects = |text: &str| {
@@ -69,7 +74,7 @@ pub async fn present(
     api: &mut Api,
     objects: &[Value],
 ) -> Result<BTreeMap<String, String>, Problem> {
-    let (mut found, mut discovered) = (BTreeMap::new(), BTreeMap::<String, Value>::new());
+    let (mut found, mut discovered) = (BTreeMap::new(), BTreeMap::<String, Discovery>::new());
     for object in objects {
         let group = match object["apiVersion"].as_str() {
             Some("v1") => "/api/v1".to_owned(),
@@ -100,27 +105,19 @@ pub async fn present(
 }
 
 /// The object's name, and its path below its group version, whose discovery document this is.
-fn locate(object: &Value, discovery: &Value) -> Option<(String, String)> {
-    let serves = |resource: &&Value| {
-        resource["kind"] == object["kind"]
-            && resource["name"]
-                .as_str()
-                .is_some_and(|name| !name.contains('/'))
-    };
-    let resource = array(&discovery["resources"]).iter().find(serves)?;
-    let namespace =
-        (resource["namespaced"] == true).then(|| namespace(object).unwrap_or("default"));
+fn locate(object: &Value, discovery: &Discovery) -> Option<(String, String)> {
+    let serves =
+        |resource: &&Resource| object["kind"] == resource.kind && !resource.name.contains('/');
+    let resource = discovery.resources.iter().find(serves)?;
+    let namespace = resource
+        .namespaced
+        .then(|| namespace(object).unwrap_or("default"));
     let scope = namespace
         .map(|name| format!("namespaces/{}/", percent_encode(name)))
         .unwrap_or_default();
-    let (plural, name) = (
-        resource["name"].as_str()?,
-        percent_encode(object["metadata"]["name"].as_str()?),
-    );
-    Some((
-        name_of(object, namespace),
-        format!("{scope}{plural}/{name}"),
-    ))
+    let name = percent_encode(object["metadata"]["name"].as_str()?);
+    let path = format!("{scope}{}/{name}", resource.name);
+    Some((name_of(object, namespace), path))
 }
 
 /// A manifest of the `wanted` objects that do not exist. A `lost` namespace returns whole, with its Jobs, whose results went with it.

@@ -2,12 +2,11 @@
 
 use super::waiter::{DNS_GRACE, excludes_coredns};
 use super::*;
-use crate::host::fault_injection;
 use crate::host::tool::Output;
 use crate::kube::health::dns;
 use crate::kube::health::fixtures::{crashing, put_workload, running, waiting};
 use crate::kube::testing::FakeApi;
-use crate::orders::testing::context_at;
+use crate::orders::testing::{context_at, with_programs};
 use crate::testing::context::{FakeArtifacts, context_under};
 use serde_json::json;
 use std::cell::RefCell;
@@ -44,7 +43,6 @@ async fn installed(
             ..Output::default()
         })
     };
-    fault_injection::begin(|_| true, play, None);
     let action = ApplyManifests {
         manifests: files
             .iter()
@@ -56,8 +54,7 @@ async fn installed(
         wait_seconds,
         ..ApplyManifests::default()
     };
-    let result = install(&context, &action).await;
-    fault_injection::end();
+    let result = with_programs(play, install(&context, &action)).await;
     (result, applied.take(), said.lines().join("\n"))
 }
 
@@ -211,10 +208,8 @@ fn only_a_lasting_taint_means_that_no_node_can_run_coredns() {
 
 #[tokio::test]
 async fn an_unchanged_addon_that_is_unwell_holds_no_later_one_back() {
-    let (api, cni) = (
-        FakeApi::start().await,
-        Workload::system(workload::Controller::DaemonSet, "cni"),
-    );
+    let api = FakeApi::start().await;
+    let cni = Workload::system(workload::Controller::DaemonSet, "cni");
     let first = "{kind: DaemonSet, metadata: {name: cni, namespace: kube-system}} # wait";
     let changed = format!("{first} # wait");
     for (yaml, container, applied) in [

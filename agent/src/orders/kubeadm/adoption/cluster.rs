@@ -21,7 +21,7 @@ const KUBELET_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kubelet-
 
 pub async fn discover(paths: &Paths) -> Result<DiscoveredCluster, Problem> {
     let layout = Layout::of(paths);
-    let server: Pod = read_yaml(&layout.manifests().join("kube-apiserver.yaml"));
+    let server: Pod = read_yaml(&layout.manifest("kube-apiserver.yaml"));
     let admin = read_server(&layout.kubernetes("admin.conf"))?;
     let Some(admin) = admin.filter(|_| server != Pod::default()) else {
         return Err(

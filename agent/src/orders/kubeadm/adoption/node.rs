@@ -78,7 +78,7 @@ pub async fn discover(context: &Context) -> Result<Option<DiscoveredNode>, Probl
             format!("the first update replaces containerd's setting {it}; to keep it, repeat it in kubernetes.containerd.dropIns")
         }));
     }
-    let server = read_yaml(&Layout::of(paths).manifests().join(API_SERVER));
+    let server = read_yaml(&Layout::of(paths).manifest(API_SERVER));
     Ok(Some(DiscoveredNode {
         ca_hash: hash,
         kubelet_version: required::version("kubelet").await.unwrap_or_default(),
@@ -94,7 +94,7 @@ pub async fn discover(context: &Context) -> Result<Option<DiscoveredNode>, Probl
 /// The node's name, address and role according to its files. `assumed` has the values for what they do not show.
 pub fn identify(paths: &Paths, assumed: &NodeConfig) -> NodeConfig {
     let layout = Layout::of(paths);
-    let server: Pod = read_yaml(&layout.manifests().join(API_SERVER));
+    let server: Pod = read_yaml(&layout.manifest(API_SERVER));
     let name = node_name(&layout);
     let flags = KUBELET_FLAGS.map(|it| flags_in(paths, it)).concat();
     let node_ips = flags
@@ -179,10 +179,8 @@ pub fn other_runtime(runtime: &str) -> Problem {
 }
 
 pub(super) fn control_plane_refusals(layout: &Layout<'_>, node: &NodeConfig) -> Vec<Problem> {
-    let (server, etcd) = (
-        read_yaml(&layout.manifests().join(API_SERVER)),
-        read_yaml(&layout.etcd_manifest()),
-    );
+    let server = read_yaml(&layout.manifest(API_SERVER));
+    let etcd = read_yaml(&layout.etcd_manifest());
     let peer_url = format!("https://{}", authority(&node.address, 2380));
     let member = flag(&etcd, "--name=").zip(flag(&etcd, "--initial-advertise-peer-urls="));
     let servers = flag(&server, "--etcd-servers=").unwrap_or_default();
@@ -239,8 +237,7 @@ async fn kubelet_flags(paths: &Paths) -> Vec<String> {
     let process = service::property(kubelet::UNIT, "MainPID")
         .await
         .unwrap_or_default();
-    let command =
-        files::read_text(&paths.at(&format!("/proc/{process}/cmdline"))).unwrap_or_default();
+    let command = files::text_or_empty(&paths.at(&format!("/proc/{process}/cmdline")));
     let mut flags: Vec<String> = Vec::new();
     for word in command.split_terminator('\0').skip(1) {
         match flags
@@ -256,7 +253,7 @@ async fn kubelet_flags(paths: &Paths) -> Vec<String> {
 
 /// The flags in a file of variables.
 fn flags_in(paths: &Paths, file: &str) -> Vec<String> {
-    let text = files::read_text(&paths.at(file)).unwrap_or_default();
+    let text = files::text_or_empty(&paths.at(file));
     let values = text
         .lines()
         .filter(|it| !it.starts_with('#'))

@@ -49,7 +49,7 @@ pub async fn in_cluster(api: &mut Api) -> Result<Vec<String>, Problem> {
 pub fn on_node(paths: &Paths) -> Vec<String> {
     let entries = |folder: &str| files::entries(&paths.at(folder)).unwrap_or_default();
     let renews = |file: &str| {
-        let text = files::read_text(&paths.at(file)).unwrap_or_default();
+        let text = files::text_or_empty(&paths.at(file));
         let mut lines = text.lines().filter(|it| !it.trim_start().starts_with('#'));
         lines.any(|it| it.contains("renew") && ["kube", "k8s"].iter().any(|word| it.contains(word)))
     };

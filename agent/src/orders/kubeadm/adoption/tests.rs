@@ -1,11 +1,12 @@
 use super::*;
+use crate::kubeadm::layout::Layout;
+use crate::orders::testing::{context_on, store_pair};
 use crate::paths::Paths;
 use crate::testing::fixtures::node_named;
 use crate::testing::temp_root::{temp_context, temp_paths, write_private};
 use quorate_pki::Ca;
-use quorate_proto::v1::{ClusterConfig, NodeConfig};
+use quorate_proto::v1::NodeConfig;
 use serde_json::json;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
@@ -24,9 +25,7 @@ fn control_plane(paths: &Paths) -> NodeConfig {
     write_private(paths, ETCD, &pod(etcd));
     for name in ["ca", "front-proxy-ca", "etcd/ca"] {
         let ca = Ca::create("ca", Duration::from_secs(3_600), SystemTime::now()).unwrap();
-        let stem = format!("/etc/kubernetes/pki/{name}");
-        write_private(paths, &format!("{stem}.crt"), ca.cert_pem());
-        write_private(paths, &format!("{stem}.key"), ca.key_pem());
+        store_pair(&Layout::of(paths), name, ca.cert_pem(), ca.key_pem());
     }
     node::identify(paths, &node_named("n1"))
 }
@@ -118,14 +117,9 @@ fn a_control_plane_without_its_taint_is_also_a_worker() {
 }
 
 fn order_for(context: &mut Context, node: NodeConfig) -> Adopt {
-    let order = Arc::make_mut(&mut context.order);
-    order.cluster = Some(ClusterConfig {
-        id: "c".into(),
-        ..ClusterConfig::default()
-    });
-    order.node = Some(node);
+    *context = context_on(&context.paths, node);
     Adopt {
-        found: order.cluster.clone(),
+        found: context.order.cluster.clone(),
         ca_hash: "sha256:other".into(),
         install: "i".into(),
         ..Adopt::default()

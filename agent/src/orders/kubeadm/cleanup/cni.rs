@@ -59,7 +59,7 @@ pub fn retire(context: &Context) -> Result<Vec<String>, Problem> {
             "keeping {}: it is not known to belong to this cluster",
             file.display()
         ));
-        files::read_text(&file).unwrap_or_default()
+        files::text_or_empty(&file)
     });
     Ok(kept.collect())
 }

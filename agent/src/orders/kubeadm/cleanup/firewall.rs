@@ -90,24 +90,15 @@ pub async fn clean(context: &Context, networks: &[String]) {
 }
 
 async fn remove_chains(context: &Context, tool: &str, prefixes: &[&str]) {
-    let Ok(saved) = Tool::new(format!("{tool}-save"))
-        .timeout(TIMEOUT)
-        .ok()
-        .await
-    else {
+    let Ok(saved) = command(&format!("{tool}-save"), &[]).ok().await else {
         return;
     };
     let removal = removal_script(&saved.stdout, prefixes);
     if removal.is_empty() {
         return;
     }
-    let done = Tool::new(format!("{tool}-restore"))
-        .args(["--noflush", "--wait"])
-        .input(removal)
-        .timeout(TIMEOUT)
-        .ok()
-        .await;
-    if let Err(problem) = done {
+    let restore = command(&format!("{tool}-restore"), &["--noflush", "--wait"]);
+    if let Err(problem) = restore.input(removal).ok().await {
         context.say(format!(
             "cannot remove the iptables rules of Kubernetes: {problem}"
         ));
@@ -115,7 +106,7 @@ async fn remove_chains(context: &Context, tool: &str, prefixes: &[&str]) {
 }
 
 async fn remove_sets() {
-    let list = Tool::new("ipset").args(["list", "-name"]).timeout(TIMEOUT);
+    let list = command("ipset", &["list", "-name"]);
     let listed = list.ok().await.unwrap_or_default().stdout;
     let is_ours = |name: &&str| SET_PREFIXES.iter().any(|it| name.starts_with(it));
     for name in listed.lines().filter(is_ours) {
@@ -134,28 +125,24 @@ fn route_removal(pod_subnets: &str, flannel: bool) -> Vec<Vec<&str>> {
     let subnets = pod_subnets.split(',').map(str::trim);
     for subnet in subnets.filter(|it| it.contains('/')) {
         let family = if subnet.contains(':') { "-6" } else { "-4" };
-        commands.push(vec![
-            family, "route", "flush", "proto", BIRD, "root", subnet,
-        ]);
+        let flush = |protocol| vec![family, "route", "flush", "proto", protocol, "root", subnet];
+        commands.push(flush(BIRD));
         commands.push(vec![
             family, "address", "flush", "dev", "tunl0", "to", subnet,
         ]);
-        if flannel {
-            commands.push(vec![
-                family, "route", "flush", "proto", "boot", "root", subnet,
-            ]);
-        }
+        commands.extend(flannel.then(|| flush("boot")));
     }
     commands
 }
 
 /// Runs a deletion and ignores errors, because the object usually does not exist.
 async fn run_best_effort(program: &str, arguments: &[&str]) {
-    let _ = Tool::new(program)
-        .args(arguments.iter().copied())
-        .timeout(TIMEOUT)
-        .run()
-        .await;
+    let _ = command(program, arguments).run().await;
+}
+
+fn command(program: &str, arguments: &[&str]) -> Tool<'static> {
+    let tool = Tool::new(program).timeout(TIMEOUT);
+    tool.args(arguments.iter().copied())
 }
 
 /// Builds input for `iptables-restore --noflush` that removes the chains of Kubernetes and all jumps to them, atomically per table.

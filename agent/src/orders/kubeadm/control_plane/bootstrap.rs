@@ -7,7 +7,7 @@ use crate::host::files;
 use crate::kube::api::{self, Api};
 use crate::kube::kubeconfig::{Kubeconfig, with_server};
 use crate::kube::objects::{cluster_info, kube_proxy};
-use crate::kube::types::{ConfigMap, Pod};
+use crate::kube::types::{ConfigMap, Pod, WorkloadObject};
 use crate::kubeadm::bootstrap_token::Token;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
@@ -17,10 +17,9 @@ use crate::kubeadm::wait;
 use crate::net::http::authority;
 use crate::orders::kubeadm::spread_dns;
 use quorate_proto::kubeadm::{API_PORT, node_endpoint};
-use quorate_proto::problem::WARNING;
 use quorate_proto::releases;
-use quorate_proto::v1::{Code, Problem};
-use serde_json::{Value, json};
+use quorate_proto::v1::Problem;
+use serde_json::Value;
 use std::time::Duration;
 
 /// The annotation of a static pod.
@@ -77,11 +76,10 @@ async fn move_kube_proxy(context: &Context) -> Result<(), Problem> {
     })
     .await?;
     let server = url.trim_start_matches("https://");
-    let annotate = |it: &Value| {
-        let annotation = &it["spec"]["template"]["metadata"]["annotations"][kube_proxy::ANNOTATION];
-        Ok(annotation
-            .is_string()
-            .then(|| kube_proxy::template_patch(server)))
+    let annotate = |set: &WorkloadObject| {
+        let annotations = &set.spec.template.metadata.annotations;
+        let earlier = annotations.get(kube_proxy::ANNOTATION);
+        Ok(earlier.map(|_| kube_proxy::template_patch(server)))
     };
     api.update(kube_proxy::DAEMON_SET, annotate).await.map(drop)
 }
@@ -90,40 +88,31 @@ async fn move_kube_proxy(context: &Context) -> Result<(), Problem> {
 /// believe that.
 pub async fn wait_for_current_statuses(context: &Context) -> Result<(), Problem> {
     let mut api = Api::new(&context.paths)?;
-    let current = wait::until(
-        context,
-        "the controllers to notice the lost pods",
-        STATUS_TIMEOUT,
-        async || {
-            let mut claimed = 0;
-            for (resource, field) in [
-                ("daemonsets", "numberReady"),
-                ("deployments", "readyReplicas"),
-                ("statefulsets", "readyReplicas"),
-            ] {
-                let all: Vec<Value> = api
-                    .list(&api::cached(&format!("/apis/apps/v1/{resource}")))
-                    .await?;
-                claimed += all
-                    .iter()
-                    .filter_map(|it| it["status"][field].as_u64())
-                    .sum::<u64>();
-            }
-            let pods: Vec<Pod> = api.list(&api::cached("/api/v1/pods")).await?;
-            let ready = pods
+    let what = "the controllers to notice the lost pods";
+    let current = wait::until(context, what, STATUS_TIMEOUT, async || {
+        let mut claimed = 0;
+        for (resource, field) in [
+            ("daemonsets", "numberReady"),
+            ("deployments", "readyReplicas"),
+            ("statefulsets", "readyReplicas"),
+        ] {
+            let all: Vec<Value> = api
+                .list(&api::cached(&format!("/apis/apps/v1/{resource}")))
+                .await?;
+            claimed += all
                 .iter()
-                .filter(|it| it.is_ready() && it.metadata.annotations.get(MIRROR).is_none());
-            match claimed <= ready.count() as u64 {
-                true => Ok(()),
-                false => Err(Problem::new(
-                    Code::NotReady,
-                    "workloads count pods that no longer exist",
-                )),
-            }
-        },
-    );
+                .filter_map(|it| it["status"][field].as_u64())
+                .sum::<u64>();
+        }
+        let pods: Vec<Pod> = api.list(&api::cached("/api/v1/pods")).await?;
+        let ready = pods
+            .iter()
+            .filter(|it| it.is_ready() && it.metadata.annotations.get(MIRROR).is_none());
+        let is_current = claimed <= ready.count() as u64;
+        wait::ready_if(is_current, "workloads count pods that no longer exist")
+    });
     if let Err(problem) = current.await {
-        context.say(format!("{WARNING}{problem}"));
+        context.warn(problem);
     }
     Ok(())
 }
@@ -139,9 +128,7 @@ pub async fn request_cpu_for_kube_proxy(context: &Context) -> Result<(), Problem
 
 /// `kubeadm init` skips the phases of disabled add-ons, but the phases themselves install them regardless.
 fn addon_phase(documents: &Documents) -> Option<&'static str> {
-    let disabled =
-        |addon| documents.field("ClusterConfiguration", &[addon, "disabled"]) == Some(&json!(true));
-    match (disabled("dns"), disabled("proxy")) {
+    match (documents.disables("dns"), documents.disables("proxy")) {
         (false, false) => Some("all"),
         (false, true) => Some("coredns"),
         (true, false) => Some("kube-proxy"),

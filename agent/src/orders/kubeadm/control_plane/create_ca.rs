@@ -15,7 +15,7 @@ pub async fn run(context: &Context, action: &CreateCa) -> Done {
     let done = markers::load(&context.paths)?.ca == action.digest;
     // A running control plane keeps its certificates. A separate order changes them.
     if present.is_none() || !(done || layout.etcd_manifest().exists()) {
-        let config = Config::build(context.cluster()?, context.node()?)?;
+        let config = Config::of(context)?;
         let shared = pki::restored(context)?.or(present);
         flag_files::restore(context)?;
         tokio::try_join!(

@@ -23,7 +23,7 @@ pub async fn run(context: &Context) -> Done {
         return Err(malformed("the order has no etcd servers"));
     }
     markers::update(paths, |markers| markers.etcd_servers.clear())?;
-    let live = Layout::of(paths).manifests().join(MANIFEST);
+    let live = Layout::of(paths).manifest(MANIFEST);
     let parked = stop::parked_path(paths, MANIFEST);
     if live.exists() {
         let text = files::read_text(&live)?;

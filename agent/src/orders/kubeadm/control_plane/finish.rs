@@ -26,7 +26,7 @@ const MARK_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn run(context: &Context, action: &FinishMember) -> Done {
     ownership::require(context)?;
-    let config = Config::build(context.cluster()?, context.node()?)?;
+    let config = Config::of(context)?;
     let markers = markers::load(&context.paths)?;
     let external = context.has_external_etcd();
     let first = match external {
@@ -157,7 +157,7 @@ async fn start_controllers(context: &Context, config: &Config) -> Result<(), Pro
         phase(context, &["control-plane", "scheduler"], &text),
     )?;
     let layout = Layout::of(&context.paths);
-    let manifest = layout.manifests().join("kube-controller-manager.yaml");
+    let manifest = layout.manifest("kube-controller-manager.yaml");
     let text = trust::with_signer(&layout, &files::read_text(&manifest)?)?;
     files::write_if_changed(&manifest, text.as_bytes(), 0o600)?;
     files::flush(&layout.manifests())

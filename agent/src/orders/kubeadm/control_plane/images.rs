@@ -103,7 +103,7 @@ pub async fn report_pulls_during<T>(context: &Context, work: impl Future<Output 
 fn of_static_pods(layout: &Layout) -> Vec<String> {
     let (folder, mut images) = (layout.manifests(), Vec::new());
     for name in files::entries(&folder).unwrap_or_default() {
-        let text = files::read_text(&folder.join(name)).unwrap_or_default();
+        let text = files::text_or_empty(&folder.join(name));
         let lines = text.lines().map(|it| it.trim_start_matches([' ', '-']));
         images.extend(lines.filter_map(|it| Some(it.strip_prefix("image: ")?.to_owned())));
     }
@@ -135,6 +135,7 @@ fn wanted(listed: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::fixtures::strings;
 
     #[test]
     fn parses_kubeadms_image_list() {
@@ -149,10 +150,7 @@ mod tests {
     #[test]
     fn a_failed_pull_can_be_ignored() {
         let refused = || findings::fatal(images::NAME, Problem::new(Code::KubeadmFailed, "401"));
-        let ignored = |names: &[&str]| {
-            let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            unless_ignored(refused(), &names).is_ok()
-        };
+        let ignored = |names: &[&str]| unless_ignored(refused(), &strings(names)).is_ok();
         assert!(!ignored(&[]) && !ignored(&["Swap"]));
         assert!(ignored(&["ImagePull"]) && ignored(&["all"]));
     }

@@ -21,7 +21,7 @@ pub async fn run(context: &Context, action: &Init) -> Done {
     if !markers::load(&context.paths)?.init.is_empty() && layout.etcd_manifest().exists() {
         return Ok(Outcome::done());
     }
-    let config = Config::build(context.cluster()?, context.node()?)?;
+    let config = Config::of(context)?;
     if !reconfigure::is_current(context, &config)? {
         reconfigure::serving_certificates(context, &config, Role::Bootstrap).await?;
     }
@@ -72,7 +72,7 @@ async fn start_restored(context: &Context, config: &Config) -> Result<(), Proble
     from_backup::place_data(context, &tool.restorer, (&own.name, &own.peer_url), &data).await?;
     kubelet::start(context, config).await?;
     recover::wait_serving(context).await?;
-    if !layout.manifests().join(stop::MANIFEST).exists() {
+    if !layout.manifest(stop::MANIFEST).exists() {
         from_backup::remove_lost_machines(context).await?;
     }
     phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;

@@ -9,7 +9,7 @@ use crate::host::flags;
 use crate::kube::api::{self, Api};
 use crate::kube::types::EndpointSlice;
 use crate::kubeadm::crash_loop::API_SERVER;
-use crate::kubeadm::wait::{START_TIMEOUT, until};
+use crate::kubeadm::wait::{self, START_TIMEOUT, until};
 use crate::net::http::{Call, Connection};
 use crate::net::{forward, tls_probe};
 use crate::orders::membership::before_stop::others_have_quorum;
@@ -112,20 +112,13 @@ async fn while_spare<F: Future<Output = bool>>(
 /// Health checks take longer to admit a server than to drop it, so those that restarted earlier may still be out.
 async fn wait_for_balancer(context: &Context, delay: Duration) {
     let limit = (2 * delay).min(context.time_left().saturating_sub(delay + START_TIMEOUT));
-    let replaced = until(
-        context,
-        "the load balancer to use another control plane",
-        limit,
-        async || match timeout(CALL_TIMEOUT, may_lead_elsewhere(context)).await {
-            Ok(Some(true)) => Ok(()),
-            Ok(_) | Err(_) => Err(Problem::new(
-                Code::NotReady,
-                "no connection through the endpoint has reached one",
-            )),
-        },
-    );
+    let what = "the load balancer to use another control plane";
+    let replaced = until(context, what, limit, async || {
+        let does = timeout(CALL_TIMEOUT, may_lead_elsewhere(context)).await == Ok(Some(true));
+        wait::ready_if(does, "no connection through the endpoint has reached one")
+    });
     if let Err(problem) = replaced.await {
-        context.say(format!("{WARNING}{problem}"));
+        context.warn(problem);
     }
 }
 

@@ -16,7 +16,7 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
     let done = markers::load(&context.paths)?.prepared == action.digest;
     // A member that has already started is past this step, and its certificates are in use.
     if !done && !layout.etcd_manifest().exists() {
-        let config = Config::build(context.cluster()?, context.node()?)?;
+        let config = Config::of(context)?;
         let material = &context.material()?.files;
         // With external etcd, the first control plane receives only the etcd CA, and creates the others.
         let etcd_ca = pki::only_etcd_ca(material).filter(|_| context.has_external_etcd());

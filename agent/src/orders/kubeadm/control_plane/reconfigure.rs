@@ -108,7 +108,7 @@ async fn static_pods(context: &Context, config: &Config, role: Role) -> Result<(
 /// The kubelet waits up to five minutes before it restarts a crashed container, even if the cause, such as a broken image, has been
 /// fixed. It forgets that delay when it restarts.
 async fn reset_backoff(context: &Context) -> Result<(), Problem> {
-    let manifest = Layout::of(&context.paths).manifests().join(API_SERVER);
+    let manifest = Layout::of(&context.paths).manifest(API_SERVER);
     let written = std::fs::metadata(manifest).and_then(|it| it.modified());
     let age = written.ok().and_then(|it| it.elapsed().ok());
     if age.is_none_or(|age| age < BACKOFF_GROWS_AFTER) {
@@ -131,9 +131,9 @@ mod tests {
     use super::*;
     use crate::host::fault_injection;
     use crate::host::tool::Output;
-    use crate::orders::testing::write_file;
+    use crate::orders::testing::{context_on, write_file};
     use crate::testing::fixtures::kubeadm_config;
-    use crate::testing::temp_root::temp_context;
+    use crate::testing::temp_root::temp_paths;
     use std::time::SystemTime;
 
     fn config(body: &str) -> Config {
@@ -142,17 +142,11 @@ mod tests {
 
     /// A control plane that was set up with an empty configuration.
     fn node() -> (tempfile::TempDir, Context) {
-        let (root, mut context) = temp_context();
-        std::sync::Arc::make_mut(&mut context.order)
-            .cluster
-            .get_or_insert_default();
+        let (root, paths) = temp_paths();
+        let context = context_on(&paths, Default::default());
         let layout = Layout::of(&context.paths);
         let data = context.paths.at("/var/lib/etcd/member/db");
-        for file in [
-            layout.etcd_manifest(),
-            layout.manifests().join(API_SERVER),
-            data,
-        ] {
+        for file in [layout.etcd_manifest(), layout.manifest(API_SERVER), data] {
             write_file(&file, etcd_manifest::SAMPLE, 0o600);
         }
         record(&context, &config("")).unwrap();
@@ -217,7 +211,7 @@ mod tests {
         let (_root, context) = node();
         let attempt = async || commands(&context, &config(""), Role::Bootstrap).await;
         assert!(attempt().await.is_empty());
-        let manifest = Layout::of(&context.paths).manifests().join(API_SERVER);
+        let manifest = Layout::of(&context.paths).manifest(API_SERVER);
         let file = std::fs::File::open(manifest).unwrap();
         file.set_modified(SystemTime::now() - BACKOFF_GROWS_AFTER * 2)
             .unwrap();

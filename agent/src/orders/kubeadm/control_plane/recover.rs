@@ -20,7 +20,6 @@ use crate::kubeadm::etcd_manifest::{self, StartMode};
 use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{crash_loop, ownership, trust, wait};
 use crate::paths::Paths;
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Problem, RecoverMember};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -52,7 +51,7 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
     let paths = &context.paths;
     // The cluster file may by now specify another directory for nodes that join later.
     let data = etcd_manifest::data_dir(&manifest(paths)?)?;
-    let config = Config::build(context.cluster()?, context.node()?)?.with_etcd_data(&data);
+    let config = Config::of(context)?.with_etcd_data(&data);
     if stage(paths, recovery)?.is_none() {
         prepare_data(context, &config, order).await?;
         record(paths, recovery, Stage::Placed)?;
@@ -76,7 +75,7 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
         stop::restore_manifests(paths)?;
         context.say("starting the API server");
         // A voter whose join was interrupted has no API server manifest yet.
-        if !Layout::of(paths).manifests().join(stop::MANIFEST).exists() {
+        if !Layout::of(paths).manifest(stop::MANIFEST).exists() {
             phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
         }
         wait::api_ready(context).await?;
@@ -95,15 +94,9 @@ pub(super) async fn update_objects(context: &Context) {
         let untainted = untaint_all_but(&mut api, &context.cluster()?.out_of_service).await;
         trust::publish(context, &mut api).await.and(untainted)
     };
-    if let Err(problem) = wait::until(
-        context,
-        "the out-of-service taints and the objects that name the CAs",
-        PUBLISH_TIMEOUT,
-        attempt,
-    )
-    .await
-    {
-        context.say(format!("{WARNING}{problem}"));
+    let what = "the out-of-service taints and the objects that name the CAs";
+    if let Err(problem) = wait::until(context, what, PUBLISH_TIMEOUT, attempt).await {
+        context.warn(problem);
     }
 }
 
@@ -149,15 +142,14 @@ async fn prepare_data(
         }
     };
     stop::all(context, config).await?;
-    let (data, aside) = (
-        paths.at(config.etcd_data()),
-        backup_dir(paths, config, &order.recovery),
-    );
+    let data = paths.at(config.etcd_data());
+    // The backup goes inside the data directory, which is often a separate disk. etcd ignores it.
+    let aside = data.join(format!("before-{}", order.recovery));
     context.say(format!("keeping the old data in {}", aside.display()));
     match restoring {
         None => {
             if rejoin::take_back_data(paths, &data)? {
-                context.say(format!("{WARNING}this node had not rejoined etcd yet, so the data is that of its previous member"));
+                context.warn("this node had not rejoined etcd yet, so the data is that of its previous member");
             }
             restore::back_up_once(&data, &aside)
         }
@@ -179,13 +171,6 @@ async fn prepare_data(
             .await
         }
     }
-}
-
-/// The backup goes inside the data directory, which is often a separate disk. etcd ignores it.
-fn backup_dir(paths: &Paths, config: &Config, recovery: &str) -> PathBuf {
-    paths
-        .at(config.etcd_data())
-        .join(format!("before-{recovery}"))
 }
 
 /// Whether an entry of the data directory is a copy that a recovery made, complete or not.

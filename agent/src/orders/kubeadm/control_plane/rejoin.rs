@@ -72,10 +72,8 @@ pub async fn return_kubelet(paths: &Paths) -> Result<(), Problem> {
 
 /// Like [`point_back`], returns whether the kubelet must restart.
 fn point_to_endpoint(paths: &Paths) -> Result<bool, Problem> {
-    let (record, server) = (
-        stop::parked_path(paths, KUBELET_SERVER),
-        server_in(paths, KUBELET_CONF)?,
-    );
+    let record = stop::parked_path(paths, KUBELET_SERVER);
+    let server = server_in(paths, KUBELET_CONF)?;
     let own = intended_api_server(paths);
     if split_url(&server).is_some_and(|at| {
         kind(KUBELET_CONF, &at, own.as_ref()) == EndpointRefKind::Local && !is_local_proxy(&at)

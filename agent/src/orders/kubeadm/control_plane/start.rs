@@ -21,7 +21,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(40);
 
 pub async fn run(context: &Context, action: &StartMember) -> Done {
     ownership::require(context)?;
-    let config = Config::build(context.cluster()?, context.node()?)?;
+    let config = Config::of(context)?;
     let name = &context.node()?.name;
     if !action
         .initial_cluster
@@ -52,10 +52,8 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
     // etcd accepts no further member until this one has been connected for five seconds, so the report sent with this result should show it
     // as connected. If it takes longer, the promotion waits for it.
     let _ = wait::until(context, "etcd", LEADER_WAIT, async || {
-        match Metrics::of(&context.paths).knows_leader().await {
-            true => Ok(()),
-            false => Err(Problem::new(Code::NotReady, "etcd has no leader")),
-        }
+        let has_leader = Metrics::of(&context.paths).knows_leader().await;
+        wait::ready_if(has_leader, "etcd has no leader")
     })
     .await;
     // An etcd that is only slow is left to the promotion, but one that cannot start is reported with its cause.

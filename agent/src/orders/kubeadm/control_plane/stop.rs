@@ -10,7 +10,7 @@ use crate::kube::api;
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::Layout;
-use crate::kubeadm::wait::until;
+use crate::kubeadm::wait::{self, until};
 use crate::kubeadm::{etcd_manifest, kubelet, ownership};
 use crate::paths::Paths;
 use crate::state::markers;
@@ -46,7 +46,7 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
             markers::update(&context.paths, |markers| markers.etcd_servers.clear())?;
         }
         context.say(format!("stopping this control plane: {}", order.reason));
-        let config = Config::build(context.cluster()?, context.node()?)?;
+        let config = Config::of(context)?;
         all(context, &config).await?;
         return Ok(Outcome::done());
     }
@@ -180,15 +180,10 @@ async fn wait_closed(context: &Context, limit: Duration) -> Result<(), Problem> 
 
 /// Waits for the API server to finish its requests in flight, which need this node's etcd member.
 async fn wait_for_requests(context: &Context, limit: Duration) {
-    let gone = until(
-        context,
-        "the kube-apiserver process to exit",
-        limit,
-        async || match is_running(&context.paths) {
-            true => Err(Problem::new(Code::ApiStillServes, "it is still running")),
-            false => Ok(()),
-        },
-    );
+    let what = "the kube-apiserver process to exit";
+    let gone = until(context, what, limit, async || {
+        wait::ready_if(!is_running(&context.paths), "it is still running")
+    });
     if gone.await.is_err() {
         context.say(
             "kube-apiserver is still running because of open watches; continuing without waiting for it",
@@ -197,9 +192,7 @@ async fn wait_for_requests(context: &Context, limit: Duration) {
 }
 
 fn is_running(paths: &Paths) -> bool {
-    let processes = fs::read_dir(paths.at("/proc")).into_iter().flatten();
-    let mut names = processes
-        .flatten()
+    let mut names = files::readable_entries(&paths.at("/proc"))
         .filter_map(|it| fs::read_to_string(it.path().join("comm")).ok());
     names.any(|name| name.trim_end() == PROCESS)
 }

@@ -6,13 +6,13 @@ use super::{host_port, kubeconfigs as rules, required};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::kube::endpoint::{HostPort, KUBECONFIGS, ROOT_KUBECONFIG};
-use crate::kube::kubeconfig::Kubeconfig;
+use crate::kube::kubeconfig::{Kubeconfig, not_updated};
 use crate::kube::local_api_server;
 use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_CONF, Layout};
 use crate::kubeadm::{ownership, pending_restarts, root_kubeconfig};
 use quorate_proto::kubeadm::API_PORT;
-use quorate_proto::v1::{Code, Problem, SetNodeEndpoint};
-use std::path::{Path, PathBuf};
+use quorate_proto::v1::{Problem, SetNodeEndpoint};
+use std::path::PathBuf;
 use zeroize::Zeroizing;
 
 /// A file and its new text. `None` deletes the file.
@@ -52,7 +52,9 @@ fn plan(
     let mut changes: Vec<Change> = Vec::new();
     for name in KUBECONFIGS {
         let file = layout.kubernetes(name);
-        let Some(text) = read(&file)? else { continue };
+        let Some(text) = files::read_secret(&file)? else {
+            continue;
+        };
         // After a completed join, the kubelet has its own kubeconfig and no longer needs this one.
         if name == BOOTSTRAP_KUBELET && joined {
             changes.push((file, None));
@@ -60,18 +62,14 @@ fn plan(
         }
         let changed =
             rules::rewrite_kubeadm(name, &text, endpoint, own.as_ref()).map_err(|reason| {
-                Problem::new(
-                    Code::Kubeconfig,
-                    format!("cannot update the kubeconfig: {reason}"),
-                )
-                .at(file.display().to_string())
-                .because("kubeadm did not write the file, or it was edited by hand")
-                .next("correct the file, or restore it with `kubeadm init phase kubeconfig`")
+                not_updated(&file, reason)
+                    .because("kubeadm did not write the file, or it was edited by hand")
+                    .next("correct the file, or restore it with `kubeadm init phase kubeconfig`")
             })?;
         changes.extend(changed.map(|text| (file, Some(Zeroizing::new(text)))));
     }
     let file = context.paths.at(ROOT_KUBECONFIG);
-    if let Some(text) = read(&file)?.filter(|_| !root_kubeconfig::is_managed(&file)) {
+    if let Some(text) = files::read_secret(&file)?.filter(|_| !root_kubeconfig::is_managed(&file)) {
         let changed = rules::rewrite_user(&text, endpoint, from);
         // If root's kubeconfig is a symbolic link, keep the link.
         let file = file.canonicalize().unwrap_or(file);
@@ -80,29 +78,18 @@ fn plan(
     Ok(changes)
 }
 
-fn read(file: &Path) -> Result<Option<Zeroizing<String>>, Problem> {
-    let bytes = files::read_optional(file)?.map(Zeroizing::new);
-    Ok(bytes.map(|bytes| Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned())))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::kube::testing::kubeconfig_for;
-    use crate::orders::testing::write_file;
-    use crate::testing::temp_root::{mode, temp_context};
+    use crate::orders::testing::{context_on, member, write_file};
+    use crate::testing::temp_root::{mode, temp_paths};
+    use std::path::Path;
 
     #[test]
     fn updates_kubeconfigs_and_keeps_their_modes() {
-        let (_root, mut context) = temp_context();
-        context.order = std::sync::Arc::new(quorate_proto::v1::Order {
-            node: Some(quorate_proto::v1::NodeConfig {
-                member: true,
-                address: "10.0.0.1".into(),
-                ..Default::default()
-            }),
-            ..Default::default()
-        });
+        let (_root, paths) = temp_paths();
+        let context = context_on(&paths, member());
         let layout = Layout::of(&context.paths);
         let own = "https://10.0.0.1:6443";
         for name in ["admin.conf", "kubelet.conf", "scheduler.conf"] {

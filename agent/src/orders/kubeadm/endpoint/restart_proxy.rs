@@ -106,10 +106,8 @@ async fn wait_until_replaced(
             .filter(|pod| !deleted.contains(&pod.metadata.name))
         {
             context.say(format!("restarting kube-proxy on {}", pod.spec.node_name));
-            let (mut api, path) = (
-                Api::new(&context.paths)?,
-                format!("{POD}/{}?{NO_GRACE_PERIOD}", pod.metadata.name),
-            );
+            let mut api = Api::new(&context.paths)?;
+            let path = format!("{POD}/{}?{NO_GRACE_PERIOD}", pod.metadata.name);
             deleting.spawn(async move { api.delete(&path).await.map(|_| pod.metadata.name) });
         }
         for name in deleting.join_all().await {

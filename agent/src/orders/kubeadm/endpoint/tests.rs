@@ -4,7 +4,7 @@ use super::*;
 use crate::kube::objects::tokens::TOKENS;
 use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config};
 use crate::kube::testing::FakeApi;
-use crate::orders::testing::{api_in_cluster, endpoint_at, kube_proxy_pod};
+use crate::orders::testing::{api_in_cluster, endpoint_at, eventually, kube_proxy_pod};
 use crate::testing::context::on_control_plane;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -71,9 +71,8 @@ async fn updates_every_object_and_waits_for_signatures() {
     let order = move_all();
     let work = cluster::run(&context, &order);
     let signing = async {
-        while !cluster_info::signer_ids(&api.get(cluster_info::PATH).into()).is_empty() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let signers = || cluster_info::signer_ids(&api.get(cluster_info::PATH).into());
+        eventually(async || signers().is_empty()).await;
         // The order must not proceed without the signature.
         tokio::time::sleep(Duration::from_millis(300)).await;
         let proxy = kube_proxy::endpoint(&api.get(kube_proxy::PATH).into()).unwrap();

@@ -84,10 +84,8 @@ mod tests {
 
     #[test]
     fn an_administrators_cordon_is_neither_claimed_nor_undone() {
-        let (cordon, undo) = (
-            Change::Cordon(Purpose::Temporary),
-            Change::Undo(Purpose::Temporary),
-        );
+        let cordon = Change::Cordon(Purpose::Temporary);
+        let undo = Change::Undo(Purpose::Temporary);
         let theirs = json!({"spec": {"unschedulable": true}}).into();
         assert_eq!(patch(&theirs, cordon), None);
         assert_eq!(patch(&theirs, undo), None);

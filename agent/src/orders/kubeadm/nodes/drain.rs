@@ -11,7 +11,6 @@ use crate::kube::objects::{self, nodes};
 use crate::kube::types::{Budget, Node, Pod};
 use crate::kubeadm::command::report_line;
 use crate::kubeadm::ownership;
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, DrainNode, Problem};
 use std::time::Duration;
 
@@ -44,8 +43,8 @@ pub async fn run(context: &Context, order: &DrainNode) -> Done {
     };
     cordon::apply(&mut api, &order.name, Change::Cordon(purpose)).await?;
     if is_rollout && let Err(problem) = evicted::record(&mut api, &order.name).await {
-        context.say(format!(
-            "{WARNING}the next drain will not wait for these pods: {problem}"
+        context.warn(format!(
+            "the next drain will not wait for these pods: {problem}"
         ));
     }
     let drained = match order.before_unix {
@@ -145,10 +144,8 @@ fn protected(pods: &[Pod], budgets: &[Budget]) -> Vec<String> {
                 && budget.status.disruptions_allowed == 0
                 && covers(budget, &pod.metadata.labels)
             {
-                let (pod, budget) = (
-                    pod.metadata.qualified_name(),
-                    budget.metadata.qualified_name(),
-                );
+                let pod = pod.metadata.qualified_name();
+                let budget = budget.metadata.qualified_name();
                 found.push(format!(
                     "pod {pod} is protected by PodDisruptionBudget {budget}"
                 ));

@@ -7,7 +7,6 @@ use crate::kube::api::Api;
 use crate::kube::evictions::{is_daemon, restarter, serves};
 use crate::kube::objects::nodes::{node_path, pods_path};
 use crate::kube::types::{ConfigMap, Metadata, Pod};
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::Problem;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,8 +78,8 @@ pub async fn wait(context: &Context, api: &mut Api, seconds: u32) -> Result<bool
             Err(problem) => problem.what,
         };
         if is_last {
-            context.say(format!(
-                "{WARNING}no longer waiting for the evicted pods after {seconds} s: {reason}"
+            context.warn(format!(
+                "no longer waiting for the evicted pods after {seconds} s: {reason}"
             ));
             return Ok(true);
         }

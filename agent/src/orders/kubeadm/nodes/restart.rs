@@ -13,9 +13,7 @@ use crate::kube::key_users::{self, Spare, is_old};
 use crate::kube::objects::nodes::pods_path;
 use crate::kube::types::{ConditionStatus, ConditionType, Pod};
 use crate::kubeadm::ownership;
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, DrainNode, Problem, RestartPods};
-use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -53,7 +51,7 @@ pub async fn run(context: &Context, order: &RestartPods) -> Done {
     let users = key_users::of_node(&pods, order.before_unix, spare);
     for plugin in &users.kept_plugins {
         let name = plugin.metadata.qualified_name();
-        context.say(format!("{WARNING}pod {name} is not restarted, because it may serve the volume of a running pod; to give it the new keys, stop the pods with volumes on its node, then delete it"));
+        context.warn(format!("pod {name} is not restarted, because it may serve the volume of a running pod; to give it the new keys, stop the pods with volumes on its node, then delete it"));
     }
     let restart = Restart {
         node: &order.node,
@@ -65,9 +63,7 @@ pub async fn run(context: &Context, order: &RestartPods) -> Done {
     cordon::apply(&mut api, &order.node, Change::Undo(Purpose::Temporary)).await?;
     daemons?;
     if let Err(problem) = evicted::wait(context, &mut api, order.ready_seconds).await {
-        context.say(format!(
-            "{WARNING}cannot wait for the evicted pods: {problem}"
-        ));
+        context.warn(format!("cannot wait for the evicted pods: {problem}"));
     }
     restart.all(context, &mut api, &users.workloads).await?;
     Ok(Outcome::done())
@@ -141,14 +137,10 @@ async fn round(
         let wait = match next(group, &own, before) {
             Next::Done => continue,
             Next::Wait(reason) => reason,
-            Next::Evict(pod) => match evict(api, pod).await {
-                Ok(()) => {
+            Next::Evict(pod) => match api.evict(&pod.metadata).await {
+                Ok(_) => {
                     context.say(format!("evicted pod {}", pod.metadata.qualified_name()));
-                    group.ready = own
-                        .iter()
-                        .filter(|it| serves(it))
-                        .map(|it| it.metadata.uid.clone())
-                        .collect();
+                    group.ready = serving(&own);
                     format!("pod {} is stopping", pod.metadata.qualified_name())
                 }
                 Err(problem) => format!("pod {}: {}", pod.metadata.qualified_name(), problem.what),
@@ -182,11 +174,7 @@ fn next<'a>(group: &Group, pods: &[&'a Pod], before: i64) -> Next<'a> {
         return Next::Done;
     }
     // A pod on a node that has just died still counts as ready for a while, so the earlier number may not be reached again.
-    let serving = BTreeSet::from_iter(
-        pods.iter()
-            .filter(|it| serves(it))
-            .map(|it| it.metadata.uid.clone()),
-    );
+    let serving = serving(pods);
     let has_lost_one = group
         .ready
         .iter()
@@ -203,15 +191,10 @@ fn next<'a>(group: &Group, pods: &[&'a Pod], before: i64) -> Next<'a> {
     }
 }
 
-async fn evict(api: &mut Api, pod: &Pod) -> Result<(), Problem> {
-    let eviction = json!({
-        "apiVersion": "policy/v1", "kind": "Eviction",
-        "metadata": {"name": pod.metadata.name, "namespace": pod.metadata.namespace},
-        "deleteOptions": {"preconditions": {"uid": pod.metadata.uid}},
-    });
-    api.create(&format!("{}/eviction", pod.path()), &eviction)
-        .await
-        .map(drop)
+/// The UIDs of the pods that serve.
+fn serving(pods: &[&Pod]) -> BTreeSet<String> {
+    let pods = pods.iter().filter(|pod| serves(pod));
+    pods.map(|pod| pod.metadata.uid.clone()).collect()
 }
 
 fn is_unschedulable(pod: &Pod) -> bool {
@@ -222,6 +205,8 @@ fn is_unschedulable(pod: &Pod) -> bool {
 #[cfg(test)]
 pub mod tests {
     use super::*;
+    use crate::testing::fixtures::strings;
+    use serde_json::json;
 
     fn pod(name: &str, ready: bool) -> Pod {
         let created = if name.starts_with("old") {
@@ -255,18 +240,12 @@ pub mod tests {
         let (a, b, broken) = (pod("old-a", true), pod("old-b", true), pod("old-c", false));
         let (starting, started) = (pod("new", false), pod("new", true));
         let decide = |ready: &[&str], pods: &[&Pod]| {
-            let ready = ready.iter().map(|it| (*it).to_owned()).collect();
-            let old = ["old-a", "old-b", "old-c"].map(str::to_owned).into();
-            match next(
-                &Group {
-                    namespace: "n".into(),
-                    old,
-                    ready,
-                    drains: false,
-                },
-                pods,
-                5,
-            ) {
+            let group = Group {
+                old: ["old-a", "old-b", "old-c"].map(str::to_owned).into(),
+                ready: BTreeSet::from_iter(strings(ready)),
+                ..Group::default()
+            };
+            match next(&group, pods, 5) {
                 Next::Evict(pod) => pod.metadata.name.clone(),
                 Next::Wait(_) => "wait".to_owned(),
                 Next::Done => "done".to_owned(),

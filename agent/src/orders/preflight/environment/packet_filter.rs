@@ -1,6 +1,6 @@
 //! Checks the firewall rules for incoming and forwarded packets. To other nodes, a rule that rejects looks like a closed port.
 
-use crate::findings::{ok, warning};
+use crate::findings::ok;
 use crate::host::tool::Tool;
 use crate::json::array;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
@@ -26,16 +26,14 @@ pub fn evaluate(rules: Option<&Value>) -> Finding {
         return ok(NAME, "incoming packets are accepted by default");
     }
     let chains = default_deny_chains.join(", ");
-    warning(
-        NAME,
-        Problem::new(
-            Code::PacketFilter,
-            format!("these input chains deny packets by default: {chains}"),
-        )
-        .at("nft list ruleset")
-        .because("packets that no rule accepts are dropped or rejected, including those from the cluster's nodes and pods")
-        .next("make sure that the rules accept traffic from the other nodes and the pod network"),
+    Problem::new(
+        Code::PacketFilter,
+        format!("these input chains deny packets by default: {chains}"),
     )
+    .at("nft list ruleset")
+    .because("packets that no rule accepts are dropped or rejected, including those from the cluster's nodes and pods")
+    .next("make sure that the rules accept traffic from the other nodes and the pod network")
+    .warning(NAME)
 }
 
 /// What may keep this host from forwarding its pods' packets. Some pod networks add rules that accept them, so it is no fault in itself.

@@ -12,7 +12,7 @@ const NAME: CheckName = CheckName::Resolver;
 /// `resolved`: systemd-resolved is active. kubeadm then points the kubelet at the file with the upstream servers, not at the stub.
 pub fn check(paths: &Paths, cluster: &ClusterConfig, resolved: bool) -> Option<Finding> {
     let documents = Documents::of(cluster).ok()?;
-    if documents.field("ClusterConfiguration", &["dns", "disabled"]) == Some(&Value::Bool(true)) {
+    if documents.disables("dns") {
         return None;
     }
     let chosen = documents.field("KubeletConfiguration", &["resolvConf"]);

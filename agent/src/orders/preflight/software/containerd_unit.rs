@@ -1,7 +1,6 @@
 //! Checks that containerd's unit reads the configuration file that quorate writes.
 
 use crate::containerd::CONFIG;
-use crate::findings::{fatal, warning};
 use crate::host::{flags, service};
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
@@ -27,10 +26,7 @@ fn evaluate(paths: &Paths, start: &str, joined: bool) -> Option<Finding> {
         .at("containerd.service")
         .because("its ExecStart passes --config with another path")
         .next(format!("move the settings to {CONFIG} and remove --config from the unit, or add {NAME} to ignorePreflightErrors to configure containerd yourself"));
-    Some(match joined {
-        true => warning(NAME, problem),
-        false => fatal(NAME, problem),
-    })
+    Some(problem.fatal_if(!joined, NAME))
 }
 
 #[cfg(test)]

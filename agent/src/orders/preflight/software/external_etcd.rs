@@ -60,11 +60,7 @@ mod tests {
         ] {
             let installed =
                 Installed::parse(&format!("{PACKAGE}\t{version}\tinstall\tinstalled\t\n"));
-            let offer = Available {
-                installed: &installed,
-                artifacts: &[],
-                apt: false,
-            };
+            let offer = Available::new(&installed, &[], false);
             let found = check(&ClusterConfig::default(), &offer, first).await;
             assert_eq!(found.unwrap().severity(), severity, "{version}");
         }

@@ -1,7 +1,7 @@
 //! Checks the kernel's build configuration for the features that containers need, as kubeadm does.
 
 use super::{NAME, read};
-use crate::findings::{fatal, ok};
+use crate::findings::ok;
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Finding, Problem};
 
@@ -35,13 +35,11 @@ pub fn check(paths: &Paths, kernel: &str) -> Finding {
     ];
     let mut texts = places.iter().map(|location| read(paths, location));
     let Some(text) = texts.find(|text| !text.is_empty()) else {
-        return fatal(
-            NAME,
-            Problem::new(Code::KernelConfig, "cannot find the kernel's build configuration")
-                .at("/boot")
-                .because("this host shares another machine's kernel, or its kernel package is not installed")
-                .next("if the kernel is known to run containers, add SystemVerification to ignorePreflightErrors"),
-        );
+        return Problem::new(Code::KernelConfig, "cannot find the kernel's build configuration")
+            .at("/boot")
+            .because("this host shares another machine's kernel, or its kernel package is not installed")
+            .next("if the kernel is known to run containers, add SystemVerification to ignorePreflightErrors")
+            .fatal(NAME);
     };
     let is_set = |option: &str| {
         let (built_in, module) = (format!("CONFIG_{option}=y"), format!("CONFIG_{option}=m"));
@@ -51,14 +49,12 @@ pub fn check(paths: &Paths, kernel: &str) -> Finding {
     if missing.is_empty() {
         return ok(NAME, "the kernel's configuration has what containers need");
     }
-    fatal(
-        NAME,
-        Problem::new(
-            Code::KernelConfig,
-            format!("the kernel lacks CONFIG_{}", missing.join(", CONFIG_")),
-        )
-        .next("use Debian's kernel"),
+    Problem::new(
+        Code::KernelConfig,
+        format!("the kernel lacks CONFIG_{}", missing.join(", CONFIG_")),
     )
+    .next("use Debian's kernel")
+    .fatal(NAME)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Restarts the member with the patch release that etcd's next minor release requires. Nothing else changes, so the cluster can stay there.
 
-use super::{converge, current, open_rollback, undo};
+use super::{converge, current, undoable};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::health;
 use crate::findings;
@@ -8,19 +8,16 @@ use crate::kubeadm::crash_loop::ETCD;
 use crate::kubeadm::etcd_manifest::MANIFEST;
 use crate::kubeadm::{baseline, ownership};
 use crate::orders::kubeadm::control_plane::images;
-use crate::orders::update::{attempt, manifests};
+use crate::orders::update::manifests;
 use crate::state::rollback::Rollback;
 use quorate_proto::releases::{self, Minor, dotted, parse_version};
 use quorate_proto::v1::{CheckName, Code, Problem};
 
 pub async fn run(context: &Context, image: &str) -> Done {
     ownership::require(context)?;
-    attempt::run(
-        context,
-        open_rollback(context)?,
-        async |context, rollback| update(context, image, rollback).await,
-        async |rollback| undo(context, rollback).await,
-    )
+    undoable(context, async |context, rollback| {
+        update(context, image, rollback).await
+    })
     .await?;
     // Otherwise the next update would take the image for a local edit.
     if let Some(text) = baseline::load(&context.paths)?.get(MANIFEST) {

@@ -1,6 +1,6 @@
 //! Restarts static pods for a cure or a key rotation. This works like an update, and is undone in the same way if the pods do not serve.
 
-use super::{Manifests, converge, open_rollback, undo, with_guards};
+use super::{Manifests, converge, undoable, with_guards};
 use crate::context::Context;
 use crate::host::{files, service};
 use crate::kubeadm::config::Config;
@@ -9,14 +9,14 @@ use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{duplicate_pods, kubelet, lost_manifests, ownership, trust};
 use crate::orders::kubeadm::control_plane::stop;
 use crate::orders::owned_files;
-use crate::orders::update::{attempt, manifests};
+use crate::orders::update::manifests;
 use crate::state::rollback::Rollback;
 use quorate_proto::v1::Problem;
 use std::path::Path;
 
 pub async fn guard_etcd(context: &Context) -> Result<(), Problem> {
     ownership::require(context)?;
-    let config = Config::build(context.cluster()?, context.node()?)?;
+    let config = Config::of(context)?;
     restart_with(context, |wanted, _| {
         if let Some(text) = wanted.get_mut(ETCD) {
             *text = with_guards(&config, text.clone())?;
@@ -77,17 +77,12 @@ async fn restart_with(
     context: &Context,
     change: impl FnOnce(&mut Manifests, &mut Rollback) -> Result<(), Problem>,
 ) -> Result<(), Problem> {
-    attempt::run(
-        context,
-        open_rollback(context)?,
-        async |context, rollback| {
-            // An earlier update may have been left half done.
-            rollback.restore_files()?;
-            let mut wanted = rollback.record.manifests.clone();
-            change(&mut wanted, rollback)?;
-            Box::pin(converge(context, &wanted, rollback)).await
-        },
-        async |rollback| undo(context, rollback).await,
-    )
+    undoable(context, async |context, rollback| {
+        // An earlier update may have been left half done.
+        rollback.restore_files()?;
+        let mut wanted = rollback.record.manifests.clone();
+        change(&mut wanted, rollback)?;
+        Box::pin(converge(context, &wanted, rollback)).await
+    })
     .await
 }

@@ -1,7 +1,7 @@
 //! Tests a sequence of label and taint changes, each applied to the result of the one before.
 
 use super::*;
-use crate::kubeadm::documents::merge;
+use crate::kube::testing::merge;
 
 fn target(zone: &str, labels: &[(&str, &str)], taints: &[(&str, &str, &str)]) -> NodeConfig {
     NodeConfig {
@@ -19,14 +19,6 @@ fn target(zone: &str, labels: &[(&str, &str)], taints: &[(&str, &str, &str)]) ->
             })
             .collect(),
         ..NodeConfig::default()
-    }
-}
-
-/// Applies a merge patch as the API server does: null removes a key.
-fn apply(node: &mut Value, patch: &Value) {
-    merge(node, patch);
-    if let Some(labels) = node["metadata"]["labels"].as_object_mut() {
-        labels.retain(|_, value| !value.is_null());
     }
 }
 
@@ -60,7 +52,7 @@ fn applies_the_desired_state_and_keeps_other_labels_and_taints() {
     for (step, (labels, taints)) in steps.iter().zip(expected) {
         let patch = patch(&node.clone().into(), step).unwrap();
         assert_eq!(patch["metadata"]["resourceVersion"], "1");
-        apply(&mut node, &patch);
+        merge(&mut node, &patch);
         assert_eq!(node["metadata"]["labels"], labels);
         assert_eq!(node["spec"]["taints"], taints);
         assert_eq!(
@@ -97,7 +89,7 @@ fn the_zone_of_a_cloud_controller_is_neither_changed_nor_removed() {
     let mut node = json!({"metadata": {"labels": labels}, "spec": {"providerID": "a://1"}});
     for zone in ["file", ""] {
         let change = patch(&node.clone().into(), &target(zone, &[], &[]));
-        apply(&mut node, &change.unwrap());
+        merge(&mut node, &change.unwrap());
         assert_eq!(node["metadata"]["labels"], labels);
     }
 }
