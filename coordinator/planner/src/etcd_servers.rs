@@ -35,17 +35,13 @@ pub fn next_beside(cx: Inputs<'_>, operation: &Decision) -> Decision {
 
 /// The control planes that are to be restarted now. Those that are restarting or down come first.
 pub fn due(cx: Inputs<'_>) -> Vec<&DesiredNode> {
-    let Inputs {
-        facts,
-        desired,
-        now,
-    } = cx;
+    let Inputs { facts, desired, .. } = cx;
     if !desired.has_external_etcd() {
         return Vec::new();
     }
-    let wanted = servers(facts, desired, now);
+    let wanted = servers(cx);
     let may_disrupt = match desired.removal() {
-        Some(_) => leaving(facts, desired, now).is_some_and(|it| {
+        Some(_) => leaving(cx).is_some_and(|it| {
             facts.node(&it.name).connected && facts.member(&it.peer_url).is_some()
         }),
         None => is_settled(facts, desired),

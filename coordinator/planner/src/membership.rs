@@ -14,34 +14,23 @@ use crate::model::{
 
 /// The next membership decision when no operation requests a change.
 pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> MembershipDecision {
-    with_request(
-        Inputs {
-            facts,
-            desired,
-            now,
-        },
-        None,
-    )
+    with_request(Inputs::new(facts, desired, now), None)
 }
 
 /// The next membership decision. In order of priority: the change that holds the lock, the bootstrap, the removal of an orphaned member,
 /// the operation's `request`, and joins.
 pub fn with_request(cx: Inputs<'_>, request: Option<MembershipDecision>) -> MembershipDecision {
-    let Inputs {
-        facts,
-        desired,
-        now,
-    } = cx;
+    let facts = cx.facts;
     if let Some(running) = running(facts) {
         return running;
     }
     if let Some(change) = &facts.membership_lock {
-        return resume(facts, desired, change, now);
+        return resume(cx, change);
     }
-    bootstrap::begin(facts, desired, now)
-        .or_else(|| orphans::begin(facts, desired, now))
+    bootstrap::begin(cx)
+        .or_else(|| orphans::begin(cx))
         .or(request)
-        .unwrap_or_else(|| join::begin(facts, desired, now))
+        .unwrap_or_else(|| join::begin(cx))
 }
 
 /// The membership step that has no result yet, if there is one.
@@ -53,18 +42,13 @@ pub fn running(facts: &Facts) -> Option<MembershipDecision> {
     Some(MembershipDecision::Running(run.kind, run.subject.clone()))
 }
 
-fn resume(
-    facts: &Facts,
-    desired: &DesiredState,
-    change: &MembershipChange,
-    now: Time,
-) -> MembershipDecision {
+fn resume(cx: Inputs<'_>, change: &MembershipChange) -> MembershipDecision {
     match change.kind {
-        ChangeKind::Bootstrap => bootstrap::resume(facts, desired, change, now),
-        ChangeKind::Join => join::resume(facts, desired, change, now),
-        ChangeKind::RemoveStale => orphans::resume_stale(facts, desired, change, now),
-        ChangeKind::RemoveOrphan => orphans::resume(facts, desired, change, now),
-        ChangeKind::Remove => removal::resume(facts, desired, change, now),
+        ChangeKind::Bootstrap => bootstrap::resume(cx, change),
+        ChangeKind::Join => join::resume(cx, change),
+        ChangeKind::RemoveStale => orphans::resume_stale(cx, change),
+        ChangeKind::RemoveOrphan => orphans::resume(cx, change),
+        ChangeKind::Remove => removal::resume(cx, change),
         // The recovery operation decides its own steps, and releases the lock when it ends.
         ChangeKind::Recover => MembershipDecision::Wait(vec![WaitReason::MemberListUnknown]),
     }

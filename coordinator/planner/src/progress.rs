@@ -198,7 +198,7 @@ pub fn report_external_etcd(cx: Inputs<'_>, progress: &mut BTreeMap<NodeName, Pr
         if let Some(line) = progress
             .get_mut(&node.name)
             .filter(|it| it.detail == NO_ENDPOINT)
-            && let Err(wait) = external_etcd::join_step(cx.facts, cx.desired, node, cx.now)
+            && let Err(wait) = external_etcd::join_step(cx, node)
         {
             line.detail = wait.to_string();
         }

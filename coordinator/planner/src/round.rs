@@ -32,11 +32,7 @@ pub struct Round {
 }
 
 pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
-    let cx = Inputs {
-        facts,
-        desired,
-        now,
-    };
+    let cx = Inputs::new(facts, desired, now);
     let operation = operations::active(cx);
     let decision = operation.next(cx);
     let (membership, side, dead) = if operation.is_exclusive() {
@@ -75,11 +71,7 @@ fn with_controllers(
     operation: &dyn Operation,
     decision: &Decision,
 ) -> (MembershipDecision, Vec<Step>, Dead) {
-    let Inputs {
-        facts,
-        desired,
-        now,
-    } = cx;
+    let Inputs { facts, desired, .. } = cx;
     let following = etcd_servers::next_beside(cx, decision);
     let mut steps = controllers::steps(
         cx,
@@ -97,7 +89,7 @@ fn with_controllers(
     }
     steps.retain(|step| operation.allows_step(cx, step));
     steps.retain(|step| !(holds_joins && update::JOINS.contains(&step.kind())));
-    let dead = dead::next(facts, desired, now);
+    let dead = dead::next(facts, desired, cx.now);
     // A node first finishes the controllers' steps, such as taking itself out of its own load balancer.
     let occupying = steps
         .iter()
@@ -111,7 +103,7 @@ fn with_controllers(
     images::one_control_plane_at_a_time(facts, desired, &mut steps);
     etcd_servers::add_steps(cx, following, &mut steps);
     steps.extend_from_slice(&dead.steps);
-    steps.extend(orphaned_nodes::steps(facts, desired, now));
+    steps.extend(orphaned_nodes::steps(facts, desired, cx.now));
     (membership, steps, dead)
 }
 

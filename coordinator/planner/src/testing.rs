@@ -326,11 +326,7 @@ pub fn kinds(steps: &[Step]) -> Vec<StepKind> {
 }
 
 pub fn inputs<'a>(facts: &'a Facts, desired: &'a DesiredState, now: Time) -> Inputs<'a> {
-    Inputs {
-        facts,
-        desired,
-        now,
-    }
+    Inputs::new(facts, desired, now)
 }
 
 /// The decision of the active operation.

@@ -3,17 +3,12 @@
 use super::virtual_ip;
 use crate::health::{joined, sans, serves};
 use crate::model::{
-    Balancing, DesiredNode, DesiredState, Facts, NodeName, Step, StepKind, Time, VirtualIpState,
+    Balancing, DesiredNode, DesiredState, Facts, Inputs, NodeName, Step, StepKind, VirtualIpState,
 };
 use std::collections::BTreeSet;
 
-pub fn step(
-    facts: &Facts,
-    desired: &DesiredState,
-    node: &DesiredNode,
-    excluded: &BTreeSet<NodeName>,
-    now: Time,
-) -> Option<Step> {
+pub fn step(cx: Inputs<'_>, node: &DesiredNode, excluded: &BTreeSet<NodeName>) -> Option<Step> {
+    let Inputs { facts, desired, .. } = cx;
     let balancer = facts.node(&node.name).balancer.known()?;
     if !node.balancer {
         // A former load balancer must not keep the virtual IP. Without one it is left running, because clients may still use it.
@@ -24,7 +19,7 @@ pub fn step(
     if is_abandoned(facts, desired, &node.name) || virtual_ip::awaits_peers(facts, desired, node) {
         return None;
     }
-    let members = wanted_backends(facts, desired, &balancer.members, excluded, now);
+    let members = wanted_backends(cx, &balancer.members, excluded);
     let pool = balancer.retired || balancer.members == members;
     let current = balancer.running && balancer.current && pool;
     (!current).then(|| Step::ConfigureBalancer {
@@ -44,15 +39,14 @@ pub fn is_abandoned(facts: &Facts, desired: &DesiredState, node: &NodeName) -> b
 
 /// The control planes that serve, and the current backends that do not or may not. HAProxy's health checks deal with those.
 fn wanted_backends(
-    facts: &Facts,
-    desired: &DesiredState,
+    cx: Inputs<'_>,
     present: &BTreeSet<NodeName>,
     excluded: &BTreeSet<NodeName>,
-    now: Time,
 ) -> BTreeSet<NodeName> {
+    let Inputs { facts, desired, .. } = cx;
     desired
         .control_planes()
-        .filter(|node| !lacks_endpoint_name(facts, desired, node, present, now))
+        .filter(|node| !lacks_endpoint_name(cx, node, present))
         .filter(|node| !excluded.contains(&node.name))
         .filter(|node| match serves(facts, desired, node) {
             Some(true) => true,
@@ -68,18 +62,13 @@ fn wanted_backends(
 
 /// Whether the control plane missed a rotation, so that its certificate lacks the endpoint's name. While that is unknown, as it is after
 /// each step on the node and after a coordinator restart, a node that has returned is neither added nor removed.
-fn lacks_endpoint_name(
-    facts: &Facts,
-    desired: &DesiredState,
-    node: &DesiredNode,
-    present: &BTreeSet<NodeName>,
-    now: Time,
-) -> bool {
+fn lacks_endpoint_name(cx: Inputs<'_>, node: &DesiredNode, present: &BTreeSet<NodeName>) -> bool {
+    let facts = cx.facts;
     let known = facts.node(&node.name);
-    let reachable = known.connected || known.reconnect_grace_ms(now) > 0;
+    let reachable = known.connected || known.reconnect_grace_ms(cx.now) > 0;
     let stays = || reachable && present.contains(&node.name);
     facts.missed_endpoint_rotation.contains(&node.name)
-        && !sans::has_wanted(facts, desired, node).unwrap_or_else(stays)
+        && !sans::has_wanted(facts, cx.desired, node).unwrap_or_else(stays)
 }
 
 /// Whether clients reach the rotation's target through managed load balancers. If they do not, all of those may be down.

@@ -50,11 +50,7 @@ pub struct Dead {
 }
 
 pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
-    let cx = Inputs {
-        facts,
-        desired,
-        now,
-    };
+    let cx = Inputs::new(facts, desired, now);
     let mut dead = Dead::default();
     let mut to_taint = Vec::new();
     let mut tainted = Vec::new();
@@ -67,8 +63,7 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
                     let life = &facts.node(&node.name).liveness;
                     let object = life.object.known().filter(|_| !life.has_no_object);
                     let unfinished = object.is_some_and(|it| !it.tainted || it.to_force_delete > 0);
-                    let still_dead =
-                        is_enabled(desired) && doubts(facts, desired, node, now).is_empty();
+                    let still_dead = is_enabled(desired) && doubts(cx, node).is_empty();
                     if unfinished && still_dead {
                         to_taint.push(node);
                     } else if (object.is_some() || life.has_no_object) && still_dead {
@@ -81,7 +76,7 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
                 }
             }
         } else if is_suspect(facts, desired, node) {
-            let doubts = doubts(facts, desired, node, now);
+            let doubts = doubts(cx, node);
             let state = match doubts.is_empty() {
                 true => NodeLiveness::Dead,
                 false => NodeLiveness::Silent,
@@ -96,9 +91,7 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
                 .push(WaitReason::FencingNotArmed(node.name.clone()));
         }
     }
-    let to_purge = tainted
-        .into_iter()
-        .find(|it| is_due_for_purge(facts, desired, it, now));
+    let to_purge = tainted.into_iter().find(|it| is_due_for_purge(cx, it));
     if to_taint.is_empty() && to_purge.is_none() {
         return dead;
     }
@@ -119,10 +112,11 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Dead {
 }
 
 /// Only silence that this coordinator has observed counts, so a restart resets the timer.
-fn is_due_for_purge(facts: &Facts, desired: &DesiredState, node: &DesiredNode, now: Time) -> bool {
+fn is_due_for_purge(cx: Inputs<'_>, node: &DesiredNode) -> bool {
+    let desired = cx.desired;
     let policy = &desired.dead_nodes;
-    let silent = facts.node(&node.name).liveness.silent_since.known();
-    let silent_ms = silent.copied().flatten().map(|since| now.since(since));
+    let silent = cx.facts.node(&node.name).liveness.silent_since.known();
+    let silent_ms = silent.copied().flatten().map(|since| cx.now.since(since));
     policy.policy == DeadNodePolicy::Purge
         && !desired.is_being_removed(&node.name)
         && silent_ms.is_some_and(|it| it >= policy.after_ms + policy.purge_after_ms)

@@ -3,7 +3,7 @@
 use crate::health;
 use crate::membership::removal::awaited_replacement;
 use crate::model::{
-    Capability, DesiredNode, DesiredState, Facts, Formation, Markers, Step, StepKind, Time,
+    Capability, DesiredNode, DesiredState, Facts, Formation, Inputs, Markers, Step, StepKind,
     WaitReason,
 };
 use std::collections::BTreeSet;
@@ -15,22 +15,21 @@ pub fn client_url(peer_url: &str) -> String {
 }
 
 /// The etcd node whose removal no longer waits for a replacement.
-pub fn leaving<'a>(facts: &Facts, desired: &'a DesiredState, now: Time) -> Option<&'a DesiredNode> {
+pub fn leaving(cx: Inputs<'_>) -> Option<&DesiredNode> {
+    let desired = cx.desired;
     let removal = desired.removal()?;
     let node = desired.node(&removal.node).filter(|it| it.holds_etcd())?;
-    awaited_replacement(facts, desired, removal, now)
-        .is_none()
-        .then_some(node)
+    awaited_replacement(cx, removal).is_none().then_some(node)
 }
 
 /// The client URLs that API servers should use: those of the voters that stay. Empty while the member list is unknown.
-pub fn servers(facts: &Facts, desired: &DesiredState, now: Time) -> BTreeSet<String> {
-    let leaving = leaving(facts, desired, now).map(|it| &it.name);
+pub fn servers(cx: Inputs<'_>) -> BTreeSet<String> {
+    let leaving = leaving(cx).map(|it| &it.name);
     let votes = |node: &&DesiredNode| {
-        let member = facts.member(&node.peer_url);
+        let member = cx.facts.member(&node.peer_url);
         Some(&node.name) != leaving && member.is_some_and(|it| !it.learner && it.started())
     };
-    let voters = desired.etcd_members().filter(votes);
+    let voters = cx.desired.etcd_members().filter(votes);
     voters.map(|it| client_url(&it.peer_url)).collect()
 }
 
@@ -48,12 +47,8 @@ pub fn is_settled(facts: &Facts, desired: &DesiredState) -> bool {
 }
 
 /// The next step of an installed control plane's join, or what it waits for.
-pub fn join_step(
-    facts: &Facts,
-    desired: &DesiredState,
-    node: &DesiredNode,
-    now: Time,
-) -> Result<Option<Step>, WaitReason> {
+pub fn join_step(cx: Inputs<'_>, node: &DesiredNode) -> Result<Option<Step>, WaitReason> {
+    let Inputs { facts, desired, .. } = cx;
     let name = node.name.clone();
     let is_marked =
         |it: &DesiredNode, test: fn(&Markers) -> bool| facts.node(&it.name).is_marked(test);
@@ -75,7 +70,7 @@ pub fn join_step(
             // Another control plane has bootstrapped the cluster, so this node's CAs must never be used.
             return Ok(Some(Step::Reset { node: name }));
         }
-        return match servers(facts, desired, now).is_empty() {
+        return match servers(cx).is_empty() {
             true => Err(WaitReason::MemberListUnknown),
             false => Ok(Some(Step::Finish { node: name })),
         };
@@ -86,7 +81,7 @@ pub fn join_step(
             source.ok_or(WaitReason::NoCaSource)?.name.clone()
         }
         false => {
-            check_first(facts, desired, node)?;
+            check_first(cx, node)?;
             health::etcd_member(facts, desired).ok_or(WaitReason::NoHealthyMember)?
         }
     };
@@ -111,11 +106,8 @@ fn first<'a>(facts: &Facts, desired: &'a DesiredState) -> Option<&'a DesiredNode
 }
 
 /// The Kubernetes CAs are created only if every other control plane reports that it has none and is not creating any.
-fn check_first(
-    facts: &Facts,
-    desired: &DesiredState,
-    node: &DesiredNode,
-) -> Result<(), WaitReason> {
+fn check_first(cx: Inputs<'_>, node: &DesiredNode) -> Result<(), WaitReason> {
+    let Inputs { facts, desired, .. } = cx;
     if let Some(first) = first(facts, desired).filter(|it| it.name != node.name) {
         return Err(WaitReason::ApiNotReady(first.name.clone()));
     }
@@ -145,15 +137,16 @@ pub fn is_outdated(facts: &Facts, node: &DesiredNode, wanted: &BTreeSet<String>)
 }
 
 /// The control planes that keep an etcd member from stopping, because their API servers may still use it.
-pub fn removal_blockers(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<WaitReason> {
-    let wanted = servers(facts, desired, now);
+pub fn removal_blockers(cx: Inputs<'_>) -> Vec<WaitReason> {
+    let facts = cx.facts;
+    let wanted = servers(cx);
     let may_use = |node: &&DesiredNode| {
         let known = facts.node(&node.name);
         let unknown = known.connected && known.markers.known().is_none();
         !node.holds_etcd()
-            && (unknown || known.may_reconnect(now) || is_outdated(facts, node, &wanted))
+            && (unknown || known.may_reconnect(cx.now) || is_outdated(facts, node, &wanted))
     };
-    let users = desired.control_planes().filter(may_use);
+    let users = cx.desired.control_planes().filter(may_use);
     users
         .map(|it| WaitReason::EtcdServersOutdated(it.name.clone()))
         .collect()

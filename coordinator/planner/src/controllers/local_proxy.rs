@@ -1,14 +1,10 @@
 //! Keeps the backends of each node's local proxy up to date, and removes the proxy once nothing uses it.
 
-use crate::model::{Address, DesiredNode, DesiredState, Facts, NodeName, Step};
+use crate::model::{Address, DesiredNode, DesiredState, Facts, Inputs, NodeName, Step};
 use std::collections::BTreeSet;
 
-pub fn step(
-    facts: &Facts,
-    desired: &DesiredState,
-    node: &DesiredNode,
-    excluded: &BTreeSet<NodeName>,
-) -> Option<Step> {
+pub fn step(cx: Inputs<'_>, node: &DesiredNode, excluded: &BTreeSet<NodeName>) -> Option<Step> {
+    let Inputs { facts, desired, .. } = cx;
     let proxy = facts.node(&node.name).local_proxy.known()?.as_ref();
     let is_needed =
         node.runs_workloads() && (proxy.is_some() || !desired.is_being_removed(&node.name));

@@ -15,7 +15,6 @@ const DISCARD_ATTEMPTS: u32 = 2;
 pub fn steps(cx: Inputs<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step> {
     let Inputs { facts, desired, .. } = cx;
     let shared = Shared {
-        now: cx.now,
         out_of_balancers,
         gate: preflight_gate(facts, desired, cx.now),
         bootstrap_node: bootstrap::candidate(facts, desired),
@@ -23,13 +22,12 @@ pub fn steps(cx: Inputs<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step>
     };
     let nodes = desired.nodes.iter();
     nodes
-        .filter_map(|node| node_step(facts, desired, node, &shared))
+        .filter_map(|node| node_step(cx, node, &shared))
         .collect()
 }
 
 /// Values that are computed once for all nodes of a round.
 struct Shared<'a> {
-    now: Time,
     out_of_balancers: &'a BTreeSet<NodeName>,
     gate: Gate,
     bootstrap_node: Option<NodeName>,
@@ -71,12 +69,8 @@ pub fn preflight_gate(facts: &Facts, desired: &DesiredState, now: Time) -> Gate 
     gate
 }
 
-fn node_step(
-    facts: &Facts,
-    desired: &DesiredState,
-    node: &DesiredNode,
-    shared: &Shared<'_>,
-) -> Option<Step> {
+fn node_step(cx: Inputs<'_>, node: &DesiredNode, shared: &Shared<'_>) -> Option<Step> {
+    let Inputs { facts, desired, .. } = cx;
     let name = &node.name;
     let known = facts.node(name);
     let markers = known.markers.known()?;
@@ -91,7 +85,7 @@ fn node_step(
     let lock = facts.membership_lock.as_ref();
     if lock.is_some_and(|it| &it.node == name) {
         // Its membership change cannot complete while its etcd is down, so corrections must reach it in the meantime.
-        let stalled = is_stalled(facts, desired, node, shared.now);
+        let stalled = is_stalled(cx, node);
         let repairs = stalled || bootstrap::lock_holder(facts).as_ref() == Some(name);
         if repairs && !joined(facts, node) && !installed(facts, node) {
             return install_step(facts, node, shared);
@@ -105,8 +99,8 @@ fn node_step(
         node.markers.packages.0.is_empty() || markers.packages == node.markers.packages;
     let balancer_step = || {
         let excluded = shared.out_of_balancers;
-        let step = local_proxy::step(facts, desired, node, excluded);
-        let step = step.or_else(|| balancer::step(facts, desired, node, excluded, shared.now));
+        let step = local_proxy::step(cx, node, excluded);
+        let step = step.or_else(|| balancer::step(cx, node, excluded));
         step.filter(|_| has_packages)
     };
     if desired.is_being_removed(name) {
@@ -139,12 +133,10 @@ fn node_step(
         return Some(step);
     }
     if node.etcd == EtcdPlacement::Remote {
-        return external_etcd::join_step(facts, desired, node, shared.now)
-            .ok()
-            .flatten();
+        return external_etcd::join_step(cx, node).ok().flatten();
     }
     if node.holds_etcd() {
-        return control_plane_step(facts, desired, node, markers, shared);
+        return control_plane_step(cx, node, markers, shared);
     }
     if node.worker && !markers.worker {
         let via = shared.via.clone()?;
@@ -218,13 +210,14 @@ fn install_step(facts: &Facts, node: &DesiredNode, shared: &Shared<'_>) -> Optio
 
 /// An unfinished control plane whose etcd was started, stays down, and cannot be dropped as a learner. Waiting for it would reveal
 /// nothing. The finish step applies a corrected configuration, or fails with the reason why etcd does not run.
-fn is_stalled(facts: &Facts, desired: &DesiredState, node: &DesiredNode, now: Time) -> bool {
+fn is_stalled(cx: Inputs<'_>, node: &DesiredNode) -> bool {
+    let facts = cx.facts;
     let known = facts.node(&node.name);
     let Some(markers) = known.markers.known().filter(|it| !it.finished) else {
         return false;
     };
     let since = known.etcd_down_since;
-    let down = since.is_some_and(|since| now.since(since) >= JOINER_DOWN_MS);
+    let down = since.is_some_and(|since| cx.now.since(since) >= JOINER_DOWN_MS);
     let change = facts
         .membership_lock
         .as_ref()
@@ -238,16 +231,16 @@ fn is_stalled(facts: &Facts, desired: &DesiredState, node: &DesiredNode, now: Ti
                 && (joins || (markers.bootstrapped && !facts.formation.is_formed()))
         }
     };
-    desired.runs_static_pods(node) && down && votes
+    cx.desired.runs_static_pods(node) && down && votes
 }
 
 fn control_plane_step(
-    facts: &Facts,
-    desired: &DesiredState,
+    cx: Inputs<'_>,
     node: &DesiredNode,
     markers: &Markers,
     shared: &Shared<'_>,
 ) -> Option<Step> {
+    let facts = cx.facts;
     let name = &node.name;
     let bootstraps = shared.bootstrap_node.as_ref() == Some(name);
     // The step records the bootstrap node, and keeps any CAs that exist.
@@ -259,7 +252,7 @@ fn control_plane_step(
     let voter = facts
         .member(&node.peer_url)
         .is_some_and(|m| !m.learner && m.started());
-    if voter || is_stalled(facts, desired, node, shared.now) {
+    if voter || is_stalled(cx, node) {
         return (!markers.finished).then(|| Step::Finish { node: name.clone() });
     }
     // A learner is removed and its node reset before it is prepared again.
@@ -271,7 +264,7 @@ fn control_plane_step(
     if (markers.finished || markers.bootstrapped) && facts.members().is_empty() {
         return None;
     }
-    let from = ca_source(facts, desired)?;
+    let from = ca_source(facts, cx.desired)?;
     Some(Step::Prepare {
         node: name.clone(),
         from,

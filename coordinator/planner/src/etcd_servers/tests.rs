@@ -34,7 +34,10 @@ fn using(members: &[usize]) -> (Facts, DesiredState) {
 }
 
 fn join(facts: &Facts, desired: &DesiredState, node: &str) -> Result<Option<Step>, WaitReason> {
-    join_step(facts, desired, desired.node(&name(node)).unwrap(), NOW)
+    join_step(
+        inputs(facts, desired, NOW),
+        desired.node(&name(node)).unwrap(),
+    )
 }
 
 fn prepare(node: &str, from: &str) -> Result<Option<Step>, WaitReason> {
@@ -156,6 +159,9 @@ fn a_member_stays_until_no_api_server_uses_it() {
     for (members, blockers) in [(&[1, 2, 3][..], 2), (&[1, 2], 0)] {
         let (facts, mut desired) = using(members);
         desired.operation = Some(ActiveOperation::Removal(removal("n3")));
-        assert_eq!(removal_blockers(&facts, &desired, NOW).len(), blockers);
+        assert_eq!(
+            removal_blockers(inputs(&facts, &desired, NOW)).len(),
+            blockers
+        );
     }
 }

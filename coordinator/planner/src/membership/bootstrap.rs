@@ -2,8 +2,8 @@
 
 use crate::health;
 use crate::model::{
-    ChangeKind, DesiredNode, DesiredState, Facts, Markers, Member, MembershipChange,
-    MembershipDecision, MembershipStep, NodeFacts, NodeName, StepKind, Time, WaitReason,
+    ChangeKind, DesiredNode, DesiredState, Facts, Inputs, Markers, Member, MembershipChange,
+    MembershipDecision, MembershipStep, NodeFacts, NodeName, StepKind, WaitReason,
 };
 
 /// The node that should bootstrap the cluster: the recorded one, or else the first connected control plane in the cluster file.
@@ -73,23 +73,20 @@ fn possible_data_holders(facts: &Facts) -> Vec<WaitReason> {
 }
 
 /// Begins the bootstrap, or waits for it. `None` once the cluster exists.
-pub fn begin(facts: &Facts, desired: &DesiredState, now: Time) -> Option<MembershipDecision> {
+pub fn begin(cx: Inputs<'_>) -> Option<MembershipDecision> {
+    let facts = cx.facts;
     let Some(name) = &facts.bootstrap_node else {
         // The bootstrap node is recorded when it creates the CAs.
         return Some(MembershipDecision::Wait(possible_data_holders(facts)));
     };
     let bootstrapped = facts.node(name).is_marked(|it| it.bootstrapped);
     let exists = bootstrapped || facts.formation.is_formed() || !facts.members().is_empty();
-    (!exists).then(|| begin_on(facts, desired, name, now))
+    (!exists).then(|| begin_on(cx, name))
 }
 
-fn begin_on(
-    facts: &Facts,
-    desired: &DesiredState,
-    name: &NodeName,
-    now: Time,
-) -> MembershipDecision {
-    let Some(node) = desired.node(name) else {
+fn begin_on(cx: Inputs<'_>, name: &NodeName) -> MembershipDecision {
+    let facts = cx.facts;
+    let Some(node) = cx.desired.node(name) else {
         return MembershipDecision::Wait(vec![WaitReason::NotEnrolled(name.clone())]);
     };
     let known = facts.node(name);
@@ -104,21 +101,17 @@ fn begin_on(
     if !has_cas || facts.busy(name) || !health::installed(facts, node) {
         return MembershipDecision::Wait(vec![WaitReason::NotPrepared(name.clone())]);
     }
-    if let Some(wait) = facts.backoff(StepKind::Bootstrap, name, now) {
+    if let Some(wait) = facts.backoff(StepKind::Bootstrap, name, cx.now) {
         return MembershipDecision::Wait(vec![wait]);
     }
     MembershipDecision::Begin(
-        MembershipChange::new(ChangeKind::Bootstrap, name, &node.peer_url, now),
+        MembershipChange::new(ChangeKind::Bootstrap, name, &node.peer_url, cx.now),
         MembershipStep::Bootstrap { node: name.clone() },
     )
 }
 
-pub fn resume(
-    facts: &Facts,
-    desired: &DesiredState,
-    change: &MembershipChange,
-    now: Time,
-) -> MembershipDecision {
+pub fn resume(cx: Inputs<'_>, change: &MembershipChange) -> MembershipDecision {
+    let facts = cx.facts;
     let node = &change.node;
     // A restored coordinator has learned that other nodes joined. The bootstrap node may be gone by now.
     if facts.formation.is_formed() {
@@ -150,10 +143,11 @@ pub fn resume(
         return MembershipDecision::Abandon(node.clone());
     }
     // A corrected package or image is installed before the next attempt.
-    let installs = desired
+    let installs = cx
+        .desired
         .node(node)
         .is_some_and(|it| !health::installed(facts, it));
-    match facts.backoff(StepKind::Bootstrap, node, now) {
+    match facts.backoff(StepKind::Bootstrap, node, cx.now) {
         Some(wait) => MembershipDecision::Wait(vec![wait]),
         None if facts.busy(node) || installs => {
             MembershipDecision::Wait(vec![WaitReason::NotPrepared(node.clone())])

@@ -9,8 +9,8 @@
 
 use super::removal::awaited_replacement;
 use crate::model::{
-    ChangeKind, DesiredNode, DesiredState, Facts, Member, MembershipChange, MembershipDecision,
-    MembershipStep, NodeName, StepKind, Time, WaitReason,
+    ChangeKind, DesiredNode, DesiredState, Facts, Inputs, Member, MembershipChange,
+    MembershipDecision, MembershipStep, NodeName, StepKind, Time, WaitReason,
 };
 use crate::{health, safety};
 use std::fmt;
@@ -25,7 +25,8 @@ pub const JOINER_DOWN_MS: u64 = 30_000;
 pub const JOINER_SYNC_MS: u64 = 30 * 60 * 1_000;
 
 /// Begins the join of the first node that is ready. Nodes that are not ready do not delay it.
-pub fn begin(facts: &Facts, desired: &DesiredState, now: Time) -> MembershipDecision {
+pub fn begin(cx: Inputs<'_>) -> MembershipDecision {
+    let Inputs { facts, desired, .. } = cx;
     let candidates: Vec<&DesiredNode> = desired
         .etcd_members()
         .filter(|node| !desired.is_being_removed(&node.name))
@@ -38,25 +39,25 @@ pub fn begin(facts: &Facts, desired: &DesiredState, now: Time) -> MembershipDeci
         };
     }
     if let Some(removal) = desired.removal()
-        && awaited_replacement(facts, desired, removal, now).is_none()
+        && awaited_replacement(cx, removal).is_none()
     {
         return MembershipDecision::Wait(vec![WaitReason::RemovalInProgress(removal.node.clone())]);
     }
     let mut reasons = Vec::new();
     for node in candidates {
-        let not_ready = not_ready(facts, node, now);
+        let not_ready = not_ready(facts, node, cx.now);
         if !not_ready.is_empty() {
             reasons.extend(not_ready);
             continue;
         }
-        let blockers = safety::addition_blockers(facts, node, now);
+        let blockers = safety::addition_blockers(facts, node, cx.now);
         if !blockers.is_empty() {
             return MembershipDecision::Wait(blockers);
         }
         let Some(via) = health::etcd_member(facts, desired) else {
             return MembershipDecision::Wait(vec![WaitReason::NoHealthyMember]);
         };
-        let change = MembershipChange::new(ChangeKind::Join, &node.name, &node.peer_url, now);
+        let change = MembershipChange::new(ChangeKind::Join, &node.name, &node.peer_url, cx.now);
         let step = add(facts, node, via);
         return MembershipDecision::Begin(change, step);
     }
@@ -81,42 +82,30 @@ fn not_ready(facts: &Facts, node: &DesiredNode, now: Time) -> Vec<WaitReason> {
         .collect()
 }
 
-pub fn resume(
-    facts: &Facts,
-    desired: &DesiredState,
-    change: &MembershipChange,
-    now: Time,
-) -> MembershipDecision {
-    let members = match facts.member_list() {
+pub fn resume(cx: Inputs<'_>, change: &MembershipChange) -> MembershipDecision {
+    let members = match cx.facts.member_list() {
         Ok(members) => members,
         Err(wait) => return MembershipDecision::Wait(vec![wait]),
     };
-    let dead = failure(facts, desired, change, now).is_some();
+    let dead = failure(cx, change).is_some();
     match members.iter().find(|m| m.peer_url == change.peer_url) {
-        None => resume_adding(facts, desired, change, dead, now),
-        Some(member) if member.learner => {
-            resume_with_learner(facts, desired, change, member, dead, now)
-        }
-        Some(member) => resume_with_voter(desired, change, member),
+        None => resume_adding(cx, change, dead),
+        Some(member) if member.learner => resume_with_learner(cx, change, member, dead),
+        Some(member) => resume_with_voter(cx.desired, change, member),
     }
 }
 
-fn resume_adding(
-    facts: &Facts,
-    desired: &DesiredState,
-    change: &MembershipChange,
-    dead: bool,
-    now: Time,
-) -> MembershipDecision {
+fn resume_adding(cx: Inputs<'_>, change: &MembershipChange, dead: bool) -> MembershipDecision {
+    let Inputs { facts, desired, .. } = cx;
     let Some(node) = desired.node(&change.node).filter(|_| !dead) else {
         return MembershipDecision::Abandon(change.node.clone());
     };
-    if let Some(wait) = facts.backoff(StepKind::AddMember, &change.node, now) {
+    if let Some(wait) = facts.backoff(StepKind::AddMember, &change.node, cx.now) {
         return MembershipDecision::Wait(vec![wait]);
     }
     // Check the rules before each attempt, since the cluster may have changed. Release the lock if they fail: removing the blocker, such
     // as a foreign learner, may need it.
-    if !safety::addition_blockers(facts, node, now).is_empty() {
+    if !safety::addition_blockers(facts, node, cx.now).is_empty() {
         return MembershipDecision::Release(change.node.clone());
     }
     match health::etcd_member(facts, desired) {
@@ -126,21 +115,20 @@ fn resume_adding(
 }
 
 fn resume_with_learner(
-    facts: &Facts,
-    desired: &DesiredState,
+    cx: Inputs<'_>,
     change: &MembershipChange,
     member: &Member,
     dead: bool,
-    now: Time,
 ) -> MembershipDecision {
+    let Inputs { facts, desired, .. } = cx;
     let Some(via) = health::etcd_member(facts, desired) else {
         return MembershipDecision::Wait(vec![WaitReason::NoHealthyMember]);
     };
     if dead {
         // Retry with backoff but without a limit, because no other node can join until the learner is gone.
         let failure = facts.failure(StepKind::RemoveMember, &change.node);
-        if failure.is_some_and(|it| it.retry_at > now) {
-            let wait = facts.backoff(StepKind::RemoveMember, &change.node, now);
+        if failure.is_some_and(|it| it.retry_at > cx.now) {
+            let wait = facts.backoff(StepKind::RemoveMember, &change.node, cx.now);
             return MembershipDecision::Wait(wait.into_iter().collect());
         }
         return MembershipDecision::Continue(remove(&change.node, via, member));
@@ -148,7 +136,7 @@ fn resume_with_learner(
     let node = change.node.clone();
     let running = facts.node(&node).etcd_running.is(&true);
     if !change.started && !running && !member.started() {
-        return match facts.backoff(StepKind::StartMember, &node, now) {
+        return match facts.backoff(StepKind::StartMember, &node, cx.now) {
             Some(wait) => MembershipDecision::Wait(vec![wait]),
             None => MembershipDecision::Continue(MembershipStep::Start {
                 node,
@@ -159,7 +147,7 @@ fn resume_with_learner(
     if let Some(bootstrapping) = health::unfinished_bootstrap(facts, desired) {
         return MembershipDecision::Wait(vec![WaitReason::ApiNotReady(bootstrapping)]);
     }
-    match facts.backoff(StepKind::PromoteMember, &node, now) {
+    match facts.backoff(StepKind::PromoteMember, &node, cx.now) {
         Some(wait) => MembershipDecision::Wait(vec![wait]),
         None => MembershipDecision::Continue(MembershipStep::Promote {
             node,
@@ -171,13 +159,9 @@ fn resume_with_learner(
 }
 
 /// Adopts a join that is not on record, if its node was prepared for this cluster and runs etcd.
-pub fn adopt(
-    facts: &Facts,
-    desired: &DesiredState,
-    learner: &Member,
-    now: Time,
-) -> Option<MembershipDecision> {
-    let node = desired.by_peer_url(&learner.peer_url)?;
+pub fn adopt(cx: Inputs<'_>, learner: &Member) -> Option<MembershipDecision> {
+    let facts = cx.facts;
+    let node = cx.desired.by_peer_url(&learner.peer_url)?;
     let known = facts.node(&node.name);
     let runs = known.connected && known.etcd_running.is(&true);
     let prepared = known.is_marked(|it| it.prepared);
@@ -187,9 +171,9 @@ pub fn adopt(
     }
     let change = MembershipChange {
         started: true,
-        ..MembershipChange::new(ChangeKind::Join, &node.name, &node.peer_url, now)
+        ..MembershipChange::new(ChangeKind::Join, &node.name, &node.peer_url, cx.now)
     };
-    let next = resume_with_learner(facts, desired, &change, learner, false, now);
+    let next = resume_with_learner(cx, &change, learner, false);
     let MembershipDecision::Continue(step) = next else {
         return Some(next);
     };
@@ -248,12 +232,8 @@ impl fmt::Display for JoinFailure {
     }
 }
 
-pub fn failure(
-    facts: &Facts,
-    desired: &DesiredState,
-    change: &MembershipChange,
-    now: Time,
-) -> Option<JoinFailure> {
+pub fn failure(cx: Inputs<'_>, change: &MembershipChange) -> Option<JoinFailure> {
+    let facts = cx.facts;
     let steps = [
         StepKind::AddMember,
         StepKind::StartMember,
@@ -268,15 +248,15 @@ pub fn failure(
     let known = facts.node(&change.node);
     let member = facts.member(&change.peer_url);
     let ran = change.started || member.is_some_and(Member::started);
-    let down = known.etcd_down_since.map(|since| now.since(since));
+    let down = known.etcd_down_since.map(|since| cx.now.since(since));
     let syncing = ran && down.is_none() && known.etcd_running.is(&false);
-    if desired.node(&change.node).is_none() {
+    if cx.desired.node(&change.node).is_none() {
         Some(JoinFailure::NotInFile)
-    } else if known.is_silent(JOINER_SILENT_MS, now) {
+    } else if known.is_silent(JOINER_SILENT_MS, cx.now) {
         Some(JoinFailure::Silent)
     } else if ran && down.is_some_and(|ms| ms >= JOINER_DOWN_MS) {
         Some(JoinFailure::EtcdDown)
-    } else if syncing && now.since(change.since) >= JOINER_SYNC_MS {
+    } else if syncing && cx.now.since(change.since) >= JOINER_SYNC_MS {
         Some(JoinFailure::NeverCaughtUp)
     } else {
         let outdated = known.is_marked(|it| it.outdated);

@@ -13,7 +13,7 @@
 use super::join::adopt;
 use super::removal::release_or_wait;
 use crate::model::{
-    Capability, ChangeKind, DesiredState, Facts, Member, MemberList, MembershipChange,
+    Capability, ChangeKind, DesiredState, Facts, Inputs, Member, MemberList, MembershipChange,
     MembershipDecision, MembershipStep, NodeName, StepKind, Time, UNREACHABLE_AFTER_MS,
     VoterRemoval, WaitReason,
 };
@@ -66,13 +66,12 @@ pub fn subject(member: u64) -> NodeName {
 }
 
 /// The change that an orphaned or stale member is due for. Learners go first, because a learner blocks all joins.
-pub fn begin(facts: &Facts, desired: &DesiredState, now: Time) -> Option<MembershipDecision> {
+pub fn begin(cx: Inputs<'_>) -> Option<MembershipDecision> {
+    let Inputs { facts, desired, .. } = cx;
     if let Some(orphan) = desired.orphan_removal()
         && let Some(member) = facts.members().iter().find(|it| it.id == orphan.member)
     {
-        return Some(
-            begin_removal(facts, desired, member, now).unwrap_or_else(MembershipDecision::Wait),
-        );
+        return Some(begin_removal(cx, member).unwrap_or_else(MembershipDecision::Wait));
     }
     // The learner of a node that is being removed is left to that removal.
     let stays = |member: &Member| {
@@ -81,14 +80,14 @@ pub fn begin(facts: &Facts, desired: &DesiredState, now: Time) -> Option<Members
     };
     let mut learners = facts.members().iter().filter(|member| member.learner);
     if let Some(learner) = learners.find(|member| stays(member)) {
-        if let Some(join) = adopt(facts, desired, learner, now) {
+        if let Some(join) = adopt(cx, learner) {
             return Some(join);
         }
         let mut waits = vec![WaitReason::LearnerPresent {
             peer_url: learner.peer_url.clone(),
         }];
-        if is_due(facts, desired, learner, now) {
-            match begin_removal(facts, desired, learner, now) {
+        if is_due(cx, learner) {
+            match begin_removal(cx, learner) {
                 Ok(begins) => return Some(begins),
                 Err(blockers) => waits.extend(blockers),
             }
@@ -96,35 +95,31 @@ pub fn begin(facts: &Facts, desired: &DesiredState, now: Time) -> Option<Members
         return Some(MembershipDecision::Wait(waits));
     }
     let mut unstarted = facts.members().iter().filter(|member| !member.started());
-    let voter = unstarted.find(|member| is_due(facts, desired, member, now))?;
-    begin_removal(facts, desired, voter, now).ok()
+    let voter = unstarted.find(|member| is_due(cx, member))?;
+    begin_removal(cx, voter).ok()
 }
 
 /// Whether the member may be removed automatically. A listed node's member is dead if its agent is connected and sees no etcd. An orphan
 /// is dead only if it never started, and so is the learner of a silent node, whose join may not be on record.
-fn is_due(facts: &Facts, desired: &DesiredState, member: &Member, now: Time) -> bool {
+fn is_due(cx: Inputs<'_>, member: &Member) -> bool {
+    let Inputs { facts, desired, .. } = cx;
     let Some(node) = desired.by_peer_url(&member.peer_url) else {
-        let orphans = members(facts, desired, now);
+        let orphans = members(facts, desired, cx.now);
         return orphans
             .iter()
             .any(|(it, fate)| it.id == member.id && fate.is_due());
     };
     let known = facts.node(&node.name);
-    let old = now.since(member.seen_since) >= desired.orphans_after_ms;
+    let old = cx.now.since(member.seen_since) >= desired.orphans_after_ms;
     let prepared_by_us = known.is_marked(|it| it.prepared);
     let dead = known.connected && known.etcd_running.is(&false);
-    let silent = known.is_silent(UNREACHABLE_AFTER_MS, now);
+    let silent = known.is_silent(UNREACHABLE_AFTER_MS, cx.now);
     let empty = member.learner && !member.started();
     (dead && member.learner && prepared_by_us) || (old && (dead || (silent && empty)))
 }
 
-fn begin_removal(
-    facts: &Facts,
-    desired: &DesiredState,
-    member: &Member,
-    now: Time,
-) -> Result<MembershipDecision, Vec<WaitReason>> {
-    let node = desired.by_peer_url(&member.peer_url);
+fn begin_removal(cx: Inputs<'_>, member: &Member) -> Result<MembershipDecision, Vec<WaitReason>> {
+    let node = cx.desired.by_peer_url(&member.peer_url);
     let change = MembershipChange {
         kind: match node {
             Some(_) => ChangeKind::RemoveStale,
@@ -132,20 +127,16 @@ fn begin_removal(
         },
         node: node.map_or_else(|| subject(member.id), |node| node.name.clone()),
         peer_url: member.peer_url.clone(),
-        since: now,
+        since: cx.now,
         started: false,
     };
-    let step = removal_step(facts, desired, &change.node, member, now)?;
+    let step = removal_step(cx, &change.node, member)?;
     Ok(MembershipDecision::Begin(change, step))
 }
 
 /// Continues the removal of an orphan. One that has started meanwhile stays, unless the operator requested its removal.
-pub fn resume(
-    facts: &Facts,
-    desired: &DesiredState,
-    change: &MembershipChange,
-    now: Time,
-) -> MembershipDecision {
+pub fn resume(cx: Inputs<'_>, change: &MembershipChange) -> MembershipDecision {
+    let facts = cx.facts;
     let node = &change.node;
     let MemberList::Known(members) = &facts.etcd.list else {
         return MembershipDecision::Wait(vec![WaitReason::MemberListUnknown]);
@@ -154,23 +145,19 @@ pub fn resume(
         return MembershipDecision::Complete(node.clone());
     };
     if facts.is_given_up(StepKind::RemoveMember, node)
-        || (member.started() && !is_requested(desired, member))
+        || (member.started() && !is_requested(cx.desired, member))
     {
         return MembershipDecision::Release(node.clone());
     }
-    match removal_step(facts, desired, node, member, now) {
+    match removal_step(cx, node, member) {
         Ok(step) => MembershipDecision::Continue(step),
         Err(blockers) => release_or_wait(node, blockers),
     }
 }
 
 /// Continues the removal of a listed node's stale member.
-pub fn resume_stale(
-    facts: &Facts,
-    desired: &DesiredState,
-    change: &MembershipChange,
-    now: Time,
-) -> MembershipDecision {
+pub fn resume_stale(cx: Inputs<'_>, change: &MembershipChange) -> MembershipDecision {
+    let facts = cx.facts;
     let MemberList::Known(members) = &facts.etcd.list else {
         return MembershipDecision::Wait(vec![WaitReason::MemberListUnknown]);
     };
@@ -183,7 +170,7 @@ pub fn resume_stale(
         Some(_) if facts.is_given_up(StepKind::RemoveMember, &change.node) => {
             MembershipDecision::Release(change.node.clone())
         }
-        Some(member) => match removal_step(facts, desired, &change.node, member, now) {
+        Some(member) => match removal_step(cx, &change.node, member) {
             Ok(step) => MembershipDecision::Continue(step),
             Err(blockers) => release_or_wait(&change.node, blockers),
         },
@@ -198,16 +185,15 @@ fn is_requested(desired: &DesiredState, member: &Member) -> bool {
 
 /// The rules are checked before each attempt.
 fn removal_step(
-    facts: &Facts,
-    desired: &DesiredState,
+    cx: Inputs<'_>,
     node: &NodeName,
     member: &Member,
-    now: Time,
 ) -> Result<MembershipStep, Vec<WaitReason>> {
-    if let Some(wait) = facts.backoff(StepKind::RemoveMember, node, now) {
+    let Inputs { facts, desired, .. } = cx;
+    if let Some(wait) = facts.backoff(StepKind::RemoveMember, node, cx.now) {
         return Err(vec![wait]);
     }
-    let mut blockers = safety::removal_blockers(facts, member, now);
+    let mut blockers = safety::removal_blockers(facts, member, cx.now);
     // An orphan that leads has no agent, so the agent that removes it transfers the leadership first.
     blockers.retain(|it| *it != WaitReason::LeaderGone);
     if !blockers.is_empty() {

@@ -3,7 +3,7 @@
 use super::restart;
 use crate::health;
 use crate::model::{
-    ChangeKind, DesiredNode, DesiredState, Facts, Member, MemberList, MembershipChange,
+    ChangeKind, DesiredNode, Facts, Inputs, Member, MemberList, MembershipChange,
     MembershipDecision, MembershipStep, NodeName, Removal, StepKind, Time, VoterRemoval,
     WaitReason,
 };
@@ -13,32 +13,24 @@ use crate::safety::{
 };
 
 /// Takes the lock and removes the node's member, if that is safe now.
-pub fn begin(
-    facts: &Facts,
-    desired: &DesiredState,
-    node: &DesiredNode,
-    now: Time,
-) -> MembershipDecision {
+pub fn begin(cx: Inputs<'_>, node: &DesiredNode) -> MembershipDecision {
+    let facts = cx.facts;
     let Some(member) = facts.member(&node.peer_url) else {
         return MembershipDecision::Wait(vec![WaitReason::MemberListUnknown]);
     };
-    if let Some(wait) = facts.backoff(StepKind::RemoveMember, &node.name, now) {
+    if let Some(wait) = facts.backoff(StepKind::RemoveMember, &node.name, cx.now) {
         return MembershipDecision::Wait(vec![wait]);
     }
-    let change = MembershipChange::new(ChangeKind::Remove, &node.name, &node.peer_url, now);
-    match removal_step(facts, desired, &node.name, member, now) {
+    let change = MembershipChange::new(ChangeKind::Remove, &node.name, &node.peer_url, cx.now);
+    match removal_step(cx, &node.name, member) {
         Ok(step) => MembershipDecision::Begin(change, step),
         Err(blockers) => MembershipDecision::Wait(blockers),
     }
 }
 
 /// Continues the removal. If it is no longer requested, the lock is released and the member stays.
-pub fn resume(
-    facts: &Facts,
-    desired: &DesiredState,
-    change: &MembershipChange,
-    now: Time,
-) -> MembershipDecision {
+pub fn resume(cx: Inputs<'_>, change: &MembershipChange) -> MembershipDecision {
+    let Inputs { facts, desired, .. } = cx;
     let MemberList::Known(members) = &facts.etcd.list else {
         return MembershipDecision::Wait(vec![WaitReason::MemberListUnknown]);
     };
@@ -51,12 +43,12 @@ pub fn resume(
     {
         return MembershipDecision::Release(change.node.clone());
     }
-    if let Some(wait) = facts.backoff(StepKind::RemoveMember, &change.node, now) {
+    if let Some(wait) = facts.backoff(StepKind::RemoveMember, &change.node, cx.now) {
         return MembershipDecision::Wait(vec![wait]);
     }
     let restarted =
         restart::is_running_again(facts, desired) || restart::is_starting(facts, &change.node);
-    match removal_step(facts, desired, &change.node, member, now) {
+    match removal_step(cx, &change.node, member) {
         // The member was restarted and has clients again, so it must be stopped first.
         Ok(_) if restarted && safety::can_stop(members, member) => {
             MembershipDecision::Release(change.node.clone())
@@ -84,13 +76,12 @@ pub fn release_or_wait(node: &NodeName, blockers: Vec<WaitReason>) -> Membership
 
 /// The rules are checked before each attempt, since the cluster may have changed while the lock was held.
 fn removal_step(
-    facts: &Facts,
-    desired: &DesiredState,
+    cx: Inputs<'_>,
     node: &NodeName,
     member: &Member,
-    now: Time,
 ) -> Result<MembershipStep, Vec<WaitReason>> {
-    let blockers = safety::removal_blockers(facts, member, now);
+    let Inputs { facts, desired, .. } = cx;
+    let blockers = safety::removal_blockers(facts, member, cx.now);
     if !blockers.is_empty() {
         return Err(blockers);
     }
@@ -138,12 +129,8 @@ fn replacement_order(
 }
 
 /// The replacement that has yet to join before the removal may go on, if joining first is the safer order.
-pub fn awaited_replacement(
-    facts: &Facts,
-    desired: &DesiredState,
-    removal: &Removal,
-    now: Time,
-) -> Option<NodeName> {
+pub fn awaited_replacement(cx: Inputs<'_>, removal: &Removal) -> Option<NodeName> {
+    let Inputs { facts, desired, .. } = cx;
     let replacement = removal
         .replacement
         .as_ref()
@@ -153,6 +140,6 @@ pub fn awaited_replacement(
     if health::joined(facts, new) && serves {
         return None;
     }
-    (replacement_order(facts, removal, old, now) == Replacement::JoinFirst)
+    (replacement_order(facts, removal, old, cx.now) == Replacement::JoinFirst)
         .then(|| replacement.clone())
 }

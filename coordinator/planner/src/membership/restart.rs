@@ -4,13 +4,14 @@
 //! still counts as a voter, so the failure of another voter at that moment would cost the quorum.
 
 use crate::health::{Presence, presence};
-use crate::model::{DesiredNode, DesiredState, Facts, NodeName, Observed, Step, StepKind, Time};
+use crate::model::{DesiredNode, DesiredState, Facts, Inputs, NodeName, Observed, Step, StepKind};
 
 /// The member list is briefly unknown after each membership change, and for seconds during an election.
 pub const AFTER_MS: u64 = 10_000;
 
 /// This applies whatever the state of the removal is, including one that has failed or is waiting for storage.
-pub fn step(facts: &Facts, desired: &DesiredState, now: Time) -> Option<Step> {
+pub fn step(cx: Inputs<'_>) -> Option<Step> {
+    let Inputs { facts, desired, .. } = cx;
     let node = removed_member(desired)?;
     let name = &node.name;
     let stopped = desired.removal()?.stopped
@@ -18,7 +19,7 @@ pub fn step(facts: &Facts, desired: &DesiredState, now: Time) -> Option<Step> {
         && facts.node(name).etcd_running == Observed::Known(false);
     // If no other member is connected, the coordinator itself may be partitioned.
     let mut others = desired.etcd_members().filter(|it| it.name != *name);
-    let quorum_lost = now.since(facts.etcd.unknown_since?) >= AFTER_MS
+    let quorum_lost = cx.now.since(facts.etcd.unknown_since?) >= AFTER_MS
         && others.any(|it| facts.node(&it.name).connected);
     let kinds = [
         StepKind::StopServing,
@@ -27,7 +28,7 @@ pub fn step(facts: &Facts, desired: &DesiredState, now: Time) -> Option<Step> {
         StepKind::DiscardMember,
     ];
     let startable = !kinds.into_iter().any(|kind| facts.is_running(kind, name))
-        && facts.backoff(StepKind::StartNode, name, now).is_none();
+        && facts.backoff(StepKind::StartNode, name, cx.now).is_none();
     (stopped && quorum_lost && startable).then(|| Step::StartNode { node: name.clone() })
 }
 

@@ -14,7 +14,15 @@ pub struct Inputs<'a> {
     pub now: Time,
 }
 
-impl Inputs<'_> {
+impl<'a> Inputs<'a> {
+    pub fn new(facts: &'a Facts, desired: &'a DesiredState, now: Time) -> Self {
+        Inputs {
+            facts,
+            desired,
+            now,
+        }
+    }
+
     /// Whether the step is neither running nor in backoff, and its node has not failed permanently.
     pub fn can_start(&self, step: &Step) -> bool {
         let (kind, subject) = (step.kind(), step.subject());

@@ -119,11 +119,7 @@ pub fn blockers(facts: &Facts, desired: &DesiredState, drill: &Drill) -> Vec<Wai
     }
     blockers.extend(safety::problems(members));
     blockers.extend(unready_api_servers(facts, desired));
-    blockers.extend(outdated_balancer(Inputs {
-        facts,
-        desired,
-        now: drill.since,
-    }));
+    blockers.extend(outdated_balancer(Inputs::new(facts, desired, drill.since)));
     if !drill.accept_downtime {
         blockers.extend(downtime(facts, desired, drill, node));
     }

@@ -21,11 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The decision of the active or suspended rotation. It is empty if there is none.
 pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Decision {
-    let cx = Inputs {
-        facts,
-        desired,
-        now,
-    };
+    let cx = Inputs::new(facts, desired, now);
     desired
         .endpoint_rotation()
         .map(|it| it.next(cx))

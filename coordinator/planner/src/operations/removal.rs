@@ -32,9 +32,7 @@ impl Operation for Removal {
         if cx.desired.node(&self.node).is_none_or(stays_out) {
             decision.out_of_balancers.insert(self.node.clone());
         }
-        decision
-            .steps
-            .extend(restart::step(cx.facts, cx.desired, cx.now));
+        decision.steps.extend(restart::step(cx));
         decision
     }
 
@@ -74,15 +72,8 @@ impl Rollout for Removal {
     }
 
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
-        let (
-            Inputs {
-                facts,
-                desired,
-                now,
-            },
-            name,
-        ) = (cx, node.name.clone());
-        if let Some(replacement) = removal::awaited_replacement(facts, desired, self, now) {
+        let (facts, name) = (cx.facts, node.name.clone());
+        if let Some(replacement) = removal::awaited_replacement(cx, self) {
             return NodeState::Blocked(WaitReason::ReplacementPending(replacement));
         }
         // The coordinator leaves last, and its own etcd is asked again then.
@@ -98,7 +89,7 @@ impl Rollout for Removal {
             Presence::Unreachable if !self.dead => Some(WaitReason::NodeLost(name)),
             Presence::Unknown => Some(WaitReason::StateUnknown(name)),
             Presence::Present if node.holds_etcd() && has_clients(self, cx, node) => {
-                let users = external_etcd::removal_blockers(facts, desired, now);
+                let users = external_etcd::removal_blockers(cx);
                 users.into_iter().next()
             }
             Presence::Unreachable | Presence::Present | Presence::Clean => None,
@@ -112,7 +103,7 @@ impl Rollout for Removal {
 
     /// The node stays in the load balancers for as long as its replacement is awaited, or clients have no other API server.
     fn leaves_balancers(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
-        removal::awaited_replacement(cx.facts, cx.desired, self, cx.now).is_none()
+        removal::awaited_replacement(cx, self).is_none()
             && (outage::last_api_server(cx, node).is_none() || outage::stays_out(cx, node))
     }
 
@@ -219,18 +210,14 @@ impl Teardown<'_> {
     }
 
     fn remove_member(&self) -> Option<Decision> {
-        let Inputs {
-            facts,
-            desired,
-            now,
-        } = self.cx;
+        let Inputs { facts, now, .. } = self.cx;
         if !self.node.holds_etcd() {
             return None;
         }
         if let Err(wait) = facts.member_list() {
             return Some(Decision::wait([wait]));
         }
-        let request = || Decision::change(removal::begin(facts, desired, self.node, now));
+        let request = || Decision::change(removal::begin(self.cx, self.node));
         if facts.membership_lock.is_some() {
             // The change that holds the lock completes first. If it is this removal, storage has agreed already.
             return Some(request());

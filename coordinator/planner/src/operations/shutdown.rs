@@ -128,11 +128,7 @@ impl Rollout for Shutdown {
         else {
             return Vec::new();
         };
-        let Inputs {
-            facts,
-            desired,
-            now,
-        } = cx;
+        let Inputs { facts, desired, .. } = cx;
         let waits = match tier(first) {
             Tier::Etcd => return member_list_blockers(facts, desired).unwrap_or_default(),
             Tier::ControlPlane => match quorum_blockers(facts, desired) {
@@ -142,7 +138,7 @@ impl Rollout for Shutdown {
             Tier::Balancer => Vec::from_iter(balancers_not_ready(facts, desired)),
             Tier::Worker => nodes_not_ready(facts, desired),
         };
-        if within_deadline(self, now) {
+        if within_deadline(self, cx.now) {
             waits
         } else {
             Vec::new()

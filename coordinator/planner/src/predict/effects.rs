@@ -413,7 +413,7 @@ fn edit(facts: &mut Facts, node: &NodeName, change: impl FnOnce(&mut NodeFacts, 
 }
 
 fn follow_members(facts: &mut Facts, desired: &DesiredState, node: &NodeName) {
-    let servers = external_etcd::servers(facts, desired, Time(u64::MAX));
+    let servers = external_etcd::servers(Inputs::new(facts, desired, Time(u64::MAX)));
     edit(facts, node, |known, markers| {
         markers.etcd_servers = servers;
         known.api_ready = Observed::Known(true);

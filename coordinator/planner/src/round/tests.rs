@@ -334,7 +334,7 @@ fn the_load_balancer_follows_its_members() {
 fn a_released_lock_and_a_dropped_learner_have_a_reason() {
     let (facts, desired) = joining(Some(learner(9, false)), false);
     let change = facts.membership_lock.as_ref().expect("a join");
-    let reason = reason::released(&facts, &desired, change, NOW);
+    let reason = reason::released(inputs(&facts, &desired, NOW), change);
     assert!(reason.contains(&peer_url(9)), "{reason}");
 
     let (mut facts, desired) = joining(Some(learner(3, true)), true);
@@ -342,6 +342,6 @@ fn a_released_lock_and_a_dropped_learner_have_a_reason() {
     joiner.etcd_down_since = Some(NOW);
     let change = facts.membership_lock.as_ref().expect("a join");
     let later = NOW.plus(JOINER_DOWN_MS);
-    let reason = reason::undone(&facts, &desired, change, later);
+    let reason = reason::undone(inputs(&facts, &desired, later), change);
     assert_eq!(reason, "its etcd was started but has not run for 30 s");
 }

@@ -18,11 +18,7 @@ const DRAINED_WAIT_MS: u64 = 300_000;
 
 /// What must happen before `node` may be taken down: running the check, or waiting for it. `None` if it may be taken down now.
 pub fn check(cx: Inputs<'_>, node: &NodeName, purpose: StoragePurpose) -> Option<Decision> {
-    let Inputs {
-        facts,
-        desired,
-        now,
-    } = cx;
+    let Inputs { facts, desired, .. } = cx;
     if !desired.storage {
         return None;
     }
@@ -30,7 +26,7 @@ pub fn check(cx: Inputs<'_>, node: &NodeName, purpose: StoragePurpose) -> Option
         .storage
         .as_ref()
         .filter(|it| &it.node == node && it.purpose == purpose);
-    let age = answer.map_or(u64::MAX, |it| now.since(it.at));
+    let age = answer.map_or(u64::MAX, |it| cx.now.since(it.at));
     let (wait, due) = match answer.map(|it| it.verdict.clone()) {
         Some(StorageVerdict::Approved) if age < APPROVAL_VALID_MS => return None,
         Some(StorageVerdict::Approved) | None => {

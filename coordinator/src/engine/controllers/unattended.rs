@@ -5,14 +5,14 @@ mod tests;
 
 use super::due;
 use crate::engine::execute::{LoopState, dispatch};
-use crate::engine::observe::{Observation, View};
+use crate::engine::observe::View;
 use crate::engine::operations::{
     Admission, endpoint_rotation, key_rotation, maintenance, removal, repair,
 };
 use crate::engine::shared::Shared;
 use crate::engine::state::{COORDINATOR, ClusterRecord, OperationKind};
 use crate::store::Transaction;
-use quorate_planner::model::{ActiveOperation, Inputs, NodeName, Renewal, StepKind, Time};
+use quorate_planner::model::{ActiveOperation, NodeName, Renewal, StepKind, Time};
 use quorate_planner::round::Round;
 use quorate_planner::unattended::{Backlog, Due, Hold, Setback, Work};
 use quorate_proto::v1::{Cure, PostponedWork, Problem, RemovalRequest};
@@ -60,11 +60,7 @@ impl Unattended {
         view: &View,
         round: &Round,
     ) -> Result<bool, Problem> {
-        let inputs = Inputs {
-            facts: &view.facts,
-            desired: &view.desired,
-            now: view.now,
-        };
+        let inputs = view.inputs();
         let agenda = (cx.shared.choose)(inputs, &self.backlog(&cx.shared, view, round));
         cx.shared.agendas.set(&cx.cluster, agenda.clone());
         if let Some((work, nodes)) = agenda.operation {
@@ -169,7 +165,7 @@ impl Unattended {
                 key_rotation::admit::due(admission.shared, view),
             ),
             Work::Reboot => {
-                let reboot = maintenance::admit::reboot(&observation(view), &nodes);
+                let reboot = maintenance::admit::reboot(view.inputs(), &nodes);
                 (
                     OperationKind::NodeReboot,
                     with(ActiveOperation::Maintenance(reboot)),
@@ -256,18 +252,10 @@ fn with_update(view: &View, nodes: BTreeSet<NodeName>) -> ClusterRecord {
     record
 }
 
-fn observation(view: &View) -> Observation {
-    Observation {
-        desired: (*view.desired).clone(),
-        facts: view.facts.clone(),
-        now: view.now,
-    }
-}
-
 fn with_patch(view: &View, nodes: &BTreeSet<NodeName>) -> Option<ClusterRecord> {
-    let (seen, end) = (observation(view), due::window_end(view)?);
+    let (seen, end) = (view.inputs(), due::window_end(view)?);
     let patch =
-        maintenance::admit::scheduled(&seen, nodes, &view.record.upkeep.unpatched, Time(end));
+        maintenance::admit::scheduled(seen, nodes, &view.record.upkeep.unpatched, Time(end));
     let mut record = view.record.with(ActiveOperation::Maintenance(patch));
     let upkeep = &mut record.upkeep;
     if upkeep.window_end_ms != end {

@@ -8,8 +8,7 @@ use crate::engine::state::{ClusterRecord, MembershipLockRecord, history};
 use crate::store::{Key, Transaction};
 use quorate_planner::membership::reason;
 use quorate_planner::model::{
-    ChangeKind, DesiredState, Facts, Formation, MembershipChange, MembershipDecision,
-    MembershipStep, NodeName, Time,
+    ChangeKind, Formation, Inputs, MembershipChange, MembershipDecision, MembershipStep, NodeName,
 };
 use quorate_proto::v1::Problem;
 use std::sync::Arc;
@@ -72,7 +71,7 @@ impl MembershipLock<'_> {
             && let MembershipStep::Remove { member, voter, .. } = step
         {
             let role = if voter.is_some() { "voter" } else { "learner" };
-            let reason = reason::undone(&view.facts, &view.desired, change, view.now);
+            let reason = reason::undone(view.inputs(), change);
             let line = format!("removing etcd {role} {member:x}: {reason}");
             self.cx.log(view, &change.node.0, &line);
         }
@@ -80,12 +79,10 @@ impl MembershipLock<'_> {
         delivery::write_and_send(self.cx, view, &[Arc::new(order)], transaction).await
     }
 
-    fn reason(&self, of: fn(&Facts, &DesiredState, &MembershipChange, Time) -> String) -> String {
+    fn reason(&self, of: fn(Inputs<'_>, &MembershipChange) -> String) -> String {
         let view = self.view;
         let change = view.facts.membership_lock.as_ref();
-        change.map_or_else(String::new, |it| {
-            of(&view.facts, &view.desired, it, view.now)
-        })
+        change.map_or_else(String::new, |change| of(view.inputs(), change))
     }
 
     async fn complete(&mut self, node: &NodeName) -> Result<(), Problem> {

@@ -8,7 +8,7 @@ use super::{facts, observer};
 use crate::engine::agents::AgentState;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
-use quorate_planner::model::{DesiredState, Facts, Time};
+use quorate_planner::model::{DesiredState, Facts, Inputs, Time};
 use quorate_proto::v1::Problem;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +30,10 @@ impl Observation {
             facts,
             now,
         })
+    }
+
+    pub fn inputs(&self) -> Inputs<'_> {
+        Inputs::new(&self.facts, &self.desired, self.now)
     }
 }
 

@@ -5,7 +5,7 @@ use crate::engine::state::{
     COORDINATOR, ClusterRecord, MembershipLockRecord, OperationRecord, OrderRecord,
 };
 use crate::store::{Key, Revision, Transaction};
-use quorate_planner::model::{DesiredState, Facts, Time};
+use quorate_planner::model::{DesiredState, Facts, Inputs, Time};
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -62,6 +62,12 @@ pub struct View {
     pub records: StoredView,
     pub agents: BTreeMap<String, AgentState>,
     pub facts: Facts,
+}
+
+impl View {
+    pub fn inputs(&self) -> Inputs<'_> {
+        Inputs::new(&self.facts, &self.desired, self.now)
+    }
 }
 
 impl Deref for View {

@@ -2,16 +2,12 @@
 
 use super::{fence_ms, witnesses_of_death};
 use crate::model::{
-    DesiredNode, DesiredState, Facts, Liveness, Observed, Signal, Time, WaitReason,
+    DesiredNode, DesiredState, Facts, Inputs, Liveness, Observed, Signal, Time, WaitReason,
 };
 
 /// Every reason not to consider the node dead. The rules are the same for control planes and workers.
-pub fn doubts(
-    facts: &Facts,
-    desired: &DesiredState,
-    node: &DesiredNode,
-    now: Time,
-) -> Vec<WaitReason> {
+pub fn doubts(cx: Inputs<'_>, node: &DesiredNode) -> Vec<WaitReason> {
+    let Inputs { facts, desired, .. } = cx;
     let after = desired.dead_after_ms(&node.name);
     let mut reasons = Vec::new();
     let mut remaining_ms = 0;
@@ -34,7 +30,7 @@ pub fn doubts(
             Observed::Unknown => reasons.push(WaitReason::SignalUnknown { node: name, signal }),
             Observed::Known(None) => reasons.push(WaitReason::SignalAlive { node: name, signal }),
             Observed::Known(Some(since)) => {
-                remaining_ms = after.saturating_sub(now.since(since)).max(remaining_ms);
+                remaining_ms = after.saturating_sub(cx.now.since(since)).max(remaining_ms);
             }
         }
     }
@@ -45,7 +41,7 @@ pub fn doubts(
         .is_some_and(|object| object.fencing_stopped);
     match fence_ms(desired) {
         // Without fencing its pods may still run, so wait until its agent has had time to reconnect.
-        None => remaining_ms = known.reconnect_grace_ms(now).max(remaining_ms),
+        None => remaining_ms = known.reconnect_grace_ms(cx.now).max(remaining_ms),
         Some(_) if facts.fencing_armed.contains(&node.name) && !is_stopped => {}
         Some(_) => reasons.push(WaitReason::NotFenced(node.name.clone())),
     }

@@ -152,7 +152,7 @@ fn a_second_control_plane_is_promoted_only_when_the_first_has_finished() {
         facts.nodes.insert(name("n1"), prepared_node());
         node_mut(&mut facts, "n1").markers = markers;
         facts.nodes.insert(name("n2"), prepared_node());
-        join::resume(&facts, &desired, &change, NOW)
+        join::resume(inputs(&facts, &desired, NOW), &change)
     };
     let step = continued(next(false, false));
     assert!(matches!(step, MembershipStep::Start { .. }));

@@ -164,18 +164,13 @@ impl Rollout for Workers {
 }
 
 /// A pod without a recorded address is as kubeadm created it. It is outdated once the endpoint moves, or if its node missed a rotation.
-fn proxy_is_outdated(
-    facts: &Facts,
-    desired: &DesiredState,
-    node: &NodeName,
-    current: &str,
-    wanted: &str,
-) -> bool {
+fn proxy_is_outdated(cx: Inputs<'_>, node: &NodeName, current: &str, wanted: &str) -> bool {
+    let desired = cx.desired;
     let rotation = desired.endpoint_rotation();
     let moves = rotation.is_some_and(|it| it.previous.is_some() && !it.rolling_back);
     match current {
         "" if desired.switching_nodes => true,
-        "" => !desired.node_local && (moves || facts.missed_endpoint_rotation.contains(node)),
+        "" => !desired.node_local && (moves || cx.facts.missed_endpoint_rotation.contains(node)),
         current => current != wanted,
     }
 }
@@ -192,7 +187,7 @@ fn restart_proxies(cx: Inputs<'_>) -> Decision {
         .proxies
         .iter()
         .filter(|(node, address)| {
-            let outdated = proxy_is_outdated(facts, desired, node, address, &wanted);
+            let outdated = proxy_is_outdated(cx, node, address, &wanted);
             reachable.contains(*node) && (outdated || facts.stale_proxies.contains(*node))
         })
         .map(|(node, _)| node.clone())

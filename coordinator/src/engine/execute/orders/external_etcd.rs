@@ -28,7 +28,7 @@ pub fn use_voters(view: &View, order: &mut Order) {
         .as_mut()
         .filter(|it| !it.etcd_servers.is_empty())
     {
-        let voters = servers(&view.facts, &view.desired, view.now);
+        let voters = servers(view.inputs());
         if !voters.is_empty() {
             cluster.etcd_servers = voters.into_iter().collect();
         }

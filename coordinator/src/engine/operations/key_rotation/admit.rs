@@ -30,11 +30,7 @@ pub async fn begin(
         );
     }
     let seen = Observation::of(admission.shared, record)?;
-    let cx = Inputs {
-        facts: &seen.facts,
-        desired: &seen.desired,
-        now: seen.now,
-    };
+    let cx = seen.inputs();
     let rotation = propose(admission.shared, record, cx, request)?;
     if rotation.part.is_none() {
         return Ok(nothing_to_do());
@@ -303,14 +299,7 @@ pub fn with_rotation(record: &ClusterRecord, rotation: KeyRotation) -> ClusterRe
 
 /// The record with what the coordinator begins by itself: catching up workers that have returned, or the first encryption of Secrets.
 pub fn due(shared: &Shared, view: &View) -> Option<ClusterRecord> {
-    let (record, cx) = (
-        &view.record,
-        Inputs {
-            facts: &view.facts,
-            desired: &view.desired,
-            now: view.now,
-        },
-    );
+    let (record, cx) = (&view.record, view.inputs());
     let has_returned = |name: &&NodeName| {
         cx.facts.node(name).is_marked(|it| it.worker && !it.stopped)
             && cx.facts.is_able(name, Capability::Security)

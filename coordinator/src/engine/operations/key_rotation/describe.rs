@@ -40,11 +40,7 @@ async fn try_plan(
 ) -> Result<PlanKeyRotationResponse, Problem> {
     let record = admission.idle(&request.cluster)?.value;
     let seen = Observation::of(admission.shared, &record)?;
-    let cx = Inputs {
-        facts: &seen.facts,
-        desired: &seen.desired,
-        now: seen.now,
-    };
+    let cx = seen.inputs();
     let rotation = admit::propose(admission.shared, &record, cx, request)?;
     let mut plan = PlanKeyRotationResponse {
         cluster: record.name.clone(),

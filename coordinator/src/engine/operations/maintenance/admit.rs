@@ -98,7 +98,7 @@ pub fn evaluate(
                 }
             }
             warnings.extend(coordinator_warning(&seen, &nodes).filter(|_| action.may_reboot()));
-            batches(&seen, nodes)
+            batches(seen.inputs(), nodes)
         }
     };
     // An upgrade of agents takes no node down.
@@ -121,19 +121,13 @@ pub fn evaluate(
 
 /// The patch of `nodes` in a maintenance window. It begins with those in `first`, and no batch has all the workers.
 pub fn scheduled(
-    seen: &Observation,
+    seen: Inputs<'_>,
     nodes: &BTreeSet<NodeName>,
     first: &BTreeSet<String>,
     until: Time,
 ) -> NodeMaintenance {
-    let (facts, desired, now) = (&seen.facts, &seen.desired, seen.now);
-    let spare = schedulable_workers(Inputs {
-        facts,
-        desired,
-        now,
-    })
-    .skip(1)
-    .count();
+    let desired = seen.desired;
+    let spare = schedulable_workers(seen).skip(1).count();
     let nodes = desired
         .nodes
         .iter()
@@ -152,7 +146,7 @@ pub fn scheduled(
 }
 
 /// Servers, load balancers and coordinators go one at a time, and the workers follow as they do in an upgrade.
-fn batches(seen: &Observation, nodes: Vec<&DesiredNode>) -> Vec<Vec<MaintainedNode>> {
+fn batches(seen: Inputs<'_>, nodes: Vec<&DesiredNode>) -> Vec<Vec<MaintainedNode>> {
     let (single, mut workers): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| {
         node.is_server() || node.balancer || seen.facts.coordinators.machines.contains(&node.name)
     });
@@ -191,7 +185,7 @@ fn coordinator_warning(seen: &Observation, nodes: &[&DesiredNode]) -> Option<Str
 }
 
 /// The reboot that nodes need to return to service.
-pub fn reboot(seen: &Observation, nodes: &BTreeSet<NodeName>) -> NodeMaintenance {
+pub fn reboot(seen: Inputs<'_>, nodes: &BTreeSet<NodeName>) -> NodeMaintenance {
     let nodes = nodes.iter().filter_map(|name| seen.desired.node(name));
     NodeMaintenance {
         action: Maintenance::Reboot,
