@@ -1,7 +1,5 @@
 //! The names that coordinators and agents share when there are several coordinators.
 
-/// The protocol level from which an agent takes pulses, and the orders for a coordinator.
-pub const PROTOCOL: u32 = 9;
 /// The coordinators' etcd is a cluster with this name.
 pub const CLUSTER: &str = "quorate-coordinators";
 /// A second agent on each coordinator's machine runs its member. That agent's node name is the machine's with this ending.

@@ -14,8 +14,6 @@ pub const FENCED_PODS_NAMED: usize = 5;
 
 /// The agent's Debian package. An agent reports the version that it was started from under this name.
 pub const AGENT_PACKAGE: &str = "quorate-agent";
-/// From this protocol on, agents send and write the files that a control plane's flags name.
-pub const FLAG_FILES_PROTOCOL: u32 = 12;
 /// The largest message in a session or an operator's call. A cluster file with its add-on manifests must fit.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 /// The upper bits of an epoch hold the time of the coordinator's last restore from a backup, or 0. The lower bits increase with each start.

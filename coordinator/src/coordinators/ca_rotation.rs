@@ -6,6 +6,7 @@ use crate::clock;
 use crate::engine::state::OperationKind;
 use crate::store::{Key, Transaction};
 use quorate_planner::coordinators::{self as planner, CaFacts, CaStage, Facts, Request, Step};
+use quorate_planner::model::Capability;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     CaRotationStage, Code, Problem, RenewContext, RotateCaRequest, RotationIntent,
@@ -13,9 +14,6 @@ use quorate_proto::v1::{
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The protocol level from which an agent renews its certificate when the welcome asks for it.
-pub const RENEW_PROTOCOL: u32 = 10;
-const CONTEXT_PROTOCOL: u32 = 12;
 /// An agent that reconnects looks as if it were away for less than this, because its backoff is at most ten seconds.
 pub const RECONNECT: Duration = Duration::from_secs(12);
 
@@ -62,7 +60,7 @@ impl Coordinators {
                 .map(|(_, report)| report.ca_pin.is_empty());
             let agent = self.engine.agent(&member.node).unwrap_or_default();
             member.node != facts.own
-                && last.unwrap_or(agent.connected && agent.protocol < CONTEXT_PROTOCOL)
+                && last.unwrap_or(agent.connected && !agent.can(Capability::RenewContext))
         };
         if let Some(old) = record
             .members
@@ -121,7 +119,7 @@ impl Coordinators {
             let agent = self.engine.agent(node).unwrap_or_default();
             let silence =
                 Duration::from_millis(clock::unix_ms().unsigned_abs().abs_diff(agent.last_seen_ms));
-            agent.protocol >= RENEW_PROTOCOL && (agent.connected || silence < RECONNECT)
+            agent.can(Capability::RenewForCa) && (agent.connected || silence < RECONNECT)
         });
         let Progress {
             shared_key,
@@ -130,7 +128,7 @@ impl Coordinators {
         old_contexts.retain(|node| {
             self.engine
                 .agent(node)
-                .is_some_and(|agent| agent.protocol >= CONTEXT_PROTOCOL)
+                .is_some_and(|agent| agent.can(Capability::RenewContext))
         });
         let is_behind = |member: &&Member| {
             member.node != facts.own

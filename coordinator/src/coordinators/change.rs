@@ -6,8 +6,8 @@ use crate::engine::state::OperationKind;
 use crate::spec::address::nearest;
 use crate::store::{Key, Transaction};
 use quorate_planner::coordinators::{self as planner, Facts, Request};
+use quorate_planner::model::Capability;
 use quorate_proto::coordinators::NODE_SUFFIX;
-use quorate_proto::coordinators::PROTOCOL;
 use quorate_proto::token::{Address, parse_endpoint};
 use quorate_proto::v1::*;
 use std::net::{IpAddr, SocketAddr};
@@ -205,7 +205,7 @@ impl Coordinators {
             )
             .next(format!("on {node}: systemctl status quorate-agent")));
         };
-        if agent.protocol < PROTOCOL {
+        if !agent.can(Capability::Standby) {
             return Err(Problem::new(
                 Code::RefusedAgentTooOld,
                 format!("the agent of {node} is too old"),

@@ -4,7 +4,7 @@ use super::record::{Record, Stage};
 use super::{Coordinators, lock};
 use crate::sessions::goodbye;
 use crate::store::Kind;
-use quorate_proto::coordinators::PROTOCOL;
+use quorate_planner::model::Capability;
 use quorate_proto::v1::coordinator_message::Message;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -88,13 +88,14 @@ impl Coordinators {
             let has_moved = std::mem::replace(&mut before, endpoints.clone()) != endpoints;
             if std::mem::replace(&mut was_shared, is_shared) || is_shared || has_moved {
                 let pulse = pulse(is_shared, endpoints);
-                self.sessions
-                    .broadcast(|node| match node.protocol < PROTOCOL {
+                self.sessions.broadcast(|node| {
+                    match node.protocol < Capability::Standby.protocol() {
                         true => {
                             has_moved.then(|| goodbye("the coordinators have changed; reconnect"))
                         }
                         false => Some(pulse.clone()),
-                    });
+                    }
+                });
             }
         }
     }

@@ -4,6 +4,7 @@ pub mod bridge;
 
 use crate::artifacts::Platform;
 use crate::sessions::Share;
+use quorate_planner::model::Capability;
 use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::{
     CoordinatorMessage, HostFacts, NodeReport, OrderDone, OrderProgress, Problem,
@@ -35,6 +36,10 @@ impl AgentState {
     /// Empty until the first report.
     pub fn platform(&self) -> Platform {
         self.host().map(Platform::of).unwrap_or_default()
+    }
+
+    pub fn can(&self, skill: Capability) -> bool {
+        self.protocol >= skill.protocol()
     }
 
     /// The version of the package from which the agent was started. Older agents do not report it.

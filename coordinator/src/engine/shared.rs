@@ -21,7 +21,9 @@ use crate::instruments::INSTRUMENTS;
 use crate::store::{Entry, Key, Kind, Prefix, Revision, Store, Transaction};
 use inbox::LoopEvent;
 use per_cluster::PerCluster;
-use quorate_planner::model::{CoordinatorFacts, DesiredState, Facts, Inputs, StorageCheck, Time};
+use quorate_planner::model::{
+    Capability, CoordinatorFacts, DesiredState, Facts, Inputs, StorageCheck, Time,
+};
 use quorate_planner::round;
 use quorate_planner::round::Round;
 use quorate_planner::unattended::{self, Agenda, Backlog};
@@ -309,6 +311,16 @@ impl Shared {
         let nodes = record.spec.nodes.iter();
         let agents = nodes.filter_map(|node| self.agents.get(&node.config.name));
         agents.map(|agent| (agent.name.clone(), agent)).collect()
+    }
+
+    /// The node's agent, if it is connected.
+    pub fn connected(&self, node: &str) -> Option<AgentState> {
+        self.agents.get(node).filter(|agent| agent.connected)
+    }
+
+    /// Whether the node's agent is connected, and lacks the capability.
+    pub fn is_too_old(&self, node: &str, skill: Capability) -> bool {
+        self.connected(node).is_some_and(|agent| !agent.can(skill))
     }
 
     // ---- loops

@@ -3,7 +3,7 @@
 mod messages;
 
 use super::node::{Capability, NodeName};
-use messages::{ability, in_use, retry, seconds};
+use messages::{in_use, retry, seconds};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WaitReason {
@@ -220,7 +220,7 @@ pub enum WaitReason {
     TokensSpreading { remaining_ms: u64 },
     #[error("a step is running on {0}")]
     StepRunning(NodeName),
-    #[error("the agent on {node} ({version}) is older than this coordinator and cannot {}: upgrade the package quorate-agent there", ability(*.skill))]
+    #[error("the agent on {node} ({version}) is older than this coordinator and cannot {}: upgrade the package quorate-agent there", .skill.ability())]
     AgentTooOld {
         node: NodeName,
         version: String,

@@ -7,16 +7,15 @@ use crate::engine::state::ClusterRecord;
 use crate::spec::export;
 use crate::store::{Key, Transaction};
 use prost::Message;
+use quorate_planner::model::Capability;
 use quorate_planner::unattended::Work;
 use quorate_proto::kubeadm::{encryption, security};
-use quorate_proto::limits::FLAG_FILES_PROTOCOL;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-const PROTOCOL: u32 = 9;
 const EXPORT_SECONDS: u32 = 30;
 
 /// A cluster with `backups`.
@@ -144,12 +143,7 @@ fn merge(known: &mut Vec<FlagFile>, files: Vec<FlagFile>, node: &str) {
 /// Older agents leave out an encryption configuration that is not among the cluster file's `files`.
 fn lacking_keys(shared: &Shared, record: &ClusterRecord) -> Option<Problem> {
     let spec = &record.spec;
-    let is_old = |name: &str| {
-        shared
-            .agents
-            .get(name)
-            .is_some_and(|agent| agent.connected && agent.protocol < FLAG_FILES_PROTOCOL)
-    };
+    let is_old = |name: &str| shared.is_too_old(name, Capability::FlagFiles);
     let node = spec
         .members()
         .map(|node| &node.config.name)
@@ -315,11 +309,7 @@ pub async fn verify(
 }
 
 fn ensure_able(shared: &Shared, node: &str) -> Result<(), Problem> {
-    match shared
-        .agents
-        .get(node)
-        .is_some_and(|it| it.connected && it.protocol < PROTOCOL)
-    {
+    match shared.is_too_old(node, Capability::Backups) {
         true => Err(
             Problem::new(Code::AgentTooOld, "its agent is too old for this")
                 .at(node)

@@ -10,13 +10,11 @@ use crate::engine::reconcile::failure::MAX_NAMED;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationRecord, store_error, unknown_operation};
 use crate::store::{Key, Transaction};
-use quorate_planner::model::ChangeKind;
+use quorate_planner::model::{Capability, ChangeKind};
 use quorate_proto::v1::{CancelOperationResponse, Code, Problem};
 
 /// A write can conflict with the loop, which updates the same records up to a few times a second.
 const MAX_ATTEMPTS: u32 = 5;
-/// Older agents cannot interrupt an order.
-const CANCELS_SINCE_PROTOCOL: u32 = 3;
 
 /// Returns immediately. The caller can watch the operation to see it end.
 pub async fn cancel(
@@ -66,7 +64,7 @@ fn finishing(shared: &Shared, operation: &OperationRecord) -> Result<Vec<String>
         let Some(agent) = agent.filter(|_| !pending.step.properties().background) else {
             continue;
         };
-        if !interrupt::is_cancellable(&pending) || agent.protocol < CANCELS_SINCE_PROTOCOL {
+        if !interrupt::is_cancellable(&pending) || !agent.can(Capability::Cancel) {
             let (step, limit) = (
                 pending.step.properties().description,
                 pending.order.timeout_seconds,

@@ -3,11 +3,11 @@
 use crate::engine::execute::query;
 use crate::engine::shared::Shared;
 use crate::spec::backups::Location;
+use quorate_planner::model::Capability;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Code, Collect, Order, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 
-const COLLECT_PROTOCOL: u32 = 7;
 const COLLECT_SECONDS: u32 = 25;
 /// Replacing a shorter password would garble the text, and reveal the password by what is missing.
 const MIN_PASSWORD_BYTES: usize = 5;
@@ -15,7 +15,7 @@ const MIN_KEY_BYTES: usize = 16;
 
 pub async fn collect(shared: &Shared, node: &str) -> Result<BTreeMap<String, String>, Problem> {
     let agent = shared.agents.get(node);
-    if agent.is_some_and(|it| it.protocol < COLLECT_PROTOCOL) {
+    if agent.is_some_and(|it| !it.can(Capability::Collect)) {
         let what = "its agent is too old to send more than logs";
         let next = format!("quorate node upgrade-agent {node}");
         return Err(Problem::new(Code::AgentTooOld, what).next(next));

@@ -200,39 +200,10 @@ fn node_facts(sources: &Sources<'_>, name: &NodeName, agent: Option<&AgentState>
     facts
 }
 
-pub const ADOPTION_PROTOCOL: u32 = 7;
-/// The protocol version that introduced each capability.
-const SINCE: &[(Capability, u32)] = &[
-    (Capability::TransferLeadership, 1),
-    (Capability::RemoveUnstarted, 1),
-    (Capability::Drill, 2),
-    (Capability::UploadConfig, 3),
-    (Capability::Images, 3),
-    (Capability::HighAvailability, 4),
-    (Capability::NetworkDrill, 4),
-    (Capability::Update, 5),
-    (Capability::ExternalEtcd, 4),
-    (Capability::NetworkAccess, 6),
-    (Capability::StagedAddons, 6),
-    (Capability::AddonSecurity, 12),
-    (Capability::ProviderId, 12),
-    (Capability::ShutdownDelay, 12),
-    (Capability::Adoption, ADOPTION_PROTOCOL),
-    (Capability::DualStack, 8),
-    (Capability::ProbeNetwork, 12),
-    (Capability::WithheldParts, 8),
-    (Capability::UpdateEtcd, 8),
-    (Capability::Repair, 9),
-    (Capability::Security, 10),
-    (Capability::ClearNoout, 12),
-    (Capability::Storage, 11),
-    (Capability::SelectiveDrain, 12),
-    (Capability::Rejoin, 12),
-];
-
 fn missing_capabilities(agent: &AgentState) -> BTreeSet<Capability> {
-    let newer = SINCE.iter().filter(|(_, since)| agent.protocol < *since);
-    newer.map(|(skill, _)| *skill).collect()
+    Capability::all()
+        .filter(|skill| !agent.can(*skill))
+        .collect()
 }
 
 fn preflight_fatal(sources: &Sources<'_>, name: &NodeName) -> Vec<String> {

@@ -2,11 +2,11 @@
 
 use crate::auth::TokenRecord;
 use crate::clock;
-use crate::coordinators::ca_rotation::RENEW_PROTOCOL;
 use crate::server::Components;
 use crate::server::connection::Caller;
 use crate::store::Kind;
 use crate::text::causes::few;
+use quorate_planner::model::Capability;
 use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Instant;
@@ -54,7 +54,9 @@ fn pending(parts: &Components, node: String) -> PendingAgent {
         .sessions
         .with_view(&node, |it| (it.is_alive(Instant::now()), it.protocol));
     let reason = match seen {
-        Some((true, RENEW_PROTOCOL..)) => PendingReason::Unspecified,
+        Some((true, protocol)) if protocol >= Capability::RenewForCa.protocol() => {
+            PendingReason::Unspecified
+        }
         Some((true, _)) => PendingReason::TooOld,
         Some((false, _)) | None => PendingReason::Away,
     };

@@ -1,7 +1,6 @@
 //! The parts of the messages that depend on a reason's values.
 
 use super::{Role, Signal};
-use crate::model::node::Capability;
 
 pub(super) fn retry(remaining_ms: u64) -> String {
     match remaining_ms {
@@ -14,36 +13,6 @@ pub(super) fn in_use(address: &str, by: &[String]) -> String {
     match by {
         [] => format!("it is not yet known whether clients still use {address}"),
         _ => format!("{address} is still in use: {}", by.join(", ")),
-    }
-}
-
-pub(super) fn ability(skill: Capability) -> &'static str {
-    match skill {
-        Capability::TransferLeadership => "transfer etcd's leadership",
-        Capability::RemoveUnstarted => "remove orphans safely",
-        Capability::UploadConfig => "update kubeadm's ConfigMaps",
-        Capability::WithheldParts => "receive add-ons separately from their order",
-        Capability::SelectiveDrain => "drain a node for a key rotation",
-        Capability::Drill => "take part in a drill",
-        Capability::NetworkDrill => "take part in a network drill",
-        Capability::Update => "update or reboot a running node",
-        Capability::Images => "update images",
-        Capability::HighAvailability => "run a virtual IP or a node-local proxy, or add packages",
-        Capability::ExternalEtcd => "use an external etcd",
-        Capability::NetworkAccess => "use a proxy or registries",
-        Capability::ShutdownDelay => "wait for an API server's shutdown delay",
-        Capability::ProviderId => "give a Node its provider ID",
-        Capability::AddonSecurity => "give an add-on its Pod Security level",
-        Capability::StagedAddons => "install charts or wait between add-ons",
-        Capability::Adoption => "adopt a running node",
-        Capability::DualStack => "give a node an address of each IP family",
-        Capability::ProbeNetwork => "test the pod network",
-        Capability::Repair => "repair or patch a node",
-        Capability::Rejoin => "keep its pods through a recovery",
-        Capability::ClearNoout => "clear noout during an operation",
-        Capability::Storage => "measure a volume drill",
-        Capability::Security => "apply the security section or rotate keys",
-        Capability::UpdateEtcd => "update etcd ahead of the control plane",
     }
 }
 

@@ -7,7 +7,8 @@ use quorate_proto::v1::EtcdMember;
 
 #[test]
 fn an_older_agent_lacks_newer_capabilities() {
-    for (protocol, count) in [(0, SINCE.len()), (PROTOCOL, 0), (PROTOCOL + 1, 0)] {
+    let all = Capability::all().count();
+    for (protocol, count) in [(0, all), (PROTOCOL, 0), (PROTOCOL + 1, 0)] {
         let agent = AgentState {
             protocol,
             ..AgentState::default()

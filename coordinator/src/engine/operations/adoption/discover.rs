@@ -5,8 +5,8 @@ use super::proposal;
 use crate::engine::agents::AgentState;
 use crate::engine::execute::query;
 use crate::engine::observe::certificates::AGENT;
-use crate::engine::observe::facts::ADOPTION_PROTOCOL;
 use crate::engine::shared::Shared;
+use quorate_planner::model::Capability;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     AdoptRequest, ClusterConfig, Code, Discover, NodeConfig, Order, OrderResult, Problem,
@@ -117,7 +117,7 @@ async fn ask(
     agent: &AgentState,
     node: Option<(ClusterConfig, NodeConfig)>,
 ) -> Result<OrderResult, Problem> {
-    if agent.protocol < ADOPTION_PROTOCOL {
+    if !agent.can(Capability::Adoption) {
         let what = format!(
             "the agent of {} ({}) is too old to adopt a cluster",
             agent.name, agent.version

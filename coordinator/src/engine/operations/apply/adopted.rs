@@ -5,12 +5,10 @@ use crate::engine::names::named;
 use crate::engine::state::adoption::{UNREAD_CHECK, gives_up_unread};
 use crate::engine::state::{ClusterRecord, updates};
 use crate::spec::Spec;
-use quorate_planner::model::{DesiredUpdate, NodeName};
+use quorate_planner::model::{Capability, DesiredUpdate, NodeName};
 use quorate_proto::v1::{Code, Problem, UnreadSetting};
 use std::collections::BTreeMap;
 
-/// From this protocol on, an agent reports the files that it has written, and keeps copies of them in [`EARLIER_FILES`].
-const KEEPS_FILES_PROTOCOL: u32 = 8;
 const EARLIER_FILES: &str = "/var/lib/quorate-agent/earlier-files";
 
 /// Notes the change in `record`. Returns the refusals: the first change must not drop what the adoption could not read.
@@ -63,9 +61,8 @@ pub fn removed_files(
         let Some(agent) = agents.get(&node.name).filter(|_| is_updated) else {
             continue;
         };
-        too_old.extend(
-            (agent.connected && agent.protocol < KEEPS_FILES_PROTOCOL).then_some(&*node.name),
-        );
+        too_old
+            .extend((agent.connected && !agent.can(Capability::KeepFiles)).then_some(&*node.name));
         let is_listed =
             |spec: &Spec, path: &str| updates::files(spec, node).any(|it| it.path == path);
         for path in agent.report.iter().flat_map(|it| &it.written_files) {

@@ -6,13 +6,10 @@ use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
 use crate::engine::state::records::{IsolationRecord, KeysRecord};
 use crate::spec::Spec;
-use quorate_planner::model::KeyRotation;
-use quorate_proto::limits::FLAG_FILES_PROTOCOL;
+use quorate_planner::model::{Capability, KeyRotation};
 use quorate_proto::v1::{Code, Problem, Restore};
 use std::collections::BTreeSet;
 use ulid::Ulid;
-
-const PROTOCOL: u32 = 9;
 
 /// Returns the restore unless the request only continues it, in which case it is an ordinary apply.
 pub fn beginning<'a>(
@@ -115,8 +112,8 @@ pub fn refusals(
                 refusal(format!("{} has not reported yet", agent.name))
                     .next("run the command again"),
             );
-        } else if agent.protocol < PROTOCOL
-            || (restore.flag_files && agent.protocol < FLAG_FILES_PROTOCOL)
+        } else if !agent.can(Capability::Backups)
+            || (restore.flag_files && !agent.can(Capability::FlagFiles))
         {
             let problem = Problem::new(
                 Code::RefusedAgentTooOld,

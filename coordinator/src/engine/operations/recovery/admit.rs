@@ -11,7 +11,8 @@ use crate::engine::state::{ClusterRecord, MembershipLockRecord, OperationKind, d
 use crate::store::{Entry, Key, Revision, Transaction};
 
 use quorate_planner::model::{
-    ActiveOperation, ChangeKind, Facts, Formation, MemberList, MembershipChange, NodeName, Recovery,
+    ActiveOperation, Capability, ChangeKind, Facts, Formation, MemberList, MembershipChange,
+    NodeName, Recovery,
 };
 
 use quorate_proto::v1::*;
@@ -19,8 +20,6 @@ use std::collections::BTreeSet;
 
 /// The CLI waits three minutes for the answer.
 const VERIFY_SECONDS: u32 = 150;
-const VERIFY_PROTOCOL: u32 = 9;
-const FOR_RECOVERY_PROTOCOL: u32 = 12;
 
 /// The result of evaluating a recovery request.
 pub struct Proposal {
@@ -100,8 +99,8 @@ async fn verify(
     node: &str,
     snapshot: &str,
 ) -> Result<(), Problem> {
-    let protocol = shared.agents.get(node).map_or(0, |agent| agent.protocol);
-    if protocol < VERIFY_PROTOCOL {
+    let agent = shared.agents.get(node).unwrap_or_default();
+    if !agent.can(Capability::Backups) {
         return Ok(());
     }
     let action = order::Action::VerifySnapshot(VerifySnapshot {
@@ -112,7 +111,8 @@ async fn verify(
     match result.and_then(query::succeeded) {
         // An older agent also starts a scratch etcd, which can fail where the recovery would not.
         Err(problem)
-            if protocol >= FOR_RECOVERY_PROTOCOL || problem.code == Code::SnapshotDamaged =>
+            if agent.can(Capability::VerifyForRecovery)
+                || problem.code == Code::SnapshotDamaged =>
         {
             Err(Problem {
                 what: format!("the recovery from {node} has not started: {}", problem.what),
