@@ -144,7 +144,7 @@ impl Application {
             Some(Step::UpdateApplication | Step::RollBack)
         ) && cluster.record.operation.as_ref() == Some(&change.operation)
             && cluster.desired.manifests.is_none()
-            && !cluster.record.update.active
+            && !cluster.record.update.run.active
             && !down.is_empty()
             && orders
                 .iter()

@@ -58,10 +58,8 @@ pub fn of(operation: &ActiveOperation) -> &dyn Operation {
 
 /// The cluster's active operation, if it has one. An update keeps its state beside the others', because that outlives it.
 pub fn current(record: &ClusterRecord) -> Option<&dyn Operation> {
-    let update = record
-        .update
-        .active
-        .then_some(&record.update as &dyn Operation);
+    let update: &dyn Operation = &record.update;
+    let update = record.update.run.active.then_some(update);
     record.active.current().map(of).or(update)
 }
 

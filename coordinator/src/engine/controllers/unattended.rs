@@ -120,7 +120,7 @@ impl Unattended {
         Backlog {
             due,
             setbacks: self.setbacks.clone(),
-            operation_runs: view.operation.is_some() || record.update.active,
+            operation_runs: view.operation.is_some() || record.update.run.active,
             newly_adopted: record
                 .adoption
                 .as_ref()
@@ -248,7 +248,7 @@ fn with_update(view: &View, nodes: BTreeSet<NodeName>) -> ClusterRecord {
     let mut record = ClusterRecord::clone(&view.record);
     record.update = record.update.restarted();
     record.update.behind.retain(|node| !returned.contains(node));
-    (record.update.active, record.update.only) = (true, returned);
+    (record.update.run.active, record.update.run.only) = (true, returned);
     record
 }
 

@@ -41,7 +41,7 @@ pub fn failed(cx: &mut LoopState, view: &StoredView, pending: &OrderRecord, resu
         cancelled || timed_out || (problem.is_permanent() && pending.step.properties().fails_fast);
     // The pods of a worker that has died never end. The rollout goes on without it.
     let agent = cx.shared.agents.get(&pending.subject);
-    let is_gone = view.record.update.active && !agent.is_some_and(|it| it.connected);
+    let is_gone = view.record.update.run.active && !agent.is_some_and(|it| it.connected);
     if (earlier && permanent) || (timed_out && is_gone) {
         return;
     }

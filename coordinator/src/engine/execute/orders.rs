@@ -312,7 +312,7 @@ impl<'a> OrderBuilder<'a> {
             Step::Uncordon { node, .. } => Action::UncordonNode(UncordonNode {
                 name: name(node),
                 only_temporary: !self.maintains(Maintenance::Uncordon),
-                after_removal: self.record.update.unremoved.contains(&node.0),
+                after_removal: self.record.update.cordons.unremoved.contains(&node.0),
             }),
             Step::Reboot { node } => {
                 let maintained = self.record.active.maintenance()?.node(node)?;

@@ -240,7 +240,7 @@ fn markers(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Marke
         outdated: set(&wire.prepared)
             && !set(&wire.finished)
             && desired::is_outdated(sources.record, name, &wire.prepared),
-        update_prepared: sources.record.update.active
+        update_prepared: sources.record.update.run.active
             && wire.prepared_update == desired::update_digest(sources.record),
         patch: match wire.patch() {
             PatchState::Unspecified => PendingPatch::Nothing,

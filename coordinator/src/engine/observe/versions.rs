@@ -124,7 +124,7 @@ pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> V
         ));
     }
     let update = &record.update;
-    if !update.active && !update.from_version.is_empty() {
+    if !update.run.active && !update.from_version.is_empty() {
         let left = updates::desired(record);
         let nodes = left.servers.union(&left.nodes).map(|it| it.0.as_str());
         let (behind, stopped): (Vec<_>, Vec<_>) = nodes.partition(|it| update.behind.contains(*it));

@@ -111,7 +111,7 @@ impl Admission<'_> {
         if let Some(previous) = &previous {
             transaction = transaction.put(Key::operation(&previous.id), previous);
         }
-        record.update.active &=
+        record.update.run.active &=
             [OperationKind::Apply, OperationKind::NodeUpdate].contains(&operation.kind);
         record.revision += 1;
         record.operation = Some(operation.id.clone());

@@ -65,7 +65,7 @@ impl Operation for NodeMaintenance {
             && let Some((node, reason)) = refused_after_drain(self, &view.facts)
         {
             let mut record = view.record.idle();
-            record.update.cordoned.insert(node.0.clone());
+            record.update.cordons.nodes.insert(node.0.clone());
             let problem = storage::refused_after_drain(node, reason);
             completion::end(cx, view, record, Some(problem)).await?;
             return Ok(Effect::Changed);

@@ -74,8 +74,8 @@ impl Operation for Removal {
             && *node == self.node
         {
             let mut record = view.record.idle();
-            record.update.cordoned.insert(node.0.clone());
-            record.update.unremoved.insert(node.0.clone());
+            record.update.cordons.nodes.insert(node.0.clone());
+            record.update.cordons.unremoved.insert(node.0.clone());
             let problem = storage::refused_after_drain(node, reason);
             completion::end(cx, view, record, Some(problem)).await?;
             return Ok(Effect::Changed);

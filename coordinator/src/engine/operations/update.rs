@@ -20,7 +20,7 @@ impl Operation for UpdateRecord {
     }
 
     fn retry_advice(&self) -> Option<&'static str> {
-        self.begun.then_some(
+        self.run.begun.then_some(
             "fix the cause, then apply the file again, or apply the earlier file to roll back; finished steps are not repeated",
         )
     }

@@ -52,7 +52,7 @@ pub async fn fail(
             OnFailure::Keep => true,
             OnFailure::Discard => false,
             OnFailure::DiscardAndUncordon(node) => {
-                record.update.cordoned.insert(node.0);
+                record.update.cordons.nodes.insert(node.0);
                 false
             }
             OnFailure::DiscardWithHint(text) => {

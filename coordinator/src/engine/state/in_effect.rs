@@ -24,32 +24,20 @@ pub struct InEffect {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UpdateRecord {
-    /// The running operation rolls the file out. Only a request or a returning worker sets this, never a new release of quorate.
-    pub active: bool,
-    /// The operation has sent its first order that changes something.
-    pub begun: bool,
+    #[serde(flatten)]
+    pub run: UpdateRun,
+    #[serde(flatten)]
+    pub cordons: Cordons,
     /// The last apply ended before it had rolled the file out.
     pub halted: bool,
-    /// If it is not empty, the operation updates only these workers.
-    pub only: BTreeSet<String>,
     /// The lowest version of a server when the file was applied.
     pub from_version: String,
     /// The nodes that had not joined then.
     pub joining: BTreeSet<String>,
-    pub snapshot_due: bool,
     /// The version and the ID of the last snapshot that was taken before a version was left.
     pub snapshot: Option<(String, String)>,
-    /// The control planes whose member has yet to run the patch release of etcd that its next minor release requires.
-    pub etcd_patch: BTreeSet<String>,
     /// The nodes that are drained for their update.
     pub drains: BTreeSet<String>,
-    /// The nodes that a drain was ordered for, until they are uncordoned. Other operations that fail leave theirs here too.
-    pub cordoned: BTreeSet<String>,
-    /// Those of them whose cordon is from a removal that has given up.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub unremoved: BTreeSet<String>,
-    /// Those of them whose drain has succeeded.
-    pub drained: BTreeSet<String>,
     /// The nodes that may run either state, from the order of an update until it has succeeded or was rolled back.
     pub uncertain_servers: BTreeSet<String>,
     pub uncertain_nodes: BTreeSet<String>,
@@ -67,14 +55,39 @@ impl UpdateRecord {
     /// The record without what holds for only one operation.
     pub fn restarted(&self) -> Self {
         UpdateRecord {
-            active: false,
-            begun: false,
-            only: BTreeSet::new(),
-            snapshot_due: false,
-            etcd_patch: BTreeSet::new(),
+            run: UpdateRun::default(),
             ..self.clone()
         }
     }
+}
+
+/// What holds for only one operation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UpdateRun {
+    /// The running operation rolls the file out. Only a request or a returning worker sets this, never a new release of quorate.
+    pub active: bool,
+    /// The operation has sent its first order that changes something.
+    pub begun: bool,
+    /// If it is not empty, the operation updates only these workers.
+    pub only: BTreeSet<String>,
+    pub snapshot_due: bool,
+    /// The control planes whose member has yet to run the patch release of etcd that its next minor release requires.
+    pub etcd_patch: BTreeSet<String>,
+}
+
+/// The cordons that the coordinator has yet to lift.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Cordons {
+    /// The nodes that a drain was ordered for, until they are uncordoned. Other operations that fail leave theirs here too.
+    #[serde(rename = "cordoned")]
+    pub nodes: BTreeSet<String>,
+    /// Those of them whose cordon is from a removal that has given up.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unremoved: BTreeSet<String>,
+    /// Those of them whose drain has succeeded.
+    pub drained: BTreeSet<String>,
 }
 
 /// Nodes, grouped by the settings that they have. A node in no group has the file's.

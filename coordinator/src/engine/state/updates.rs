@@ -67,19 +67,19 @@ pub fn desired(record: &ClusterRecord) -> DesiredUpdate {
     let workers = nodes().filter(|it| it.worker && !it.member).count();
     let grouped = groups(record).into_iter().flat_map(|it| &it.0);
     let mut update = DesiredUpdate {
-        active: stored.active,
-        begun: stored.begun,
+        active: stored.run.active,
+        begun: stored.run.begun,
         halted: stored.halted,
-        snapshot: stored.snapshot_due,
+        snapshot: stored.run.snapshot_due,
         servers: names(&stored.uncertain_servers),
         restarts_etcd: names(&stored.uncertain_servers),
-        etcd_patch: names(&stored.etcd_patch),
+        etcd_patch: names(&stored.run.etcd_patch),
         uncertain: names(&stored.uncertain_servers),
         cluster: objects_are_outdated(record),
         nodes: names(&stored.uncertain_nodes),
         kubelets_first: verifies_kubelets_soon(record) && stored.objects_version.is_none(),
-        to_drain: names(&(&stored.drains - &stored.drained)),
-        cordoned: names(&stored.cordoned),
+        to_drain: names(&(&stored.drains - &stored.cordons.drained)),
+        cordoned: names(&stored.cordons.nodes),
         joining: names(&stored.joining),
         installed_earlier: grouped.flat_map(|(_, nodes)| names(nodes)).collect(),
         files: Default::default(),
@@ -99,8 +99,8 @@ pub fn desired(record: &ClusterRecord) -> DesiredUpdate {
     if spec.has_external_etcd() {
         update.restarts_etcd.clear();
     }
-    if stored.active && !stored.only.is_empty() {
-        update.nodes.retain(|it| stored.only.contains(&it.0));
+    if stored.run.active && !stored.run.only.is_empty() {
+        update.nodes.retain(|it| stored.run.only.contains(&it.0));
         (update.servers, update.cluster) = (BTreeSet::new(), false);
     }
     // There are three combinations of roles, and the files may be large.
@@ -180,13 +180,13 @@ pub fn documents_of<'a>(record: &'a ClusterRecord, node: &NodeConfig) -> Option<
 
 /// Whether the step is a change that [`before_step`] must record.
 pub fn is_change(record: &ClusterRecord, step: &Step) -> bool {
-    record.update.active && record.active.current().is_none() && CHANGES.contains(&step.kind())
+    record.update.run.active && record.active.current().is_none() && CHANGES.contains(&step.kind())
 }
 
 /// Records what the step may leave behind. This is stored with its order, because the order may never have a result.
 pub fn before_step(record: &mut ClusterRecord, step: &Step) {
     let (update, node) = (&mut record.update, step.subject().0.clone());
-    update.begun = true;
+    update.run.begun = true;
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "other steps leave nothing behind"
@@ -196,7 +196,7 @@ pub fn before_step(record: &mut ClusterRecord, step: &Step) {
             update.uncertain_servers.insert(node);
         }
         StepKind::UpdateNode => drop(update.uncertain_nodes.insert(node)),
-        StepKind::Drain => drop(update.cordoned.insert(node)),
+        StepKind::Drain => drop(update.cordons.nodes.insert(node)),
         StepKind::UpdateCluster => {
             update.attempted_objects = Some(record.spec.cluster.kubeadm_documents.clone());
             update.objects_version.iter_mut().for_each(String::clear);
@@ -210,7 +210,7 @@ pub fn is_recorded(record: &ClusterRecord, done: &OrderRecord) -> bool {
     let properties = done.step.properties();
     let is_drain = [StepKind::Drain, StepKind::Uncordon].contains(&done.step);
     (CHANGES.contains(&done.step) && !is_drain)
-        || (is_drain && record.update.cordoned.contains(&done.subject))
+        || (is_drain && record.update.cordons.nodes.contains(&done.subject))
         || (properties.completes_join && record.in_effect.release.of(&done.subject).is_some())
 }
 
@@ -220,11 +220,11 @@ pub fn after_step(record: &mut ClusterRecord, done: &OrderRecord) {
     let is_current = done.order.generation == record.revision;
     let update = &mut record.update;
     match (done.step, &done.order.action) {
-        (StepKind::Drain, _) => drop(update.drained.insert(node.clone())),
+        (StepKind::Drain, _) => drop(update.cordons.drained.insert(node.clone())),
         (StepKind::Uncordon, _) => {
-            update.cordoned.remove(node);
-            update.unremoved.remove(node);
-            update.drained.remove(node);
+            update.cordons.nodes.remove(node);
+            update.cordons.unremoved.remove(node);
+            update.cordons.drained.remove(node);
         }
         (StepKind::UpdateCluster, _) => {
             let cluster = done.order.cluster.clone().unwrap_or_default();
@@ -235,7 +235,7 @@ pub fn after_step(record: &mut ClusterRecord, done: &OrderRecord) {
         }
         _ if !is_current => {}
         (_, Some(Action::TakeSnapshot(order))) => {
-            update.snapshot_due = false;
+            update.run.snapshot_due = false;
             // The first snapshot of a version is the one that no later version has touched.
             let earlier = update.snapshot.as_ref();
             if earlier.is_none_or(|it| it.0 != update.from_version) {
@@ -244,7 +244,7 @@ pub fn after_step(record: &mut ClusterRecord, done: &OrderRecord) {
         }
         (StepKind::UpdateEtcd, _) => {
             update.uncertain_servers.remove(node);
-            update.etcd_patch.remove(node);
+            update.run.etcd_patch.remove(node);
         }
         (StepKind::UpdateControlPlane, _) => {
             update.uncertain_servers.remove(node);

@@ -365,7 +365,7 @@ async fn an_update_that_waits_for_a_dead_node_gives_way() {
 async fn an_upgrade_that_an_earlier_release_began_is_resumed() {
     let (world, store, engine) = formed(1).await;
     let operation = begin_apply(&engine, cluster(NEW, 1, "")).await;
-    let is_drained = || !cluster_record(&engine).update.drained.is_empty();
+    let is_drained = || !cluster_record(&engine).update.cordons.drained.is_empty();
     until("the first drain", is_drained).await;
     engine.stop();
     let mut record = serde_json::to_value(cluster_record(&engine)).expect("JSON");

@@ -97,16 +97,16 @@ pub fn begin(
     let update = &mut record.update;
     update.joining = new.map(|it| it.config.name.clone()).collect();
     update.drains = drains;
-    update.etcd_patch = etcd_patch;
+    update.run.etcd_patch = etcd_patch;
     // A broken member may not allow a snapshot, and one was taken before it broke.
     let runs_etcd = |node| facts.node(node).etcd_running.is(&true);
-    update.snapshot_due = work.uncertain.iter().all(runs_etcd)
+    update.run.snapshot_due = work.uncertain.iter().all(runs_etcd)
         && !work.servers.is_empty()
         && (!work.restarts_etcd.is_empty()
-            || !update.etcd_patch.is_empty()
+            || !update.run.etcd_patch.is_empty()
             || update.objects_version.is_some());
     // While all servers still run one version, a newer snapshot of it is the better way back.
-    if update.snapshot_due
+    if update.run.snapshot_due
         && work.uncertain.is_empty()
         && running.servers.iter().all(|it| it.version == from)
     {
@@ -114,7 +114,7 @@ pub fn begin(
     }
     update.behind.clear();
     update.from_version = from;
-    update.active = true;
+    update.run.active = true;
     refusals
 }
 

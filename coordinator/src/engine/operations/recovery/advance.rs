@@ -87,7 +87,7 @@ fn recovered_record(mut record: ClusterRecord, recovery: &Recovery) -> ClusterRe
         .extend(remembered.map(|it| (it.clone(), record.revision)));
     // Halfway through a rotation or an update, their keys or their etcd release may not match the source's.
     let match_source =
-        record.keys.rotation.is_none() && !record.update.active && !record.update.halted;
+        record.keys.rotation.is_none() && !record.update.run.active && !record.update.halted;
     let survivors = others.iter().filter(|name| {
         let was_intact = !record.dirty.contains(*name) || record.survivors.contains(*name);
         let declared_lost = recovery
