@@ -30,7 +30,9 @@ pub(crate) trait Operation {
     fn next(&self, cx: Inputs<'_>) -> Decision;
 
     /// Whether nothing else may run meanwhile: no controller, and no membership change except the operation's own.
-    fn is_exclusive(&self) -> bool;
+    fn is_exclusive(&self) -> bool {
+        false
+    }
 
     /// Whether a controller may start this step meanwhile.
     fn allows_step(&self, _cx: Inputs<'_>, _step: &Step) -> bool {
@@ -53,7 +55,9 @@ pub(crate) trait Operation {
     }
 
     /// Whether the operation can go on. With `None`, the outcome depends on whether the cluster has reached its desired state.
-    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome>;
+    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
+        Some(planned.certificate_outcome(cx))
+    }
 }
 
 /// What a round has decided.
@@ -93,10 +97,6 @@ struct NoOperation;
 impl Operation for NoOperation {
     fn next(&self, _: Inputs<'_>) -> Decision {
         Decision::default()
-    }
-
-    fn is_exclusive(&self) -> bool {
-        false
     }
 
     fn outcome(&self, _: Inputs<'_>, _: Planned<'_>) -> Option<Outcome> {

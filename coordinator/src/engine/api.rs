@@ -57,6 +57,15 @@ pub struct Engine {
     statuses: StatusCache,
 }
 
+/// Declares the calls that only hand their request to an operation, with the caller's [`Admission`].
+macro_rules! admitted_calls {
+    ($($call:ident($request:ty) -> $response:ty = $handler:expr;)*) => {$(
+        pub async fn $call(&self, caller: &str, request: $request) -> Result<$response, Problem> {
+            $handler(&self.admission(caller), &request).await
+        }
+    )*};
+}
+
 impl Engine {
     /// Starts the loop of every stored cluster, the event router and the snapshot schedule.
     pub fn start(
@@ -104,17 +113,27 @@ impl Engine {
         operations::admission(&self.shared, caller, cluster::start)
     }
 
+    admitted_calls! {
+        preflight(PlanRequest) -> Vec<CheckLine> = apply::installer::preflight;
+        plan_adoption(AdoptRequest) -> PlanAdoptionResponse = adoption::admit::plan;
+        adopt(AdoptRequest) -> ApplyResponse = adoption::admit::begin;
+        plan_rotation(RotateEndpointRequest) -> PlanRotationResponse = endpoint_rotation::describe::plan;
+        rotate_endpoint(RotateEndpointRequest) -> ApplyResponse = endpoint_rotation::admit::rotate;
+        drop_endpoint(DropEndpointRequest) -> ApplyResponse = endpoint_rotation::admit::drop_old_address;
+        renew_cluster_certificates(RenewClusterCertificatesRequest) -> ApplyResponse = renewal::admit::begin;
+        set_names(SetNamesRequest) -> ApplyResponse = endpoint_rotation::admit::set_names;
+        plan_key_rotation(RotateKeysRequest) -> PlanKeyRotationResponse = key_rotation::describe::plan;
+        rotate_cluster_keys(RotateKeysRequest) -> ApplyResponse = key_rotation::admit::begin;
+        plan_maintenance(MaintenanceRequest) -> PlanMaintenanceResponse = maintenance::describe::plan;
+        maintain_nodes(MaintenanceRequest) -> ApplyResponse = maintenance::admit::begin;
+        plan_drill(DrillRequest) -> PlanDrillResponse = drill::describe::plan;
+        run_drill(DrillRequest) -> ApplyResponse = drill::admit::begin;
+        recover(RecoveryRequest) -> ApplyResponse = recovery::admit::begin;
+    }
+
     pub async fn plan(&self, caller: &str, request: PlanRequest) -> Result<PlanResponse, Problem> {
         let request = apply::installer::with_files(&self.admission(caller), request)?;
         apply::describe::plan(&self.admission(caller), &request).await
-    }
-
-    pub async fn preflight(
-        &self,
-        caller: &str,
-        request: PlanRequest,
-    ) -> Result<Vec<CheckLine>, Problem> {
-        apply::installer::preflight(&self.admission(caller), &request).await
     }
 
     pub async fn apply(
@@ -123,22 +142,6 @@ impl Engine {
         request: ApplyRequest,
     ) -> Result<ApplyResponse, Problem> {
         apply::admit::begin(&self.admission(caller), request).await
-    }
-
-    pub async fn plan_adoption(
-        &self,
-        caller: &str,
-        request: AdoptRequest,
-    ) -> Result<PlanAdoptionResponse, Problem> {
-        adoption::admit::plan(&self.admission(caller), &request).await
-    }
-
-    pub async fn adopt(
-        &self,
-        caller: &str,
-        request: AdoptRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        adoption::admit::begin(&self.admission(caller), &request).await
     }
 
     pub async fn export_cluster(
@@ -360,36 +363,12 @@ impl Engine {
         endpoint::show(&self.shared, &request.cluster)
     }
 
-    pub async fn plan_rotation(
-        &self,
-        caller: &str,
-        request: RotateEndpointRequest,
-    ) -> Result<PlanRotationResponse, Problem> {
-        endpoint_rotation::describe::plan(&self.admission(caller), &request).await
-    }
-
-    pub async fn rotate_endpoint(
-        &self,
-        caller: &str,
-        request: RotateEndpointRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        endpoint_rotation::admit::rotate(&self.admission(caller), &request).await
-    }
-
     pub async fn roll_back_endpoint(
         &self,
         caller: &str,
         request: RollBackEndpointRequest,
     ) -> Result<ApplyResponse, Problem> {
         endpoint_rotation::admit::roll_back(&self.admission(caller), &request.cluster).await
-    }
-
-    pub async fn drop_endpoint(
-        &self,
-        caller: &str,
-        request: DropEndpointRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        endpoint_rotation::admit::drop_old_address(&self.admission(caller), &request).await
     }
 
     pub async fn repair_endpoint(
@@ -406,38 +385,6 @@ impl Engine {
         request: ShowCertificatesRequest,
     ) -> Result<ShowCertificatesResponse, Problem> {
         certificates::show(&self.shared, &request)
-    }
-
-    pub async fn renew_cluster_certificates(
-        &self,
-        caller: &str,
-        request: RenewClusterCertificatesRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        renewal::admit::begin(&self.admission(caller), &request).await
-    }
-
-    pub async fn set_names(
-        &self,
-        caller: &str,
-        request: SetNamesRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        endpoint_rotation::admit::set_names(&self.admission(caller), &request).await
-    }
-
-    pub async fn plan_key_rotation(
-        &self,
-        caller: &str,
-        request: RotateKeysRequest,
-    ) -> Result<PlanKeyRotationResponse, Problem> {
-        Ok(key_rotation::describe::plan(&self.admission(caller), &request).await)
-    }
-
-    pub async fn rotate_cluster_keys(
-        &self,
-        caller: &str,
-        request: RotateKeysRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        key_rotation::admit::begin(&self.admission(caller), &request).await
     }
 
     pub async fn plan_removal(
@@ -484,29 +431,17 @@ impl Engine {
         }
     }
 
-    pub async fn plan_maintenance(
-        &self,
-        caller: &str,
-        request: MaintenanceRequest,
-    ) -> Result<PlanMaintenanceResponse, Problem> {
-        Ok(maintenance::describe::plan(&self.admission(caller), &request).await)
-    }
-
-    pub async fn maintain_nodes(
-        &self,
-        caller: &str,
-        request: MaintenanceRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        maintenance::admit::begin(&self.admission(caller), &request).await
-    }
-
     pub async fn plan_repair(
         &self,
         caller: &str,
         request: RepairRequest,
     ) -> Result<PlanRepairResponse, Problem> {
         let lines = self.checks_of(caller, &request.cluster).await?;
-        Ok(repair::describe::plan(&self.admission(caller), &request, &lines).await)
+        let plan = repair::describe::plan(&self.admission(caller), &request, &lines).await;
+        Ok(plan.unwrap_or_else(|problem| PlanRepairResponse {
+            refusals: vec![problem],
+            ..PlanRepairResponse::default()
+        }))
     }
 
     pub async fn repair(
@@ -521,32 +456,11 @@ impl Engine {
     /// Without a name, `check` would ask every cluster.
     async fn checks_of(&self, caller: &str, cluster: &str) -> Result<Vec<CheckLine>, Problem> {
         let cluster = self.shared.cluster_entry(cluster)?.value.name;
-        Ok(self
-            .check(
-                caller,
-                CheckRequest {
-                    cluster,
-                    without_pods: true,
-                },
-            )
-            .await?
-            .lines)
-    }
-
-    pub async fn plan_drill(
-        &self,
-        caller: &str,
-        request: DrillRequest,
-    ) -> Result<PlanDrillResponse, Problem> {
-        drill::describe::plan(&self.admission(caller), &request).await
-    }
-
-    pub async fn run_drill(
-        &self,
-        caller: &str,
-        request: DrillRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        drill::admit::begin(&self.admission(caller), &request).await
+        let request = CheckRequest {
+            cluster,
+            without_pods: true,
+        };
+        Ok(self.check(caller, request).await?.lines)
     }
 
     pub async fn plan_recovery(
@@ -555,13 +469,5 @@ impl Engine {
         request: RecoveryRequest,
     ) -> Result<PlanRecoveryResponse, Problem> {
         recovery::describe::plan(&self.admission(caller), &request)
-    }
-
-    pub async fn recover(
-        &self,
-        caller: &str,
-        request: RecoveryRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        recovery::admit::begin(&self.admission(caller), &request).await
     }
 }

@@ -20,10 +20,6 @@ impl Operation for Adoption {
         }
     }
 
-    fn is_exclusive(&self) -> bool {
-        false
-    }
-
     fn outcome(&self, _: Inputs<'_>, _: Planned<'_>) -> Option<Outcome> {
         None
     }

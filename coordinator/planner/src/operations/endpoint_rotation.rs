@@ -13,7 +13,7 @@ use crate::controllers::balancer;
 use crate::health::{reachable, sans};
 use crate::model::{
     Advance, ChangeKind, Decision, DesiredNode, DesiredState, EndpointRotation,
-    EndpointRotationStage, Facts, Inputs, NodeName, Outcome, Step, Time, WaitReason,
+    EndpointRotationStage, Facts, Inputs, NodeName, Step, Time, WaitReason,
 };
 use crate::progress::Progress;
 use crate::safety::quorum;
@@ -65,10 +65,6 @@ impl Operation for EndpointRotation {
         decision
     }
 
-    fn is_exclusive(&self) -> bool {
-        false
-    }
-
     /// A dedicated load balancer that came back empty is reinstalled, because the rotation may depend on it.
     fn allows_step(&self, cx: Inputs<'_>, step: &Step) -> bool {
         let installs = matches!(step, Step::Preflight { .. } | Step::Install { .. });
@@ -99,10 +95,6 @@ impl Operation for EndpointRotation {
                 Progress::waiting("cannot be reached; it is updated when it returns"),
             );
         }
-    }
-
-    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
-        Some(planned.certificate_outcome(cx))
     }
 }
 

@@ -10,7 +10,7 @@ use super::{Operation, Planned, update};
 use crate::health::{self, reachable};
 use crate::model::{
     Advance, Capability, ChangeKind, ClusterKey, Decision, DesiredNode, DesiredState, Inputs,
-    KeyPart, KeyRotation, KeyStage, NodeName, Outcome, Step, StepKind, Time, WaitReason,
+    KeyPart, KeyRotation, KeyStage, NodeName, Step, StepKind, Time, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Batch, NodeState, Rollout};
@@ -137,10 +137,6 @@ impl Operation for KeyRotation {
         Decision::blocked_by(wait).unwrap_or(decision)
     }
 
-    fn is_exclusive(&self) -> bool {
-        false
-    }
-
     /// A node that joined now would copy the keys of some stage, and miss the next.
     fn allows_step(&self, _: Inputs<'_>, step: &Step) -> bool {
         !update::JOINS.contains(&step.kind())
@@ -157,10 +153,6 @@ impl Operation for KeyRotation {
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
         planned.report_as_update(progress);
-    }
-
-    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
-        Some(planned.certificate_outcome(cx))
     }
 }
 

@@ -15,8 +15,8 @@ use crate::model::MaintenanceStage::{
 };
 use crate::model::{
     Advance, Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs, MaintainedNode,
-    Maintenance, MaintenanceStage, NodeMaintenance, NodeName, Outcome, PendingPatch, Step,
-    StepKind, StoragePurpose, WaitReason,
+    Maintenance, MaintenanceStage, NodeMaintenance, NodeName, PendingPatch, Step, StepKind,
+    StoragePurpose, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Backend, Batch, NodeState, Rollout, attempt};
@@ -38,10 +38,6 @@ impl Operation for NodeMaintenance {
         decision
     }
 
-    fn is_exclusive(&self) -> bool {
-        false
-    }
-
     fn report(
         &self,
         _: Inputs<'_>,
@@ -49,10 +45,6 @@ impl Operation for NodeMaintenance {
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
         planned.report_as_update(progress);
-    }
-
-    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
-        Some(planned.certificate_outcome(cx))
     }
 }
 

@@ -16,10 +16,6 @@ impl Operation for Switch {
         decision
     }
 
-    fn is_exclusive(&self) -> bool {
-        false
-    }
-
     /// Add-ons may be unable to start until kube-proxy has moved, and the wait for them would hold up the node's other orders.
     fn allows_step(&self, cx: Inputs<'_>, step: &Step) -> bool {
         step.kind() != StepKind::ApplyManifests || endpoint_rotation::update_nodes(cx).is_idle()

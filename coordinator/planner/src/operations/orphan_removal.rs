@@ -12,10 +12,6 @@ impl Operation for OrphanRemoval {
         }
     }
 
-    fn is_exclusive(&self) -> bool {
-        false
-    }
-
     fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
         Some(planned.removal_outcome(cx))
     }

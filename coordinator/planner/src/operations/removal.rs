@@ -36,10 +36,6 @@ impl Operation for Removal {
         decision
     }
 
-    fn is_exclusive(&self) -> bool {
-        false
-    }
-
     /// A step that is running or has failed permanently is reported in preference.
     fn report(
         &self,

@@ -19,10 +19,6 @@ impl Operation for Renewal {
         Decision::blocked_by(reachable::reconnecting(cx)).unwrap_or_else(|| rollout::next(self, cx))
     }
 
-    fn is_exclusive(&self) -> bool {
-        false
-    }
-
     fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
         (!planned.decision.is_complete()).then(|| planned.certificate_outcome(cx))
     }

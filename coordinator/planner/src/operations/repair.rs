@@ -3,8 +3,8 @@
 use super::{Operation, Planned};
 use crate::health::{self, reachable};
 use crate::model::{
-    Advance, ChangeKind, Decision, DesiredNode, Inputs, NodeCure, NodeName, Outcome, Repair,
-    RepairPart, Step, StepKind, WaitReason,
+    Advance, ChangeKind, Decision, DesiredNode, Inputs, NodeCure, NodeName, Repair, RepairPart,
+    Step, StepKind, WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Backend, Batch, NodeState, Rollout};
@@ -32,10 +32,6 @@ impl Operation for Repair {
         }
     }
 
-    fn is_exclusive(&self) -> bool {
-        false
-    }
-
     /// The rest of an apply may need the objects.
     fn allows_step(&self, cx: Inputs<'_>, step: &Step) -> bool {
         !self.before_apply || step.is_allowed_at_rest(cx.desired.distribution)
@@ -52,10 +48,6 @@ impl Operation for Repair {
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
         planned.report_as_update(progress);
-    }
-
-    fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
-        Some(planned.certificate_outcome(cx))
     }
 }
 

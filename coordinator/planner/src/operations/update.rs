@@ -70,10 +70,6 @@ impl Operation for Update {
         decision
     }
 
-    fn is_exclusive(&self) -> bool {
-        false
-    }
-
     /// The checks go first. They import the same images once they have passed.
     fn allows_step(&self, cx: Inputs<'_>, step: &Step) -> bool {
         !cx.desired.update.active || cx.desired.update.begun || !images::is_import(step)

@@ -10,8 +10,7 @@ mod proposal;
 #[cfg(test)]
 mod tests;
 
-use super::operation::{OnFailure, Operation};
-use crate::engine::observe::View;
+use super::operation::Operation;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::model::Adoption;
 use quorate_proto::v1::Problem;
@@ -20,9 +19,5 @@ use quorate_proto::v1::Problem;
 impl Operation for Adoption {
     fn conflict(&self, _record: &ClusterRecord) -> Option<Problem> {
         None
-    }
-
-    fn on_failure(&self, _view: &View) -> OnFailure {
-        OnFailure::Discard
     }
 }

@@ -7,7 +7,7 @@ pub mod describe;
 mod tests;
 
 use super::operation::{Effect, OnFailure, Operation, discard_leftover};
-use super::refusals::busy;
+use super::refusals::retry_later;
 use crate::engine::execute::{LoopState, completion};
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
@@ -20,10 +20,7 @@ use quorate_proto::v1::Problem;
 #[tonic::async_trait]
 impl Operation for KeyRotation {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
-        Some(
-            busy(record, "keys are being rotated")
-                .next(format!("quorate status {}, then retry", record.name)),
-        )
+        Some(retry_later(record, "keys are being rotated"))
     }
 
     fn on_failure(&self, _view: &View) -> OnFailure {

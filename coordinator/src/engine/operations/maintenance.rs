@@ -7,7 +7,7 @@ pub mod describe;
 mod tests;
 
 use super::operation::{Effect, OnFailure, Operation, finish_if_complete};
-use super::refusals::busy;
+use super::refusals::retry_later;
 use crate::engine::execute::{LoopState, completion, storage};
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord};
@@ -28,7 +28,7 @@ impl Operation for NodeMaintenance {
             Maintenance::Uncordon => "nodes are being uncordoned",
             Maintenance::UpgradeAgent => "agents are being upgraded",
         };
-        Some(busy(record, what).next(format!("quorate status {}, then retry", record.name)))
+        Some(retry_later(record, what))
     }
 
     fn on_failure(&self, _view: &View) -> OnFailure {

@@ -24,7 +24,9 @@ pub trait Operation: Sync {
     }
 
     /// What happens to this state when the operation fails or is cancelled.
-    fn on_failure(&self, view: &View) -> OnFailure;
+    fn on_failure(&self, _view: &View) -> OnFailure {
+        OnFailure::Discard
+    }
 
     /// The next step after a failure, unless it is the one that [`Self::conflict`] names.
     fn retry_advice(&self) -> Option<&'static str> {

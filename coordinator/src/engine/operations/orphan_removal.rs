@@ -5,8 +5,7 @@ pub mod describe;
 #[cfg(test)]
 mod tests;
 
-use super::operation::{OnFailure, Operation};
-use crate::engine::observe::View;
+use super::operation::Operation;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::model::OrphanRemoval;
 use quorate_proto::v1::Problem;
@@ -14,9 +13,5 @@ use quorate_proto::v1::Problem;
 impl Operation for OrphanRemoval {
     fn conflict(&self, _record: &ClusterRecord) -> Option<Problem> {
         None
-    }
-
-    fn on_failure(&self, _view: &View) -> OnFailure {
-        OnFailure::Discard
     }
 }

@@ -10,6 +10,11 @@ pub fn busy(record: &ClusterRecord, what: &str) -> Problem {
     Problem::new(Code::RefusedBusy, what).at(record.name.clone())
 }
 
+/// The conflict with an operation that ends by itself.
+pub fn retry_later(record: &ClusterRecord, what: &str) -> Problem {
+    busy(record, what).next(format!("quorate status {}, then retry", record.name))
+}
+
 /// The cluster has changed since the operator confirmed the plan.
 pub fn outdated_plan(cluster: &str, revision: u64, planned: u64) -> Problem {
     let what = format!(

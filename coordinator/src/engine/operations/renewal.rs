@@ -2,8 +2,8 @@
 
 pub mod admit;
 
-use super::operation::{Effect, OnFailure, Operation, discard_leftover, finish_if_complete};
-use super::refusals::busy;
+use super::operation::{Effect, Operation, discard_leftover, finish_if_complete};
+use super::refusals::retry_later;
 use crate::engine::execute::LoopState;
 use crate::engine::observe::View;
 use crate::engine::state::ClusterRecord;
@@ -14,12 +14,7 @@ use quorate_proto::v1::Problem;
 impl Operation for Renewal {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
         let nodes: Vec<&str> = self.nodes.iter().map(|node| node.0.as_str()).collect();
-        let problem = busy(record, "certificates are being renewed").because(nodes.join(", "));
-        Some(problem.next(format!("quorate status {}, then retry", record.name)))
-    }
-
-    fn on_failure(&self, _view: &View) -> OnFailure {
-        OnFailure::Discard
+        Some(retry_later(record, "certificates are being renewed").because(nodes.join(", ")))
     }
 
     async fn advance(

@@ -7,8 +7,8 @@ mod select;
 #[cfg(test)]
 mod tests;
 
-use super::operation::{Effect, OnFailure, Operation, finish_if_complete};
-use super::refusals::busy;
+use super::operation::{Effect, Operation, finish_if_complete};
+use super::refusals::retry_later;
 use crate::engine::execute::LoopState;
 use crate::engine::observe::View;
 use crate::engine::state::{ClusterRecord, OrderRecord, cures};
@@ -19,14 +19,7 @@ use quorate_proto::v1::order::Action;
 #[tonic::async_trait]
 impl Operation for Repair {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
-        Some(
-            busy(record, "nodes are being repaired")
-                .next(format!("quorate status {}, then retry", record.name)),
-        )
-    }
-
-    fn on_failure(&self, _view: &View) -> OnFailure {
-        OnFailure::Discard
+        Some(retry_later(record, "nodes are being repaired"))
     }
 
     fn retry_advice(&self) -> Option<&'static str> {

@@ -25,13 +25,12 @@ const SURVEY_SECONDS: u32 = 45;
 pub async fn plan(
     admission: &Admission<'_>,
     request: &RotateKeysRequest,
-) -> PlanKeyRotationResponse {
-    try_plan(admission, request)
-        .await
-        .unwrap_or_else(|problem| PlanKeyRotationResponse {
-            refusals: vec![problem],
-            ..PlanKeyRotationResponse::default()
-        })
+) -> Result<PlanKeyRotationResponse, Problem> {
+    let plan = try_plan(admission, request).await;
+    Ok(plan.unwrap_or_else(|problem| PlanKeyRotationResponse {
+        refusals: vec![problem],
+        ..PlanKeyRotationResponse::default()
+    }))
 }
 
 async fn try_plan(

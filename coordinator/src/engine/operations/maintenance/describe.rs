@@ -19,20 +19,20 @@ const CHECK_SECONDS: u32 = 20;
 pub async fn plan(
     admission: &Admission<'_>,
     request: &MaintenanceRequest,
-) -> PlanMaintenanceResponse {
+) -> Result<PlanMaintenanceResponse, Problem> {
     let proposal = match evaluate(admission, request) {
         Ok(proposal) => proposal,
         Err(problem) => {
-            return PlanMaintenanceResponse {
+            return Ok(PlanMaintenanceResponse {
                 refusals: vec![problem],
                 ..PlanMaintenanceResponse::default()
-            };
+            });
         }
     };
     let batches = &proposal.maintenance.batches;
     let stages = Vec::from_iter(batches.iter().flat_map(|it| stages(&proposal, it)));
     let blockers = drain_blockers(admission.shared, &proposal, &stages).await;
-    PlanMaintenanceResponse {
+    Ok(PlanMaintenanceResponse {
         cluster: proposal.entry.value.name.clone(),
         revision: proposal.entry.value.revision,
         nodes: batches
@@ -43,7 +43,7 @@ pub async fn plan(
         stages,
         warnings: [proposal.warnings, blockers].concat(),
         refusals: proposal.refusals,
-    }
+    })
 }
 
 /// Asks a control plane for the pods and budgets that would hold up the drains. They may be gone by then, so they refuse nothing.

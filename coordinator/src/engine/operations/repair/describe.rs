@@ -13,19 +13,6 @@ pub async fn plan(
     admission: &Admission<'_>,
     request: &RepairRequest,
     lines: &[CheckLine],
-) -> PlanRepairResponse {
-    try_plan(admission, request, lines)
-        .await
-        .unwrap_or_else(|problem| PlanRepairResponse {
-            refusals: vec![problem],
-            ..PlanRepairResponse::default()
-        })
-}
-
-async fn try_plan(
-    admission: &Admission<'_>,
-    request: &RepairRequest,
-    lines: &[CheckLine],
 ) -> Result<PlanRepairResponse, Problem> {
     let record = admission.idle(&request.cluster)?.value;
     let seen = Observation::of(admission.shared, &record)?;
