@@ -60,10 +60,7 @@ pub fn due(cx: Inputs<'_>) -> Vec<&DesiredNode> {
 pub fn add_steps(cx: Inputs<'_>, following: Decision, steps: &mut Vec<Step>) {
     // A control plane's state is unknown for a moment after each of its steps. If backends changed then, the node that is about to
     // restart would return to the load balancers, and leave them again, without end.
-    let is_unknown = |node: &DesiredNode| {
-        let known = cx.facts.node(&node.name);
-        known.connected && known.markers.known().is_none()
-    };
+    let is_unknown = |node: &DesiredNode| cx.facts.node(&node.name).is_unreported();
     // An update puts one node back and takes the next one out with a single change, once the first has reported.
     let restarts = cx.facts.formation == Formation::ApiFormed || cx.desired.update.begun;
     if restarts && cx.desired.control_planes().any(is_unknown) {

@@ -103,9 +103,7 @@ fn member_that(
             (facts.node(&name).connected && eligible(&name)).then_some((member, name))
         })
         .collect();
-    let leader = candidates
-        .iter()
-        .find(|(member, _)| member.health.known().is_some_and(|h| h.leader == member.id));
+    let leader = candidates.iter().find(|(member, _)| member.leads());
     leader.or(candidates.first()).map(|(_, name)| name.clone())
 }
 

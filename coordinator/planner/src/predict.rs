@@ -8,7 +8,7 @@ use crate::model::{
 };
 use crate::operations::endpoint_rotation;
 use crate::round;
-use crate::safety::{STABLE_FOR_MS, quorum};
+use crate::safety::STABLE_FOR_MS;
 use effects::{apply_membership, apply_side};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -142,11 +142,6 @@ fn complete_removal(facts: &mut Facts, desired: &mut DesiredState) {
         };
         facts.nodes.insert(removal.node, machine);
     }
-}
-
-/// Quorum and tolerance of a cluster of this many healthy voters.
-pub fn quorum_and_tolerance(voters: usize) -> (usize, i64) {
-    (quorum::quorum(voters), quorum::tolerance(voters, voters))
 }
 
 /// The stages of a rotation, until it completes or has to wait for an unreachable node. Load balancers are assumed to keep up.

@@ -280,11 +280,7 @@ fn transfer_leadership(
     let Inputs { facts, desired, .. } = cx;
     let member = facts.member(&node.peer_url)?;
     let restarts = Some(rollout.etcd_restarts(cx, node)).filter(|it| it.contains(&node.name))?;
-    if let Some(run) = facts
-        .running
-        .iter()
-        .find(|it| it.kind == StepKind::TransferLeadership)
-    {
+    if let Some(run) = facts.running_step(StepKind::TransferLeadership) {
         return Some(Decision::wait([WaitReason::StepRunning(run.on.clone())]));
     }
     member.health.known().filter(|it| it.leader == member.id)?;
@@ -319,10 +315,8 @@ pub fn via_peer(
     decide: impl FnOnce(NodeName) -> Decision,
 ) -> Decision {
     let is_alone = reachable::joined_control_planes(cx.facts, cx.desired).len() == 1;
-    match health::api_member_where(cx.facts, cx.desired, |via| is_alone || *via != node.name) {
-        Some(via) => decide(via),
-        None => Decision::wait([WaitReason::NoHealthyMember]),
-    }
+    let peer = health::api_member_where(cx.facts, cx.desired, |via| is_alone || *via != node.name);
+    Decision::through(peer, decide)
 }
 
 /// Holds back a decision that takes the node down until the storage check has passed.

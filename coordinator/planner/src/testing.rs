@@ -215,31 +215,15 @@ pub fn rotation(from: Address, to: Address, stage: EndpointRotationStage) -> End
         target: to,
         previous: Some(from),
         stage,
-        drop: BTreeSet::new(),
         soak_ms: SOAK_MS,
-        without_absent: false,
-        skip_soak: false,
-        rolling_back: false,
         external: true,
-        previous_external: false,
+        ..EndpointRotation::default()
     }
 }
 
 /// A removal that has just begun.
 pub fn removal(node: &str) -> Removal {
-    Removal {
-        node: name(node),
-        identity: "id".into(),
-        dead: false,
-        replacement: None,
-        rejoin: None,
-        without_storage: false,
-        drained: false,
-        removed: false,
-        stopped: false,
-        reset: false,
-        deleted: false,
-    }
+    Removal::new(name(node), "id".into())
 }
 
 /// The membership lock, taken just now for node `n`.

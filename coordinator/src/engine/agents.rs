@@ -7,7 +7,8 @@ use crate::sessions::Share;
 use quorate_planner::model::Capability;
 use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::{
-    CoordinatorMessage, HostFacts, NodeReport, OrderDone, OrderProgress, Problem,
+    CoordinatorMessage, EtcdView, HostFacts, KubeView, Markers, NodeReport, OrderDone,
+    OrderProgress, Problem,
 };
 use std::sync::Arc;
 
@@ -31,6 +32,18 @@ pub struct AgentState {
 impl AgentState {
     pub fn host(&self) -> Option<&HostFacts> {
         self.report.as_ref()?.host.as_ref()
+    }
+
+    pub fn kube(&self) -> Option<&KubeView> {
+        self.report.as_ref()?.kube.as_ref()
+    }
+
+    pub fn etcd(&self) -> Option<&EtcdView> {
+        self.report.as_ref()?.etcd.as_ref()
+    }
+
+    pub fn markers(&self) -> Option<&Markers> {
+        self.report.as_ref()?.markers.as_ref()
     }
 
     /// Empty until the first report.

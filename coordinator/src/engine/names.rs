@@ -3,7 +3,7 @@
 /// The most names that a message lists, unless it has a limit of its own.
 const MAX_NAMED: usize = 8;
 
-pub fn named(names: &[&str]) -> String {
+pub fn named(names: &[impl ToString]) -> String {
     at_most(MAX_NAMED, names)
 }
 

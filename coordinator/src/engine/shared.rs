@@ -27,6 +27,7 @@ use quorate_planner::model::{
 use quorate_planner::round;
 use quorate_planner::round::Round;
 use quorate_planner::unattended::{self, Agenda, Backlog};
+use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     BackupStatus, Code, CoordinatorMessage, Delivery, Order, OrderDone, Problem,
     coordinator_message,
@@ -222,6 +223,12 @@ impl Shared {
 
     pub async fn commit(&self, transaction: Transaction) -> Result<Revision, Problem> {
         self.store.commit(transaction).await.map_err(store_error)
+    }
+
+    /// Stores an audit record by itself.
+    pub async fn audit(&self, who: &str, what: &str, detail: String) -> Result<(), Problem> {
+        let transaction = Transaction::new().audit(who, what, detail);
+        self.commit(transaction).await.map(drop)
     }
 
     pub fn clusters(&self) -> Result<Vec<ClusterRecord>, Problem> {
@@ -425,6 +432,17 @@ impl Shared {
     pub fn send_pace(&self, node: &str, pace: quorate_proto::v1::Pace) -> bool {
         self.send(node, coordinator_message::Message::Pace(pace))
             .is_ok()
+    }
+
+    /// An order that names no cluster and no node.
+    pub fn order(&self, seconds: u32, action: Action) -> Order {
+        Order {
+            id: self.new_id().to_string(),
+            epoch: self.epoch,
+            timeout_seconds: seconds,
+            action: Some(action),
+            ..Order::default()
+        }
     }
 
     /// Sends a short order and waits for its result, which is not stored. Used for reads and for secrets.

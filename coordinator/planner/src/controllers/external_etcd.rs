@@ -113,10 +113,7 @@ fn check_first(cx: Inputs<'_>, node: &DesiredNode) -> Result<(), WaitReason> {
     }
     for other in desired.control_planes().filter(|it| it.name != node.name) {
         let name = &other.name;
-        if [StepKind::Prepare, StepKind::Finish]
-            .iter()
-            .any(|it| facts.is_running(*it, name))
-        {
+        if facts.is_running_any(&[StepKind::Prepare, StepKind::Finish], name) {
             return Err(WaitReason::StepRunning(name.clone()));
         }
         if !desired.is_being_removed(name) && !facts.node(name).is_marked(|it| !it.prepared) {
@@ -142,7 +139,7 @@ pub fn removal_blockers(cx: Inputs<'_>) -> Vec<WaitReason> {
     let wanted = servers(cx);
     let may_use = |node: &&DesiredNode| {
         let known = facts.node(&node.name);
-        let unknown = known.connected && known.markers.known().is_none();
+        let unknown = known.is_unreported();
         !node.holds_etcd()
             && (unknown || known.may_reconnect(cx.now) || is_outdated(facts, node, &wanted))
     };

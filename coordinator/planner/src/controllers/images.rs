@@ -44,8 +44,7 @@ pub fn one_control_plane_at_a_time(facts: &Facts, desired: &DesiredState, steps:
         .map(|it| &it.name)
         .collect();
     let kinds = [StepKind::Install, StepKind::PrepareUpdate];
-    let is_importing =
-        |node: &DesiredNode| kinds.iter().any(|it| facts.is_running(*it, &node.name));
+    let is_importing = |node: &DesiredNode| facts.is_running_any(&kinds, &node.name);
     let mut taken = desired.control_planes().any(is_importing);
     steps.retain(|step| {
         !((is_import(step) || step.kind() == StepKind::PrepareUpdate)

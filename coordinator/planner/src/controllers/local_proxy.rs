@@ -44,7 +44,7 @@ fn backends(
             || facts.member(&node.peer_url).is_some()
             || known.is_marked(|it| it.finished || it.preflight == node.markers.preflight)
             // A node's markers are unknown for a moment after each step, and no node is installed before all have been checked.
-            || (known.connected && known.markers.known().is_none() && !facts.formation.is_formed())
+            || (known.is_unreported() && !facts.formation.is_formed())
     };
     let names = desired.control_planes().filter(is_ours).map(|it| &it.name);
     names.filter(|it| !excluded.contains(it)).cloned().collect()

@@ -17,10 +17,8 @@ pub fn steps(cx: Inputs<'_>) -> Vec<Step> {
         return steps;
     };
     // Wait for every connected control plane's markers. Otherwise a completed step could be repeated.
-    if desired.control_planes().any(|node| {
-        let known = facts.node(&node.name);
-        known.connected && known.markers.known().is_none()
-    }) {
+    let mut servers = desired.control_planes();
+    if servers.any(|node| facts.node(&node.name).is_unreported()) {
         return steps;
     }
     let objects = facts.objects.known();

@@ -13,7 +13,6 @@ use crate::model::{
     MembershipDecision, MembershipStep, NodeName, StepKind, Time, WaitReason,
 };
 use crate::{health, safety};
-use std::fmt;
 
 /// A joiner that is silent for this long counts as dead. Reports arrive twice a second during an operation, a restarted agent is back
 /// within 2 s, and a dead joiner's learner should be gone within 15 s.
@@ -196,40 +195,22 @@ fn resume_with_voter(
 }
 
 /// Why a join cannot complete.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinFailure {
+    #[error("{0}")]
     Step(String),
+    #[error("it is no longer in the cluster file")]
     NotInFile,
+    #[error("it stopped reporting during its join")]
     Silent,
     /// Its agent answers but sees no etcd: a crash loop, a new disk, or data that etcd refuses.
+    #[error("its etcd was started but has not run for {} s", JOINER_DOWN_MS / 1_000)]
     EtcdDown,
+    #[error("its etcd has not received the database within {} minutes", JOINER_SYNC_MS / 60_000)]
     NeverCaughtUp,
     /// A learner can be replaced without risk. A voter would have to be restarted to take the new settings.
+    #[error("kubernetes.config has changed since it was prepared")]
     Outdated,
-}
-
-impl fmt::Display for JoinFailure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            JoinFailure::Step(error) => f.write_str(error),
-            JoinFailure::NotInFile => f.write_str("it is no longer in the cluster file"),
-            JoinFailure::Silent => f.write_str("it stopped reporting during its join"),
-            JoinFailure::EtcdDown => {
-                let seconds = JOINER_DOWN_MS / 1_000;
-                write!(f, "its etcd was started but has not run for {seconds} s")
-            }
-            JoinFailure::NeverCaughtUp => {
-                let minutes = JOINER_SYNC_MS / 60_000;
-                write!(
-                    f,
-                    "its etcd has not received the database within {minutes} minutes"
-                )
-            }
-            JoinFailure::Outdated => {
-                f.write_str("kubernetes.config has changed since it was prepared")
-            }
-        }
-    }
 }
 
 pub fn failure(cx: Inputs<'_>, change: &MembershipChange) -> Option<JoinFailure> {

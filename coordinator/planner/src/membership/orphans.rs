@@ -120,16 +120,11 @@ fn is_due(cx: Inputs<'_>, member: &Member) -> bool {
 
 fn begin_removal(cx: Inputs<'_>, member: &Member) -> Result<MembershipDecision, Vec<WaitReason>> {
     let node = cx.desired.by_peer_url(&member.peer_url);
-    let change = MembershipChange {
-        kind: match node {
-            Some(_) => ChangeKind::RemoveStale,
-            None => ChangeKind::RemoveOrphan,
-        },
-        node: node.map_or_else(|| subject(member.id), |node| node.name.clone()),
-        peer_url: member.peer_url.clone(),
-        since: cx.now,
-        started: false,
+    let (kind, name) = match node {
+        Some(node) => (ChangeKind::RemoveStale, node.name.clone()),
+        None => (ChangeKind::RemoveOrphan, subject(member.id)),
     };
+    let change = MembershipChange::new(kind, &name, &member.peer_url, cx.now);
     let step = removal_step(cx, &change.node, member)?;
     Ok(MembershipDecision::Begin(change, step))
 }

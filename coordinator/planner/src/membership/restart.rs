@@ -27,7 +27,7 @@ pub fn step(cx: Inputs<'_>) -> Option<Step> {
         StepKind::Reset,
         StepKind::DiscardMember,
     ];
-    let startable = !kinds.into_iter().any(|kind| facts.is_running(kind, name))
+    let startable = !facts.is_running_any(&kinds, name)
         && facts.backoff(StepKind::StartNode, name, cx.now).is_none();
     (stopped && quorum_lost && startable).then(|| Step::StartNode { node: name.clone() })
 }

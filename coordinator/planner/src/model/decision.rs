@@ -80,6 +80,11 @@ impl Decision {
         }
     }
 
+    /// Decides with the control plane that will run the step, or waits while there is none.
+    pub fn through(via: Option<NodeName>, decide: impl FnOnce(NodeName) -> Self) -> Self {
+        via.map_or_else(|| Decision::wait([WaitReason::NoHealthyMember]), decide)
+    }
+
     /// Whether there is nothing to do and nothing to wait for.
     pub fn is_idle(&self) -> bool {
         self.steps.is_empty() && self.waits.is_empty() && self.membership.is_none()

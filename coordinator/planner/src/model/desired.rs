@@ -186,6 +186,10 @@ impl DesiredState {
         self.nodes.central().filter(|node| node.balancer)
     }
 
+    pub fn workload_nodes(&self) -> impl Iterator<Item = &DesiredNode> {
+        self.nodes.iter().filter(|node| node.runs_workloads())
+    }
+
     /// The control plane that serves this address itself, and not through a load balancer on its machine.
     pub fn control_plane_at(&self, address: &Address) -> Option<&DesiredNode> {
         let direct = address.port == self.distribution.server_port();

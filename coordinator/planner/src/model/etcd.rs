@@ -110,6 +110,11 @@ impl Member {
         self.problems().is_empty()
     }
 
+    /// Whether the member itself reports that it is the leader.
+    pub fn leads(&self) -> bool {
+        self.health.known().map(|health| health.leader) == Some(self.id)
+    }
+
     /// Every reason why this member is not a healthy voter.
     pub fn problems(&self) -> Vec<WaitReason> {
         let peer_url = self.peer_url.clone();

@@ -312,6 +312,11 @@ impl NodeFacts {
     pub fn is_marked(&self, predicate: impl FnOnce(&Markers) -> bool) -> bool {
         self.markers.known().is_some_and(predicate)
     }
+
+    /// Whether the agent is connected, but has no current report.
+    pub fn is_unreported(&self) -> bool {
+        self.connected && self.markers.known().is_none()
+    }
 }
 
 impl Facts {
@@ -349,6 +354,16 @@ impl Facts {
         self.running
             .by_name(&subject.0)
             .any(|run| run.kind == kind && &run.subject == subject)
+    }
+
+    /// Whether a step of one of these kinds is running for the node.
+    pub fn is_running_any(&self, kinds: &[StepKind], subject: &NodeName) -> bool {
+        kinds.iter().any(|kind| self.is_running(*kind, subject))
+    }
+
+    /// A running step of this kind, for any node.
+    pub fn running_step(&self, kind: StepKind) -> Option<&RunningStep> {
+        self.running.iter().find(|run| run.kind == kind)
     }
 
     /// Whether the node's agent is not known to lack this capability.

@@ -1,6 +1,6 @@
 //! A list with an index by name. A round looks up each of thousands of nodes, so linear searches would take quadratic time.
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::{Deref, DerefMut};
 use std::sync::OnceLock;
@@ -16,12 +16,15 @@ pub trait Keyed {
 }
 
 /// A `Vec` with lookup by name in logarithmic time.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(transparent)]
 pub struct IndexedVec<T> {
     list: Vec<T>,
     /// Sorted pairs of a name's hash and the entry's position. It is built on first use and dropped on mutation.
+    #[serde(skip)]
     index: OnceLock<Vec<(u64, usize)>>,
     /// The positions of the central entries, cached in the same way.
+    #[serde(skip)]
     central: OnceLock<Vec<usize>>,
 }
 
@@ -120,18 +123,6 @@ impl<'a, T> IntoIterator for &'a IndexedVec<T> {
 impl<T: PartialEq> PartialEq for IndexedVec<T> {
     fn eq(&self, other: &Self) -> bool {
         self.list == other.list
-    }
-}
-
-impl<T: Serialize> Serialize for IndexedVec<T> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.list.serialize(serializer)
-    }
-}
-
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for IndexedVec<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Vec::deserialize(deserializer).map(Self::from)
     }
 }
 

@@ -37,7 +37,7 @@ pub enum ActiveOperation {
 pub struct Adoption {}
 
 /// A recovery from the loss of quorum, or the restore of a snapshot.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovery {
     /// The agent forces a new cluster only once for each ID.
     pub id: String,
@@ -86,7 +86,7 @@ pub enum ShutdownTarget {
 }
 
 /// A drill, which takes one part of the cluster down and measures the effect.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drill {
     pub part: DrillTarget,
     /// The node whose part is taken down. In a pod drill it is the observer.
@@ -109,8 +109,9 @@ pub struct Drill {
     pub measured: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DrillTarget {
+    #[default]
     ControlPlane,
     LoadBalancer,
     /// All of the cluster's services on the node.
@@ -137,7 +138,7 @@ pub struct Renewal {
 }
 
 /// The removal or replacement of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removal {
     pub node: NodeName,
     /// The agent identity to revoke at the end. It is empty if the machine has already enrolled again.
@@ -175,6 +176,15 @@ pub enum Rejoin {
 }
 
 impl Removal {
+    /// The graceful removal of a node, before its first step.
+    pub fn new(node: NodeName, identity: String) -> Self {
+        Removal {
+            node,
+            identity,
+            ..Removal::default()
+        }
+    }
+
     /// Whether the node's machine has a coordinator, which ends when its certificate is revoked.
     pub fn removes_coordinator(&self, facts: &Facts) -> bool {
         !self.identity.is_empty() && facts.coordinators.machines.contains(&self.node)

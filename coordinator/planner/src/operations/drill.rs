@@ -79,9 +79,10 @@ fn status(facts: &Facts, drill: &Drill, kind: StepKind, done: bool) -> Status {
 }
 
 fn if_safe(cx: Inputs<'_>, drill: &Drill, step: Step) -> Decision {
-    let whole_node = drill.part == DrillTarget::Node || drill.part.cuts_network();
     Decision::blocked_by(blockers(cx.facts, cx.desired, drill))
-        .or_else(|| storage::check(cx, &drill.node, StoragePurpose::Stop).filter(|_| whole_node))
+        .or_else(|| {
+            storage::check(cx, &drill.node, StoragePurpose::Stop).filter(|_| takes_node(drill))
+        })
         .unwrap_or_else(|| Decision::run([step]))
 }
 
@@ -126,24 +127,16 @@ pub fn blockers(facts: &Facts, desired: &DesiredState, drill: &Drill) -> Vec<Wai
     blockers
 }
 
+fn takes_node(drill: &Drill) -> bool {
+    drill.part == DrillTarget::Node || drill.part.cuts_network()
+}
+
 fn takes_member(drill: &Drill, node: &DesiredNode) -> bool {
-    match drill.part {
-        DrillTarget::ControlPlane
-        | DrillTarget::Node
-        | DrillTarget::Network
-        | DrillTarget::Volume => node.is_server(),
-        DrillTarget::LoadBalancer | DrillTarget::Pod => false,
-    }
+    node.is_server() && (drill.part == DrillTarget::ControlPlane || takes_node(drill))
 }
 
 fn takes_balancer(drill: &Drill, node: &DesiredNode) -> bool {
-    match drill.part {
-        DrillTarget::LoadBalancer
-        | DrillTarget::Node
-        | DrillTarget::Network
-        | DrillTarget::Volume => node.balancer,
-        DrillTarget::ControlPlane | DrillTarget::Pod => false,
-    }
+    node.balancer && (drill.part == DrillTarget::LoadBalancer || takes_node(drill))
 }
 
 /// The control planes whose API server does not serve, which can happen while etcd is healthy.

@@ -182,10 +182,8 @@ impl Rollout for Part<'_> {
     }
 
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
-        let name = node.name.clone();
-        if cx.facts.is_running(self.part.step(), &name)
-            || cx.facts.is_running(StepKind::Drain, &name)
-        {
+        let (name, kinds) = (node.name.clone(), [self.part.step(), StepKind::Drain]);
+        if cx.facts.is_running_any(&kinds, &name) {
             NodeState::Blocked(WaitReason::StepRunning(name))
         } else if !cx.facts.node(&name).connected {
             NodeState::Blocked(WaitReason::Offline(name))
@@ -240,9 +238,8 @@ impl Rollout for Part<'_> {
             }
         };
         let (part, node) = (self.part, node.name.clone());
-        Some(match via {
-            Some(via) => rollout::attempt(cx, vec![Step::RotateKeys { part, node, via }]),
-            None => Decision::wait([WaitReason::NoHealthyMember]),
-        })
+        Some(Decision::through(via, |via| {
+            rollout::attempt(cx, vec![Step::RotateKeys { part, node, via }])
+        }))
     }
 }

@@ -14,9 +14,9 @@ use crate::model::MaintenanceStage::{
     AgentInstalled, Drained, Patched, Pending, Rebooting, Uncordoned,
 };
 use crate::model::{
-    Advance, Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs, MaintainedNode,
-    Maintenance, MaintenanceStage, NodeMaintenance, NodeName, PendingPatch, Step, StepKind,
-    StoragePurpose, WaitReason,
+    Advance, Decision, DesiredNode, DesiredState, Facts, Inputs, MaintainedNode, Maintenance,
+    MaintenanceStage, NodeMaintenance, NodeName, PendingPatch, Step, StepKind, StoragePurpose,
+    WaitReason,
 };
 use crate::progress::Progress;
 use crate::rollout::{self, Backend, Batch, NodeState, Rollout, attempt};
@@ -57,10 +57,8 @@ fn each(
 ) -> Decision {
     let mut decision = Decision::default();
     for node in maintenance.current().iter().filter(|it| it.stage < stage) {
-        let run = match health::api_control_plane(cx.facts, cx.desired) {
-            Some(via) => Decision::run([step(node.name.clone(), via)]),
-            None => Decision::wait([WaitReason::NoHealthyMember]),
-        };
+        let via = health::api_control_plane(cx.facts, cx.desired);
+        let run = Decision::through(via, |via| Decision::run([step(node.name.clone(), via)]));
         let checks = stage == Drained && !maintenance.without_storage;
         let check = checks.then(|| safety::storage::check(cx, &node.name, StoragePurpose::Stop));
         decision.merge(check.flatten().unwrap_or(run));
@@ -138,9 +136,7 @@ pub fn refused_after_drain<'a>(
 
 /// Whether the node has pods to move, and a control plane besides itself to move them.
 pub fn is_drained_for_reboot(desired: &DesiredState, node: &DesiredNode) -> bool {
-    desired.distribution == Distribution::Kubeadm
-        && node.runs_workloads()
-        && desired.control_planes().any(|it| it.name != node.name)
+    desired.has_kubelet(node) && desired.control_planes().any(|it| it.name != node.name)
 }
 
 impl Rollout for NodeMaintenance {
@@ -210,8 +206,6 @@ impl Rollout for NodeMaintenance {
         let Inputs { facts, desired, .. } = cx;
         let blocker = |node: &&DesiredNode| {
             let (name, known) = (node.name.clone(), facts.node(&node.name));
-            let has_kubelet =
-                desired.distribution == Distribution::Kubeadm && node.runs_workloads();
             if node.holds_etcd()
                 && !facts
                     .member(&node.peer_url)
@@ -220,7 +214,7 @@ impl Rollout for NodeMaintenance {
                 Some(WaitReason::MemberNotServing { name: name.0 })
             } else if node.control_plane && serves(facts, desired, node) != Some(true) {
                 Some(WaitReason::ApiNotReady(name))
-            } else if has_kubelet
+            } else if desired.has_kubelet(node)
                 && !(known.kubelet_healthy.is(&true) && known.node_ready.is(&true))
             {
                 Some(WaitReason::NodeNotReady(name))

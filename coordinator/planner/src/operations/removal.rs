@@ -15,8 +15,8 @@ use crate::controllers::external_etcd;
 use crate::health::{self, Presence, presence};
 use crate::membership::{removal, restart};
 use crate::model::{
-    Decision, DesiredNode, DesiredState, Distribution, Facts, Inputs, NodeName, Observed, Outcome,
-    Phase, Removal, Step, StepKind, StoragePurpose, WaitReason,
+    Decision, DesiredNode, Facts, Inputs, NodeName, Observed, Outcome, Phase, Removal, Step,
+    StepKind, StoragePurpose, WaitReason,
 };
 use crate::progress::{self, Progress};
 use crate::rollout::{self, Batch, NodeState, Rollout, attempt};
@@ -106,7 +106,7 @@ impl Rollout for Removal {
     fn needs_drain(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
         !self.drained
             && self.rejoin.is_none()
-            && has_node_object(cx.desired, node)
+            && cx.desired.has_kubelet(node)
             && is_live(self, cx.facts, node)
     }
 
@@ -152,14 +152,10 @@ fn is_live(removal: &Removal, facts: &Facts, node: &DesiredNode) -> bool {
 /// Whether the server that clients use on the node runs: its API server, or else its etcd member.
 fn serving<'a>(cx: Inputs<'a>, node: &DesiredNode) -> &'a Observed<bool> {
     let known = cx.facts.node(&node.name);
-    match serves_api(cx, node) {
+    match cx.desired.runs_static_pods(node) {
         true => &known.api_ready,
         false => &known.etcd_running,
     }
-}
-
-fn serves_api(cx: Inputs<'_>, node: &DesiredNode) -> bool {
-    cx.desired.has_kubernetes() && node.control_plane
 }
 
 /// Whether that server has yet to be stopped. A membership change that holds the lock completes first.
@@ -177,10 +173,6 @@ fn has_clients(removal: &Removal, cx: Inputs<'_>, node: &DesiredNode) -> bool {
     serves && is_live(removal, facts, node) && !facts.is_running(StepKind::StopServing, name)
 }
 
-fn has_node_object(desired: &DesiredState, node: &DesiredNode) -> bool {
-    desired.distribution == Distribution::Kubeadm && node.runs_workloads()
-}
-
 /// The stages after the drain. Each returns `None` when it is finished or does not apply.
 struct Teardown<'a> {
     removal: &'a Removal,
@@ -194,7 +186,7 @@ impl Teardown<'_> {
     fn stop_serving(&self) -> Option<Decision> {
         let Teardown { removal, cx, node } = *self;
         let member = cx.facts.member(&node.peer_url);
-        let can_stop = serves_api(cx, node)
+        let can_stop = cx.desired.runs_static_pods(node)
             || member.is_none_or(|it| safety::can_stop(cx.facts.members(), it));
         // A terminating API server is not ready but answers for some seconds. Without its etcd member it would answer with errors.
         let is_stopping = is_live(removal, cx.facts, node)
@@ -246,7 +238,7 @@ impl Teardown<'_> {
     /// later node of the same name.
     fn delete_node_object(&self) -> Option<Decision> {
         let Teardown { removal, cx, node } = *self;
-        if !has_node_object(cx.desired, node) || removal.rebuilds_member() {
+        if !cx.desired.has_kubelet(node) || removal.rebuilds_member() {
             return None;
         }
         // For a dead worker this is the only step, so the storage check has not run yet.

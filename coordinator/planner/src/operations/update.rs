@@ -58,11 +58,7 @@ impl Operation for Update {
         }
         decision.merge(kubelets::uncordon(cx, &work));
         // A control plane stays out of the load balancers until its step ends, even if the update has stopped meanwhile.
-        let restarts = |it: &NodeName| {
-            work::RESTARTS
-                .iter()
-                .any(|kind| cx.facts.is_running(*kind, it))
-        };
+        let restarts = |node: &NodeName| cx.facts.is_running_any(&work::RESTARTS, node);
         let servers = cx.desired.control_planes().map(|it| it.name.clone());
         let out = servers.filter(|it| restarts(it) && balancers::has_left(cx, it));
         decision.out_of_balancers.extend(out);
@@ -184,7 +180,7 @@ fn cluster(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
 
 /// Starts a step that any healthy member can run, unless one of them is running it.
 fn once(cx: Inputs<'_>, kind: StepKind, step: impl FnOnce() -> Option<Step>) -> Decision {
-    if let Some(run) = cx.facts.running.iter().find(|it| it.kind == kind) {
+    if let Some(run) = cx.facts.running_step(kind) {
         return Decision::wait([WaitReason::StepRunning(run.on.clone())]);
     }
     match step() {

@@ -27,25 +27,17 @@ pub fn check(cx: Inputs<'_>, node: &NodeName, purpose: StoragePurpose) -> Option
         .as_ref()
         .filter(|it| &it.node == node && it.purpose == purpose);
     let age = answer.map_or(u64::MAX, |it| cx.now.since(it.at));
-    let (wait, due) = match answer.map(|it| it.verdict.clone()) {
+    let (verdict, name) = (answer.map(|check| check.verdict.clone()), node.clone());
+    let due = verdict == Some(StorageVerdict::Approved) || age >= RECHECK_AFTER_MS;
+    let wait = match verdict {
         Some(StorageVerdict::Approved) if age < APPROVAL_VALID_MS => return None,
-        Some(StorageVerdict::Approved) | None => {
-            (WaitReason::StorageCheckPending(node.clone()), true)
+        Some(StorageVerdict::Approved) | None => WaitReason::StorageCheckPending(name),
+        Some(StorageVerdict::Refused(detail)) => {
+            WaitReason::StorageUnhealthy { node: name, detail }
         }
-        Some(StorageVerdict::Refused(detail)) => (
-            WaitReason::StorageUnhealthy {
-                node: node.clone(),
-                detail,
-            },
-            age >= RECHECK_AFTER_MS,
-        ),
-        Some(StorageVerdict::Unanswered(detail)) => (
-            WaitReason::StorageUnanswered {
-                node: node.clone(),
-                detail,
-            },
-            age >= RECHECK_AFTER_MS,
-        ),
+        Some(StorageVerdict::Unanswered(detail)) => {
+            WaitReason::StorageUnanswered { node: name, detail }
+        }
     };
     let mut decision = Decision::wait([wait]);
     if !due || facts.is_running(StepKind::CheckStorage, node) || runs(facts, StepKind::TidyCeph) {

@@ -5,7 +5,7 @@ use crate::engine::execute::{query, snapshots};
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
 use crate::spec::export;
-use crate::store::{Key, Transaction};
+use crate::store::Key;
 use prost::Message;
 use quorate_planner::model::Capability;
 use quorate_planner::unattended::Work;
@@ -40,13 +40,7 @@ pub fn targets(shared: &Shared) -> Vec<Target> {
             .unwrap_or_default()
             .snapshots
             .into_iter();
-        let of_member = |it: &SnapshotLine| {
-            it.connected
-                && record
-                    .spec
-                    .etcd_members()
-                    .any(|member| member.config.name == it.node)
-        };
+        let of_member = |line: &SnapshotLine| line.connected && record.is_etcd_member(&line.node);
         Target {
             is_ready: (!snapshots::is_busy(shared, &record)
                 || shared.may_start(&record.name, Work::Backup))
@@ -91,12 +85,8 @@ async fn keys(shared: &Shared, record: &ClusterRecord) -> Result<JoinMaterial, P
             member: true,
             backup: true,
         });
-        let done = shared
-            .query(
-                node,
-                orders::standalone(shared, record, node, EXPORT_SECONDS, action),
-            )
-            .await;
+        let order = orders::standalone(shared, record, node, EXPORT_SECONDS, action);
+        let done = shared.query(node, order).await;
         let sealed = done.and_then(|it| {
             query::succeeded(it.result.unwrap_or_default()).map(|_| Zeroizing::new(it.sealed))
         });
@@ -235,33 +225,15 @@ pub async fn import(
 ) -> Result<(), Problem> {
     ensure_able(shared, &header.node)?;
     let what = header.snapshot.as_ref().map_or("keys", |it| &it.id);
-    shared
-        .commit(Transaction::new().audit(
-            caller,
-            "import-snapshot",
-            format!("{what:.64} to {:.64}", header.node),
-        ))
-        .await?;
+    let detail = format!("{what:.64} to {:.64}", header.node);
+    shared.audit(caller, "import-snapshot", detail).await?;
     let action = ReceiveSnapshot {
         snapshot: header.snapshot,
         transfer: transfer.to_owned(),
         cluster_id: header.cluster_id,
     };
-    let order = Order {
-        id: shared.new_id().to_string(),
-        epoch: shared.epoch,
-        timeout_seconds: snapshots::SEND_SECONDS,
-        action: Some(Action::ReceiveSnapshot(action)),
-        ..Order::default()
-    };
-    query::succeeded(
-        shared
-            .query(&header.node, order)
-            .await?
-            .result
-            .unwrap_or_default(),
-    )
-    .map(drop)
+    let order = shared.order(snapshots::SEND_SECONDS, Action::ReceiveSnapshot(action));
+    query::send(shared, &header.node, order).await.map(drop)
 }
 
 pub async fn verify(
@@ -276,7 +248,7 @@ pub async fn verify(
         keys,
     } = request;
     let record = shared.cluster_entry(&cluster)?.value;
-    if !record.spec.etcd_members().any(|it| it.config.name == node) {
+    if !record.is_etcd_member(&node) {
         return Err(
             Problem::new(Code::MissingNode, "the cluster has no such etcd member")
                 .at(node)
@@ -284,13 +256,8 @@ pub async fn verify(
         );
     }
     ensure_able(shared, &node)?;
-    shared
-        .commit(Transaction::new().audit(
-            caller,
-            "verify-snapshot",
-            format!("{cluster}: {snapshot:.64} of {node}"),
-        ))
-        .await?;
+    let detail = format!("{cluster}: {snapshot:.64} of {node}");
+    shared.audit(caller, "verify-snapshot", detail).await?;
     let action = Action::VerifySnapshot(VerifySnapshot {
         for_recovery: false,
         snapshot: snapshot.clone(),

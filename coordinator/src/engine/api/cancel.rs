@@ -60,7 +60,7 @@ fn finishing(shared: &Shared, operation: &OperationRecord) -> Result<Vec<String>
         ));
     }
     for pending in shared.pending_orders(&operation.cluster)? {
-        let agent = shared.agents.get(&pending.on).filter(|it| it.connected);
+        let agent = shared.connected(&pending.on);
         let Some(agent) = agent.filter(|_| !pending.step.properties().background) else {
             continue;
         };

@@ -19,7 +19,7 @@ pub fn show(
     let records = shared.clusters_named(&request.cluster)?;
     let after = pagination::parse_token(&request.page_token);
     let size = pagination::size(request.page_size, pagination::CERTIFICATES);
-    let now = i64::try_from(shared.now_ms() / 1_000).unwrap_or(i64::MAX);
+    let now = shared.now().unix();
     let mut certificates = Vec::new();
     let mut last = String::new();
     for record in &records {

@@ -5,8 +5,8 @@ use crate::engine::agents::AgentState;
 use crate::engine::execute::query;
 use crate::engine::mutex::lock;
 use crate::engine::observe::Observation;
-use crate::engine::operations::coordinators;
 use crate::engine::operations::key_holders::check_artifacts;
+use crate::engine::operations::{admission, coordinators};
 use crate::engine::reconcile::cluster;
 use crate::engine::shared::CoordinatorsStatus;
 use crate::engine::shared::machines::{Failure, Leader, Machines};
@@ -123,11 +123,7 @@ impl Engine {
                 name: node.to_owned(),
                 ..NodeConfig::default()
             }),
-            id: self.shared.new_id().to_string(),
-            epoch: self.shared.epoch,
-            timeout_seconds: ORDER_SECONDS,
-            action: Some(action),
-            ..Order::default()
+            ..self.shared.order(ORDER_SECONDS, action)
         };
         let sealed = JoinMaterial {
             files,
@@ -189,12 +185,7 @@ impl Engine {
         {
             self.cancel_operation(COORDINATOR, CancelOperationRequest { id: id.clone() })
                 .await?;
-            let _cancelled = self
-                .finished(ApplyResponse {
-                    operation: id,
-                    nothing_to_do: false,
-                })
-                .await;
+            let _cancelled = self.finished(admission::running(id)).await;
         }
         let is_lost = || self.agent(node).is_none_or(|agent| !agent.connected);
         let request = |dead| RemovalRequest {

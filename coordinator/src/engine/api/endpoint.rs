@@ -155,7 +155,7 @@ fn references(
         other,
     };
     let mut references = objects(&classifier, facts, agents);
-    for node in desired.nodes.iter().filter(|it| it.runs_workloads()) {
+    for node in desired.workload_nodes() {
         let agent = agents.get(&node.name.0);
         let view = agent.and_then(|it| it.report.as_ref()?.endpoint.as_ref());
         match view.filter(|_| facts.node(&node.name).connected) {

@@ -238,8 +238,7 @@ pub fn assess(
         shutdown_unix: record
             .active
             .shutdown()
-            .and_then(|it| i64::try_from(it.since.0 / 1_000).ok())
-            .unwrap_or_default(),
+            .map_or(0, |shutdown| shutdown.since.unix()),
         own_certificates: Some(summary(&agents, now.0)),
     };
     Ok((status, reported))

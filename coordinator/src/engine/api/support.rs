@@ -5,7 +5,7 @@ use crate::engine::shared::Shared;
 use crate::spec::backups::Location;
 use quorate_planner::model::Capability;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Code, Collect, Order, Problem};
+use quorate_proto::v1::{Code, Collect, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 
 const COLLECT_SECONDS: u32 = 25;
@@ -20,15 +20,8 @@ pub async fn collect(shared: &Shared, node: &str) -> Result<BTreeMap<String, Str
         let next = format!("quorate node upgrade-agent {node}");
         return Err(Problem::new(Code::AgentTooOld, what).next(next));
     }
-    let order = Order {
-        id: shared.new_id().to_string(),
-        epoch: shared.epoch,
-        timeout_seconds: COLLECT_SECONDS,
-        action: Some(Action::Collect(Collect {})),
-        ..Order::default()
-    };
-    let result = shared.query(node, order).await?.result.unwrap_or_default();
-    Ok(query::succeeded(result)?.collected)
+    let order = shared.order(COLLECT_SECONDS, Action::Collect(Collect {}));
+    Ok(query::send(shared, node, order).await?.collected)
 }
 
 /// The passwords of all cluster files, and whatever looks like a key in their `files` and their charts' values.

@@ -4,7 +4,6 @@ use crate::engine::execute::query;
 use crate::engine::observe::Observation;
 use crate::engine::operations::refusals;
 use crate::engine::shared::Shared;
-use crate::store::Transaction;
 use quorate_planner::health;
 use quorate_planner::model::{KeyStage, NodeName};
 use quorate_proto::v1::order::Action;
@@ -50,10 +49,8 @@ pub async fn sign_user(
     });
     let (user, seconds) = (&request.user, request.validity_seconds);
     let detail = format!("{}: {user} for {seconds} s", record.name);
-    let audit = Transaction::new().audit(caller, "sign-user", detail);
-    shared.commit(audit).await?;
-    let result =
-        query::succeeded(query::run(shared, &record, &signer.0, SIGN_SECONDS, action).await?)?;
+    shared.audit(caller, "sign-user", detail).await?;
+    let result = query::ask(shared, &record, &signer.0, SIGN_SECONDS, action).await?;
     Ok(SignUserResponse {
         certificate_pem: result.client_certificate_pem,
         ca_pem: result.ca_pem,

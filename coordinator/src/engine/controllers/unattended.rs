@@ -60,28 +60,20 @@ impl Unattended {
         view: &View,
         round: &Round,
     ) -> Result<bool, Problem> {
-        let inputs = view.inputs();
-        let agenda = (cx.shared.choose)(inputs, &self.backlog(&cx.shared, view, round));
+        let agenda = (cx.shared.choose)(view.inputs(), &self.backlog(&cx.shared, view, round));
         cx.shared.agendas.set(&cx.cluster, agenda.clone());
         if let Some((work, nodes)) = agenda.operation {
             self.start(admission, view, work, nodes).await?;
             return Ok(true);
         }
         if !agenda.steps.is_empty() {
+            let step_of = |kind: StepKind| agenda.steps.iter().find(|step| step.kind() == kind);
             // Beside an operation, the cleanup leaves some chores, which would make it due again at once.
-            if agenda
-                .steps
-                .iter()
-                .any(|step| step.kind() == StepKind::TidyCeph)
-            {
+            if step_of(StepKind::TidyCeph).is_some() {
                 self.seen.remove(&Work::CephCleanup);
             }
             dispatch::start(cx, view, &Vec::from_iter(&agenda.steps)).await?;
-            if let Some(step) = agenda
-                .steps
-                .iter()
-                .find(|step| step.kind() == StepKind::Repair)
-            {
+            if let Some(step) = step_of(StepKind::Repair) {
                 let (cure, node) = (Cure::RenewKubeletCertificates, &step.subject().0);
                 let mut record = ClusterRecord::clone(&view.record);
                 count_attempt(&mut record, cure, node, view.now);

@@ -67,14 +67,10 @@ pub fn standalone(
         external_etcd::adapt(&record.spec, &mut cluster, node);
     }
     Order {
-        id: shared.new_id().to_string(),
-        operation: String::new(),
         generation: record.revision,
-        epoch: shared.epoch,
-        timeout_seconds: seconds,
         cluster: Some(cluster),
         node,
-        action: Some(action),
+        ..shared.order(seconds, action)
     }
 }
 
@@ -319,12 +315,10 @@ impl<'a> OrderBuilder<'a> {
                 let boot_id = maintained.boot_id.clone();
                 Action::Reboot(Reboot { boot_id })
             }
-            Step::DownloadPatches { .. } => Action::PatchNode(PatchNode {
-                download_only: true,
-            }),
-            Step::InstallPatches { .. } => Action::PatchNode(PatchNode {
-                download_only: false,
-            }),
+            Step::DownloadPatches { .. } | Step::InstallPatches { .. } => {
+                let download_only = step.kind() == StepKind::DownloadPatches;
+                Action::PatchNode(PatchNode { download_only })
+            }
             Step::Repair { node, signer } => {
                 let repair = self.record.active.repair();
                 if let Some(due) = repair

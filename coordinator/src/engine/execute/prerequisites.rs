@@ -68,9 +68,8 @@ pub fn fetch_kubelet_certificate(cx: &mut LoopState, view: &View, step: &Step, s
     let (node, signer) = (step.subject().0.clone(), signer.0.clone());
     let always = matches!(step, Step::RotateKeys { .. });
     let signed = async move {
-        let run = async |on: &str, action| {
-            query::succeeded(query::run(&shared, &record, on, EXPORT_SECONDS, action).await?)
-        };
+        let run =
+            async |on: &str, action| query::ask(&shared, &record, on, EXPORT_SECONDS, action).await;
         let csr_pem = run(
             &node,
             Action::RequestKubeletCertificate(RequestKubeletCertificate { always }),

@@ -4,7 +4,7 @@ use super::orders;
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{OrderResult, OrderStatus, Problem};
+use quorate_proto::v1::{Order, OrderResult, OrderStatus, Problem};
 
 /// Runs `action` on `node` and waits for the result, whatever its status.
 pub async fn run(
@@ -16,6 +16,22 @@ pub async fn run(
 ) -> Result<OrderResult, Problem> {
     let order = orders::standalone(shared, record, node, seconds, action);
     Ok(shared.query(node, order).await?.result.unwrap_or_default())
+}
+
+/// Runs `action` on `node`. A result without success is an error.
+pub async fn ask(
+    shared: &Shared,
+    record: &ClusterRecord,
+    node: &str,
+    seconds: u32,
+    action: Action,
+) -> Result<OrderResult, Problem> {
+    succeeded(run(shared, record, node, seconds, action).await?)
+}
+
+/// Like [`ask`], for an order that the caller has built.
+pub async fn send(shared: &Shared, node: &str, order: Order) -> Result<OrderResult, Problem> {
+    succeeded(shared.query(node, order).await?.result.unwrap_or_default())
 }
 
 /// Turns any status but success into the result's problem.

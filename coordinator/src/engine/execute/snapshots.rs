@@ -188,8 +188,7 @@ pub async fn send(
         );
     }
     let detail = format!("{name}: {} of {}", request.snapshot, request.node);
-    let audit = Transaction::new().audit(caller, "export-snapshot", detail);
-    shared.commit(audit).await?;
+    shared.audit(caller, "export-snapshot", detail).await?;
     let action = Action::SendSnapshot(SendSnapshot {
         snapshot: request.snapshot,
         transfer: transfer.to_owned(),

@@ -259,21 +259,8 @@ fn zone_cure(part: Part) -> &'static str {
     }
 }
 
-/// These are values of the JSON output.
-fn key(part: Part) -> &'static str {
-    match part {
-        Part::Etcd => "etcd",
-        Part::ApiServers => "api-servers",
-        Part::Endpoint => "endpoint",
-        Part::Dns => "dns",
-        Part::CephMonitors => "ceph-monitors",
-        Part::CephOsds => "ceph-osds",
-        Part::Coordinator => "coordinator",
-    }
-}
-
 fn keys(parts: &BTreeSet<Part>) -> Vec<String> {
-    parts.iter().map(|it| key(*it).to_owned()).collect()
+    parts.iter().map(Part::to_string).collect()
 }
 
 fn noun(part: Part) -> &'static str {

@@ -47,10 +47,7 @@ pub fn lines(
         .map(|it| line(Category::Cluster, &record.name, it.clone()));
     let mut lines = Vec::from_iter(of_cluster.chain(of_nodes));
     for (node, agent) in agents.iter().filter(|(_, agent)| agent.connected) {
-        let view = agent
-            .report
-            .as_ref()
-            .and_then(|report| report.kube.as_ref());
+        let view = agent.kube();
         if let Some(view) = view.filter(|view| !view.stale_pod_subnet.is_empty()) {
             lines.push(line(
                 Category::Node,
@@ -93,7 +90,7 @@ fn views<'a>(
         .filter_map(|it| agents.get(&it.config.name));
     let fresh = members
         .filter(move |it| it.connected && now.since(Time(it.reported_ms)) <= FRESH_AT_REST_MS);
-    fresh.filter_map(|it| Some((it.name.as_str(), it.report.as_ref()?.kube.as_ref()?)))
+    fresh.filter_map(|it| Some((it.name.as_str(), it.kube()?)))
 }
 
 /// The pressure and the stuck pods of the nodes, from the first control plane that has read them.

@@ -23,9 +23,7 @@ pub fn complete(
     let (mut nodes, mut refusals) = (Vec::from_iter(spec.nodes.iter().cloned()), Vec::new());
     for SpecNode { config } in &mut nodes {
         let agent = agent_of(&config.name);
-        let markers = agent
-            .as_ref()
-            .and_then(|it| it.report.as_ref()?.markers.as_ref());
+        let markers = agent.as_ref().and_then(|it| it.markers());
         let may_have_joined = markers.is_none_or(|it| !it.cluster_id.is_empty());
         let stored = formed.and_then(|it| it.node(&config.name));
         match stored.filter(|_| may_have_joined).map(|it| &it.config) {

@@ -4,7 +4,7 @@
 mod tests;
 
 use super::etcd::{etcd_view, is_present, member_list};
-use super::sources::{Sources, fresh_report, is_fresh};
+use super::sources::{Sources, fresh_report, is_fresh, kube_views};
 use super::tracker::Tracker;
 use super::{endpoint, isolation, liveness, orphans};
 use crate::engine::agents::AgentState;
@@ -89,13 +89,9 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
 
 /// Cluster DNS as the first control plane that knows it sees it. That is also the one that runs the step, so its report follows the step.
 fn dns(sources: &Sources<'_>) -> Observed<DnsFacts> {
-    let agents = sources
-        .desired
-        .control_planes()
-        .filter_map(|it| sources.agents.get(&it.name.0));
-    let mut views =
-        agents.filter_map(|agent| fresh_report(sources, agent)?.kube.as_ref()?.dns.as_ref());
-    views.next().map_or(Observed::Unknown, |view| {
+    let mut views = kube_views(sources).into_iter();
+    let view = views.find_map(|(_, kube)| kube.dns.as_ref());
+    view.map_or(Observed::Unknown, |view| {
         Observed::Known(DnsFacts {
             nodes: view.nodes.iter().cloned().map(NodeName).collect(),
             spread: view.spread,
@@ -105,36 +101,18 @@ fn dns(sources: &Sources<'_>) -> Observed<DnsFacts> {
 }
 
 fn cordoned(sources: &Sources<'_>) -> BTreeSet<NodeName> {
-    let servers = sources.desired.control_planes();
-    let agents = servers.filter_map(|node| sources.agents.get(&node.name.0));
-    let views = agents.filter_map(|agent| fresh_report(sources, agent)?.kube.as_ref());
-    let objects = views
-        .flat_map(|view| &view.nodes)
-        .filter(|node| node.unschedulable);
-    objects.map(|node| NodeName(node.name.clone())).collect()
+    let views = kube_views(sources).into_iter();
+    let objects = views.flat_map(|(_, kube)| &kube.nodes);
+    let cordoned = objects.filter(|node| node.unschedulable);
+    cordoned.map(|node| NodeName(node.name.clone())).collect()
 }
 
 fn untidy_ceph(sources: &Sources<'_>) -> Option<NodeName> {
     sources.record.spec.storage.as_ref()?.rook_namespace()?;
-    let untidy = |name: &NodeName| {
-        let report = fresh_report(sources, sources.agents.get(&name.0)?)?;
-        Some(
-            report
-                .kube
-                .as_ref()?
-                .storage
-                .as_ref()?
-                .ceph
-                .as_ref()?
-                .untidy,
-        )
-    };
-    sources
-        .desired
-        .control_planes()
-        .map(|it| &it.name)
-        .find(|it| untidy(it) == Some(true))
-        .cloned()
+    kube_views(sources).into_iter().find_map(|(agent, kube)| {
+        let ceph = kube.storage.as_ref()?.ceph.as_ref()?;
+        ceph.untidy.then(|| NodeName(agent.name.clone()))
+    })
 }
 
 /// Whether all reachable load balancers and local proxies have dropped the control plane. `None` if one has not reported.

@@ -10,7 +10,6 @@ use quorate_planner::model::{
     Facts, Lease, Liveness, MemberList, NodeFacts, NodeName, NodeObject, Observed, Time,
 };
 use quorate_proto::limits::ACTIVE_REPORT_MS;
-use quorate_proto::v1::{EtcdView, KubeView};
 use std::collections::BTreeMap;
 
 /// The report interval if all suspects are already out of service. They may be away for days, so a delay does not matter.
@@ -84,18 +83,10 @@ fn is_current(agent: &AgentState, now: Time) -> bool {
     agent.connected && now.since(Time(agent.reported_ms)) <= MAX_REPORT_AGE_MS
 }
 
-fn kube(agent: &AgentState) -> Option<&KubeView> {
-    agent.report.as_deref()?.kube.as_ref()
-}
-
-fn etcd(agent: &AgentState) -> Option<&EtcdView> {
-    agent.report.as_deref()?.etcd.as_ref()
-}
-
 /// For each node, whether all reporting control planes see it as Ready. `None` if none reports.
 fn ready<'a>(views: &[&'a AgentState]) -> Option<BTreeMap<&'a str, bool>> {
     let mut all: Option<BTreeMap<&str, bool>> = None;
-    for kube in views.iter().filter_map(|agent| kube(agent)) {
+    for kube in views.iter().filter_map(|agent| agent.kube()) {
         if kube.nodes_known {
             let known = all.get_or_insert_default();
             for node in &kube.nodes {
@@ -119,7 +110,7 @@ fn silent_since(node: &NodeFacts, now: Time) -> Observed<Option<Time>> {
 fn is_peer_disconnected(views: &[&AgentState], id: u64) -> Option<bool> {
     let reported: Vec<bool> = views
         .iter()
-        .filter_map(|agent| etcd(agent))
+        .filter_map(|agent| agent.etcd())
         .filter(|view| view.peers_known && view.member_id != id)
         .map(|view| view.peers_away.contains(&id))
         .collect();
@@ -136,7 +127,7 @@ impl SilenceTimers {
     ) -> Liveness {
         let now = sources.now;
         let reported = views.iter().filter_map(|agent| {
-            let lives = &kube(agent)?.lives;
+            let lives = &agent.kube()?.lives;
             let life = lives.iter().find(|life| life.name == name.0)?;
             Some((life, agent.reported_ms))
         });

@@ -1,6 +1,6 @@
 //! Finds Node objects that belong to no node of the cluster file.
 
-use super::sources::{Sources, fresh_report};
+use super::sources::{Sources, kube_views};
 use super::tracker::Tracker;
 use quorate_planner::model::{NodeName, OrphanedNode};
 use quorate_proto::v1::KubeNode;
@@ -28,11 +28,8 @@ pub fn observe(sources: &Sources<'_>, tracker: &mut Tracker) -> BTreeMap<NodeNam
 
 /// The newest list of Node objects that a control plane has reported.
 fn node_objects<'a>(sources: &Sources<'a>) -> Option<&'a [KubeNode]> {
-    let lists = sources.desired.control_planes().filter_map(|node| {
-        let agent = sources.agents.get(&node.name.0)?;
-        let kube = fresh_report(sources, agent)?.kube.as_ref()?;
-        kube.nodes_known.then_some((agent.reported_ms, &kube.nodes))
-    });
-    let (_, newest) = lists.max_by_key(|(reported_ms, _)| *reported_ms)?;
-    Some(newest)
+    let views = kube_views(sources).into_iter();
+    let lists = views.filter(|(_, kube)| kube.nodes_known);
+    let (_, newest) = lists.max_by_key(|(agent, _)| agent.reported_ms)?;
+    Some(&newest.nodes)
 }

@@ -5,7 +5,7 @@ use crate::engine::agents::AgentState;
 use crate::engine::state::{ClusterRecord, FindingsRecord};
 use quorate_planner::model::{CoordinatorFacts, DesiredState, NodeName, StorageCheck, Time};
 use quorate_planner::model::{MembershipChange, RunningStep, StepFailure};
-use quorate_proto::v1::NodeReport;
+use quorate_proto::v1::{KubeView, NodeReport};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -89,4 +89,13 @@ pub fn fresh_report<'a>(sources: &Sources<'_>, agent: &'a AgentState) -> Option<
     let fresh =
         agent.connected && is_fresh(sources, agent, agent.reported_ms) && ended.is_before(agent);
     agent.report.as_deref().filter(|_| fresh)
+}
+
+/// The current views of Kubernetes, each with the control plane that has reported it.
+pub fn kube_views<'a>(sources: &Sources<'a>) -> Vec<(&'a AgentState, &'a KubeView)> {
+    let views = sources.desired.control_planes().filter_map(|node| {
+        let agent = sources.agents.get(&node.name.0)?;
+        Some((agent, fresh_report(sources, agent)?.kube.as_ref()?))
+    });
+    views.collect()
 }

@@ -24,11 +24,7 @@ pub fn watch<'a>(
 ) -> Option<(&'a NodeName, StorageWatch)> {
     let can = |name: &&NodeName| {
         let known = facts.node(name);
-        known.connected
-            && !known.api_ready.is(&false)
-            && facts
-                .missing_capability(name, Capability::Storage)
-                .is_none()
+        known.connected && !known.api_ready.is(&false) && facts.is_able(name, Capability::Storage)
     };
     let node = desired
         .control_planes()
@@ -55,7 +51,7 @@ pub fn view<'a>(
     let members = spec.members().filter_map(|it| agents.get(&it.config.name));
     let mut fresh =
         members.filter(|it| it.connected && now.since(Time(it.reported_ms)) <= FRESH_AT_REST_MS);
-    fresh.find_map(|it| it.report.as_ref()?.kube.as_ref()?.storage.as_ref())
+    fresh.find_map(|it| it.kube()?.storage.as_ref())
 }
 
 /// `None` if the cluster file names no Ceph.
@@ -156,12 +152,7 @@ pub fn fragile_workloads(view: Option<&StorageView>, desired: &DesiredState) -> 
                 .next(next),
         )
     };
-    let has_several = desired
-        .nodes
-        .iter()
-        .filter(|it| it.runs_workloads())
-        .nth(1)
-        .is_some();
+    let has_several = desired.workload_nodes().nth(1).is_some();
     view.iter()
         .filter(|_| has_several)
         .flat_map(|it| &it.fragile)

@@ -106,7 +106,7 @@ pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> V
         }));
     }
     let lacks_images = |agent: &&AgentState| {
-        let markers = agent.report.as_ref().and_then(|it| it.markers.as_ref());
+        let markers = agent.markers();
         markers.is_some_and(|it| {
             (!it.finished.is_empty() || !it.worker.is_empty()) && it.images != record.images
         })

@@ -54,8 +54,10 @@ pub async fn begin(
     request: Request,
     transaction: Transaction,
 ) -> Result<String, Problem> {
-    let mut transaction = history::prune_operations(&shared.store, transaction)?;
+    let transaction = history::prune_operations(&shared.store, transaction)?;
     let is_change = request == Request::Change;
+    let action = kind.to_string();
+    let audited = |id: &str| transaction.audit(caller, &action, format!("operation {id}"));
     match running(shared)? {
         None => {}
         // Undoing an addition may need the removal of a lost member.
@@ -68,13 +70,7 @@ pub async fn begin(
         Some((operation, earlier))
             if is_change || (earlier == request && operation.cancelled_by.is_none()) =>
         {
-            shared
-                .commit(transaction.audit(
-                    caller,
-                    &kind.to_string(),
-                    format!("operation {}", operation.id),
-                ))
-                .await?;
+            shared.commit(audited(&operation.id)).await?;
             return Ok(operation.id);
         }
         Some((OperationRecord { id, kind, .. }, _)) => {
@@ -89,12 +85,7 @@ pub async fn begin(
     }
     let operation = admission::new(shared, caller, kind, CLUSTER);
     let id = operation.id.clone();
-    transaction = transaction
-        .audit(
-            caller,
-            &operation.kind.to_string(),
-            format!("operation {id}"),
-        )
+    let transaction = audited(&id)
         .put(Key::operation(&id), &operation)
         .put(key(), &Latest { id, request });
     shared.commit(transaction).await?;

@@ -5,6 +5,7 @@ use crate::engine::state::{ClusterRecord, desired, images};
 use quorate_planner::model::{MembershipStep, Step};
 use quorate_planner::predict;
 use quorate_planner::predict::Stage;
+use quorate_planner::safety::quorum;
 use quorate_proto::v1::*;
 
 /// Predicts the stages that lead to the desired state, and the quorum after each membership change.
@@ -40,12 +41,11 @@ fn quorum_effects(before: usize, stages: &[Stage]) -> Vec<QuorumEffect> {
 }
 
 fn quorum_effect(change: String, voters: usize) -> QuorumEffect {
-    let (quorum, tolerance) = predict::quorum_and_tolerance(voters);
     QuorumEffect {
         change,
         voters: voters as u32,
-        quorum: quorum as u32,
-        tolerance: tolerance.max(0) as u32,
+        quorum: quorum::quorum(voters) as u32,
+        tolerance: quorum::tolerance(voters, voters).max(0) as u32,
     }
 }
 

@@ -4,6 +4,7 @@ use super::key_holders::KeyHolders;
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
 use crate::spec::Spec;
+use quorate_planner::model::{Capability, Facts, NodeName};
 use quorate_proto::v1::{Code, Problem};
 
 pub fn busy(record: &ClusterRecord, what: &str) -> Problem {
@@ -23,6 +24,33 @@ pub fn outdated_plan(cluster: &str, revision: u64, planned: u64) -> Problem {
     Problem::new(Code::RefusedConflict, what)
         .at(cluster)
         .because("the cluster was changed after the plan was made")
+}
+
+/// Refuses a request that was planned for another revision. A request without a plan has 0.
+pub fn ensure_planned(record: &ClusterRecord, planned: u64) -> Result<(), Problem> {
+    if [0, record.revision].contains(&planned) {
+        return Ok(());
+    }
+    Err(outdated_plan(&record.name, record.revision, planned)
+        .next("run the command again to see the current plan"))
+}
+
+/// The refusal for a connected agent that lacks the capability.
+pub fn agent_too_old(facts: &Facts, node: &NodeName, skill: Capability) -> Option<Problem> {
+    let reason = facts.missing_capability(node, skill);
+    let reason = reason.filter(|_| facts.node(node).connected)?;
+    let problem = Problem::new(Code::RefusedAgentTooOld, reason.to_string()).at(&node.0);
+    Some(problem.next("upgrade the quorate-agent package on the node"))
+}
+
+/// Refuses the version in the cluster file.
+pub fn wrong_version(what: impl Into<String>) -> Problem {
+    Problem::new(Code::RefusedChange, what).at("cluster file, version")
+}
+
+pub fn not_a_node(node: &str, cluster: &str) -> Problem {
+    let what = format!("{node:?} is not a node of {cluster}");
+    Problem::new(Code::NotFoundNode, what).next("list the nodes: quorate nodes")
 }
 
 /// Refuses the cluster that is the coordinators' etcd. Whoever could change it, or get a certificate for it, could end all coordinators.

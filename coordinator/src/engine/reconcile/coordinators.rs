@@ -209,13 +209,7 @@ fn failure(
 fn progress(known: Vec<NodeName>, facts: &Facts, decision: &Decision) -> Nodes {
     let mut nodes = Nodes::new();
     let mut show = |node: &str, phase: Phase, detail: &str| {
-        let progress = Progress {
-            phase,
-            detail: detail.to_owned(),
-            transient: true,
-            idle: false,
-        };
-        nodes.insert(NodeName(node.to_owned()), progress);
+        nodes.insert(NodeName(node.to_owned()), Progress::new(phase, detail));
     };
     for node in &known {
         show(&node.0, Phase::Ready, "");

@@ -73,20 +73,37 @@ pub struct History {
 }
 
 impl StepEntry {
-    fn running(pending: &OrderRecord) -> Self {
-        let action = pending.order.action.as_ref();
+    /// A first attempt that has started, and has no order.
+    fn new(operation: String, step: Work, node: &str, started: Time) -> Self {
         StepEntry {
-            operation: pending.order.operation.clone(),
-            step: Work::Cluster(pending.step),
-            order: pending.order.id.clone(),
-            kind: action.map_or("", |action| action.kind()).to_owned(),
-            node: pending.subject.clone(),
-            on: pending.on.clone(),
-            started_ms: pending.sent_ms,
+            operation,
+            step,
+            order: String::new(),
+            kind: String::new(),
+            node: node.to_owned(),
+            on: node.to_owned(),
+            started_ms: started.0,
             finished_ms: 0,
             outcome: StepOutcome::Running,
             attempt: 1,
             problem: None,
+        }
+    }
+
+    fn ended(mut self, outcome: StepOutcome, problem: Option<Problem>, now: Time) -> Self {
+        (self.outcome, self.finished_ms) = (outcome, now.0);
+        self.problem = problem.map(bounded);
+        self
+    }
+
+    fn running(pending: &OrderRecord) -> Self {
+        let (order, step) = (&pending.order, Work::Cluster(pending.step));
+        let (action, sent) = (order.action.as_ref(), Time(pending.sent_ms));
+        StepEntry {
+            order: order.id.clone(),
+            kind: action.map_or("", |action| action.kind()).to_owned(),
+            on: pending.on.clone(),
+            ..StepEntry::new(order.operation.clone(), step, &pending.subject, sent)
         }
     }
 
@@ -103,22 +120,13 @@ impl StepEntry {
             OrderStatus::Refused => StepOutcome::Refused,
             OrderStatus::Interrupted => StepOutcome::Interrupted,
         };
-        StepEntry {
-            finished_ms: now.0,
-            outcome,
-            problem: problem.map(bounded),
-            ..StepEntry::running(pending)
-        }
+        StepEntry::running(pending).ended(outcome, problem, now)
     }
 
     pub fn lost(pending: &OrderRecord, now: Time) -> Self {
         let what = format!("{} did not report a result", pending.on);
-        StepEntry {
-            finished_ms: now.0,
-            outcome: StepOutcome::Lost,
-            problem: Some(Problem::new(Code::OrderLost, what)),
-            ..StepEntry::running(pending)
-        }
+        let problem = Problem::new(Code::OrderLost, what);
+        StepEntry::running(pending).ended(StepOutcome::Lost, Some(problem), now)
     }
 
     /// A step that failed outside of an order of its own.
@@ -129,19 +137,9 @@ impl StepEntry {
         problem: Problem,
         now: Time,
     ) -> Self {
-        StepEntry {
-            operation: operation.map(|it| it.id.clone()).unwrap_or_default(),
-            step: Work::Cluster(step),
-            order: String::new(),
-            kind: String::new(),
-            node: node.to_owned(),
-            on: node.to_owned(),
-            started_ms: now.0,
-            finished_ms: now.0,
-            outcome: StepOutcome::Failed,
-            attempt: 1,
-            problem: Some(bounded(problem)),
-        }
+        let id = operation.map(|operation| operation.id.clone());
+        let entry = StepEntry::new(id.unwrap_or_default(), Work::Cluster(step), node, now);
+        entry.ended(StepOutcome::Failed, Some(problem), now)
     }
 
     pub fn of_coordinator(
@@ -151,23 +149,12 @@ impl StepEntry {
         ran: std::ops::Range<Time>,
         problem: Option<Problem>,
     ) -> Self {
-        StepEntry {
-            operation,
-            step: Work::Coordinators(description.to_owned()),
-            order: String::new(),
-            kind: String::new(),
-            on: node.clone(),
-            node,
-            started_ms: ran.start.0,
-            finished_ms: ran.end.0,
-            outcome: if problem.is_some() {
-                StepOutcome::Failed
-            } else {
-                StepOutcome::Succeeded
-            },
-            attempt: 1,
-            problem: problem.map(bounded),
-        }
+        let step = Work::Coordinators(description.to_owned());
+        let outcome = match problem {
+            Some(_) => StepOutcome::Failed,
+            None => StepOutcome::Succeeded,
+        };
+        StepEntry::new(operation, step, &node, ran.start).ended(outcome, problem, ran.end)
     }
 
     fn log(&self) {

@@ -83,8 +83,7 @@ fn keeps_images(spec: &Spec, facts: &Facts, node: &str) -> bool {
 /// A node that has not reported counts as joined. If it joins later, [`after_step`] corrects that.
 pub fn may_have_joined(facts: &Facts, node: &NodeConfig) -> bool {
     let name = NodeName(node.name.clone());
-    let last_steps = [StepKind::Finish, StepKind::JoinWorker];
-    let joins = last_steps.iter().any(|it| facts.is_running(*it, &name));
+    let joins = facts.is_running_any(&[StepKind::Finish, StepKind::JoinWorker], &name);
     let markers = facts.node(&name).markers.known();
     let balancer_only = !node.member && !node.worker;
     joins

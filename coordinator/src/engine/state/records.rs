@@ -125,6 +125,11 @@ impl ClusterRecord {
         self.endpoint.balancer_unverified || self.restore.is_some()
     }
 
+    pub fn is_etcd_member(&self, node: &str) -> bool {
+        let mut members = self.spec.etcd_members();
+        members.any(|member| member.config.name == node)
+    }
+
     /// The nodes that were found in an adopted cluster, and whose agents have yet to record that.
     pub fn unadopted(&self) -> impl Iterator<Item = &String> {
         self.adoption.iter().flat_map(|it| &it.pending)

@@ -83,13 +83,10 @@ fn a_node_that_quorate_reboots_has_five_more_minutes() {
             agent_package: String::new(),
             stage,
         };
-        desired.operation = Some(ActiveOperation::Maintenance(NodeMaintenance {
-            action: Maintenance::Reboot,
-            batches: vec![vec![node]],
-            accept_downtime: false,
-            without_storage: false,
-            until: None,
-        }));
+        desired.operation = Some(ActiveOperation::Maintenance(NodeMaintenance::new(
+            Maintenance::Reboot,
+            vec![vec![node]],
+        )));
         let steps = next(&facts, &desired, NOW.plus(later_ms)).steps;
         assert_eq!(steps == [taint("n5")], is_dead, "{stage:?} {later_ms}");
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 const ROLLBACK_SOAK_MS: u64 = 5_000;
 
 /// A change of the endpoint. Without `other` it only changes SANs or repairs outdated references.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndpointRotation {
     pub target: Address,
     /// The old address, which is dropped at the end.
@@ -32,10 +32,11 @@ pub struct EndpointRotation {
 }
 
 /// The stages of a rotation, in order. Each is persisted before its steps start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum EndpointRotationStage {
     /// All control planes get certificates for both addresses, and the new address is probed.
+    #[default]
     Accept,
     /// Every endpoint reference gets the new address.
     Switch,

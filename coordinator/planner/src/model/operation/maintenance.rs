@@ -65,6 +65,17 @@ pub enum PendingPatch {
 }
 
 impl NodeMaintenance {
+    /// A maintenance without overrides and without a window.
+    pub fn new(action: Maintenance, batches: Vec<Vec<MaintainedNode>>) -> Self {
+        NodeMaintenance {
+            action,
+            batches,
+            accept_downtime: false,
+            without_storage: false,
+            until: None,
+        }
+    }
+
     pub fn is_window_over(&self, now: Time) -> bool {
         self.until.is_some_and(|it| now >= it)
     }

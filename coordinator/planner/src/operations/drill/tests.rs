@@ -7,15 +7,10 @@ fn drill(part: DrillTarget, node: &str) -> Drill {
     Drill {
         part,
         node: name(node),
-        pod: String::new(),
-        storage_class: String::new(),
         observer: name("n3"),
         seconds: 30,
-        accept_downtime: false,
         since: NOW,
-        answered: false,
-        returned: false,
-        measured: false,
+        ..Drill::default()
     }
 }
 

@@ -210,13 +210,9 @@ fn via_api(cx: Inputs<'_>, kind: StepKind, step: impl FnOnce(NodeName) -> Step) 
         .running
         .iter()
         .find(|run| run.kind == kind && facts.node(&run.on).connected);
-    match running
-        .map(|run| run.on.clone())
-        .or_else(|| health::api_control_plane(facts, desired))
-    {
-        Some(via) => Decision::run([step(via)]),
-        None => Decision::wait([WaitReason::NoHealthyMember]),
-    }
+    let via = running.map(|run| run.on.clone());
+    let via = via.or_else(|| health::api_control_plane(facts, desired));
+    Decision::through(via, |via| Decision::run([step(via)]))
 }
 
 #[cfg(test)]

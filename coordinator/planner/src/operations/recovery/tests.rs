@@ -7,11 +7,8 @@ fn recovery() -> Recovery {
     Recovery {
         id: "r".into(),
         node: name("n1"),
-        snapshot: None,
         lost: [name("n3")].into(),
-        lost_when_silent: BTreeSet::new(),
-        stopped: BTreeSet::new(),
-        forced: false,
+        ..Recovery::default()
     }
 }
 

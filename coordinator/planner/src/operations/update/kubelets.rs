@@ -110,12 +110,10 @@ pub fn uncordon(cx: Inputs<'_>, work: &Work<'_>) -> Decision {
             continue;
         }
         let peer = health::api_member_where(facts, desired, |it| *it != node);
-        decision.merge(
-            match peer.or_else(|| health::api_control_plane(facts, desired)) {
-                Some(via) => attempt(cx, vec![Step::Uncordon { node, via }]),
-                None => Decision::wait([WaitReason::NoHealthyMember]),
-            },
-        );
+        let via = peer.or_else(|| health::api_control_plane(facts, desired));
+        decision.merge(Decision::through(via, |via| {
+            attempt(cx, vec![Step::Uncordon { node, via }])
+        }));
     }
     decision
 }

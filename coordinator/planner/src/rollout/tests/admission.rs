@@ -9,13 +9,7 @@ fn reboot(node: &str) -> ActiveOperation {
         stage: MaintenanceStage::Drained,
         agent_package: String::new(),
     };
-    ActiveOperation::Maintenance(NodeMaintenance {
-        action: Maintenance::Reboot,
-        batches: vec![vec![node]],
-        accept_downtime: false,
-        without_storage: false,
-        until: None,
-    })
+    ActiveOperation::Maintenance(NodeMaintenance::new(Maintenance::Reboot, vec![vec![node]]))
 }
 
 /// The operations that are about to take n3 down, each with its outage and the step that would do it.

@@ -8,7 +8,9 @@ use crate::model::{
 use crate::safety::quorum;
 use std::collections::{BTreeMap, BTreeSet};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The names are values of the JSON output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum_macros::Display)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Part {
     Etcd,
     ApiServers,
@@ -139,7 +141,7 @@ fn expects_dns(desired: &DesiredState, around: &Surroundings) -> bool {
 
 /// kubeadm runs two DNS pods. Any two nodes stand for theirs, in different zones if there are any.
 fn spread_dns(desired: &DesiredState) -> Group {
-    let nodes = || desired.nodes.iter().filter(|it| it.runs_workloads());
+    let nodes = || desired.workload_nodes();
     let first = nodes().next();
     let elsewhere = first.and_then(|first| nodes().find(|it| it.zone != first.zone));
     let second = elsewhere.or_else(|| nodes().nth(1));

@@ -7,11 +7,10 @@ use crate::engine::state::ClusterRecord;
 use crate::engine::testing::World;
 use crate::engine::tests::*;
 use quorate_planner::model::{
-    ActiveOperation, Address, Drill, DrillTarget, EndpointRotation, EndpointRotationStage,
-    NodeName, Recovery, Removal, Shutdown, ShutdownTarget, Time,
+    ActiveOperation, Address, Drill, EndpointRotation, EndpointRotationStage, NodeName, Recovery,
+    Removal, Shutdown, ShutdownTarget, Time,
 };
 use quorate_proto::v1::{CancelOperationRequest, OperationInfo, PowerRequest, Problem};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -166,47 +165,11 @@ async fn a_cluster_stop_cannot_be_cancelled() {
     done(&engine, &started.operation).await;
 }
 
-fn recovery() -> Recovery {
-    Recovery {
-        id: "r".to_owned(),
-        node: NodeName("n1".to_owned()),
-        snapshot: None,
-        lost: BTreeSet::new(),
-        lost_when_silent: BTreeSet::new(),
-        stopped: BTreeSet::new(),
-        forced: false,
-    }
-}
-
-fn drill() -> Drill {
-    Drill {
-        part: DrillTarget::Node,
-        node: NodeName("n1".to_owned()),
-        pod: String::new(),
-        storage_class: String::new(),
-        observer: NodeName("n2".to_owned()),
-        seconds: 30,
-        accept_downtime: false,
-        since: Time(0),
-        answered: false,
-        returned: false,
-        measured: false,
-    }
-}
-
 fn removal_state(stopped: bool) -> Removal {
     Removal {
-        removed: false,
-        node: NodeName("n3".to_owned()),
-        identity: String::new(),
-        dead: false,
-        replacement: None,
-        rejoin: None,
-        without_storage: false,
         drained: true,
         stopped,
-        reset: false,
-        deleted: false,
+        ..Removal::new(NodeName("n3".to_owned()), String::new())
     }
 }
 
@@ -254,11 +217,11 @@ async fn a_refused_cancel_names_the_command_to_use_instead() {
             Some("quorate cluster forget c"),
         ),
         (
-            during(ActiveOperation::Recovery(recovery())),
+            during(ActiveOperation::Recovery(Recovery::default())),
             Some("quorate recover --cluster c"),
         ),
         (
-            during(ActiveOperation::Drill(drill())),
+            during(ActiveOperation::Drill(Drill::default())),
             Some("quorate status c"),
         ),
     ] {

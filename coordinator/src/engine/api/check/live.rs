@@ -288,7 +288,7 @@ fn serving_control_plane<'a>(
 ) -> Option<&'a String> {
     let serves = |name: &&String| {
         let agent = agents.get(*name).filter(|it| it.connected);
-        let kube = agent.and_then(|it| it.report.as_ref()?.kube.as_ref());
+        let kube = agent.and_then(|it| it.kube());
         kube.is_some_and(|it| it.api_ready)
     };
     record.spec.members().map(|it| &it.config.name).find(serves)
@@ -298,7 +298,7 @@ fn serving_control_plane<'a>(
 /// quorum is lost.
 pub fn voters(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
     let agents = agents.values().filter(|agent| agent.connected);
-    let views = agents.filter_map(|agent| agent.report.as_ref()?.etcd.as_ref());
+    let views = agents.filter_map(|agent| agent.etcd());
     let listing = views.filter(|view| !view.members.is_empty());
     let newest = listing.max_by_key(|view| view.applied_index);
     let members = newest.into_iter().flat_map(|view| &view.members);

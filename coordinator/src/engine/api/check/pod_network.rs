@@ -2,7 +2,7 @@
 
 mod blame;
 
-use crate::engine::execute::orders;
+use crate::engine::execute::query;
 use crate::engine::observe::{Observation, components};
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
@@ -176,7 +176,7 @@ impl Trial {
         {
             let name = &node.config.name;
             let agent = agents.get(name).filter(|agent| agent.connected);
-            let kube = agent.and_then(|agent| agent.report.as_ref()?.kube.as_ref());
+            let kube = agent.and_then(|agent| agent.kube());
             if !kube.is_some_and(|kube| kube.kubelet_healthy) {
                 skipped.push(untried(
                     CheckName::PodStart,
@@ -263,13 +263,7 @@ impl Trial {
     }
 
     async fn ask(&self, node: &str, seconds: u32, action: Action) -> Result<OrderResult, Problem> {
-        let order = orders::standalone(&self.shared, &self.record, node, seconds, action);
-        let result = self
-            .shared
-            .query(node, order)
-            .await?
-            .result
-            .unwrap_or_default();
+        let result = query::run(&self.shared, &self.record, node, seconds, action).await?;
         result.problem.clone().map_or(Ok(result), Err)
     }
 }

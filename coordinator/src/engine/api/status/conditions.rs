@@ -148,7 +148,7 @@ impl Reported<'_> {
                 let cause = self
                     .agents
                     .get(node)
-                    .and_then(|agent| agent.report.as_ref()?.kube.as_ref()?.api_problem.as_ref());
+                    .and_then(|agent| agent.kube()?.api_problem.as_ref());
                 fatal(
                     check,
                     problem.because(cause.map(Problem::reason).unwrap_or_default()),

@@ -100,7 +100,7 @@ pub fn kube_nodes<'a>(
         .members()
         .filter_map(|node| agents.get(&node.config.name))
         .filter(|agent| agent.connected && now.since(Time(agent.reported_ms)) <= FRESH_AT_REST_MS)
-        .filter_map(|agent| Some((agent.reported_ms, agent.report.as_ref()?.kube.as_ref()?)))
+        .filter_map(|agent| Some((agent.reported_ms, agent.kube()?)))
         .filter(|(_, kube)| kube.nodes_known)
         .max_by_key(|(at, _)| *at);
     Some(

@@ -25,7 +25,7 @@ pub fn action(rotation: &KeyRotation, part: KeyPart, node: &DesiredNode) -> Opti
 
 /// The Unix time up to which pods were created with earlier keys.
 pub fn pods_before(rotation: &KeyRotation) -> Option<i64> {
-    i64::try_from(rotation.pods_since?.0 / 1_000).ok()
+    Some(rotation.pods_since?.unix())
 }
 
 /// A member of an external etcd has only etcd's CA.

@@ -9,7 +9,7 @@ use crate::engine::shared::Shared;
 use quorate_planner::model::Capability;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    AdoptRequest, ClusterConfig, Code, Discover, NodeConfig, Order, OrderResult, Problem,
+    AdoptRequest, ClusterConfig, Code, Discover, NodeConfig, OrderResult, Problem,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -128,16 +128,7 @@ async fn ask(
     let action = Action::Discover(Discover {
         cluster: node.is_none(),
     });
-    let (cluster, node) = node.unzip();
-    let order = Order {
-        id: shared.new_id().to_string(),
-        epoch: shared.epoch,
-        timeout_seconds: SECONDS,
-        cluster,
-        node,
-        action: Some(action),
-        ..Order::default()
-    };
-    let done = shared.query(&agent.name, order).await?;
-    query::succeeded(done.result.unwrap_or_default())
+    let mut order = shared.order(SECONDS, action);
+    (order.cluster, order.node) = node.unzip();
+    query::send(shared, &agent.name, order).await
 }

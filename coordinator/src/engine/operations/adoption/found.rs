@@ -59,7 +59,7 @@ impl Found {
 
     /// Empty if etcd does not answer.
     pub fn members(&self) -> &[EtcdMember] {
-        let etcd = self.from.report.as_ref().and_then(|it| it.etcd.as_ref());
+        let etcd = self.from.etcd();
         etcd.map_or(&[], |it| &it.members)
     }
 }

@@ -68,11 +68,7 @@ pub fn make(
         served_names: served_names(found, &nodes),
     });
     let examined = examine(&file)?;
-    let markers = found
-        .from
-        .report
-        .as_ref()
-        .and_then(|it| it.markers.as_ref());
+    let markers = found.from.markers();
     let id = markers
         .map(|it| it.cluster_id.clone())
         .filter(|it| !it.is_empty());

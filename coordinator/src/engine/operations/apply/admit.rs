@@ -33,24 +33,17 @@ pub async fn begin(
     let files = &proposal.record.spec.files;
     let stored = entry.as_ref().map_or(&[][..], |it| &it.value.spec.files);
     if files != stored && !admission.caller.starts_with("admin/") {
-        return Err(
-            Problem::new(Code::DeniedFiles, "only an admin may change the files")
-                .at("cluster file, files")
-                .because("they are written as root on the nodes")
-                .next("ask an admin to apply the file once"),
-        );
+        return Err(only_admin(Code::DeniedFiles, "change the files", "files")
+            .because("they are written as root on the nodes"));
     }
     let backups = proposal.record.spec.backups.as_ref();
     if backups != entry.as_ref().and_then(|it| it.value.spec.backups.as_ref())
         && !admission.caller.starts_with("admin/")
     {
         return Err(
-            Problem::new(Code::DeniedBackups, "only an admin may change the backups")
-                .at("cluster file, backups")
-                .because(
-                    "their recipients can read every key of the cluster and of the coordinator",
-                )
-                .next("ask an admin to apply the file once"),
+            only_admin(Code::DeniedBackups, "change the backups", "backups").because(
+                "their recipients can read every key of the cluster and of the coordinator",
+            ),
         );
     }
     let mut source = Transaction::new().put(Key::source(name), &proposal.text);
@@ -115,6 +108,12 @@ pub async fn begin(
     admission.begin(kind, record, expected, transaction).await
 }
 
+fn only_admin(code: Code, action: &str, field: &str) -> Problem {
+    Problem::new(code, format!("only an admin may {action}"))
+        .at(format!("cluster file, {field}"))
+        .next("ask an admin to apply the file once")
+}
+
 /// The storage check command runs as root on a control plane, so only an admin may set or change it.
 pub fn check_storage_command(
     caller: &str,
@@ -128,13 +127,9 @@ pub fn check_storage_command(
     let (before, wanted) = (commands(before), commands(wanted));
     let admin = caller.starts_with("admin/");
     (wanted.is_some() && wanted != before && !admin).then(|| {
-        Problem::new(
-            Code::DeniedStorageCommand,
-            "only an admin may set the storage check command",
-        )
-        .at("cluster file, storage.check.command")
-        .because("it runs as root on control planes")
-        .next("ask an admin to apply the file once")
+        let action = "set the storage check command";
+        only_admin(Code::DeniedStorageCommand, action, "storage.check.command")
+            .because("it runs as root on control planes")
     })
 }
 

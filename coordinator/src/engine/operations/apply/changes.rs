@@ -41,11 +41,7 @@ pub fn lines(old: &ClusterRecord, record: &ClusterRecord, work: &DesiredUpdate) 
     ] {
         lines.extend(changes(prefix).then(|| format!("restarts in the cluster: {component}")));
     }
-    let drained = Vec::from_iter(
-        work.to_drain
-            .intersection(&work.nodes)
-            .map(|it| it.0.as_str()),
-    );
+    let drained = Vec::from_iter(work.to_drain.intersection(&work.nodes));
     lines.extend((!drained.is_empty()).then(|| format!("drains {}", named(&drained))));
     lines
 }

@@ -63,5 +63,5 @@ fn default_etcd(kubernetes: &str) -> Option<Minor> {
 
 fn reported(agents: &Agents, node: &str) -> Option<Version> {
     let agent = agents.get(node).filter(|it| it.connected)?;
-    releases::parse_version(&agent.report.as_ref()?.etcd.as_ref()?.version)
+    releases::parse_version(&agent.etcd()?.version)
 }

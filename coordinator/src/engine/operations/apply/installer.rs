@@ -3,7 +3,7 @@
 use super::{resolve, viewers};
 use crate::engine::execute::orders::OrderBuilder;
 use crate::engine::execute::query;
-use crate::engine::observe::{StoredView, View};
+use crate::engine::observe::{StoredView, View, components};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::combine_for_file;
 use crate::spec::{APPLICATION, INSTALLER, file};
@@ -68,14 +68,9 @@ pub async fn preflight(
         let name = &node.config.name;
         if shared.cluster_of(name).is_none() {
             let action = OrderBuilder::new(shared, &view).preflight(node, "");
-            let result =
-                query::succeeded(query::run(shared, &view.record, name, seconds, action).await?)?;
-            lines.extend(result.findings.into_iter().map(|finding| CheckLine {
-                category: Category::Node.to_string(),
-                node: name.clone(),
-                finding: Some(finding),
-                ..CheckLine::default()
-            }));
+            let result = query::ask(shared, &view.record, name, seconds, action).await?;
+            let line = |finding| components::line(Category::Node, name, finding);
+            lines.extend(result.findings.into_iter().map(line));
         }
     }
     Ok(lines)

@@ -4,7 +4,7 @@ use super::{adopted, changes, restore, security, update, viewers};
 use crate::engine::observe::{Observation, dual_stack};
 use crate::engine::operations::admission::Admission;
 use crate::engine::operations::key_holders::KeyHolders;
-use crate::engine::operations::refusals::ineligible_nodes;
+use crate::engine::operations::refusals::{agent_too_old, ineligible_nodes};
 use crate::engine::operations::repair::deleted::Deleted;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired, images, pending_settings, updates};
@@ -300,12 +300,10 @@ fn virtual_ip_in_use(facts: &Facts, old: &Spec, new: &Spec) -> Option<Problem> {
 fn too_old(facts: &Facts, spec: &Spec) -> impl Iterator<Item = Problem> {
     spec.nodes.iter().filter_map(|node| {
         let name = NodeName(node.config.name.clone());
-        let mut needed =
-            desired::capabilities(spec, &node.config).filter(|_| facts.node(&name).connected);
-        let reason = needed.find_map(|it| facts.missing_capability(&name, it))?;
-        let problem = Problem::new(Code::RefusedAgentTooOld, reason.to_string());
+        let mut needed = desired::capabilities(spec, &node.config);
+        let problem = needed.find_map(|skill| agent_too_old(facts, &name, skill))?;
         Some(
-            problem.at(name.0).next(
+            problem.next(
                 "upgrade the quorate-agent package on the node, or: quorate node upgrade-agent",
             ),
         )

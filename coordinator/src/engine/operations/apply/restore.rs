@@ -1,5 +1,6 @@
 //! An apply that bootstraps a lost cluster from its backup. The cluster keeps its ID, and everything else about its machines starts anew.
 
+use crate::engine::agents::AgentState;
 use crate::engine::names::named;
 use crate::engine::operations::admission::Admission;
 use crate::engine::shared::Shared;
@@ -49,16 +50,9 @@ fn holders<'a>(
     specs: impl IntoIterator<Item = &'a Spec>,
 ) -> BTreeSet<&'a str> {
     let holds = |name: &&str| {
-        let report = shared
-            .agents
-            .get(name)
-            .filter(|it| it.connected)
-            .and_then(|it| it.report);
-        report.is_some_and(|it| {
-            it.markers
-                .iter()
-                .any(|it| it.cluster_id == restore.cluster_id)
-        })
+        let agent = shared.connected(name);
+        let markers = agent.as_ref().and_then(AgentState::markers);
+        markers.is_some_and(|markers| markers.cluster_id == restore.cluster_id)
     };
     specs
         .into_iter()
@@ -101,12 +95,8 @@ pub fn refusals(
             "if an etcd member is left: quorate recover --cluster {name}\nto delete what is left and restore the backup: quorate cluster forget {name} --reset"
         )));
     }
-    for agent in spec
-        .nodes
-        .iter()
-        .filter_map(|it| shared.agents.get(&it.config.name))
-        .filter(|it| it.connected)
-    {
+    let nodes = spec.nodes.iter();
+    for agent in nodes.filter_map(|node| shared.connected(&node.config.name)) {
         if agent.report.is_none() {
             refusals.push(
                 refusal(format!("{} has not reported yet", agent.name))

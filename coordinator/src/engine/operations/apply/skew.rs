@@ -2,8 +2,9 @@
 
 use crate::engine::names::named;
 use crate::engine::observe::versions::{Running, Versions};
+use crate::engine::operations::refusals::wrong_version;
 use quorate_proto::releases::{Minor, parse_version};
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::Problem;
 
 /// A kubelet may be this many minor versions older than the API servers.
 const KUBELET_SKEW: u32 = 3;
@@ -23,8 +24,7 @@ pub fn refusal(
     let has = Minor::parse(version)?;
     let refused = |cause: String, next: String| {
         let what = format!("the version cannot be changed from {version} to {target}");
-        let problem = Problem::new(Code::RefusedChange, what).at("cluster file, version");
-        Some(problem.because(cause).next(next))
+        Some(wrong_version(what).because(cause).next(next))
     };
     let kubelets = |is_wrong: &dyn Fn(Minor) -> bool| {
         let wrong = versions

@@ -3,6 +3,7 @@
 use super::etcd;
 use super::skew;
 use crate::engine::observe::versions::{self, Running, Versions};
+use crate::engine::operations::refusals::{agent_too_old, wrong_version};
 use crate::engine::shared::Shared;
 use crate::engine::state::artifacts::LACKING;
 use crate::engine::state::{ClusterRecord, UpdateRecord, desired, pending_settings, updates};
@@ -49,11 +50,7 @@ pub fn begin(
     if changes_version && !record.spec.members().any(has_joined) {
         let what = "the version cannot be changed before the first member has finished starting";
         let next = "apply the file with the earlier version first, or start over: quorate cluster forget NAME --reset";
-        refusals.push(
-            Problem::new(Code::RefusedChange, what)
-                .at("cluster file, version")
-                .next(next),
-        );
+        refusals.push(wrong_version(what).next(next));
     }
     if work.is_empty() {
         return refusals;
@@ -89,7 +86,7 @@ pub fn begin(
     }
     let etcd_patch = etcd::patch(&record.spec, &agents, &work.servers, &from).unwrap_or_default();
     let patched = etcd_patch.iter().map(|it| NodeName(it.clone()));
-    refusals.extend(patched.filter_map(|it| lacks(facts, &it, Capability::UpdateEtcd)));
+    refusals.extend(patched.filter_map(|it| agent_too_old(facts, &it, Capability::UpdateEtcd)));
     warnings.extend(consequences(&record.spec, &work, &from));
 
     let drains = drains(old, &record.spec, &running);
@@ -158,8 +155,7 @@ fn changed_by_hand(running: &Versions, target: &str) -> Option<Problem> {
     let Running { node, version, .. } = all.find(|it| it.by_hand)?;
     let what = format!("{node} runs {version}, and the cluster file says {target}");
     Some(
-        Problem::new(Code::RefusedChange, what)
-            .at("cluster file, version")
+        wrong_version(what)
             .because("the node was changed by hand, and rolling the file out would undo that")
             .next(format!("set the version to {version} in the file")),
     )
@@ -187,7 +183,7 @@ fn new_balancers(old: &Spec, new: &Spec, work: &DesiredUpdate) -> Vec<Problem> {
 fn too_old(facts: &Facts, work: &DesiredUpdate) -> Vec<Problem> {
     let nodes = work.servers.union(&work.nodes);
     nodes
-        .filter_map(|it| lacks(facts, it, Capability::Update))
+        .filter_map(|it| agent_too_old(facts, it, Capability::Update))
         .collect()
 }
 
@@ -203,19 +199,8 @@ pub fn unsupported_fields(spec: &Spec, facts: &Facts, work: &DesiredUpdate) -> V
     }
     nodes
         .iter()
-        .filter_map(|it| lacks(facts, it, Capability::Update))
+        .filter_map(|it| agent_too_old(facts, it, Capability::Update))
         .collect()
-}
-
-fn lacks(facts: &Facts, node: &NodeName, capability: Capability) -> Option<Problem> {
-    let reason = facts.missing_capability(node, capability);
-    let reason = reason.filter(|_| facts.node(node).connected)?;
-    let problem = Problem::new(Code::RefusedAgentTooOld, reason.to_string());
-    Some(
-        problem
-            .at(&node.0)
-            .next("upgrade the quorate-agent package on the node"),
-    )
 }
 
 /// Without an apt source, a program that came from the artifacts must be there in the new version too.
@@ -256,11 +241,7 @@ fn missing_artifacts(
         if !missing.is_empty() {
             let what = format!("{LACKING} {target} of {missing} for {node}");
             let next = "add them with quorate artifacts add PATH, or set install.apt";
-            return Some(
-                Problem::new(Code::RefusedChange, what)
-                    .at("cluster file, version")
-                    .next(next),
-            );
+            return Some(wrong_version(what).next(next));
         }
     }
     None

@@ -112,9 +112,7 @@ fn evaluate(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
         seconds: seconds(request, part)?,
         accept_downtime: request.accept_downtime,
         since: admission.shared.now(),
-        answered: false,
-        returned: false,
-        measured: false,
+        ..Drill::default()
     };
     let blockers = drill::blockers(&facts, &desired, &drill);
     let strict = Drill {

@@ -15,14 +15,7 @@ pub fn node(
 ) -> Result<NodeName, Problem> {
     let refuse = |what: &str, next: &str| Err(Problem::new(Code::InvalidDrill, what).next(next));
     let workers = Vec::from_iter(desired.nodes.iter().filter(|it| it.worker));
-    if workers.len() < 2
-        || desired
-            .nodes
-            .iter()
-            .filter(|it| it.runs_workloads())
-            .count()
-            < 3
-    {
+    if workers.len() < 2 || desired.workload_nodes().count() < 3 {
         return refuse(
             "a volume moves only in a Kubernetes cluster with three nodes, two of them workers",
             "add nodes to the cluster file",

@@ -3,7 +3,7 @@
 use super::{precheck, validate};
 use crate::engine::observe::join_tokens;
 use crate::engine::operations::admission::{self, Admission};
-use crate::engine::operations::refusals::{ensure_none, outdated_plan};
+use crate::engine::operations::refusals::{ensure_none, ensure_planned};
 use crate::engine::state::{ClusterRecord, OperationKind, desired};
 use crate::store::{Entry, Key, Transaction};
 use quorate_pki::Name;
@@ -56,14 +56,10 @@ pub fn requested_rotation(
     let rotation = EndpointRotation {
         target,
         previous: Some(desired::address(record.spec.cluster.endpoint.as_ref())),
-        stage: EndpointRotationStage::Accept,
-        drop: BTreeSet::new(),
         soak_ms: u64::from(request.soak_seconds) * 1_000,
-        without_absent: false,
-        skip_soak: false,
-        rolling_back: false,
         external,
         previous_external: record.endpoint.external,
+        ..EndpointRotation::default()
     };
     Ok((entry, rotation))
 }
@@ -82,18 +78,9 @@ pub async fn rotate(
     {
         return Ok(admission::running(operation.clone()));
     }
-    check_revision(&entry.value, request.expected_revision)?;
+    ensure_planned(&entry.value, request.expected_revision)?;
     ensure_none(precheck::refusals(admission.shared, &entry.value, &rotation).await?)?;
     start(admission, OperationKind::EndpointRotate, entry, rotation).await
-}
-
-/// Refuses the request if the cluster has changed since the operator confirmed the plan.
-fn check_revision(record: &ClusterRecord, expected: u64) -> Result<(), Problem> {
-    if expected == 0 || expected == record.revision {
-        return Ok(());
-    }
-    Err(outdated_plan(&record.name, record.revision, expected)
-        .next("run the command again to see the current plan"))
 }
 
 pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<ApplyResponse, Problem> {
@@ -176,15 +163,12 @@ pub async fn drop_old_address(
 pub fn repair_rotation(record: &ClusterRecord) -> EndpointRotation {
     EndpointRotation {
         target: desired::address(record.spec.cluster.endpoint.as_ref()),
-        previous: None,
-        stage: EndpointRotationStage::Accept,
         drop: record.endpoint.dropped_sans.clone(),
-        soak_ms: 0,
         without_absent: true,
         skip_soak: true,
-        rolling_back: false,
         external: record.endpoint.external,
         previous_external: record.endpoint.external,
+        ..EndpointRotation::default()
     }
 }
 

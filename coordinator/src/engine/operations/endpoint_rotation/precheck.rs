@@ -155,8 +155,8 @@ async fn probe(
     action: Action,
 ) -> Option<Problem> {
     let seconds = StepKind::Probe.properties().timeout_seconds;
-    let result = query::run(&shared, &record, &node.0, seconds, action).await;
-    result.and_then(query::succeeded).err().map(|mut problem| {
+    let result = query::ask(&shared, &record, &node.0, seconds, action).await;
+    result.err().map(|mut problem| {
         problem.code = format!("refused-{}", problem.code);
         problem.r#where = format!("{} as seen from {node}", problem.r#where);
         problem

@@ -3,7 +3,7 @@
 use crate::engine::names::named;
 use crate::engine::observe::{Observation, View};
 use crate::engine::operations::admission::{Admission, nothing_to_do};
-use crate::engine::operations::refusals::{self, ensure_none, outdated_plan};
+use crate::engine::operations::refusals::{self, ensure_none, ensure_planned};
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, OperationKind, updates};
 use crate::spec::Spec;
@@ -23,12 +23,8 @@ pub async fn begin(
 ) -> Result<ApplyResponse, Problem> {
     let entry = admission.idle(&request.cluster)?;
     let record = &entry.value;
-    if ![0, record.revision].contains(&request.expected_revision) {
-        return Err(
-            outdated_plan(&record.name, record.revision, request.expected_revision)
-                .next("run the command again"),
-        );
-    }
+    ensure_planned(record, request.expected_revision)
+        .map_err(|problem| problem.next("run the command again"))?;
     let seen = Observation::of(admission.shared, record)?;
     let cx = seen.inputs();
     let rotation = propose(admission.shared, record, cx, request)?;
@@ -213,16 +209,8 @@ pub fn obstacles(record: &ClusterRecord, cx: Inputs<'_>, rotation: &KeyRotation)
         .filter(|it| it.is_server() || it.worker)
     {
         let (name, known) = (&node.name, cx.facts.node(&node.name));
-        if let Some(reason) = cx
-            .facts
-            .missing_capability(name, Capability::Security)
-            .filter(|_| known.connected)
-        {
-            found.push(
-                Problem::new(Code::RefusedAgentTooOld, reason.to_string())
-                    .at(&name.0)
-                    .next("quorate node upgrade-agent"),
-            );
+        if let Some(problem) = refusals::agent_too_old(cx.facts, name, Capability::Security) {
+            found.push(problem.next("quorate node upgrade-agent"));
         } else if known.may_reconnect(cx.now) {
             let what = format!("the agent on {name} may be reconnecting");
             found.push(refusals::busy(record, &what).next("retry in a minute"));
@@ -316,12 +304,9 @@ pub fn due(shared: &Shared, view: &View) -> Option<ClusterRecord> {
         ));
     }
     let is_in_clear = |node: &DesiredNode| {
-        let report = view
-            .agents
-            .get(&node.name.0)
-            .and_then(|it| it.report.as_ref());
+        let kube = view.agents.get(&node.name.0).and_then(|agent| agent.kube());
         cx.facts.node(&node.name).markers.known().is_some()
-            && report.is_some_and(|it| it.kube.as_ref().is_some_and(|it| it.secrets_in_clear))
+            && kube.is_some_and(|kube| kube.secrets_in_clear)
     };
     let is_due = match &record.keys.rotation {
         Some(waiting) => waiting.completes,

@@ -9,15 +9,12 @@ use crate::engine::operations::admission::Admission;
 use crate::engine::operations::plan;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::health;
-use quorate_planner::model::{
-    ClusterKey, Inputs, KeyPart, KeyRotation, KeyStage, NodeName, StepKind,
-};
+use quorate_planner::model::{ClusterKey, Inputs, KeyPart, KeyRotation, KeyStage, StepKind};
 use quorate_planner::operations::key_rotation;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     Code, PlanKeyRotationResponse, PlanStage, Problem, RotateKeysRequest, Severity,
 };
-use std::collections::BTreeSet;
 
 /// The survey lists the cluster's pods.
 const SURVEY_SECONDS: u32 = 45;
@@ -69,11 +66,8 @@ async fn try_plan(
             .next(format!("quorate status {}", record.name))
     })?;
     let survey = Action::SurveyKeys(keys::order(&rotation));
-    for finding in query::succeeded(
-        query::run(admission.shared, &record, &via.0, SURVEY_SECONDS, survey).await?,
-    )?
-    .findings
-    {
+    let surveyed = query::ask(admission.shared, &record, &via.0, SURVEY_SECONDS, survey).await?;
+    for finding in surveyed.findings {
         let is_fatal = finding.severity() == Severity::Fatal;
         match finding.problem {
             Some(problem) if is_fatal => plan.refusals.push(problem),
@@ -121,7 +115,7 @@ fn warnings(cx: Inputs<'_>, rotation: &KeyRotation) -> Vec<String> {
     if !away.is_empty() && rotation.stage != KeyStage::Undo {
         warnings.push(format!(
             "the rotation goes on without {}. Once it is completed, the API servers refuse the kubelets and pods there, until their agents connect: the coordinator then gives them the new keys and restarts their pods",
-            listed(&away)
+            named(&Vec::from_iter(away))
         ));
     }
     if rotation.has(ClusterKey::EtcdCa) && cx.desired.etcd_members().count() < 3 {
@@ -184,23 +178,13 @@ pub fn waits(record: &ClusterRecord) -> Vec<String> {
             admit::continuing_flag(it)
         )
     }));
-    let behind = BTreeSet::from_iter(
-        record
-            .keys
-            .behind
-            .iter()
-            .filter(|it| record.spec.node(&it.0).is_some())
-            .cloned(),
-    );
+    let mut behind = Vec::from_iter(&record.keys.behind);
+    behind.retain(|node| record.spec.node(&node.0).is_some());
     lines.extend((!behind.is_empty()).then(|| {
         format!(
             "a key rotation has left out {}; each catches up when its agent connects",
-            listed(&behind)
+            named(&behind)
         )
     }));
     lines
-}
-
-fn listed(nodes: &BTreeSet<NodeName>) -> String {
-    named(&Vec::from_iter(nodes.iter().map(|it| it.0.as_str())))
 }

@@ -3,7 +3,7 @@
 use super::agents;
 use crate::engine::observe::Observation;
 use crate::engine::operations::admission::{self, Admission};
-use crate::engine::operations::refusals::ensure_none;
+use crate::engine::operations::refusals::{ensure_none, not_a_node};
 use crate::engine::state::{ClusterRecord, OperationKind};
 use crate::store::Entry;
 use quorate_planner::health::{self, reachable};
@@ -65,14 +65,14 @@ pub fn evaluate(
     let cluster = match request.nodes.first().filter(|_| request.cluster.is_empty()) {
         Some(node) => shared
             .cluster_of(node)
-            .ok_or_else(|| unknown_node(node, "any cluster"))?,
+            .ok_or_else(|| not_a_node(node, "any cluster"))?,
         None => request.cluster.clone(),
     };
     let entry = admission.idle(&cluster)?;
     let seen = Observation::of(shared, &entry.value)?;
     let spec = &entry.value.spec;
     if let Some(node) = request.nodes.iter().find(|it| spec.node(it).is_none()) {
-        return Err(unknown_node(node, &cluster));
+        return Err(not_a_node(node, &cluster));
     }
     let needs_reboot = |node: &DesiredNode| {
         let agent = shared.agents.get(&node.name.0);
@@ -104,11 +104,9 @@ pub fn evaluate(
     // An upgrade of agents takes no node down.
     let has_overrides = action != Maintenance::UpgradeAgent;
     let maintenance = NodeMaintenance {
-        action,
-        batches,
         accept_downtime: has_overrides && request.accept_downtime,
         without_storage: has_overrides && request.without_storage,
-        until: None,
+        ..NodeMaintenance::new(action, batches)
     };
     Ok(Proposal {
         entry,
@@ -137,11 +135,8 @@ pub fn scheduled(
     let mut batches = Vec::from_iter(parts.map(<[_]>::to_vec));
     batches.sort_by_key(|batch| !batch.iter().any(|it| first.contains(&it.name.0)));
     NodeMaintenance {
-        action: Maintenance::Patch,
-        batches,
-        accept_downtime: false,
-        without_storage: false,
         until: Some(until),
+        ..NodeMaintenance::new(Maintenance::Patch, batches)
     }
 }
 
@@ -187,13 +182,7 @@ fn coordinator_warning(seen: &Observation, nodes: &[&DesiredNode]) -> Option<Str
 /// The reboot that nodes need to return to service.
 pub fn reboot(seen: Inputs<'_>, nodes: &BTreeSet<NodeName>) -> NodeMaintenance {
     let nodes = nodes.iter().filter_map(|name| seen.desired.node(name));
-    NodeMaintenance {
-        action: Maintenance::Reboot,
-        batches: batches(seen, nodes.collect()),
-        accept_downtime: false,
-        without_storage: false,
-        until: None,
-    }
+    NodeMaintenance::new(Maintenance::Reboot, batches(seen, nodes.collect()))
 }
 
 fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Option<Problem> {
@@ -254,12 +243,4 @@ fn downtime_refusal(node: &NodeName, reason: &WaitReason) -> Problem {
         .at(node.0.clone())
         .because(reason.to_string())
         .next("quorate status names the single points of failure; to reboot it anyway, add --accept-downtime")
-}
-
-fn unknown_node(node: &str, cluster: &str) -> Problem {
-    Problem::new(
-        Code::NotFoundNode,
-        format!("{node:?} is not a node of {cluster}"),
-    )
-    .next("list the nodes: quorate nodes")
 }

@@ -60,8 +60,8 @@ async fn drain_blockers(shared: &Shared, proposal: &Proposal, stages: &[PlanStag
         drains,
         ..Check::default()
     });
-    let answer = query::run(shared, record, &via.0, CHECK_SECONDS, check).await;
-    let mut findings = match answer.and_then(query::succeeded) {
+    let answer = query::ask(shared, record, &via.0, CHECK_SECONDS, check).await;
+    let mut findings = match answer {
         Ok(result) => result.findings,
         Err(problem) => {
             return vec![format!(

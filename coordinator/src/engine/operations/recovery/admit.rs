@@ -107,8 +107,8 @@ async fn verify(
         snapshot: snapshot.to_owned(),
         for_recovery: true,
     });
-    let result = query::run(shared, record, node, VERIFY_SECONDS, action).await;
-    match result.and_then(query::succeeded) {
+    let result = query::ask(shared, record, node, VERIFY_SECONDS, action).await;
+    match result {
         // An older agent also starts a scratch etcd, which can fail where the recovery would not.
         Err(problem)
             if agent.can(Capability::VerifyForRecovery)
@@ -174,8 +174,7 @@ pub fn evaluate(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<
         snapshot: snapshot.as_ref().map(|it| it.id.clone()),
         lost: disconnected(&facts, &without),
         lost_when_silent: &without - &disconnected(&facts, &without),
-        stopped: BTreeSet::new(),
-        forced: false,
+        ..Recovery::default()
     });
     let applied = source.and_then(|it| it.applied);
     let mut warnings = Vec::new();

@@ -191,18 +191,13 @@ fn new_removal(shared: &Shared, request: &RemovalRequest, rejoin: Option<Rejoin>
         .agents
         .get(&request.node)
         .filter(|_| rejoin.is_none());
+    let identity = agent.map(|agent| agent.node_id).unwrap_or_default();
     Removal {
-        node: NodeName(request.node.clone()),
-        identity: agent.map(|it| it.node_id).unwrap_or_default(),
         dead: request.dead,
         replacement: requested_replacement(request),
         rejoin,
         without_storage: request.without_storage,
-        drained: false,
-        removed: false,
-        stopped: false,
-        reset: false,
-        deleted: false,
+        ..Removal::new(NodeName(request.node.clone()), identity)
     }
 }
 

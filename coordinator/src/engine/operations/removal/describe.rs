@@ -143,10 +143,8 @@ fn coordinator_warning(facts: &Facts, removal: &Removal) -> String {
 }
 
 fn even_voters_warning(updated: &ClusterRecord, removal: &Removal) -> Option<String> {
-    let members = || updated.spec.etcd_members();
-    let left = members().count().saturating_sub(1);
-    let is_member = members().any(|it| it.config.name == removal.node.0);
-    let shrinks = removal.replacement.is_none() && is_member;
+    let left = updated.spec.etcd_members().count().saturating_sub(1);
+    let shrinks = removal.replacement.is_none() && updated.is_etcd_member(&removal.node.0);
     (shrinks && left > 0 && left.is_multiple_of(2)).then(|| {
         format!(
             "an even number of voters remains: {left} tolerate {}, the same as {}",

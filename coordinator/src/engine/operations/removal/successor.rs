@@ -102,7 +102,7 @@ pub fn new_address(shared: &Shared, request: &RemovalRequest) -> Result<Option<S
         return Ok(None);
     };
     let record = shared.cluster_entry(&cluster)?.value;
-    let agent = shared.agents.get(&request.node).filter(|it| it.connected);
+    let agent = shared.connected(&request.node);
     let has = |address: &String| {
         agent
             .as_ref()

@@ -29,7 +29,7 @@ pub async fn begin(
         nodes = control_planes;
     }
     let renewal = Renewal {
-        since_unix: i64::try_from(admission.shared.now_ms() / 1_000).unwrap_or(i64::MAX),
+        since_unix: admission.shared.now().unix(),
         nodes: nodes.into_iter().map(NodeName).collect(),
     };
     let record = entry.value.with(ActiveOperation::Renewal(renewal));

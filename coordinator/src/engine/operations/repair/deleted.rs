@@ -58,15 +58,9 @@ impl Deleted {
                 );
             }
         }
-        let answer = query::run(
-            shared,
-            record,
-            via,
-            TIMEOUT_SECONDS,
-            Action::ListMissing(ListMissing { nodes }),
-        )
-        .await;
-        let (mut objects, warning) = match answer.and_then(query::succeeded) {
+        let action = Action::ListMissing(ListMissing { nodes });
+        let answer = query::ask(shared, record, via, TIMEOUT_SECONDS, action).await;
+        let (mut objects, warning) = match answer {
             Ok(result) => (result.inventory.unwrap_or_default().missing, None),
             Err(problem) => (
                 reported.missing.clone(),

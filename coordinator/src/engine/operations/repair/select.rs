@@ -1,7 +1,8 @@
 //! Chooses the cures for the findings that a request names, and puts them in order (pure).
 
+use crate::engine::operations::refusals::not_a_node;
 use crate::engine::state::cures;
-use quorate_planner::model::{DesiredState, Facts, NodeName, Repair, RepairPart};
+use quorate_planner::model::{DesiredState, Facts, Member, NodeName, Repair, RepairPart};
 use quorate_proto::cure::NOSPACE;
 use quorate_proto::v1::{
     Category, CheckLine, CheckName, Code, Cure, Finding, MaintenanceAction, MaintenanceRequest,
@@ -112,18 +113,9 @@ fn validate(request: &RepairRequest, desired: &DesiredState) -> Result<(), Probl
             )),
         );
     }
-    match request
-        .nodes
-        .iter()
-        .find(|it| desired.node(&NodeName((*it).clone())).is_none())
-    {
-        Some(node) => Err(Problem::new(
-            Code::NotFoundNode,
-            format!("{node:?} is not a node of {}", request.cluster),
-        )
-        .next("list the nodes: quorate nodes")),
-        None => Ok(()),
-    }
+    let is_unknown = |node: &&String| desired.nodes.first(node).is_none();
+    let unknown = request.nodes.iter().find(is_unknown);
+    unknown.map_or(Ok(()), |node| Err(not_a_node(node, &request.cluster)))
 }
 
 /// `Service` names the findings of all services.
@@ -181,11 +173,7 @@ pub fn is_full(facts: &Facts) -> bool {
 pub fn repair(cures: &Cures, facts: &Facts, desired: &DesiredState) -> Repair {
     let leads = |node: &NodeName| {
         let member = desired.node(node).and_then(|it| facts.member(&it.peer_url));
-        member.is_some_and(|it| {
-            it.health
-                .known()
-                .is_some_and(|health| health.leader == it.id)
-        })
+        member.is_some_and(Member::leads)
     };
     let mut all = Vec::from_iter(
         cures
