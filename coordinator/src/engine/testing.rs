@@ -320,3 +320,12 @@ impl Agents for World {
         Ok(())
     }
 }
+
+impl AgentState {
+    pub fn reporting(report: NodeReport) -> Self {
+        AgentState {
+            report: Some(Arc::new(report)),
+            ..AgentState::default()
+        }
+    }
+}

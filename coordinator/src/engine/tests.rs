@@ -161,13 +161,10 @@ async fn a_joiner_that_dies_leaves_nothing_and_joins_when_it_is_back() {
     assert!(gone_after_ms <= 15_000, "it stayed for {gone_after_ms} ms");
 
     // The other nodes join without it, and it joins when it returns.
-    let others = async {
-        while voters(&world) != ["n1", "n3"] {
-            tick().await;
-        }
-    };
-    let joined = tokio::time::timeout(OPERATION_DEADLINE, others).await;
-    assert!(joined.is_ok(), "the others wait for the dead one");
+    until("the others join without the dead one", || {
+        voters(&world) == ["n1", "n3"]
+    })
+    .await;
     set_alive(&world, &["n2"], true);
     edit_node(&world, "n2", |it| it.etcd.stop());
     done(&engine, &operation).await;
@@ -186,11 +183,7 @@ async fn a_failed_join_keeps_the_node_object_whose_pods_may_run() {
         (object.node.name, object.pods) = ("n2".to_owned(), 1);
     }
     edit_node(&world, "n2", |node| node.dies_at = Some("start-member"));
-    begin_apply(
-        &engine,
-        kubeadm_file(2, "").replace("[worker]", "[control-plane]"),
-    )
-    .await;
+    begin_apply(&engine, three_control_planes()).await;
     until("the join is abandoned", || {
         count_orders(&world, "remove-member") > 0
     })
@@ -223,8 +216,7 @@ async fn a_stored_backoff_is_capped_after_a_restart() {
     let (world, store, engine) = unformed(&["n1"]);
     let operation = begin_apply(&engine, file(1, false)).await;
     engine.stop();
-    let record = engine.shared.operation(&operation).expect("store");
-    let mut record = record.expect("operation");
+    let mut record = operation_record(&engine, &operation);
     record.failures = vec![StepFailure {
         subject: NodeName("n1".to_owned()),
         kind: StepKind::Bootstrap,

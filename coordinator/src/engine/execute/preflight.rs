@@ -141,7 +141,6 @@ impl<'a> Identity<'a> {
 mod tests {
     use super::*;
     use quorate_proto::v1::{HostFacts, NodeReport, Severity};
-    use std::sync::Arc;
 
     fn agent(machine_id: &str, hostname: &str) -> AgentState {
         agent_on(HostFacts {
@@ -152,13 +151,10 @@ mod tests {
     }
 
     fn agent_on(host: HostFacts) -> AgentState {
-        AgentState {
-            report: Some(Arc::new(NodeReport {
-                host: Some(host),
-                ..NodeReport::default()
-            })),
-            ..AgentState::default()
-        }
+        AgentState::reporting(NodeReport {
+            host: Some(host),
+            ..NodeReport::default()
+        })
     }
 
     #[test]

@@ -168,7 +168,6 @@ fn spread(id: &str) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
 
     fn certificate(from_day: i64, to_day: i64) -> CertificateInfo {
         CertificateInfo {
@@ -205,12 +204,11 @@ mod tests {
             problem: Some(Problem::default()),
             ..of("etcd-peer", 0)
         };
-        let agent = |certificates: &[CertificateInfo]| AgentState {
-            report: Some(Arc::new(NodeReport {
+        let agent = |certificates: &[CertificateInfo]| {
+            AgentState::reporting(NodeReport {
                 certificates: certificates.to_vec(),
                 ..NodeReport::default()
-            })),
-            ..AgentState::default()
+            })
         };
         let n1 = [of("api-server", 365), of("ca", 3_650), of("agent", 1)];
         let n2 = [of("api-server", 300), of("etcd-server", 120), broken];

@@ -69,7 +69,6 @@ mod tests {
     use quorate_proto::kubeadm::documents::Kind;
     use quorate_proto::kubeadm::ours;
     use quorate_proto::v1::{HostFacts, Markers, NodeReport};
-    use std::sync::Arc;
 
     const DUAL: &str = "10.244.0.0/16,fd00:244::/56";
 
@@ -93,10 +92,7 @@ mod tests {
             }),
             ..NodeReport::default()
         };
-        AgentState {
-            report: Some(Arc::new(report)),
-            ..AgentState::default()
-        }
+        AgentState::reporting(report)
     }
 
     #[test]

@@ -82,8 +82,11 @@ pub fn disconnect_silent(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::state::ClusterRecord;
+    use crate::engine::state::desired::desired_state;
     use crate::engine::tests::large_clusters::{file, machines};
-    use crate::engine::tests::{begin_apply, end, sleep_secs};
+    use crate::engine::tests::{begin_apply, end, kubeadm_file, sleep_secs};
+    use crate::spec::resolve::resolve;
 
     #[test]
     fn a_report_stays_valid_for_several_intervals() {
@@ -110,44 +113,21 @@ mod tests {
 
     /// A desired state with one member, n0, and `workers` workers.
     fn desired(workers: usize) -> DesiredState {
-        use quorate_planner::model::{Balancing, DesiredMarkers, Distribution, NodeName};
-        let node = |n: usize| DesiredNode {
-            name: NodeName(format!("n{n}")),
-            address: String::new(),
-            control_plane: n == 0,
-            etcd: quorate_planner::model::EtcdPlacement::Stacked,
-            worker: n != 0,
-            balancer: false,
-            peer_url: String::new(),
-            zone: None,
-            markers: DesiredMarkers::default(),
-        };
-        DesiredState {
-            distribution: Distribution::Kubeadm,
-            balancing: Balancing::External,
-            virtual_ip: None,
-            node_local: false,
-            switching_nodes: false,
-            as_adopted: false,
-            nodes: (0..=workers).map(node).collect(),
-            manifests: None,
-            endpoint: Default::default(),
-            operation: None,
-            suspended_endpoint_rotation: None,
-            dead_nodes: Default::default(),
-            storage: false,
-            orphans_after_ms: 0,
-            update: Default::default(),
-        }
+        let spec = resolve(&kubeadm_file(1, ""), &BTreeMap::new(), &|_| None);
+        let record = ClusterRecord::new("c".into(), spec.expect("a valid file"));
+        let mut desired = desired_state(&record);
+        let worker = desired.nodes[1].clone();
+        desired.nodes.resize(1 + workers, worker);
+        desired
     }
 
     #[test]
     fn a_node_that_misses_three_heartbeats_is_disconnected() {
         for (node, silent_ms, there) in [
-            ("n0", 6_000, true),
-            ("n0", 6_001, false),
-            ("n1", 45_000, true),
-            ("n1", 45_001, false),
+            ("n1", 6_000, true),
+            ("n1", 6_001, false),
+            ("n2", 45_000, true),
+            ("n2", 45_001, false),
         ] {
             let agent = AgentState {
                 connected: true,

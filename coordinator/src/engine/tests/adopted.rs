@@ -23,9 +23,8 @@ async fn adopted() -> Cluster {
 #[tokio::test(start_paused = true)]
 async fn the_plan_names_each_earlier_file_that_is_removed() {
     let (world, _, engine) = adopted().await;
-    edit_node(&world, "n2", |it| {
-        Arc::make_mut(it.report.as_mut().expect("a report")).written_files =
-            owned(&["/etc/a", "/etc/b"]);
+    edit_report(&world, "n2", |report| {
+        report.written_files = owned(&["/etc/a", "/etc/b"])
     });
     let plan = plan_file(&engine, kubeadm_file(1, ONLY_A)).await;
     assert_eq!(plan.refusals, []);

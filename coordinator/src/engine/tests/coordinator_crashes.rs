@@ -33,8 +33,7 @@ async fn a_cluster_is_created_although_the_coordinator_crashes_after_every_write
     let (mut starts, mut written) = (1, store.revision());
     let record = loop {
         tokio::time::sleep(TICK).await;
-        let record = engine.shared.operation(&operation).expect("store");
-        let record = record.expect("operation");
+        let record = operation_record(&engine, &operation);
         if record.finished_ms != 0 {
             break record;
         }

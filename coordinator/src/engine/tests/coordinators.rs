@@ -3,7 +3,7 @@
 use super::*;
 use crate::engine::shared::CoordinatorsStatus;
 use quorate_planner::model::{CoordinatorFacts, NodeName};
-use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest};
+use quorate_proto::v1::MaintenanceAction;
 
 fn report(engine: &Engine, machines: &[&str], up: &[&str]) {
     let set = |names| owned(names).into_iter().map(NodeName).collect();
@@ -21,11 +21,7 @@ fn report(engine: &Engine, machines: &[&str], up: &[&str]) {
 #[tokio::test(start_paused = true)]
 async fn a_reboot_keeps_the_quorum_of_the_coordinators() {
     let (world, _, engine) = bootstrap(World::new(&THREE), file(3, false)).await;
-    let reboot = || MaintenanceRequest {
-        action: MaintenanceAction::Reboot.into(),
-        nodes: owned(&["n2", "n3"]),
-        ..Default::default()
-    };
+    let reboot = || maintenance_of(MaintenanceAction::Reboot, &["n2", "n3"]);
     report(&engine, &THREE, &["n1", "n3"]);
     assert_code(
         engine.maintain_nodes(WHO, reboot()).await,

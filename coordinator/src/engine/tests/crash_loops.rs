@@ -2,7 +2,6 @@
 
 use super::*;
 use quorate_model::kubernetes::StaticPod;
-use quorate_proto::v1::CancelOperationRequest;
 
 const ALL: [&str; 5] = ["n1", "n2", "n3", "n4", "w1"];
 const QUIET: Duration = Duration::from_secs(120);
@@ -138,9 +137,8 @@ async fn a_cancel_ends_a_running_wait_and_nothing_is_retried() {
         let id = begin(&engine, kubernetes(3, false, "broken")).await;
         sleep_secs(30).await;
         let asked = world.now_ms();
-        let request = CancelOperationRequest { id: id.clone() };
-        let answer = engine.cancel_operation(WHO, request).await;
-        let finishing = answer.expect("cancelled").finishing;
+        let answer = cancel_operation(&engine, &id).await;
+        let finishing = answer.finishing;
         assert!(
             finishing
                 .iter()
@@ -164,10 +162,9 @@ async fn a_cancel_names_the_work_that_cannot_be_interrupted() {
     edit_node(&world, "n1", |it| it.hangs_at = Some("install"));
     let id = begin(&engine, kubernetes(1, false, "any")).await;
     sleep_secs(30).await;
-    let request = CancelOperationRequest { id };
-    let answer = engine.cancel_operation(WHO, request).await;
+    let answer = cancel_operation(&engine, &id).await;
     let expected = "n1: installing packages, binaries and images (time limit 1800 s)";
-    assert_eq!(answer.expect("cancelled").finishing, [expected]);
+    assert_eq!(answer.finishing, [expected]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,7 +2,7 @@
 
 use super::*;
 use quorate_planner::model::{DesiredState, Facts, Formation, NodeName, Time};
-use quorate_proto::v1::{CreateSnapshotRequest, RecoveryRequest, RotateEndpointRequest};
+use quorate_proto::v1::{CreateSnapshotRequest, RecoveryRequest};
 
 const HOSTS: [&str; 8] = ["n1", "n2", "n3", "n4", "n5", "n6", "n7", "lb"];
 const CONTROL_PLANES: [&str; 2] = ["n4", "n5"];
@@ -45,11 +45,7 @@ async fn it_forms_as_planned_without_restarting_an_api_server() {
     let (world, _, engine) = unformed(&HOSTS);
     let file = file_with(&THREE, &CONTROL_PLANES);
     let plan = plan_file(&engine, file.clone()).await;
-    let steps = plan.stages.iter().flat_map(|it| &it.steps);
-    let finished: Vec<_> = steps
-        .filter(|it| it.action == "finish")
-        .map(|it| it.node.as_str())
-        .collect();
+    let finished = planned_for(&plan.stages, "finish");
     assert_eq!(finished, ["n1", "n2", "n3", "n4", "n5"]);
     converge(&engine, file.clone()).await;
     assert_healthy(&world, &engine, &THREE, &CONTROL_PLANES).await;
@@ -115,12 +111,7 @@ async fn api_servers_follow_behind_local_proxies_and_their_own_load_balancers() 
 async fn the_endpoint_is_rotated() {
     let file = file_with(&THREE, &CONTROL_PLANES) + "endpoint: 10.0.0.4:6443\n";
     let (world, _, engine) = bootstrap(World::new(&HOSTS), file).await;
-    let request = RotateEndpointRequest {
-        soak_seconds: 1,
-        ..rotation_to("10.0.0.99", 0)
-    };
-    let answer = engine.rotate_endpoint(WHO, request).await;
-    done(&engine, &answer.expect("admitted").operation).await;
+    move_endpoint(&engine, "10.0.0.99", 0).await;
     assert_eq!(world.state().nodes["n5"].kubeadm.endpoint, "10.0.0.99:6443");
 }
 
@@ -221,8 +212,7 @@ async fn a_lost_quorum_is_recovered_only_with_every_control_plane_accounted_for(
 async fn etcd_stops_last_and_starts_first() {
     let (world, _, engine) = formed().await;
     for on in [false, true] {
-        let begun = engine.set_power(WHO, power_request(on)).await;
-        done(&engine, &begun.expect("begun").operation).await;
+        succeeds(&engine, engine.set_power(WHO, power_request(on))).await;
     }
     assert_eq!(
         recipients(&world, "stop-node"),
@@ -258,22 +248,13 @@ async fn topologies_that_make_no_sense_are_refused() {
 async fn a_restart_that_keeps_failing_is_tried_again_between_operations() {
     let (world, _, engine) = formed().await;
     power_off(&world, &["n1"]).await;
-    for node in CONTROL_PLANES {
-        edit_node(&world, node, |node| node.refuses = Some("set-etcd-servers"));
-    }
+    edit_nodes(&world, &CONTROL_PLANES, |node| {
+        node.refuses = Some("set-etcd-servers")
+    });
     end(&engine, &begin_removal(&engine, dead(removal("n1"))).await).await;
     sleep_secs(120).await;
-    let received = world.state().received.clone();
-    assert!(
-        received
-            .iter()
-            .filter(|(_, kind)| kind == "set-etcd-servers")
-            .count()
-            >= 3
-    );
-    for node in CONTROL_PLANES {
-        edit_node(&world, node, |node| node.refuses = None);
-    }
+    assert!(count_received(&world, "set-etcd-servers") >= 3);
+    edit_nodes(&world, &CONTROL_PLANES, |node| node.refuses = None);
     world.state().done.clear();
     sleep_secs(420).await;
     assert_eq!(count_orders(&world, "set-etcd-servers"), 2);

@@ -165,8 +165,7 @@ pub async fn apply_with_attachments(
 pub async fn end(engine: &Engine, operation: &str) -> OperationRecord {
     let wait = async {
         loop {
-            let record = engine.shared.operation(operation).expect("store");
-            let record = record.expect("operation");
+            let record = operation_record(engine, operation);
             if record.finished_ms != 0 {
                 return record;
             }
@@ -200,6 +199,37 @@ pub async fn ends(engine: &Engine, operation: &str, state: &str) -> Problem {
 
 pub async fn done(engine: &Engine, operation: &str) {
     ends(engine, operation, "done").await;
+}
+
+/// The answer to a call that must not be refused.
+pub async fn accepted<T>(call: impl Future<Output = Result<T, Problem>>) -> T {
+    call.await.expect("accepted")
+}
+
+/// Waits until the operation that the call starts has succeeded.
+pub async fn succeeds(engine: &Engine, call: impl Future<Output = Result<ApplyResponse, Problem>>) {
+    done(engine, &accepted(call).await.operation).await;
+}
+
+/// Applies the file successfully, and returns the actions of the orders that were stored meanwhile.
+pub async fn actions_during(engine: &Engine, request: PlanRequest) -> Vec<order::Action> {
+    let (operation, _) = accepted(apply_with_attachments(engine, request)).await;
+    let mut actions = Vec::new();
+    until("the end", || {
+        let orders = engine.shared.pending_orders("c").expect("store");
+        actions.extend(orders.into_iter().filter_map(|stored| stored.order.action));
+        has_finished(engine, &operation)
+    })
+    .await;
+    done(engine, &operation).await;
+    actions
+}
+
+/// The nodes for which a plan has a step with this action.
+pub fn planned_for(stages: &[PlanStage], action: &str) -> Vec<String> {
+    let steps = stages.iter().flat_map(|stage| &stage.steps);
+    let steps = steps.filter(|step| step.action == action);
+    steps.map(|step| step.node.clone()).collect()
 }
 
 /// Like [`done`], but names the case on failure and returns the record.
@@ -295,6 +325,11 @@ pub fn cluster_record(engine: &Engine) -> ClusterRecord {
     engine.shared.cluster("c").expect("store").expect("cluster")
 }
 
+pub fn operation_record(engine: &Engine, id: &str) -> OperationRecord {
+    let record = engine.shared.operation(id).expect("store");
+    record.expect("operation")
+}
+
 pub async fn list_operations(engine: &Engine) -> Vec<OperationInfo> {
     let all = ListOperationsRequest::default();
     let listed = engine.list_operations(WHO, all).await;
@@ -303,9 +338,13 @@ pub async fn list_operations(engine: &Engine) -> Vec<OperationInfo> {
 
 /// The problems that `quorate check` reports.
 pub async fn check_problems(engine: &Engine) -> Vec<Problem> {
-    let answer = engine.check(WHO, CheckRequest::default()).await;
-    let lines = answer.expect("check").lines.into_iter();
+    let lines = check_lines(engine).await.into_iter();
     lines.filter_map(|line| line.finding?.problem).collect()
+}
+
+pub async fn check_lines(engine: &Engine) -> Vec<CheckLine> {
+    let answer = engine.check(WHO, CheckRequest::default()).await;
+    answer.expect("check").lines
 }
 
 /// The status of the first cluster.
@@ -323,10 +362,31 @@ pub fn edit_node(world: &World, name: &str, change: impl FnOnce(&mut Node)) {
     change(world.state().nodes.get_mut(name).expect("a node"));
 }
 
-pub fn set_alive(world: &World, nodes: &[&str], alive: bool) {
-    for node in nodes {
-        edit_node(world, node, |it| it.alive = alive);
+pub fn edit_nodes(world: &World, names: &[&str], change: impl Fn(&mut Node)) {
+    for name in names {
+        edit_node(world, name, &change);
     }
+}
+
+/// Changes the node's last report, until it sends the next one.
+pub fn edit_report(world: &World, name: &str, change: impl FnOnce(&mut NodeReport)) {
+    edit_node(world, name, |node| {
+        change(Arc::make_mut(node.report.as_mut().expect("a report")))
+    });
+}
+
+pub fn cordon_by_hand(world: &World, name: &str) {
+    let objects = &mut world.state().kubernetes.nodes;
+    objects.get_mut(name).expect("a Node").node.unschedulable = true;
+}
+
+pub fn is_any_cordoned(world: &World) -> bool {
+    let objects = &world.state().kubernetes.nodes;
+    objects.values().any(|object| object.node.unschedulable)
+}
+
+pub fn set_alive(world: &World, nodes: &[&str], alive: bool) {
+    edit_nodes(world, nodes, |node| node.alive = alive);
 }
 
 /// Kills the nodes, and waits until they count as unreachable.
@@ -369,6 +429,12 @@ pub fn count_orders(world: &World, kind: &str) -> usize {
     recipients(world, kind).len()
 }
 
+/// Unlike [`count_orders`], this includes the orders that were refused.
+pub fn count_received(world: &World, kind: &str) -> usize {
+    let received = &world.state().received;
+    received.iter().filter(|order| order.1 == kind).count()
+}
+
 #[track_caller]
 pub fn assert_bootstrapped_once(world: &World) {
     for kind in ["init", "create-authority"] {
@@ -405,6 +471,10 @@ pub fn kubeadm_file(workers: usize, more: &str) -> String {
         "name: c\ndistribution: kubeadm\nversion: v1.33.13\nnodes:\n{}{more}",
         kubeadm_nodes(1, workers)
     )
+}
+
+pub fn three_control_planes() -> String {
+    kubeadm_file(2, "").replace("[worker]", "[control-plane]")
 }
 
 /// Stores what an enrollment with a token for this cluster and role leaves.
@@ -461,4 +531,25 @@ pub fn rotation_to(host: &str, port: u32) -> RotateEndpointRequest {
         to: Some(Endpoint { host, port }),
         ..RotateEndpointRequest::default()
     }
+}
+
+pub async fn move_endpoint(engine: &Engine, host: &str, port: u32) {
+    let request = RotateEndpointRequest {
+        soak_seconds: 1,
+        ..rotation_to(host, port)
+    };
+    succeeds(engine, engine.rotate_endpoint(WHO, request)).await;
+}
+
+pub fn maintenance_of(action: MaintenanceAction, nodes: &[&str]) -> MaintenanceRequest {
+    MaintenanceRequest {
+        action: action.into(),
+        nodes: owned(nodes),
+        ..MaintenanceRequest::default()
+    }
+}
+
+pub async fn cancel_operation(engine: &Engine, id: &str) -> CancelOperationResponse {
+    let request = CancelOperationRequest { id: id.to_owned() };
+    accepted(engine.cancel_operation(WHO, request)).await
 }

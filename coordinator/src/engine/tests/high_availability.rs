@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::engine::state::load_balancer;
-use quorate_proto::v1::{DnsView, RepairEndpointRequest, RotateEndpointRequest};
+use quorate_proto::v1::{DnsView, RepairEndpointRequest};
 
 const PROXY: &str = "127.0.0.1:6444";
 const FIRST: &str = "10.0.0.1:6443";
@@ -37,12 +37,7 @@ fn assert_nodes_use(world: &World, address: &str) {
 
 async fn rotate(engine: &Engine, to: &str) {
     let (host, port) = to.split_once(':').expect("a port");
-    let request = RotateEndpointRequest {
-        soak_seconds: 1,
-        ..rotation_to(host, port.parse().expect("a port"))
-    };
-    let answer = engine.rotate_endpoint(WHO, request).await;
-    done(engine, &answer.expect("admitted").operation).await;
+    move_endpoint(engine, host, port.parse().expect("a port")).await;
 }
 
 fn api_backends(world: &World, node: &str) -> usize {
@@ -156,15 +151,10 @@ async fn a_name_for_the_virtual_ip_keeps_the_load_balancers_and_an_absent_node_c
     rotate(&engine, "api.example:8443").await;
     assert_eq!(THREE.map(|it| api_backends(&world, it)), [3; 3]);
     power_off(&world, &["n4"]).await;
-    let repair = engine
-        .repair_endpoint(
-            WHO,
-            RepairEndpointRequest {
-                cluster: "c".into(),
-            },
-        )
-        .await;
-    done(&engine, &repair.expect("admitted").operation).await;
+    let repair = RepairEndpointRequest {
+        cluster: "c".into(),
+    };
+    succeeds(&engine, engine.repair_endpoint(WHO, repair)).await;
     set_alive(&world, &["n4"], true);
     sleep_secs(60).await;
     assert_eq!(cluster_record(&engine).endpoint.missed_rotation.len(), 0);

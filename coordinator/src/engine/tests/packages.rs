@@ -3,7 +3,6 @@
 use super::*;
 use crate::spec::apt::tests::{EXPIRED, RENEWED};
 use quorate_proto::v1::Install;
-use quorate_proto::v1::order::Action;
 use std::collections::BTreeSet;
 
 const NODES: [&str; 2] = ["n1", "n2"];
@@ -23,24 +22,11 @@ fn request(version: &str, key: &str, packages: &str) -> PlanRequest {
 
 /// Applies the request, and returns the installations in its orders.
 async fn installs(engine: &Engine, request: PlanRequest) -> Vec<Install> {
-    let (operation, _) = apply_with_attachments(engine, request)
-        .await
-        .expect("applied");
-    let mut all = Vec::new();
-    until("the end", || {
-        for record in engine.shared.pending_orders("c").expect("store") {
-            match record.order.action {
-                Some(Action::Install(it)) => all.push(it),
-                Some(Action::PrepareUpdate(it)) => all.extend(it.install),
-                Some(Action::UpdateNode(it)) => all.extend(it.install),
-                Some(_) | None => {}
-            }
-        }
-        has_finished(engine, &operation)
-    })
-    .await;
-    done(engine, &operation).await;
-    all
+    let actions = actions_during(engine, request).await;
+    actions
+        .iter()
+        .filter_map(|action| action.install().cloned())
+        .collect()
 }
 
 #[tokio::test(start_paused = true)]

@@ -92,7 +92,7 @@ async fn a_restore_replaces_only_a_cluster_that_is_lost() {
 
 #[tokio::test(start_paused = true)]
 async fn only_an_admin_chooses_who_can_read_the_backups() {
-    let (_, _, engine) = bootstrap(World::new(&THREE), file_of(THREE)).await;
+    let (_, _, engine) = three_members().await;
     let with_backups = || {
         let recipient = age::pq::Identity::generate().to_public();
         plan_request(format!(
@@ -105,13 +105,8 @@ async fn only_an_admin_chooses_who_can_read_the_backups() {
         "denied-backups",
     );
     let request = with_backups();
-    done(
-        &engine,
-        &submit(&engine, WHO, request.clone())
-            .await
-            .expect("admitted"),
-    )
-    .await;
+    let operation = accepted(submit(&engine, WHO, request.clone())).await;
+    done(&engine, &operation).await;
     submit(&engine, "operator/ann", request)
         .await
         .expect("the same settings");
@@ -140,17 +135,12 @@ async fn only_an_admin_disposes_of_a_coordinators_machine() {
     assert_code(engine.placement(ANN, &token("n4")), DENIED);
     assert_eq!(engine.placement(ANN, &token("n3")), Ok(None));
     assert_eq!(engine.placement(WHO, &token("n4")), Ok(None));
-    let mut replacement = removal("n3");
-    replacement.address = "10.0.0.4".into();
-    (replacement.replace, replacement.successor) = (true, "n4".into());
+    let replacement = replace_with("n3", "n4");
     assert_code(engine.remove_node(ANN, replacement).await, DENIED);
     let larger = || plan_request(file_of(THREE) + etcd_nodes(["n4"]).as_str());
     assert_code(submit(&engine, ANN, larger()).await, DENIED);
-    done(
-        &engine,
-        &submit(&engine, WHO, larger()).await.expect("admitted"),
-    )
-    .await;
+    let operation = accepted(submit(&engine, WHO, larger())).await;
+    done(&engine, &operation).await;
     submit(&engine, ANN, larger())
         .await
         .expect("it is a node now");
@@ -160,9 +150,7 @@ async fn only_an_admin_disposes_of_a_coordinators_machine() {
 async fn only_an_admins_replacement_gets_a_coordinators_machine_that_enrolls_later() {
     for (caller, is_allowed) in [("operator/ann", false), (WHO, true)] {
         let (_world, _, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file_of(THREE)).await;
-        let mut replacement = removal("n3");
-        replacement.address = "10.0.0.4".into();
-        (replacement.replace, replacement.successor) = (true, "n4".into());
+        let replacement = replace_with("n3", "n4");
         engine
             .remove_node(caller, replacement)
             .await

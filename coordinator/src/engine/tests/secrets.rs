@@ -111,12 +111,7 @@ async fn a_kubelets_request_is_approved_at_rest_however_often_that_has_failed() 
         .serving_requests
         .push("n2".into());
     sleep_secs(900).await;
-    let attempts = world
-        .state()
-        .received
-        .iter()
-        .filter(|it| it.1 == "approve-serving")
-        .count();
+    let attempts = count_received(&world, "approve-serving");
     assert!((4..=20).contains(&attempts), "{attempts}");
     world.state().refused.clear();
     until("it is approved", || {

@@ -3,10 +3,8 @@
 mod releases;
 
 use super::*;
+use quorate_proto::v1::MaintenanceAction;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{
-    CancelOperationRequest, MaintenanceAction, MaintenanceRequest, PlanResponse,
-};
 
 const NODES: [&str; 7] = ["n1", "n2", "n3", "n4", "n5", "n6", "lb"];
 const OLD: &str = "v1.32.3";
@@ -61,43 +59,16 @@ fn kubelets(world: &World) -> Vec<String> {
     nodes.map(|it| it.node.kubelet_version.clone()).collect()
 }
 
-fn is_any_cordoned(world: &World) -> bool {
-    world
-        .state()
-        .kubernetes
-        .nodes
-        .values()
-        .any(|it| it.node.unschedulable)
-}
-
-fn planned(plan: &PlanResponse, action: &str) -> Vec<String> {
-    let steps = plan.stages.iter().flat_map(|it| &it.steps);
-    steps
-        .filter(|it| it.action == action)
-        .map(|it| it.node.clone())
-        .collect()
-}
-
 /// Applies the file, and returns the actions of the orders that the coordinator has stored meanwhile.
 async fn actions_of(engine: &Engine, file: String) -> Vec<Action> {
-    let (operation, mut actions) = (begin_apply(engine, file).await, Vec::new());
-    until("the end", || {
-        let orders = engine.shared.pending_orders("c").expect("store");
-        actions.extend(orders.into_iter().filter_map(|it| it.order.action));
-        has_finished(engine, &operation)
-    })
-    .await;
-    done(engine, &operation).await;
-    actions
+    actions_during(engine, plan_request(file)).await
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_full_etcd_does_not_hold_up_the_update_that_may_give_it_room() {
     let manual = "maintenance: {autoRepair: false}\n";
     let (world, _, engine) = bootstrap(World::new(&NODES), cluster(OLD, 0, manual)).await;
-    THREE
-        .iter()
-        .for_each(|it| edit_node(&world, it, |it| it.wear.full = true));
+    edit_nodes(&world, &THREE, |it| it.wear.full = true);
     sleep_secs(30).await;
     let quota = flag("'4294967296'")
         .replace("apiServer: {", "etcd: {local: {")
@@ -116,8 +87,8 @@ async fn a_minor_upgrade_goes_through_the_control_planes_and_then_the_kubelets()
     let (world, _, engine) = formed(1).await;
     let plan = plan_file(&engine, cluster(NEW, 1, "")).await;
     assert_eq!(plan.changes[0], "version: v1.32.3 -> v1.33.4");
-    assert_eq!(planned(&plan, "update-control-plane"), THREE);
-    assert_eq!(planned(&plan, "uncordon"), NODES[..4]);
+    assert_eq!(planned_for(&plan.stages, "update-control-plane"), THREE);
+    assert_eq!(planned_for(&plan.stages, "uncordon"), NODES[..4]);
     converge(&engine, cluster(NEW, 1, "")).await;
     let mut expected = owned(&["take-snapshot"]);
     expected.extend(THREE.map(|it| format!("update-control-plane {it}")));
@@ -220,14 +191,8 @@ async fn no_node_joins_with_a_file_that_has_failed_on_the_control_planes() {
     fail_to_converge(&engine, cluster(NEW, 2, "")).await;
     let replace = || replace_with("n4", "n6");
     assert_code(engine.remove_node(WHO, replace()).await, "refused-change");
-    let reboot = MaintenanceRequest {
-        action: MaintenanceAction::Reboot.into(),
-        cluster: "c".into(),
-        nodes: owned(&["n4"]),
-        ..MaintenanceRequest::default()
-    };
-    let answer = engine.maintain_nodes(WHO, reboot).await.expect("admitted");
-    done(&engine, &answer.operation).await;
+    let reboot = maintenance_of(MaintenanceAction::Reboot, &["n4"]);
+    succeeds(&engine, engine.maintain_nodes(WHO, reboot)).await;
     assert_eq!(count_orders(&world, "join-worker"), 0);
 
     edit_node(&world, "n1", |it| it.refuses = None);
@@ -346,11 +311,7 @@ async fn an_update_that_waits_for_a_dead_node_gives_way() {
     let first = begin_apply(&engine, cluster(OLD, 1, &flag("a"))).await;
     let second = begin_apply(&engine, cluster(OLD, 1, &flag("b"))).await;
     assert_eq!(end(&engine, &first).await.state.as_str(), "superseded");
-    let cancel = CancelOperationRequest { id: second.clone() };
-    engine
-        .cancel_operation(WHO, cancel)
-        .await
-        .expect("cancelled");
+    cancel_operation(&engine, &second).await;
     ends(&engine, &second, "cancelled").await;
     remove(&engine, dead(removal("n3"))).await;
     let two = cluster(OLD, 1, &flag("b")).replace(&kubeadm_nodes(3, 0), &kubeadm_nodes(2, 0));

@@ -10,7 +10,6 @@ use quorate_proto::v1::{
     Category, CheckName, CheckRequest, EtcdMember, EtcdView, NodeReport, Problem,
 };
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 fn member(url: &str, learner: bool) -> EtcdMember {
     EtcdMember {
@@ -29,11 +28,10 @@ fn agent(name: &str, connected: bool, applied: u64, members: &[EtcdMember]) -> A
     AgentState {
         name: name.to_owned(),
         connected,
-        report: Some(Arc::new(NodeReport {
+        ..AgentState::reporting(NodeReport {
             etcd: Some(etcd),
             ..NodeReport::default()
-        })),
-        ..AgentState::default()
+        })
     }
 }
 

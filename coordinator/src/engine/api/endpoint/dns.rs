@@ -51,7 +51,6 @@ fn next(node: &str, host: &str, value: &str, most_common: &str) -> String {
 mod tests {
     use super::*;
     use quorate_proto::v1::{EndpointView, NodeReport, ResolvedName};
-    use std::sync::Arc;
 
     fn agent(addresses: &[&str]) -> AgentState {
         let resolved = ResolvedName {
@@ -60,14 +59,13 @@ mod tests {
         };
         AgentState {
             connected: true,
-            report: Some(Arc::new(NodeReport {
+            ..AgentState::reporting(NodeReport {
                 endpoint: Some(EndpointView {
                     resolved: vec![resolved],
                     ..EndpointView::default()
                 }),
                 ..NodeReport::default()
-            })),
-            ..AgentState::default()
+            })
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::engine::tests::*;
 use quorate_proto::check::fatal;
-use quorate_proto::v1::{CheckName, CheckRequest, Cure, Finding, Problem, Severity};
+use quorate_proto::v1::{CheckName, Cure, Finding, Problem, Severity};
 
 /// The machine loses power, but its session stays open for another half minute.
 #[tokio::test(start_paused = true)]
@@ -35,13 +35,7 @@ async fn a_dead_member_does_not_look_healthy_for_long() {
 #[tokio::test(start_paused = true)]
 async fn a_cluster_is_degraded_while_a_component_is_down() {
     let (world, _, engine) = unformed(&THREE);
-    let file = file(3, false)
-        .replace(
-            "distribution: etcd",
-            "distribution: kubeadm\nversion: v1.33.13",
-        )
-        .replace("[etcd]", "[control-plane]");
-    apply_and_wait(&engine, file).await;
+    apply_and_wait(&engine, three_control_planes()).await;
     assert_eq!(status(&engine).await.health, "healthy", "older agents");
 
     let finding = |name: &str, severity: Severity| Finding {
@@ -69,12 +63,8 @@ async fn a_cluster_is_degraded_while_a_component_is_down() {
         let reason = expected.map(|name| format!("{name} to recover: it crashes (bad flag)"));
         assert_eq!(reported.waiting_on, Vec::from_iter(reason));
 
-        let checked = engine.check(WHO, CheckRequest::default()).await;
-        let findings = checked
-            .expect("check")
-            .lines
-            .into_iter()
-            .filter_map(|it| it.finding);
+        let checked = check_lines(&engine).await;
+        let findings = checked.into_iter().filter_map(|it| it.finding);
         let findings: Vec<Finding> = findings
             .filter(|it| it.name == "DNS" || it.name == "Scheduler")
             .collect();
@@ -129,16 +119,7 @@ async fn a_failed_check_degrades_until_a_repetition_passes() {
 #[tokio::test(start_paused = true)]
 async fn a_deleted_node_object_degrades_and_has_a_cure() {
     let (world, _, engine) = unformed(&THREE);
-    let file = file(3, false).replace(
-        "distribution: etcd",
-        "distribution: kubeadm\nversion: v1.33.13",
-    );
-    converge(
-        &engine,
-        file.replacen("[etcd]", "[control-plane]", 1)
-            .replace("[etcd]", "[worker]"),
-    )
-    .await;
+    converge(&engine, kubeadm_file(2, "")).await;
     world.state().kubernetes.nodes.remove("n3");
     sleep_secs(10).await;
     let reported = status(&engine).await;
@@ -146,12 +127,7 @@ async fn a_deleted_node_object_degrades_and_has_a_cure() {
         (reported.health.as_str(), reported.nodes[2].ready),
         ("degraded", false)
     );
-    let first = engine
-        .check(WHO, CheckRequest::default())
-        .await
-        .expect("check")
-        .lines
-        .remove(0);
+    let first = check_lines(&engine).await.remove(0);
     assert_eq!(
         (first.key().as_str(), &first),
         ("n3/NodeReady", &reported.conditions[0])

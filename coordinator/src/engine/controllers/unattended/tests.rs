@@ -2,9 +2,7 @@ use crate::engine::api::Engine;
 use crate::engine::testing::World;
 use crate::engine::tests::*;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{
-    Code, MaintenanceAction, MaintenanceRequest, OrderResult, OrderStatus, Problem,
-};
+use quorate_proto::v1::{Code, MaintenanceAction, OrderResult, OrderStatus, Problem};
 
 const FIVE: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
 
@@ -23,9 +21,7 @@ async fn before_a_window() -> Cluster {
     let file = format!(
         "name: c\ndistribution: kubeadm\nversion: v1.33.4\nmaintenance: {{window: {opens}-{closes}}}\nnodes:\n{nodes}"
     );
-    for worker in ["n4", "n5"] {
-        edit_node(&world, worker, |node| node.wear.updates = Some(true));
-    }
+    edit_nodes(&world, &["n4", "n5"], |node| node.wear.updates = Some(true));
     bootstrap(world, file).await
 }
 
@@ -61,13 +57,8 @@ async fn a_failed_patch_ends_the_windows_until_one_succeeds() {
         "the patch of n4 did not finish",
     );
     edit_node(&world, "n4", |node| node.refuses = None);
-    let request = MaintenanceRequest {
-        action: MaintenanceAction::Patch.into(),
-        nodes: owned(&["n4"]),
-        ..Default::default()
-    };
-    let started = engine.maintain_nodes(WHO, request).await.expect("admitted");
-    done(&engine, &started.operation).await;
+    let request = maintenance_of(MaintenanceAction::Patch, &["n4"]);
+    succeeds(&engine, engine.maintain_nodes(WHO, request)).await;
     sleep_secs(30).await;
     assert_eq!(reason(&engine, "patch").await, "");
 }
@@ -76,9 +67,7 @@ async fn a_failed_patch_ends_the_windows_until_one_succeeds() {
 async fn a_drain_that_has_waited_is_admitted_again() {
     let (world, _, engine) = before_a_window().await;
     let hang = |kind: Option<&'static str>| {
-        for node in FIVE {
-            edit_node(&world, node, |node| node.hangs_at = kind);
-        }
+        edit_nodes(&world, &FIVE, |node| node.hangs_at = kind);
     };
     let drains = || -> Vec<String> {
         let state = world.state();

@@ -44,77 +44,28 @@ fn member(node: &str, able: bool, leader: bool, age_hours: Option<u64>) -> Membe
 
 #[test]
 fn two_members_keep_a_recent_snapshot() {
-    type Row<'a> = (&'a str, Vec<MemberView>, &'a [&'a str]);
-    let rows: Vec<Row<'_>> = vec![
-        (
-            "none yet, the leader is spared",
-            vec![
-                member("a", true, true, None),
-                member("b", true, false, None),
-                member("c", true, false, None),
-            ],
-            &["b", "c"],
-        ),
-        (
-            "a single member",
-            vec![member("a", true, true, None)],
-            &["a"],
-        ),
-        (
-            "two are recent",
-            vec![
-                member("a", true, true, None),
-                member("b", true, false, Some(1)),
-                member("c", true, false, Some(5)),
-            ],
-            &[],
-        ),
-        (
-            "one is too old",
-            vec![
-                member("a", true, true, None),
-                member("b", true, false, Some(1)),
-                member("c", true, false, Some(6)),
-            ],
-            &["c"],
-        ),
-        (
-            "a copy on an unreachable member counts",
-            vec![
-                member("a", true, true, None),
-                member("b", false, false, Some(1)),
-                member("c", true, false, None),
-            ],
-            &["c"],
-        ),
-        (
-            "no quorum",
-            vec![
-                member("a", false, false, Some(9)),
-                member("b", false, false, None),
-            ],
-            &[],
-        ),
-        (
-            "only the leader can",
-            vec![
-                member("a", true, true, Some(9)),
-                member("b", false, false, Some(9)),
-            ],
-            &["a"],
-        ),
-        (
-            "a clock from the future",
-            vec![MemberView {
-                newest_ms: Some(NOW + 7 * HOUR),
-                ..member("a", true, true, None)
-            }],
-            &["a"],
-        ),
-    ];
-    for (case, members, expected) in rows {
-        assert_eq!(due(&members, 6 * HOUR, NOW), expected, "{case}");
-    }
+    let check = |case: &str, members: &[MemberView], expected: &[&str]| {
+        assert_eq!(due(members, 6 * HOUR, NOW), expected, "{case}");
+    };
+    let leader = |age| member("a", true, true, age);
+    let up = |node, age| member(node, true, false, age);
+    let down = |node, age| member(node, false, false, age);
+
+    let members = [leader(None), up("b", None), up("c", None)];
+    check("none yet, the leader is spared", &members, &["b", "c"]);
+    check("a single member", &[leader(None)], &["a"]);
+    let members = [leader(None), up("b", Some(1)), up("c", Some(5))];
+    check("two are recent", &members, &[]);
+    let members = [leader(None), up("b", Some(1)), up("c", Some(6))];
+    check("one is too old", &members, &["c"]);
+    let members = [leader(None), down("b", Some(1)), up("c", None)];
+    check("a copy on an unreachable member counts", &members, &["c"]);
+    check("no quorum", &[down("a", Some(9)), down("b", None)], &[]);
+    let members = [leader(Some(9)), down("b", Some(9))];
+    check("only the leader can", &members, &["a"]);
+    let mut ahead = leader(None);
+    ahead.newest_ms = Some(NOW + 7 * HOUR);
+    check("a clock from the future", &[ahead], &["a"]);
 }
 
 /// The failure is reported, and the third member takes the snapshot instead.

@@ -84,11 +84,10 @@ fn a_report_started_before_an_order_ended_is_outdated() {
     ] {
         let agent = AgentState {
             reported_ms,
-            report: Some(std::sync::Arc::new(NodeReport {
+            ..AgentState::reporting(NodeReport {
                 sequence,
                 ..NodeReport::default()
-            })),
-            ..AgentState::default()
+            })
         };
         assert_eq!(ended.is_before(&agent), after, "{reported_ms} {sequence}");
     }

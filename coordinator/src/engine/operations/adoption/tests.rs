@@ -50,8 +50,7 @@ fn found(settings: Value, members: &[EtcdMember]) -> Found {
     let machine = |node: NodeConfig| {
         let agent = AgentState {
             name: node.name.clone(),
-            report: Some(Arc::new(report.clone())),
-            ..AgentState::default()
+            ..AgentState::reporting(report.clone())
         };
         let answer = Ok(DiscoveredNode {
             node: Some(node),
@@ -77,13 +76,17 @@ fn plain() -> Found {
     found(json!({}), &[member("n1", 1)])
 }
 
-fn propose(found: &Found, forgotten: bool) -> Result<Proposal, Vec<Problem>> {
-    let request = AdoptRequest {
+fn request(forgotten: bool) -> AdoptRequest {
+    AdoptRequest {
         cluster: "prod".into(),
         from: "n1".into(),
         forgotten,
         ..AdoptRequest::default()
-    };
+    }
+}
+
+fn propose(found: &Found, forgotten: bool) -> Result<Proposal, Vec<Problem>> {
+    let request = request(forgotten);
     proposal::cluster_config("prod", found)?;
     proposal::make(&request, found, "id".into(), 0)
 }
@@ -301,11 +304,7 @@ async fn only_the_clusters_own_nodes_get_its_configuration() {
         Arc::new(|| 0),
     ));
     agents.shared.set(Arc::downgrade(&shared)).unwrap();
-    let request = AdoptRequest {
-        cluster: "prod".into(),
-        from: "n1".into(),
-        ..AdoptRequest::default()
-    };
+    let request = request(false);
     let found = super::discover::run(&shared, &request)
         .await
         .unwrap()

@@ -48,8 +48,7 @@ fn set_names(add: &[&str], drop: &[&str]) -> SetNamesRequest {
 
 /// Changes the SANs, and waits until that has succeeded.
 async fn change_names(engine: &Engine, request: SetNamesRequest) {
-    let begun = engine.set_names(WHO, request).await.expect("begun");
-    done(engine, &begun.operation).await;
+    succeeds(engine, engine.set_names(WHO, request)).await;
 }
 
 async fn show(engine: &Engine) -> ShowEndpointResponse {
@@ -81,8 +80,7 @@ async fn drop_without_absent(engine: &Engine) {
         cluster: "c".into(),
         without_absent: true,
     };
-    let begun = engine.drop_endpoint(WHO, request).await.expect("accepted");
-    done(engine, &begun.operation).await;
+    succeeds(engine, engine.drop_endpoint(WHO, request)).await;
 }
 
 /// Waits until this many orders have run in total, or the rotation has ended.
@@ -241,19 +239,10 @@ async fn without_absent_skips_unreachable_nodes_and_updates_them_later() {
         "a node without the new SAN must not be a backend"
     );
     set_alive(&world, &["n3"], true);
-    let updated = async {
-        let has = |name| serves(&world, "n3", name);
-        while !has(NEW) || has(OLD) || !in_pool(&world, "n3") {
-            tokio::time::sleep(TICK).await;
-        }
-    };
-    let updated = tokio::time::timeout(Duration::from_secs(120), updated).await;
-    assert!(
-        updated.is_ok(),
-        "{:?} {:#?}",
-        serving(&world, "n3"),
-        show(&engine).await
-    );
+    let has = |name| serves(&world, "n3", name);
+    sleep_secs(120).await;
+    assert!(has(NEW) && !has(OLD), "{:#?}", show(&engine).await);
+    assert!(in_pool(&world, "n3"));
 }
 
 #[tokio::test(start_paused = true)]

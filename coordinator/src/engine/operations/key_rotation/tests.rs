@@ -53,12 +53,8 @@ async fn rotate(engine: &Engine, intent: RotationIntent, keys: &[&str]) {
 }
 
 async fn fails(engine: &Engine, intent: RotationIntent) -> Problem {
-    ends(
-        engine,
-        &begin(engine, intent, &[]).await.expect("begun"),
-        "failed",
-    )
-    .await
+    let operation = accepted(begin(engine, intent, &[])).await;
+    ends(engine, &operation, "failed").await
 }
 
 /// Which keys anything accepts: of the Kubernetes, etcd and front proxy CAs, of service accounts, and for Secrets.
@@ -103,15 +99,11 @@ async fn all_keys_are_rotated_while_the_coordinator_restarts_in_each_part() {
             }
         }
         done(&engine, &operation).await;
-        let planned = shown
-            .stages
-            .iter()
-            .flat_map(|it| &it.steps)
-            .filter(|it| it.action == "install-keys");
+        let planned = planned_for(&shown.stages, "install-keys");
         let run = orders_since(&world, since)
             .into_iter()
             .filter(|it| it.starts_with("install-keys"));
-        assert_eq!(run.count(), planned.count());
+        assert_eq!(run.count(), planned.len());
         if intent == Begin {
             assert_accepted(&world, ["both"; 5]);
             assert_contains(

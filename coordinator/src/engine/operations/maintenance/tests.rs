@@ -2,7 +2,7 @@ use crate::engine::api::Engine;
 use crate::engine::testing::World;
 use crate::engine::tests::*;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest, Problem};
+use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest, Order, Problem};
 
 const FOUR: [&str; 4] = ["n1", "n2", "n3", "n4"];
 
@@ -18,10 +18,8 @@ fn three_machines() -> String {
 
 fn request(action: MaintenanceAction, nodes: &[&str]) -> MaintenanceRequest {
     MaintenanceRequest {
-        action: action.into(),
         cluster: "c".into(),
-        nodes: owned(nodes),
-        ..MaintenanceRequest::default()
+        ..maintenance_of(action, nodes)
     }
 }
 
@@ -29,6 +27,11 @@ async fn run(engine: &Engine, request: MaintenanceRequest) -> Result<(), Problem
     let answer = engine.maintain_nodes(WHO, request).await?;
     done(engine, &answer.operation).await;
     Ok(())
+}
+
+async fn begin(engine: &Engine, action: MaintenanceAction, nodes: &[&str]) -> String {
+    let call = engine.maintain_nodes(WHO, request(action, nodes));
+    accepted(call).await.operation
 }
 
 fn is_cordoned(world: &World, node: &str) -> bool {
@@ -91,26 +94,33 @@ async fn a_node_is_out_of_the_frontends_from_its_drain_until_it_is_uncordoned() 
 #[tokio::test(start_paused = true)]
 async fn a_drained_node_returns_to_service_if_the_storage_check_keeps_refusing() {
     let file = three_machines() + "storage: {check: {command: [/bin/storage-ok]}}\n";
-    let (world, store, engine) = bootstrap(World::new(&FOUR), file).await;
-    let started = engine
-        .maintain_nodes(WHO, request(MaintenanceAction::Reboot, &["n2"]))
-        .await;
-    let operation = started.expect("admitted").operation;
-    while !is_cordoned(&world, "n2") {
-        assert!(!has_finished(&engine, &operation));
-        sleep_ms(10).await;
+    for (removes, next_order) in [(false, "reboot"), (true, "stop-serving")] {
+        let (world, store, engine) = bootstrap(World::new(&FOUR), file.clone()).await;
+        let operation = match removes {
+            true => begin_removal(&engine, removal("n2")).await,
+            false => begin(&engine, MaintenanceAction::Reboot, &["n2"]).await,
+        };
+        while !is_cordoned(&world, "n2") {
+            assert!(!has_finished(&engine, &operation));
+            sleep_ms(10).await;
+        }
+        world.state().storage = Some("1 of 3 copies".to_owned());
+        // This ends the approval, as a long drain would.
+        let engine = restart(&world, &store, &engine, &FOUR).await;
+        sleep_secs(280).await;
+        assert!(is_cordoned(&world, "n2"));
+        sleep_secs(90).await;
+        assert_eq!(
+            ends(&engine, &operation, "failed").await.cause,
+            "1 of 3 copies"
+        );
+        assert!(!is_cordoned(&world, "n2") && count_orders(&world, next_order) == 0);
+        let is_after_removal = |(order, _): &(Order, Vec<u8>)| matches!(&order.action, Some(Action::UncordonNode(uncordon)) if uncordon.after_removal);
+        assert_eq!(
+            world.state().deliveries.iter().any(is_after_removal),
+            removes
+        );
     }
-    world.state().storage = Some("1 of 3 copies".to_owned());
-    // This ends the approval, as a long drain would.
-    let engine = restart(&world, &store, &engine, &FOUR).await;
-    sleep_secs(280).await;
-    assert!(is_cordoned(&world, "n2"));
-    sleep_secs(90).await;
-    assert_eq!(
-        ends(&engine, &operation, "failed").await.cause,
-        "1 of 3 copies"
-    );
-    assert!(!is_cordoned(&world, "n2") && count_orders(&world, "reboot") == 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -179,12 +189,10 @@ async fn a_patch_drains_only_nodes_with_updates_and_reboots_only_where_needed() 
     let (world, _, engine) = bootstrap(World::new(&FOUR), three_machines()).await;
     edit_node(&world, "n2", |it| it.wear.updates = Some(false));
     edit_node(&world, "n4", |it| it.wear.updates = Some(true));
-    let started = engine
-        .maintain_nodes(WHO, request(MaintenanceAction::Patch, &[]))
-        .await;
+    let operation = begin(&engine, MaintenanceAction::Patch, &[]).await;
     // This boot precedes the updates, so it is not their reboot.
     edit_node(&world, "n4", |it| it.boots += 1);
-    done(&engine, &started.expect("admitted").operation).await;
+    done(&engine, &operation).await;
     assert_eq!(
         recipients(&world, "patch-node"),
         ["n1", "n2", "n2", "n3", "n4", "n4"]
@@ -216,8 +224,7 @@ async fn no_node_goes_down_outside_the_window() {
         at(opens + 2)
     );
     let (world, _, engine) = bootstrap(world, file).await;
-    FOUR.iter()
-        .for_each(|it| edit_node(&world, it, |it| it.wear.updates = Some(true)));
+    edit_nodes(&world, &FOUR, |it| it.wear.updates = Some(true));
     edit_node(&world, "n2", |it| it.hangs_at = Some("patch-node"));
     sleep_ms(opens * 60_000 - world.now_ms() - 1_000).await;
     assert_eq!(count_orders(&world, "patch-node"), 0);
@@ -232,50 +239,13 @@ async fn no_node_goes_down_outside_the_window() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_removal_also_gives_up_if_the_storage_check_keeps_refusing_after_the_drain() {
-    let file = three_machines() + "storage: {check: {command: [/bin/storage-ok]}}\n";
-    let (world, store, engine) = bootstrap(World::new(&FOUR), file).await;
-    let operation = begin_removal(&engine, removal("n2")).await;
-    until("it is drained", || is_cordoned(&world, "n2")).await;
-    world.state().storage = Some("1 of 3 copies".to_owned());
-    let engine = restart(&world, &store, &engine, &FOUR).await;
-    sleep_secs(280).await;
-    assert!(is_cordoned(&world, "n2"));
-    sleep_secs(90).await;
-    assert_eq!(
-        ends(&engine, &operation, "failed").await.cause,
-        "1 of 3 copies"
-    );
-    assert!(!is_cordoned(&world, "n2") && count_orders(&world, "stop-serving") == 0);
-    assert!(world.state().deliveries.iter().any(|(order, _)| matches!(&order.action, Some(Action::UncordonNode(uncordon)) if uncordon.after_removal)));
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_node_that_crashes_during_its_failed_drain_is_uncordoned() {
     let (world, _, engine) = bootstrap(World::new(&FOUR), three_machines()).await;
-    for node in FOUR {
-        edit_node(&world, node, |node| node.refuses = Some("drain-node"));
-    }
-    let started = engine
-        .maintain_nodes(WHO, request(MaintenanceAction::Reboot, &["n4"]))
-        .await;
-    until("the drain is ordered", || {
-        world
-            .state()
-            .deliveries
-            .iter()
-            .any(|(order, _)| matches!(order.action, Some(Action::DrainNode(_))))
-    })
-    .await;
-    world
-        .state()
-        .kubernetes
-        .nodes
-        .get_mut("n4")
-        .expect("a Node")
-        .node
-        .unschedulable = true;
+    edit_nodes(&world, &FOUR, |node| node.refuses = Some("drain-node"));
+    let operation = begin(&engine, MaintenanceAction::Reboot, &["n4"]).await;
+    until("the drain", || count_received(&world, "drain-node") > 0).await;
+    cordon_by_hand(&world, "n4");
     edit_node(&world, "n4", |node| node.boots += 1);
-    done(&engine, &started.expect("admitted").operation).await;
+    done(&engine, &operation).await;
     assert!(!is_cordoned(&world, "n4") && count_orders(&world, "reboot") == 0);
 }

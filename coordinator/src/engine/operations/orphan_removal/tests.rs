@@ -177,8 +177,7 @@ async fn removal_is_refused_for_a_non_orphan_or_without_quorum() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_object_without_kubelet_status_is_deleted_automatically() {
-    let head = "name: c\ndistribution: kubeadm\nversion: v1.33.13\nnodes:\n".to_owned();
-    let (world, _store, engine) = bootstrap(World::new(&THREE), head + &kubeadm_nodes(3, 0)).await;
+    let (world, _store, engine) = bootstrap(World::new(&THREE), three_control_planes()).await;
     let object = |name: &str, version: &str, ready| KubeNode {
         name: name.to_owned(),
         kubelet_version: version.to_owned(),

@@ -30,6 +30,17 @@ async fn repair(engine: &Engine, request: RepairRequest) -> Vec<PlannedCure> {
     started.remaining
 }
 
+fn confirming(confirmed: Vec<PlannedCure>) -> RepairRequest {
+    RepairRequest {
+        confirmed,
+        ..request(&[])
+    }
+}
+
+fn add_finding(world: &World, name: &str, check: CheckName, cure: Cure) {
+    edit_node(world, name, |node| node.wear.add_finding(check, cure));
+}
+
 fn leader(world: &World) -> String {
     let state = world.state();
     let etcd = state.etcd().expect("a cluster");
@@ -43,9 +54,7 @@ fn leader(world: &World) -> String {
 async fn members_are_defragmented_by_themselves_out_of_service_and_the_leader_last() {
     let (world, _, engine) = cluster("").await;
     let (leader, since) = (leader(&world), world.state().done.len());
-    THREE
-        .iter()
-        .for_each(|it| edit_node(&world, it, |it| it.wear.fragmented = true));
+    edit_nodes(&world, &THREE, |it| it.wear.fragmented = true);
     until("all are defragmented", || {
         count_orders(&world, "repair") == 3
     })
@@ -114,14 +123,9 @@ async fn a_cure_that_fails_is_started_three_times() {
 async fn without_auto_repair_only_the_named_and_confirmed_cures_run() {
     let (world, _, engine) = cluster("maintenance: {autoRepair: false}").await;
     edit_node(&world, "n1", |it| it.wear.fragmented = true);
-    edit_node(&world, "n4", |it| {
-        it.wear.add_finding(CheckName::Swap, Cure::PrepareHost)
-    });
+    add_finding(&world, "n4", CheckName::Swap, Cure::PrepareHost);
     // A worker cannot ask for the cure of a control plane.
-    edit_node(&world, "n4", |it| {
-        it.wear
-            .add_finding(CheckName::EtcdMember, Cure::RebuildMember)
-    });
+    add_finding(&world, "n4", CheckName::EtcdMember, Cure::RebuildMember);
     sleep_secs(120).await;
     assert_eq!(count_orders(&world, "repair"), 0);
 
@@ -139,17 +143,8 @@ async fn without_auto_repair_only_the_named_and_confirmed_cures_run() {
     assert!(all.uncured.iter().any(|it| it.node == "n4"));
     assert_eq!(plan(&["Swapp"]).await.refusals[0].code, Code::InvalidName);
     let confirmed = plan(&["swap"]).await.cures;
-    edit_node(&world, "n2", |it| {
-        it.wear.add_finding(CheckName::Swap, Cure::PrepareHost)
-    });
-    repair(
-        &engine,
-        RepairRequest {
-            confirmed,
-            ..request(&[])
-        },
-    )
-    .await;
+    add_finding(&world, "n2", CheckName::Swap, Cure::PrepareHost);
+    repair(&engine, confirming(confirmed)).await;
     assert_eq!(recipients(&world, "repair"), ["n4"]);
 }
 
@@ -167,17 +162,7 @@ async fn a_member_is_rebuilt_without_touching_its_pods_or_its_identity() {
     sleep_secs(60).await;
     let confirmed = repair(&engine, request(&[])).await;
     assert_eq!(count_orders(&world, "discard-member"), 0);
-    assert_eq!(
-        repair(
-            &engine,
-            RepairRequest {
-                confirmed,
-                ..request(&[])
-            }
-        )
-        .await,
-        []
-    );
+    assert_eq!(repair(&engine, confirming(confirmed)).await, []);
     assert_eq!(
         (
             voters(&world).len(),
@@ -202,10 +187,7 @@ async fn any_member_is_rebuilt_on_request_while_the_others_are_sound() {
     repair(&engine, rebuild("n2")).await;
     assert_eq!(recipients(&world, "discard-member"), ["n2"]);
 
-    edit_node(&world, "n3", |node| {
-        node.wear
-            .add_finding(CheckName::EtcdAlarms, Cure::RebuildMember)
-    });
+    add_finding(&world, "n3", CheckName::EtcdAlarms, Cure::RebuildMember);
     for node in ["n2", "n4"] {
         let refusal = engine.repair(WHO, rebuild(node)).await.unwrap_err();
         assert_eq!(refusal.code, Code::RefusedRepair);

@@ -142,8 +142,7 @@ async fn a_failed_snapshot_stops_nothing() {
         without_snapshot: true,
         ..power_request(false)
     };
-    let answer = engine.set_power(WHO, request).await.expect("accepted");
-    done(&engine, &answer.operation).await;
+    succeeds(&engine, engine.set_power(WHO, request)).await;
     assert_eq!(running_nodes(&world), Vec::<String>::new());
 }
 

@@ -24,7 +24,7 @@ async fn every_member_runs_etcds_patch_release_before_the_first_server_is_upgrad
     ] {
         let (world, _, engine) = with_etcd(from, [etcd; 3]).await;
         let plan = plan_file(&engine, cluster(to, 1, "")).await;
-        assert_eq!(planned(&plan, "update-etcd"), THREE);
+        assert_eq!(planned_for(&plan.stages, "update-etcd"), THREE);
         assert_contains(&plan.warnings.concat(), "cannot go back once all members");
         let actions = actions_of(&engine, cluster(to, 1, "")).await;
         let image = format!("registry.k8s.io/etcd:{tag}");
@@ -51,7 +51,7 @@ async fn only_a_member_that_is_too_old_or_unknown_is_patched_and_the_users_tag_w
     let patched = async |version, more| {
         let plan = plan_file(&engine, cluster(version, 1, more)).await;
         assert_eq!(plan.refusals, []);
-        planned(&plan, "update-etcd")
+        planned_for(&plan.stages, "update-etcd")
     };
     assert_eq!(patched("v1.34.3", "").await, ["n2", "n3"]);
     assert_eq!(patched("v1.33.5", "").await, [""; 0]);

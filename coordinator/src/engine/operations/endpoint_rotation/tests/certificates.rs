@@ -37,9 +37,7 @@ async fn certificates_are_renewed_on_request_and_automatically_before_expiry() {
 async fn expired_certificates_are_reported_and_renewed_one_by_one() {
     let (world, _store, engine) = formed().await;
     world.state().refused.insert("renew-certificates");
-    for node in THREE {
-        edit_node(&world, node, |it| it.issued_unix -= 366 * 24 * 3600);
-    }
+    edit_nodes(&world, &THREE, |it| it.issued_unix -= 366 * 24 * 3600);
     // Wait until the automatic renewal has failed.
     sleep_secs(120).await;
     let waits = status(&engine).await.waiting_on;

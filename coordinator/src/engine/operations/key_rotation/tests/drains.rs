@@ -1,15 +1,6 @@
 use super::*;
 use quorate_proto::v1::order::Action;
 
-fn is_any_cordoned(world: &World) -> bool {
-    world
-        .state()
-        .kubernetes
-        .nodes
-        .values()
-        .any(|object| object.node.unschedulable)
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_node_is_drained_before_its_daemon_sets_restart_if_its_pods_can_move() {
     for (workers, protocol, expected) in [
@@ -25,11 +16,8 @@ async fn a_node_is_drained_before_its_daemon_sets_restart_if_its_pods_can_move()
             shown.warnings.concat().contains("upgrade-agent"),
             protocol.is_some()
         );
-        let planned = shown
-            .stages
-            .iter()
-            .filter(|stage| stage.steps[0].action == "drain");
-        assert_eq!(planned.count(), expected.matches("drain").count());
+        let planned = planned_for(&shown.stages, "drain");
+        assert_eq!(planned.len(), expected.matches("drain").count());
         rotate(&engine, Begin, &[]).await;
         let mut orders = Vec::new();
         for (order, _) in &world.state().deliveries {
@@ -66,14 +54,7 @@ async fn a_rotation_that_fails_after_a_drain_uncordons_the_node_and_drains_it_ag
 #[tokio::test(start_paused = true)]
 async fn a_worker_is_not_drained_if_the_only_other_one_is_cordoned() {
     let (world, _, engine) = formed(stacked(1, 2, "")).await;
-    world
-        .state()
-        .kubernetes
-        .nodes
-        .get_mut("n3")
-        .expect("a Node")
-        .node
-        .unschedulable = true;
+    cordon_by_hand(&world, "n3");
     sleep_secs(60).await;
     rotate(&engine, Begin, &[]).await;
     assert_eq!(count_orders(&world, "drain-node"), 1, "only n1");

@@ -54,9 +54,7 @@ async fn a_snapshot_is_restored_on_a_reachable_member() {
     let (world, _store, engine) = formed(&THREE).await;
     add_snapshot(&world, "n1", "S1");
     add_snapshot(&world, "n2", "S1");
-    for node in THREE {
-        edit_node(&world, node, |it| it.etcd.stop());
-    }
+    edit_nodes(&world, &THREE, |it| it.etcd.stop());
     power_off(&world, &["n1"]).await;
     assert_refused(&engine, restore("S1", "", &[]), &["refused-away"]).await;
     assert_refused(&engine, restore("S1", "n1", &["n1"]), &["missing-snapshot"]).await;

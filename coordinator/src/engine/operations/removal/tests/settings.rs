@@ -103,17 +103,14 @@ async fn a_disabled_kube_proxy_is_no_longer_pending_once_it_is_deleted() {
         ("DNS", "not installed", false),
         ("KubeProxy", "not installed", true),
     ] {
-        {
-            let mut state = world.state();
-            let report = state.nodes.get_mut("n1").and_then(|it| it.report.as_mut());
-            let report = Arc::make_mut(report.expect("a report"));
+        edit_report(&world, "n1", |report| {
             report.kube.as_mut().expect("a view").cluster_components = vec![Finding {
                 name: name.to_owned(),
                 severity: Severity::Ok as i32,
                 problem: Some(Problem::new(Code::Ok, seen)),
                 cure: String::new(),
             }];
-        }
+        });
         let plan = plan_file(&engine, cluster_file(&THREE, NO_PROXY)).await;
         assert_eq!(plan.nothing_to_do, settled, "{name}: {seen}");
     }
@@ -140,14 +137,12 @@ async fn documents_that_an_earlier_release_stored_only_warn() {
 #[tokio::test(start_paused = true)]
 async fn a_joined_node_keeps_its_address_when_its_agent_lists_another_first() {
     let (world, engine) = formed().await;
-    {
-        let mut state = world.state();
-        let report = state.nodes.get_mut("n4").and_then(|it| it.report.as_mut());
-        Arc::make_mut(report.expect("a report")).host = Some(HostFacts {
+    edit_report(&world, "n4", |report| {
+        report.host = Some(HostFacts {
             addresses: vec!["192.0.2.4".into(), "10.0.0.4".into()],
             ..HostFacts::default()
         });
-    }
+    });
     let file = cluster_file(&THREE, "").replace("address: 10.0.0.4, ", "");
     let plan = plan_file(&engine, file).await;
     assert!(plan.nothing_to_do, "{:?}", plan.refusals);
