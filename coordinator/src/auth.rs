@@ -203,14 +203,11 @@ fn certificate_info(kind: &str, location: &Path, info: &Inspected) -> Certificat
 
 /// A client certificate template. Authorization uses only the role and ID in its URI SAN.
 pub(crate) fn leaf(identity: &Identity, common_name: &str, validity: Duration) -> Leaf {
+    // The common name is only informational, so it can be truncated.
+    let common_name: String = common_name.chars().take(64).collect();
     Leaf {
-        // The common name is only informational, so it can be truncated.
-        common_name: common_name.chars().take(64).collect(),
-        organization: Vec::new(),
-        names: Vec::new(),
         uri: Some(identity.to_uri()),
-        usage: Usage::Client,
-        validity,
+        ..Leaf::new(&common_name, Usage::Client, validity)
     }
 }
 

@@ -144,7 +144,7 @@ async fn next_epoch(store: &Store) -> Result<u64, StoreError> {
     let seconds = u64::try_from(crate::clock::unix()).unwrap_or_default();
     let lower = seconds & ((1 << EPOCH_RESTORE_SHIFT) - 1);
     let epoch = (restored << EPOCH_RESTORE_SHIFT | lower).max(last.saturating_add(1));
-    store.commit(Transaction::new().put(key, &epoch)).await?;
+    store.put(key, &epoch).await?;
     Ok(epoch)
 }
 
@@ -158,11 +158,6 @@ mod tests {
             let (store, auth) = (Arc::clone(&self.store), Arc::clone(&self.auth));
             Epoch::begin(store, auth).await.unwrap()
         }
-
-        async fn put(&self, key: Key, value: u64) {
-            let transaction = Transaction::new().put(key, &value);
-            self.store.commit(transaction).await.unwrap();
-        }
     }
 
     #[tokio::test]
@@ -173,7 +168,7 @@ mod tests {
         assert!(first < second);
         // Simulate a clock that went back, or state from another machine.
         let far = second + 1_000_000_000;
-        env.put(Key::meta("epoch"), far).await;
+        env.store.put(Key::meta("epoch"), &far).await.unwrap();
         assert_eq!(env.begin().await.current(), far + 1);
     }
 
@@ -182,13 +177,16 @@ mod tests {
         let env = setup();
         let old = env.begin().await.current();
         let restored = u64::try_from(crate::clock::unix()).unwrap();
-        env.put(restored_key(), restored).await;
+        env.store.put(restored_key(), &restored).await.unwrap();
         let new = env.begin().await.current();
         assert_eq!(new >> EPOCH_RESTORE_SHIFT, restored);
         assert_eq!(old >> EPOCH_RESTORE_SHIFT, 0);
         let again = env.begin().await.current();
         assert!(again > new);
-        env.put(restored_key(), restored + 1).await;
+        env.store
+            .put(restored_key(), &(restored + 1))
+            .await
+            .unwrap();
         assert!(env.begin().await.current() >> EPOCH_RESTORE_SHIFT > restored);
     }
 

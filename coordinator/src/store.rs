@@ -42,6 +42,7 @@ use crate::instruments::INSTRUMENTS;
 use durable::Durable;
 use record::{Record, Records};
 use recovery::Paths;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -237,7 +238,8 @@ impl Store {
 
     /// A counter that increases whenever a record of this kind is written.
     pub fn changes(&self, kind: Kind) -> u64 {
-        self.shared.records(|records| records.changes(kind.word()))
+        self.shared
+            .records(|records| records.changes(kind.as_ref()))
     }
 
     /// The revision of the newest durable change.
@@ -249,6 +251,12 @@ impl Store {
     /// [`StoreError::Io`] and [`StoreError::NoSpace`]. Dropping the future does not cancel the transaction.
     pub async fn commit(&self, transaction: Transaction) -> Result<Revision, StoreError> {
         self.submit(transaction).await?.await
+    }
+
+    /// Commits one record by itself.
+    pub async fn put<T: Serialize>(&self, key: Key, value: &T) -> Result<(), StoreError> {
+        let transaction = Transaction::new().put(key, value);
+        self.commit(transaction).await.map(drop)
     }
 
     /// Queues the transaction and returns a future that resolves once it is on disk.

@@ -174,9 +174,7 @@ impl Application {
         {
             let mut brought: Vec<String> = self.store.read(&brought_key())?.unwrap_or_default();
             brought.push(artifact.digest.clone());
-            self.store
-                .commit(Transaction::new().put(brought_key(), &brought))
-                .await?;
+            self.store.put(brought_key(), &brought).await?;
         }
         Ok(())
     }
@@ -194,9 +192,7 @@ impl Application {
                 brought.retain(|digest| *digest != artifact.digest);
             }
         }
-        self.store
-            .commit(Transaction::new().put(brought_key(), &brought))
-            .await?;
+        self.store.put(brought_key(), &brought).await?;
         Ok(())
     }
 

@@ -118,7 +118,7 @@ impl Artifacts {
             {
                 artifact.operator = (*operator).to_owned();
                 self.store
-                    .commit(Transaction::new().put(Key::artifact(&artifact.digest), &artifact))
+                    .put(Key::artifact(&artifact.digest), &artifact)
                     .await?;
             }
         }

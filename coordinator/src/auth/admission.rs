@@ -11,7 +11,6 @@ pub const REPEAT_WINDOW: Duration = Duration::from_secs(10 * 60);
 pub enum Admission {
     Enroll,
     Repeat(TokenUse),
-    Refuse(Problem),
 }
 
 /// The node that currently has the requested name.
@@ -28,47 +27,46 @@ pub fn decide(
     key: &str,
     holder: Option<Holder<'_>>,
     now: i64,
-) -> Admission {
+) -> Result<Admission, Problem> {
     let is_repeated = |it: &&TokenUse| {
         it.key == key && it.node_name == name && now - it.unix < super::seconds(REPEAT_WINDOW)
     };
     if let Some(used) = token.uses().find(is_repeated) {
-        return Admission::Repeat(used.clone());
+        return Ok(Admission::Repeat(used.clone()));
     }
     if let Some(used) = &token.used {
         let cause = match token.uses().count() {
             1 => format!("node {} enrolled with it", used.node_name),
             count => format!("{count} nodes enrolled with it, which is its limit"),
         };
-        return Admission::Refuse(
+        return Err(
             denied(Code::DeniedTokenUsed, "this token has already been used").because(cause),
         );
     }
     if token.revoked_unix.is_some() {
-        return Admission::Refuse(denied(Code::DeniedTokenRevoked, "this token was revoked"));
+        return Err(denied(Code::DeniedTokenRevoked, "this token was revoked"));
     }
     if now >= token.expires_unix {
-        return Admission::Refuse(denied(Code::DeniedTokenExpired, "this token has expired"));
+        return Err(denied(Code::DeniedTokenExpired, "this token has expired"));
     }
     if !token.node.is_empty() && token.node != name {
-        return Admission::Refuse(
-            denied(Code::DeniedNodeName, "this token is for another node").at(name),
-        );
+        return Err(denied(Code::DeniedNodeName, "this token is for another node").at(name));
     }
     match holder {
-        None => Admission::Enroll,
+        None => Ok(Admission::Enroll),
         // A token created for this name permits replacing the node.
-        Some(_) if token.node == name => Admission::Enroll,
-        Some(old) if old.machine_id != request.machine_id => Admission::Refuse(
-            Problem::new(Code::DeniedNameTaken, "another machine has this node name")
-                .at(name)
-                .next(format!(
-                    "choose another name, or replace the other machine: quorate token create --node {name}"
-                )),
-        ),
+        Some(_) if token.node == name => Ok(Admission::Enroll),
+        Some(old) if old.machine_id != request.machine_id => Err(Problem::new(
+            Code::DeniedNameTaken,
+            "another machine has this node name",
+        )
+        .at(name)
+        .next(format!(
+            "choose another name, or replace the other machine: quorate token create --node {name}"
+        ))),
         // The node is connected, so this is another machine: a cloned disk has the same machine ID.
-        Some(old) if old.connected => Admission::Refuse(connected(name)),
-        Some(_) => Admission::Enroll,
+        Some(old) if old.connected => Err(connected(name)),
+        Some(_) => Ok(Admission::Enroll),
     }
 }
 
@@ -91,18 +89,8 @@ mod tests {
 
     fn token() -> TokenRecord {
         TokenRecord {
-            id: "t".to_owned(),
-            secret_sha256: String::new(),
-            node: String::new(),
-            created_by: "admin/root".to_owned(),
-            created_unix: 0,
             expires_unix: 1000,
-            revoked_unix: None,
-            used: None,
-            push: String::new(),
-            earlier_uses: Vec::new(),
-            count: None,
-            placement: None,
+            ..TokenRecord::default()
         }
     }
 
@@ -110,9 +98,8 @@ mod tests {
         TokenUse {
             unix,
             key: "key".to_owned(),
-            node_id: "id".to_owned(),
             node_name: "n1".to_owned(),
-            certificate_pem: "pem".to_owned(),
+            ..TokenUse::default()
         }
     }
 
@@ -132,9 +119,9 @@ mod tests {
         let code = |token: &TokenRecord, key: &str, holder: Option<Holder<'_>>, now| match decide(
             token, "n1", &request, key, holder, now,
         ) {
-            Admission::Enroll => "enroll".to_owned(),
-            Admission::Repeat(_) => "repeat".to_owned(),
-            Admission::Refuse(problem) => problem.code,
+            Ok(Admission::Enroll) => "enroll".to_owned(),
+            Ok(Admission::Repeat(_)) => "repeat".to_owned(),
+            Err(problem) => problem.code,
         };
         let live = token();
         let named = |node: &str| TokenRecord {

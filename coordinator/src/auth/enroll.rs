@@ -82,14 +82,9 @@ impl Auth {
             roles: vec![Role::Etcd],
             zone: String::new(),
         };
-        let transaction = Transaction::new()
+        let node = new_node(&id, name, "", &certificate, Some(placement));
+        let transaction = registration(&node, &certificate)
             .absent(Key::node_name(name))
-            .put(
-                Key::node(&id),
-                &new_node(&id, name, "", &certificate, Some(placement)),
-            )
-            .put(Key::node_name(name), &id)
-            .put(Key::certificate(&certificate.serial), &certificate)
             .audit(who, "enroll", format!("node {name}"));
         self.store.commit(transaction).await?;
         Ok(EnrollResponse {
@@ -147,8 +142,7 @@ impl Auth {
             machine_id: &one.value.machine_id,
             connected,
         });
-        match decide(&token.value, name, request, &key, known, clock::unix()) {
-            Admission::Refuse(problem) => Err(problem),
+        match decide(&token.value, name, request, &key, known, clock::unix())? {
             Admission::Repeat(used) => Ok(Enrolled {
                 response: self.response(used),
                 replaced: None,
@@ -221,12 +215,8 @@ impl Auth {
     ) -> Result<(), Problem> {
         let token_key = Key::token(&token.value.id);
         let consumed = token.value.with_use(used);
-        let mut transaction = Transaction::new()
-            .unchanged(token_key.clone(), token.revision)
-            .put(token_key, &consumed)
-            .put(Key::node(&node.id), node)
-            .put(Key::node_name(&node.name), &node.id)
-            .put(Key::certificate(&certificate.serial), certificate)
+        let mut transaction = registration(node, certificate)
+            .replace(token_key, token.revision, &consumed)
             .audit(
                 &format!("agent/{}", node.id),
                 "enroll",
@@ -283,16 +273,21 @@ fn new_node(
         enrolled_unix: clock::unix(),
         serial: certificate.serial.clone(),
         certificate_expires_unix: certificate.expires_unix,
-        renewal_day: 0,
-        renewals: 0,
-        renewed_with_unix: None,
-        revoked_unix: None,
+
         placement,
         next_ca: certificate.next_ca.clone().map(|subject| super::NextCaUse {
             subject,
             is_confirmed: true,
         }),
+        ..NodeRecord::default()
     }
+}
+
+fn registration(node: &NodeRecord, certificate: &CertificateRecord) -> Transaction {
+    Transaction::new()
+        .put(Key::node(&node.id), node)
+        .put(Key::node_name(&node.name), &node.id)
+        .put(Key::certificate(&certificate.serial), certificate)
 }
 
 fn check_location(request: &EnrollRequest) -> Result<(), Problem> {

@@ -109,14 +109,8 @@ impl Files {
         names: &[Name],
         now: SystemTime,
     ) -> Result<TlsMaterial, Problem> {
-        let leaf = Leaf {
-            common_name: "quorate coordinator".to_owned(),
-            organization: Vec::new(),
-            names: names.to_vec(),
-            uri: None,
-            usage: Usage::Server,
-            validity: SERVER_VALIDITY,
-        };
+        let mut leaf = Leaf::new("quorate coordinator", Usage::Server, SERVER_VALIDITY);
+        leaf.names = names.to_vec();
         let made = ca.issue(&leaf, now).map_err(problem)?;
         files::make_folder(&self.state.join("tls"), 0o700)?;
         files::write_atomic(&self.server_key(), made.key_pem.as_bytes(), 0o600)?;

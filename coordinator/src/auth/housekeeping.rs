@@ -1,9 +1,9 @@
 //! Periodic housekeeping: renews the serving certificate and prunes expired records.
 
 use super::admission::REPEAT_WINDOW;
-use super::{Auth, CertificateRecord, NodeRecord, TokenRecord, TokenUse, lock, problem};
+use super::{Auth, TokenRecord, TokenUse, lock, problem};
 use crate::clock;
-use crate::store::{Key, Kind, Prefix, Transaction};
+use crate::store::{Key, Transaction};
 use quorate_pki::{Name, TlsMaterial, enroll_server_config, inspect_pem, is_due};
 use quorate_proto::v1::{CredentialState, Problem};
 use std::time::{Duration, Instant, SystemTime};
@@ -78,12 +78,8 @@ impl Auth {
 
     /// Drops the certificate from used tokens once the response can no longer be repeated. Otherwise the certificates of ten thousand nodes
     /// would stay in memory for a month.
-    async fn trim_used_tokens(
-        &self,
-        tokens: &[(String, TokenRecord)],
-        now: i64,
-    ) -> Result<(), Problem> {
-        let shortened = tokens.iter().filter_map(|(id, token)| {
+    async fn trim_used_tokens(&self, tokens: &[TokenRecord], now: i64) -> Result<(), Problem> {
+        let shortened = tokens.iter().filter_map(|token| {
             let is_over =
                 |it: &TokenUse| now.saturating_sub(it.unix) > super::seconds(REPEAT_WINDOW);
             // A live token may be written by an enrollment at the same time.
@@ -92,12 +88,12 @@ impl Auth {
             let uses = shorter.earlier_uses.iter_mut().chain(&mut shorter.used);
             uses.filter(|it| is_over(it))
                 .for_each(|it| it.certificate_pem.clear());
-            (shorter != *token).then_some((id, shorter))
+            (shorter != *token).then_some(shorter)
         });
         let shortened: Vec<_> = shortened.collect();
         for some in shortened.chunks(BATCH_RECORDS) {
-            let transaction = some.iter().fold(Transaction::new(), |all, (id, token)| {
-                all.put(Key::token(id), token)
+            let transaction = some.iter().fold(Transaction::new(), |all, token| {
+                all.put(Key::token(&token.id), token)
             });
             self.store.commit(transaction).await?;
         }
@@ -112,8 +108,7 @@ impl Auth {
         let before = known.unwrap_or(now);
         let trusted_time = now.clamp(before, before.saturating_add(super::seconds(passed)));
         if known != Some(trusted_time) {
-            let transaction = Transaction::new().put(key, &trusted_time);
-            self.store.commit(transaction).await?;
+            self.store.put(key, &trusted_time).await?;
         }
         Ok(trusted_time.min(now))
     }
@@ -122,24 +117,15 @@ impl Auth {
     pub(super) async fn prune(&self, now: i64, passed: Duration) -> Result<(), Problem> {
         let trusted_time = self.trusted_time(now, passed).await?;
         let past = |at: i64, kept: Duration| trusted_time.saturating_sub(at) > super::seconds(kept);
-        let certificates: Vec<(String, CertificateRecord)> =
-            self.store.scan(&Prefix::all(Kind::Certificate))?;
-        let tokens: Vec<(String, TokenRecord)> = self.store.scan(&Prefix::all(Kind::Token))?;
-        let nodes: Vec<(String, NodeRecord)> = self.store.scan(&Prefix::all(Kind::Node))?;
+        let (mut certificates, mut tokens) = (self.certificates()?, self.tokens()?);
+        let mut nodes = self.nodes()?;
         self.trim_used_tokens(&tokens, now).await?;
-        let certificates = certificates
-            .into_iter()
-            .filter(|(_, one)| past(one.expires_unix, EXPIRED_KEPT))
-            .map(|(serial, _)| Key::certificate(&serial));
-        let tokens = tokens
-            .into_iter()
-            .filter(|(_, token)| past(token.expires_unix, HISTORY_KEPT))
-            .map(|(id, _)| Key::token(&id));
-        let nodes = nodes
-            .into_iter()
-            .filter(|(_, node)| node.revoked_unix.is_some_and(|at| past(at, HISTORY_KEPT)))
-            .map(|(id, _)| Key::node(&id));
-        let keys: Vec<Key> = certificates.chain(tokens).chain(nodes).collect();
+        certificates.retain(|one| past(one.expires_unix, EXPIRED_KEPT));
+        tokens.retain(|token| past(token.expires_unix, HISTORY_KEPT));
+        nodes.retain(|node| node.revoked_unix.is_some_and(|at| past(at, HISTORY_KEPT)));
+        let mut keys = Vec::from_iter(certificates.iter().map(|one| Key::certificate(&one.serial)));
+        keys.extend(tokens.iter().map(|token| Key::token(&token.id)));
+        keys.extend(nodes.iter().map(|node| Key::node(&node.id)));
         if keys.is_empty() {
             return Ok(());
         }

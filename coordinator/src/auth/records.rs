@@ -19,7 +19,7 @@ pub struct CertificateRecord {
     pub next_ca: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeRecord {
     /// Generated at enrollment and embedded in the certificate.
     pub id: String,
@@ -54,7 +54,7 @@ pub struct NextCaUse {
     pub is_confirmed: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TokenRecord {
     pub id: String,
     /// The secret has 256 random bits, so an unsalted hash is safe to store.
@@ -140,7 +140,7 @@ pub fn join_refusal(node: &str, cluster: &str, causes: &[String]) -> Problem {
 }
 
 /// Holds enough to repeat the enrollment response.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TokenUse {
     pub unix: i64,
     /// The hash of the public key for which the certificate was issued.

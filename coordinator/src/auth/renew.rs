@@ -91,8 +91,7 @@ impl Auth {
         node.serial = certificate.serial.clone();
         node.certificate_expires_unix = certificate.expires_unix;
         let transaction = transaction
-            .unchanged(key.clone(), entry.revision)
-            .put(key, &node)
+            .replace(key, entry.revision, &node)
             .put(Key::certificate(&certificate.serial), &certificate);
         self.store.commit(transaction).await?;
         Ok(RenewResponse {

@@ -26,22 +26,18 @@ pub(super) struct Denied {
 
 impl Denied {
     pub fn load(store: &Store) -> Result<Self, StoreError> {
-        let certificates: Vec<(String, CertificateRecord)> =
-            store.scan(&Prefix::all(Kind::Certificate))?;
-        let nodes: Vec<(String, NodeRecord)> = store.scan(&Prefix::all(Kind::Node))?;
-        let serials = certificates
-            .into_iter()
-            .filter_map(|(serial, one)| Some((serial, clock::from_unix(one.revoked_unix?))))
-            .collect();
-        let identities = nodes
-            .into_iter()
-            .filter(|(_, node)| node.revoked_unix.is_some())
-            .map(|(id, _)| format!("agent/{id}"))
-            .collect();
-        Ok(Denied {
-            serials,
-            identities,
-        })
+        let mut denied = Denied::default();
+        for certificate in store.all::<CertificateRecord>(Kind::Certificate)? {
+            if let Some(at) = certificate.revoked_unix.map(clock::from_unix) {
+                denied.serials.insert(certificate.serial, at);
+            }
+        }
+        for node in store.all::<NodeRecord>(Kind::Node)? {
+            if node.revoked_unix.is_some() {
+                denied.identities.insert(format!("agent/{}", node.id));
+            }
+        }
+        Ok(denied)
     }
 
     /// Every CA lists all revoked serials, which are unique across CAs.
@@ -50,11 +46,7 @@ impl Denied {
         authority: &Authority,
         serving: &TlsMaterial,
     ) -> Result<ServerConfig, Problem> {
-        let serials: Vec<_> = self
-            .serials
-            .iter()
-            .map(|(serial, at)| (serial.clone(), *at))
-            .collect();
+        let serials = Vec::from_iter(self.serials.clone());
         let (now, mut material, mut lists) = (clock::now(), serving.clone(), String::new());
         material.ca_bundle_pem.clear();
         for ca in authority.accepted() {
@@ -148,17 +140,11 @@ impl Auth {
         let all: Vec<(String, Entry<CertificateRecord>)> =
             self.store.scan_entries(&Prefix::all(Kind::Certificate))?;
         for (serial, entry) in all {
-            if entry.value.identity != identity || entry.value.revoked_unix.is_some() {
-                continue;
+            let (mut value, revision) = (entry.value, entry.revision);
+            if value.identity == identity && value.revoked_unix.is_none() {
+                value.revoked_unix = Some(clock::unix());
+                transaction = transaction.replace(Key::certificate(&serial), revision, &value);
             }
-            let key = Key::certificate(&serial);
-            let revoked = CertificateRecord {
-                revoked_unix: Some(clock::unix()),
-                ..entry.value
-            };
-            transaction = transaction
-                .unchanged(key.clone(), entry.revision)
-                .put(key, &revoked);
         }
         Ok(transaction)
     }

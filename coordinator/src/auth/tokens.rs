@@ -48,15 +48,11 @@ impl Auth {
     pub async fn create_token(
         &self,
         who: &str,
-        TokenScope {
-            node,
-            count,
-            placement,
-            push,
-        }: TokenScope,
+        scope: TokenScope,
         ttl: Option<Duration>,
         addresses: &[Address],
     ) -> Result<NewToken, Problem> {
+        let (node, count, push) = (scope.node, scope.count, scope.push);
         let (first, further) = addresses
             .split_first()
             .ok_or_else(|| Problem::new(Code::Internal, "the coordinator has no address"))?;
@@ -97,12 +93,11 @@ impl Auth {
             created_by: who.to_owned(),
             created_unix: now,
             expires_unix: now.saturating_add(super::seconds(ttl)),
-            revoked_unix: None,
-            used: None,
-            earlier_uses: Vec::new(),
+
             count: Some(count).filter(|it| *it > 1),
-            placement,
+            placement: scope.placement,
             push,
+            ..TokenRecord::default()
         };
         let token = JoinToken {
             id: record.id.clone(),
@@ -155,10 +150,10 @@ impl Auth {
             let (key, mut token) = (Key::token(&id), entry.value);
             if is_user(&token.created_by) && token.state(now) == CredentialState::Live {
                 token.revoked_unix = Some(now);
-                transaction = transaction
-                    .unchanged(key.clone(), entry.revision)
-                    .put(key, &token)
-                    .audit(who, "revoke-token", id);
+                transaction =
+                    transaction
+                        .replace(key, entry.revision, &token)
+                        .audit(who, "revoke-token", id);
             }
         }
         for (name, entry) in self
@@ -170,9 +165,7 @@ impl Auth {
                 let cause = format!("its token is from {user}, who may no longer add nodes");
                 join.state =
                     JoinState::Refused(join_refusal(&name, &join.placement.cluster, &[cause]));
-                transaction = transaction
-                    .unchanged(key.clone(), entry.revision)
-                    .put(key, &join);
+                transaction = transaction.replace(key, entry.revision, &join);
             }
         }
         Ok(transaction)
@@ -211,8 +204,7 @@ impl Auth {
         }
         token.revoked_unix.get_or_insert(clock::unix());
         let transaction = Transaction::new()
-            .unchanged(key.clone(), entry.revision)
-            .put(key, &token)
+            .replace(key, entry.revision, &token)
             .audit(who, "revoke-token", id);
         self.store.commit(transaction).await?;
         Ok(())

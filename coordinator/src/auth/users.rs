@@ -35,37 +35,25 @@ impl Auth {
                 "create-user",
                 format!("{identity} until {}", clock::rfc3339(expires_ms)),
             );
-        let mut role_changed = false;
-        match present {
-            Some(entry) if entry.value.role == request.role => {
-                transaction = transaction.unchanged(key, entry.revision);
-            }
-            other => {
-                let user = UserRecord {
-                    name: request.name.clone(),
-                    role: request.role.clone(),
-                    created_by: who.to_owned(),
-                    created_unix: clock::unix(),
-                };
-                transaction = match other {
-                    Some(entry) => {
-                        role_changed = true;
-                        let old = format!("{}/{}", entry.value.role, entry.value.name);
-                        refuse_own_role(who, &old)?;
-                        if role == Role::Viewer {
-                            transaction =
-                                self.with_tokens_revoked(transaction, who, &request.name)?;
-                        }
-                        self.with_identity_revoked(
-                            transaction.unchanged(key.clone(), entry.revision),
-                            &old,
-                        )?
-                    }
-                    None => transaction.absent(key.clone()),
+        let role_changed = present.iter().any(|old| old.value.role != request.role);
+        let user = UserRecord {
+            name: request.name.clone(),
+            role: request.role.clone(),
+            created_by: who.to_owned(),
+            created_unix: clock::unix(),
+        };
+        transaction = match present {
+            None => transaction.absent(key.clone()).put(key, &user),
+            Some(entry) if !role_changed => transaction.unchanged(key, entry.revision),
+            Some(entry) => {
+                let old = format!("{}/{}", entry.value.role, entry.value.name);
+                refuse_own_role(who, &old)?;
+                if role == Role::Viewer {
+                    transaction = self.with_tokens_revoked(transaction, who, &request.name)?;
                 }
-                .put(key, &user);
+                self.with_identity_revoked(transaction.replace(key, entry.revision, &user), &old)?
             }
-        }
+        };
         self.store.commit(transaction).await?;
         if role_changed {
             self.reload_revocations()?;

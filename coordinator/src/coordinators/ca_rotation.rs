@@ -172,9 +172,7 @@ impl Coordinators {
             shared_key: next.map(|_| record.prefix),
             ..self.ca_progress()?
         };
-        self.store
-            .commit(Transaction::new().put(key(), &progress))
-            .await?;
+        self.store.put(key(), &progress).await?;
         Ok(())
     }
 
@@ -202,9 +200,7 @@ impl Coordinators {
         if (renewed.is_ok() || is_last) && bundle == self.auth.ca_pem() {
             let mut progress = self.ca_progress()?;
             progress.old_contexts.retain(|node| *node != member.node);
-            self.store
-                .commit(Transaction::new().put(key(), &progress))
-                .await?;
+            self.store.put(key(), &progress).await?;
         }
         renewed
     }

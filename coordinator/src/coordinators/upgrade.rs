@@ -194,9 +194,7 @@ impl Coordinators {
             )
             .next(format!("on a standby: journalctl -u {PACKAGE}")));
         }
-        self.store
-            .commit(Transaction::new().put(hand_overs(), &(count + 1)))
-            .await?;
+        self.store.put(hand_overs(), &(count + 1)).await?;
         self.state.deposed.cancel();
         // The process ends meanwhile, and another round must not count again.
         tokio::time::sleep(START).await;

@@ -40,11 +40,7 @@ async fn claim_as(store: &Store, id: &str) -> Result<(), Problem> {
     match store.read::<String>(&key())? {
         Some(owner) if owner == id => {}
         Some(_) => return Err(copied()),
-        None => {
-            store
-                .commit(Transaction::new().put(key(), &id.to_owned()))
-                .await?;
-        }
+        None => store.put(key(), &id).await?,
     }
     Ok(())
 }

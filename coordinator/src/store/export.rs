@@ -78,22 +78,19 @@ pub(crate) fn list(folder: &Path) -> Result<Vec<(Revision, PathBuf)>, StoreError
 fn read(path: &Path) -> Result<Option<Records>, StoreError> {
     let fail = |error: std::io::Error| StoreError::io("read", path, &error);
     let mut reader = BufReader::new(File::open(path).map_err(fail)?);
-    let mut text = String::new();
     let mut next = || -> Result<String, StoreError> {
-        text.clear();
+        let mut text = String::new();
         match reader.read_line(&mut text) {
-            Ok(_) => Ok(text.clone()),
+            Ok(_) => Ok(text),
             // Treat invalid UTF-8 as an empty line, which fails to decode.
             Err(error) if error.kind() == ErrorKind::InvalidData => Ok(String::new()),
             Err(error) => Err(fail(error)),
         }
     };
-    let Some(header) = json_line::decode::<Header>(&next()?) else {
+    let header = json_line::decode::<Header>(&next()?);
+    let Some(header) = header.filter(|header| header.form == FORMAT_VERSION) else {
         return Ok(None);
     };
-    if header.form != FORMAT_VERSION {
-        return Ok(None);
-    }
     let mut records = Records {
         revision: header.revision,
         ..Records::default()

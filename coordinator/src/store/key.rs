@@ -1,9 +1,11 @@
 //! Typed keys of the form "kind/part/part". Numbers are zero-padded, so that keys sort numerically.
 
+use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum_macros::AsRefStr)]
+#[strum(serialize_all = "kebab-case")]
 pub enum Kind {
     Artifact,
     Audit,
@@ -21,6 +23,7 @@ pub enum Kind {
     Operation,
     Order,
     /// A cluster's membership lock.
+    #[strum(serialize = "slot")]
     MembershipLock,
     /// The text of the cluster file that was last applied.
     Source,
@@ -28,35 +31,12 @@ pub enum Kind {
     User,
 }
 
-impl Kind {
-    pub(super) fn word(self) -> &'static str {
-        match self {
-            Kind::Artifact => "artifact",
-            Kind::Audit => "audit",
-            Kind::Certificate => "certificate",
-            Kind::Cluster => "cluster",
-            Kind::Finding => "finding",
-            Kind::History => "history",
-            Kind::Join => "join",
-            Kind::Meta => "meta",
-            Kind::Node => "node",
-            Kind::NodeName => "node-name",
-            Kind::Operation => "operation",
-            Kind::Order => "order",
-            Kind::MembershipLock => "slot",
-            Kind::Source => "source",
-            Kind::Token => "token",
-            Kind::User => "user",
-        }
-    }
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Key(String);
 
 impl Key {
     pub fn new(kind: Kind, parts: &[&str]) -> Self {
-        let mut text = kind.word().to_owned();
+        let mut text = kind.as_ref().to_owned();
         for part in parts {
             text.push('/');
             escape(part, &mut text);
@@ -183,7 +163,8 @@ impl Prefix {
 
     /// The unescaped suffix of a key after this prefix.
     pub(crate) fn rest(&self, key: &str) -> String {
-        unescape(key.strip_prefix(&self.0).unwrap_or(key))
+        let rest = key.strip_prefix(&self.0).unwrap_or(key);
+        percent_decode_str(rest).decode_utf8_lossy().into_owned()
     }
 }
 
@@ -201,21 +182,6 @@ fn escape(part: &str, into: &mut String) {
             other => into.push_str(&format!("%{other:02x}")),
         }
     }
-}
-
-fn unescape(text: &str) -> String {
-    let bytes = text.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        let code = (bytes[at] == b'%')
-            .then(|| text.get(at + 1..at + 3))
-            .flatten()
-            .and_then(|hex| u8::from_str_radix(hex, 16).ok());
-        out.push(code.unwrap_or(bytes[at]));
-        at += if code.is_some() { 3 } else { 1 };
-    }
-    String::from_utf8_lossy(&out).into_owned()
 }
 
 #[cfg(test)]

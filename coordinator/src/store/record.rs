@@ -4,6 +4,7 @@ use super::StoreError;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Range;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -129,29 +130,18 @@ impl Records {
 
     /// The last records under a prefix, in reverse order.
     pub fn last_below(&self, prefix: &str, limit: usize) -> Vec<(Arc<str>, Arc<Record>)> {
-        let end = after(prefix);
-        let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        self.map
-            .range::<str, _>((Bound::Included(prefix), end))
+        self.range(prefix)
             .rev()
             .take(limit)
             .map(|(key, record)| (Arc::clone(key), Arc::clone(record)))
             .collect()
     }
 
-    pub fn range<'a>(
-        &'a self,
-        prefix: &'a str,
-    ) -> impl Iterator<Item = (&'a Arc<str>, &'a Arc<Record>)> {
-        self.map
-            .range::<str, _>((Bound::Included(prefix), Bound::Unbounded))
-            .take_while(move |(key, _)| key.starts_with(prefix))
+    pub fn range(&self, prefix: &str) -> Range<'_, Arc<str>, Arc<Record>> {
+        let end = format!("{prefix}{}", char::MAX);
+        let bounds = (Bound::Included(prefix), Bound::Excluded(end.as_str()));
+        self.map.range::<str, _>(bounds)
     }
-}
-
-/// The exclusive upper bound of a prefix. Prefixes end in '/', and the next character is '0'.
-fn after(prefix: &str) -> Option<String> {
-    prefix.strip_suffix('/').map(|text| format!("{text}0"))
 }
 
 #[cfg(test)]

@@ -67,6 +67,11 @@ impl Transaction {
         self
     }
 
+    /// Puts the record, provided that the stored one still has this revision.
+    pub fn replace<T: Serialize>(self, key: Key, revision: Revision, value: &T) -> Self {
+        self.unchanged(key.clone(), revision).put(key, value)
+    }
+
     /// `who` is an identity such as "admin/root". `detail` must not contain secrets.
     pub fn audit(mut self, who: &str, what: &str, detail: impl Into<String>) -> Self {
         self.audit.push(AuditRecord {
