@@ -7,7 +7,6 @@ use super::session::Session;
 use super::view::*;
 use crate::text::group_by;
 use askama::Template;
-use axum::Extension;
 use axum::extract::{Form, Path, Query};
 use axum::response::{IntoResponse, Redirect, Response};
 use quorate_proto::v1::*;
@@ -48,7 +47,7 @@ impl Confirmation {
 }
 
 pub async fn plan(
-    Extension(session): Extension<Session>,
+    session: Session,
     Path(action): Path<Action>,
     Query(fields): Query<Fields>,
 ) -> Shown {
@@ -119,14 +118,9 @@ async fn describe(session: &Session, call: Call) -> Result<Plan, PageError> {
                 ..plan!(it, { cluster, stages, warnings, refusals })
             }
         }
-        Call::Coordinators(request) => {
-            let it = api
-                .change_coordinators(ChangeCoordinatorsRequest {
-                    dry_run: true,
-                    ..request
-                })
-                .await?
-                .into_inner();
+        Call::Coordinators(mut request) => {
+            request.dry_run = true;
+            let it = api.change_coordinators(request).await?.into_inner();
             Plan {
                 nothing_to_do: it.changes.is_empty(),
                 summary: it.changes,
@@ -163,7 +157,7 @@ async fn describe(session: &Session, call: Call) -> Result<Plan, PageError> {
 }
 
 pub async fn run(
-    Extension(session): Extension<Session>,
+    session: Session,
     Path(action): Path<Action>,
     Form(fields): Form<Fields>,
 ) -> Result<Response, PageError> {

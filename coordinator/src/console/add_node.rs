@@ -4,7 +4,6 @@ use super::page::{Page, Shown};
 use super::session::Session;
 use super::view::*;
 use askama::Template;
-use axum::Extension;
 use axum::extract::{Form, Path};
 use quorate_proto::v1::*;
 use serde::Deserialize;
@@ -78,7 +77,7 @@ impl Choose {
     }
 }
 
-pub async fn form(Extension(session): Extension<Session>, Path(name): Path<String>) -> Shown {
+pub async fn form(session: Session, Path(name): Path<String>) -> Shown {
     let page = Choose {
         cluster: session.cluster(&name).await?.0,
         session,
@@ -102,7 +101,7 @@ struct Line {
 }
 
 pub async fn create(
-    Extension(session): Extension<Session>,
+    session: Session,
     Path(cluster): Path<String>,
     Form(choice): Form<Choice>,
 ) -> Shown {
@@ -136,7 +135,7 @@ struct Joins {
     operation: String,
 }
 
-pub async fn progress(Extension(session): Extension<Session>, Path(id): Path<String>) -> Shown {
+pub async fn progress(session: Session, Path(id): Path<String>) -> Shown {
     let tokens = session
         .api()
         .list_tokens(ListTokensRequest::default())

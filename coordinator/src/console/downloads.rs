@@ -4,7 +4,6 @@ use super::page::PageError;
 use super::session::Session;
 use crate::clock;
 use crate::text::kubeconfig::{self, Credentials};
-use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Form, Path};
 use axum::http::header;
@@ -18,7 +17,7 @@ const KUBECONFIG_SECONDS: u32 = 24 * 3600;
 
 /// The key is generated for this download and is not stored.
 pub async fn kubeconfig(
-    Extension(session): Extension<Session>,
+    session: Session,
     Path(cluster): Path<String>,
 ) -> Result<Response, PageError> {
     let key =
@@ -43,7 +42,7 @@ pub struct Scope {
 }
 
 pub async fn support_bundle(
-    Extension(session): Extension<Session>,
+    session: Session,
     Form(Scope { cluster }): Form<Scope>,
 ) -> Result<Response, PageError> {
     let request = SupportBundleRequest {

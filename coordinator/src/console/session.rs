@@ -7,14 +7,16 @@ use crate::server::{MAX_AGE, MAX_ANSWER_BYTES, Peer};
 use askama::Template;
 use axum::Extension;
 use axum::body::{Body, to_bytes};
-use axum::extract::{Request, State};
+use axum::extract::{FromRequestParts, Request, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use quorate_pki::Identity;
 use quorate_proto::v1::operator_client::OperatorClient;
 use quorate_proto::v1::{
-    ApplicationStatus, ClusterStatus, Code, Problem, ShowApplicationRequest, StatusRequest,
+    ApplicationStatus, ClusterStatus, Code, CoordinatorInfo, ListCoordinatorsRequest, Problem,
+    ShowApplicationRequest, StatusRequest, StatusResponse,
 };
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
@@ -57,13 +59,24 @@ impl Session {
         self.client.clone()
     }
 
-    /// The status of a cluster, and the coordinator's notices.
-    pub async fn cluster(&self, name: &str) -> Result<(ClusterStatus, Vec<String>), PageError> {
+    /// The status of this cluster, or of all if the name is empty.
+    pub async fn status(&self, cluster: &str) -> Result<StatusResponse, PageError> {
         let request = StatusRequest {
-            cluster: name.to_owned(),
+            cluster: cluster.to_owned(),
             ..StatusRequest::default()
         };
-        let mut status = self.api().status(request).await?.into_inner();
+        Ok(self.api().status(request).await?.into_inner())
+    }
+
+    pub async fn coordinators(&self) -> Result<Vec<CoordinatorInfo>, PageError> {
+        let request = ListCoordinatorsRequest {};
+        let listed = self.api().list_coordinators(request).await?;
+        Ok(listed.into_inner().coordinators)
+    }
+
+    /// The status of a cluster, and the coordinator's notices.
+    pub async fn cluster(&self, name: &str) -> Result<(ClusterStatus, Vec<String>), PageError> {
+        let mut status = self.status(name).await?;
         let cluster = status.clusters.pop().filter(|it| it.name == name);
         let missing = || Problem::new(Code::MissingCluster, "there is no such cluster").at(name);
         Ok((cluster.ok_or_else(missing)?, status.notices))
@@ -85,6 +98,15 @@ impl Session {
     /// Only decides what pages offer. The call itself is checked like any other.
     pub fn may(&self, method: &str) -> bool {
         may_call(self.identity.role, method)
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Session {
+    type Rejection = StatusCode;
+
+    async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, StatusCode> {
+        let session = head.extensions.remove::<Session>();
+        session.ok_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 }
 

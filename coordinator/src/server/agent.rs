@@ -5,10 +5,10 @@ mod session;
 
 use super::Components;
 use super::connection::{Caller, Peer};
-use super::status::to_status;
+use super::status::{answer, to_status};
 use crate::auth::{Requester, not_enrolled};
 use crate::clock;
-use crate::sessions::{Node, NodeView, Outbox};
+use crate::sessions::{Node, NodeView};
 use fetch::Fetches;
 use quorate_proto::v1::agent_server::Agent;
 use quorate_proto::v1::snapshot_part::Part;
@@ -17,14 +17,13 @@ use quorate_proto::v1::{
     ReceiveSnapshotRequest, RenewRequest, RenewResponse, SendSnapshotResponse, SnapshotPart,
 };
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Instant;
 use tokio::time::timeout;
-use tokio_stream::Stream;
+use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 pub struct AgentService {
@@ -70,16 +69,20 @@ pub fn caller<T>(request: &Request<T>) -> Result<(Arc<Caller>, SocketAddr), Prob
     })
 }
 
+fn no_transfer(what: &str) -> Problem {
+    Problem::new(Code::MissingTransfer, what)
+}
+
 #[tonic::async_trait]
 impl Agent for AgentService {
-    type SessionStream = SessionStream;
+    type SessionStream = BoxStream<CoordinatorMessage>;
     type FetchArtifactStream = fetch::Chunks;
     type ReceiveSnapshotStream = ReceiverStream<Result<FileChunk, Status>>;
 
     async fn session(
         &self,
         request: Request<Streaming<AgentMessage>>,
-    ) -> Result<Response<SessionStream>, Status> {
+    ) -> Result<Response<Self::SessionStream>, Status> {
         let (node, address) = self.node(&request).map_err(to_status)?;
         let (caller, _) = caller(&request).map_err(to_status)?;
         let (sender, mut outbox) = crate::sessions::outbox();
@@ -95,7 +98,9 @@ impl Agent for AgentService {
         tokio::spawn(serve);
         // Send the welcome in the same packet as the response headers.
         let first = outbox.recv().await;
-        Ok(Response::new(SessionStream { first, outbox }))
+        let messages = tokio_stream::iter(first).chain(ReceiverStream::new(outbox));
+        let messages = messages.map(|message| Ok::<_, Status>(*message));
+        Ok(Response::new(Box::pin(messages)))
     }
 
     async fn fetch_artifact(
@@ -104,11 +109,8 @@ impl Agent for AgentService {
     ) -> Result<Response<fetch::Chunks>, Status> {
         let (node, _) = self.node(&request).map_err(to_status)?;
         let wanted = request.into_inner();
-        let chunks = self
-            .fetches
-            .start(&node.id, &wanted.digest, wanted.offset)
-            .await;
-        chunks.map(Response::new).map_err(to_status)
+        let chunks = self.fetches.start(&node.id, &wanted.digest, wanted.offset);
+        answer(chunks.await)
     }
 
     async fn send_snapshot(
@@ -124,10 +126,7 @@ impl Agent for AgentService {
             Some(Part::Data(_)) | None => None,
         };
         let to = to.ok_or_else(|| {
-            let problem = Problem::new(
-                Code::MissingTransfer,
-                "no client is waiting for this snapshot",
-            );
+            let problem = no_transfer("no client is waiting for this snapshot");
             to_status(problem.because("the client that requested it has disconnected"))
         })?;
         while let Some(part) = parts.message().await? {
@@ -135,10 +134,8 @@ impl Agent for AgentService {
                 continue;
             };
             if to.send(Ok(FileChunk { data })).await.is_err() {
-                let problem = Problem::new(
-                    Code::MissingTransfer,
-                    "the client that requested the snapshot has disconnected",
-                );
+                let problem =
+                    no_transfer("the client that requested the snapshot has disconnected");
                 return Err(to_status(problem));
             }
         }
@@ -154,15 +151,8 @@ impl Agent for AgentService {
             .parts
             .transfers
             .accept(&request.get_ref().transfer, &node.name);
-        let missing = || {
-            to_status(Problem::new(
-                Code::MissingTransfer,
-                "no client is sending this snapshot",
-            ))
-        };
-        Ok(Response::new(ReceiverStream::new(
-            chunks.ok_or_else(missing)?,
-        )))
+        let missing = || no_transfer("no client is sending this snapshot");
+        answer(chunks.map(ReceiverStream::new).ok_or_else(missing))
     }
 
     async fn renew(
@@ -178,25 +168,7 @@ impl Agent for AgentService {
             node_is_connected: self.parts.sessions.with_view(&node.name, is_alive) == Some(true),
         };
         let csr_pem = &request.get_ref().csr_pem;
-        let renewed = self.parts.auth.renew(&node.id, csr_pem, requester).await;
-        renewed.map(Response::new).map_err(to_status)
-    }
-}
-
-/// The stream of messages to one agent.
-pub struct SessionStream {
-    first: Option<Box<CoordinatorMessage>>,
-    outbox: Outbox,
-}
-
-impl Stream for SessionStream {
-    type Item = Result<CoordinatorMessage, Status>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let next = match self.first.take() {
-            Some(first) => Poll::Ready(Some(first)),
-            None => self.outbox.poll_recv(context),
-        };
-        next.map(|message| message.map(|message| Ok(*message)))
+        let renewed = self.parts.auth.renew(&node.id, csr_pem, requester);
+        answer(renewed.await)
     }
 }

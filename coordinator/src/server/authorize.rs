@@ -1,7 +1,7 @@
 //! The table of which roles may call which methods. It is checked before any service sees a request, and unlisted methods are denied.
 
 use super::connection::{Caller, Peer};
-use super::status::to_status;
+use super::status::{to_status, unknown_method};
 use crate::auth::Auth;
 use crate::epoch::Epoch;
 use crate::instruments;
@@ -190,14 +190,7 @@ impl<S> Authorized<S> {
             .extensions()
             .get::<Peer>()
             .and_then(|peer| peer.caller.as_deref());
-        let unknown = || {
-            Problem::new(
-                Code::DeniedMethod,
-                "the coordinator does not know this method",
-            )
-            .next("install the same version of quorate on both sides")
-        };
-        let allowed = rule(path).ok_or_else(unknown)?;
+        let allowed = rule(path).ok_or_else(|| unknown_method(Code::DeniedMethod))?;
         if let Some(caller) = caller {
             // A connection may live on after its certificate has expired or was revoked.
             if caller.has_expired() && path != RENEW {
@@ -303,60 +296,9 @@ pub(crate) mod tests {
         assert_eq!(rule("/quorate.v1.Operator/NewOne"), None);
     }
 
-    /// Classifies the methods by name, independently of the table.
-    #[test]
-    fn a_superseded_coordinator_rejects_all_writes() {
-        let changes = [
-            "Enroll",
-            "Renew",
-            "Apply",
-            "Change",
-            "Create",
-            "Revoke",
-            "Add",
-            "Sign",
-            "Rotate",
-            "RollBack",
-            "Drop",
-            "Repair",
-            "Set",
-            "Send",
-            "Receive",
-            "Import",
-            "Verify",
-            "Export",
-            "Remove",
-            "Recover",
-            "Run",
-            "Cancel",
-            "ReadLogs",
-            "Maintain",
-            "Upgrade",
-            "Adopt",
-            "PlanAdoption",
-            "PlanKeyRotation",
-            "Close",
-            "Stage",
-            "Configure",
-            "Deploy",
-            "SupportBundle",
-        ];
-        for path in described() {
-            let method = path.rsplit('/').next().unwrap();
-            // Standbys must not follow it either.
-            let change =
-                changes.iter().any(|word| method.starts_with(word)) || path.contains(".Standby/");
-            assert_eq!(
-                needs_current_epoch(&path, rule(&path).unwrap()),
-                change,
-                "{path}"
-            );
-        }
-    }
-
     /// Spells out the intended permissions independently of the table.
     #[test]
-    fn every_role_on_every_method() {
+    fn every_role_on_every_method_and_no_write_once_superseded() {
         let reads = [
             "ListNodes",
             "ListCoordinators",
@@ -412,6 +354,11 @@ pub(crate) mod tests {
         for path in described() {
             let allowed = rule(&path).unwrap();
             let (service, method) = path.rsplit_once('/').unwrap();
+            // Standbys must not follow a superseded coordinator either.
+            let still_served = reads.contains(&method)
+                || ["Session", "ListAudit", "Backup"].contains(&method)
+                || path.ends_with(".Agent/FetchArtifact");
+            assert_eq!(needs_current_epoch(&path, allowed), !still_served, "{path}");
             for role in Role::ALL.into_iter().map(Some).chain([None]) {
                 let expected = match (service, role) {
                     ("/quorate.v1.Enrollment", _) => true,

@@ -1,7 +1,7 @@
 //! The gRPC service that enrolls machines without a certificate.
 
 use super::connection::Peer;
-use super::status::to_status;
+use super::status::answer;
 use super::{Components, run_to_completion};
 use crate::auth::TokenRecord;
 use crate::sessions::NodeView;
@@ -47,6 +47,6 @@ impl Enrollment for EnrollmentService {
         let peer = request.extensions().get::<Peer>();
         let peer = peer.ok_or_else(|| Status::internal("no peer"))?.address;
         let enrolled = run_to_completion(admit(self.0.clone(), peer, request.into_inner()));
-        enrolled.await.map(Response::new).map_err(to_status)
+        answer(enrolled.await)
     }
 }

@@ -12,13 +12,14 @@ mod support_bundle;
 mod tokens;
 
 use super::agent::caller;
-use super::status::{problem, to_status};
+use super::status::{answer, problem, to_status};
 use super::{Components, run_to_completion};
 use quorate_proto::v1::operator_server::Operator;
 use quorate_proto::v1::*;
 use std::pin::Pin;
 use tokio_stream::{Stream, StreamExt};
 use tokio_util::sync::CancellationToken;
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 pub struct OperatorService {
@@ -41,21 +42,29 @@ fn open<T>(request: Request<T>) -> Result<(String, T), Status> {
     Ok((caller.identity.to_string(), request.into_inner()))
 }
 
-fn answer<T>(result: Result<T, Problem>) -> Answer<T> {
-    result.map(Response::new).map_err(to_status)
+fn stream<T: 'static>(
+    opened: Result<impl Stream<Item = Result<T, Problem>> + Send + 'static, Problem>,
+) -> Answer<BoxStream<T>> {
+    let events = opened
+        .map_err(to_status)?
+        .map(|event| event.map_err(to_status));
+    Ok(Response::new(Box::pin(events)))
 }
 
-/// Implements methods that call the engine's method of the same name. `async_trait` does not see into macros, so this spells out
-/// the signature that it would generate.
-macro_rules! forward_to_engine {
-    ($($method:ident($request:ty) -> $response:ty;)*) => {$(
+/// Implements methods by the function that takes the caller's name and the message. It is the engine's method of the same name, unless
+/// `=` names another component's. `async_trait` does not see into macros, so this spells out the signature that it would generate.
+macro_rules! forward {
+    ($($method:ident($request:ty) -> $response:ty;)*) => {
+        forward! { $($method($request) -> $response = engine.$method;)* }
+    };
+    ($($method:ident($request:ty) -> $response:ty = $component:ident.$target:ident;)*) => {$(
         fn $method<'s, 'f>(&'s self, request: Request<$request>) -> Pin<Box<dyn Future<Output = Answer<$response>> + Send + 'f>>
         where
             's: 'f,
         {
             Box::pin(async move {
                 let (who, request) = open(request)?;
-                answer(self.parts.engine.$method(&who, request).await)
+                answer(self.parts.$component.$target(&who, request).await)
             })
         }
     )*};
@@ -63,7 +72,13 @@ macro_rules! forward_to_engine {
 
 #[tonic::async_trait]
 impl Operator for OperatorService {
-    forward_to_engine! {
+    forward! {
+        upgrade_quorate(UpgradeQuorateRequest) -> ApplyResponse = coordinators.upgrade;
+        configure_application(ConfigureApplicationRequest) -> ConfigureApplicationResponse = application.configure;
+        deploy_application(DeployApplicationRequest) -> DeployApplicationResponse = application.deploy;
+    }
+
+    forward! {
         plan(PlanRequest) -> PlanResponse;
         plan_adoption(AdoptRequest) -> PlanAdoptionResponse;
         adopt(AdoptRequest) -> ApplyResponse;
@@ -100,7 +115,7 @@ impl Operator for OperatorService {
         recover(RecoveryRequest) -> ApplyResponse;
     }
 
-    type WatchOperationStream = Pin<Box<dyn Stream<Item = Result<OperationEvent, Status>> + Send>>;
+    type WatchOperationStream = BoxStream<OperationEvent>;
 
     async fn apply(&self, request: Request<ApplyRequest>) -> Answer<ApplyResponse> {
         let (who, request) = open(request)?;
@@ -125,14 +140,6 @@ impl Operator for OperatorService {
     ) -> Answer<ChangeCoordinatorsResponse> {
         let (who, request) = open(request)?;
         answer(self.parts.coordinators.change(&who, &request).await)
-    }
-
-    async fn upgrade_quorate(
-        &self,
-        request: Request<UpgradeQuorateRequest>,
-    ) -> Answer<ApplyResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.coordinators.upgrade(&who, request).await)
     }
 
     async fn rotate_ca(&self, request: Request<RotateCaRequest>) -> Answer<RotateCaResponse> {
@@ -179,11 +186,7 @@ impl Operator for OperatorService {
         request: Request<WatchOperationRequest>,
     ) -> Answer<Self::WatchOperationStream> {
         let (who, request) = open(request)?;
-        let events = self.parts.engine.watch_operation(&who, request).await;
-        let events = events.map_err(to_status)?;
-        Ok(Response::new(Box::pin(
-            events.map(|event| event.map_err(to_status)),
-        )))
+        stream(self.parts.engine.watch_operation(&who, request).await)
     }
 
     async fn show_operation(
@@ -202,18 +205,14 @@ impl Operator for OperatorService {
         answer(self.logs.read(&self.parts, caller, request).await)
     }
 
-    type WatchStatusStream = Pin<Box<dyn Stream<Item = Result<StatusEvent, Status>> + Send>>;
+    type WatchStatusStream = BoxStream<StatusEvent>;
 
     async fn watch_status(
         &self,
         request: Request<WatchStatusRequest>,
     ) -> Answer<Self::WatchStatusStream> {
         let (who, request) = open(request)?;
-        let events = self.parts.engine.watch_status(&who, request).await;
-        let events = events.map_err(to_status)?;
-        Ok(Response::new(Box::pin(
-            events.map(|event| event.map_err(to_status)),
-        )))
+        stream(self.parts.engine.watch_status(&who, request).await)
     }
 
     async fn show_application(
@@ -235,22 +234,6 @@ impl Operator for OperatorService {
         });
         let staged = self.parts.application.stage(&who, Box::pin(chunks)).await;
         answer(staged.and_then(|()| self.parts.application.show(&who)))
-    }
-
-    async fn configure_application(
-        &self,
-        request: Request<ConfigureApplicationRequest>,
-    ) -> Answer<ConfigureApplicationResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.application.configure(&who, request).await)
-    }
-
-    async fn deploy_application(
-        &self,
-        request: Request<DeployApplicationRequest>,
-    ) -> Answer<DeployApplicationResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.application.deploy(&who, request).await)
     }
 
     async fn add_artifact(

@@ -3,7 +3,7 @@
 use super::Components;
 use super::agent::caller;
 use super::agent::fetch::{Chunks, Fetches};
-use super::status::to_status;
+use super::status::{answer, to_status};
 use crate::coordinators::Coordinators;
 use quorate_proto::v1::standby_server::Standby;
 use quorate_proto::v1::{FetchArtifactRequest, StandbyInstructions, StandbyReport};
@@ -35,9 +35,8 @@ impl Standby for StandbyService {
         let (caller, _) = caller(&request).map_err(to_status)?;
         let instructions = self
             .coordinators
-            .instruct(&caller.identity.id, request.into_inner())
-            .await;
-        instructions.map(Response::new).map_err(to_status)
+            .instruct(&caller.identity.id, request.into_inner());
+        answer(instructions.await)
     }
 
     async fn fetch_artifact(
@@ -47,8 +46,7 @@ impl Standby for StandbyService {
         let ((caller, _), wanted) = (caller(&request).map_err(to_status)?, request.get_ref());
         let chunks = self
             .fetches
-            .start(&caller.identity.id, &wanted.digest, wanted.offset)
-            .await;
-        chunks.map(Response::new).map_err(to_status)
+            .start(&caller.identity.id, &wanted.digest, wanted.offset);
+        answer(chunks.await)
     }
 }

@@ -3,7 +3,7 @@
 use prost::Message;
 use quorate_proto::v1::{Class, Code, Problem};
 use std::error::Error;
-use tonic::Status;
+use tonic::{Response, Status};
 
 /// A status travels in size-limited headers. No useful message is longer than this.
 const MAX_PART: usize = 1500;
@@ -37,6 +37,10 @@ pub fn to_status(problem: Problem) -> Status {
     Status::with_details(code, problem.what, details.into())
 }
 
+pub fn answer<T>(result: Result<T, Problem>) -> Result<Response<T>, Status> {
+    result.map(Response::new).map_err(to_status)
+}
+
 /// Extracts the coordinator's problem from a status, or describes the transport error.
 pub fn problem(status: &Status) -> Problem {
     match Problem::decode(status.details()) {
@@ -59,11 +63,7 @@ fn without_details(status: &Status) -> Problem {
             Code::TimeoutCoordinator,
             "the coordinator did not answer in time",
         ),
-        tonic::Code::Unimplemented => Problem::new(
-            Code::VersionMismatch,
-            "the coordinator does not know this method",
-        )
-        .next("install the same version of quorate on both sides"),
+        tonic::Code::Unimplemented => unknown_method(Code::VersionMismatch),
         tonic::Code::Ok
         | tonic::Code::InvalidArgument
         | tonic::Code::NotFound
@@ -80,6 +80,11 @@ fn without_details(status: &Status) -> Problem {
             format!("{:?}: {}", status.code(), status.message()),
         ),
     }
+}
+
+pub fn unknown_method(code: Code) -> Problem {
+    Problem::new(code, "the coordinator does not know this method")
+        .next("install the same version of quorate on both sides")
 }
 
 fn shorten(mut problem: Problem) -> Problem {

@@ -56,20 +56,10 @@ fn same_etcd(one: &EtcdView, other: &EtcdView) -> bool {
 }
 
 fn same_load_balancer(one: &LoadBalancerView, other: &LoadBalancerView) -> bool {
-    let LoadBalancerView {
-        running,
-        problem,
-        backends,
-        digest,
-        virtual_ip,
-        // These are only connection counts, which matter only while an endpoint is being dropped.
-        frontends: _,
-    } = one;
-    *running == other.running
-        && *problem == other.problem
-        && *backends == other.backends
-        && *digest == other.digest
-        && *virtual_ip == other.virtual_ip
+    let mut later = one.clone();
+    // These are only connection counts, which matter only while an endpoint is being dropped.
+    later.frontends.clone_from(&other.frontends);
+    later == *other
 }
 
 fn same_endpoint(one: &EndpointView, other: &EndpointView) -> bool {
@@ -91,27 +81,9 @@ fn same_endpoint(one: &EndpointView, other: &EndpointView) -> bool {
 
 /// Compares without cloning, because `proxies` grows with the cluster.
 fn same_objects(one: &ClusterObjects, other: &ClusterObjects) -> bool {
-    let ClusterObjects {
-        kubeadm_endpoint,
-        kubeadm_names,
-        info_endpoint,
-        info_signed,
-        proxy_endpoint,
-        proxies,
-        outside,
-        serving_requests,
-        age_ms: _,
-        join_tokens,
-    } = one;
-    *kubeadm_endpoint == other.kubeadm_endpoint
-        && *kubeadm_names == other.kubeadm_names
-        && *info_endpoint == other.info_endpoint
-        && *info_signed == other.info_signed
-        && *proxy_endpoint == other.proxy_endpoint
-        && *proxies == other.proxies
-        && *outside == other.outside
-        && *serving_requests == other.serving_requests
-        && *join_tokens == other.join_tokens
+    let mut aged = one.clone();
+    aged.age_ms = other.age_ms;
+    aged == *other
 }
 
 #[cfg(test)]

@@ -7,7 +7,6 @@ use crate::console::session::Session;
 use crate::console::view::*;
 use crate::form::{self, Field, Kind};
 use askama::Template;
-use axum::Extension;
 use axum::body::Body;
 use axum::extract::Form;
 use axum::http::StatusCode;
@@ -37,16 +36,13 @@ struct Update {
     session: Session,
 }
 
-pub async fn update(Extension(session): Extension<Session>) -> Shown {
+pub async fn update(session: Session) -> Shown {
     let app = session.application().await?;
     Page::new("Update", &Update { app, session })
 }
 
 /// The body is the file. The coordinator refuses one that ends early.
-pub async fn upload(
-    Extension(session): Extension<Session>,
-    body: Body,
-) -> Result<Redirect, PageError> {
+pub async fn upload(session: Session, body: Body) -> Result<Redirect, PageError> {
     let (chunks, received) = tokio::sync::mpsc::channel(4);
     let pass_on = async move {
         let (mut body, mut data) = (body.into_data_stream(), Vec::new());
@@ -69,7 +65,7 @@ pub async fn upload(
     Ok(Redirect::to(REVIEW))
 }
 
-pub async fn discard(Extension(session): Extension<Session>) -> Result<Redirect, PageError> {
+pub async fn discard(session: Session) -> Result<Redirect, PageError> {
     let request = ConfigureApplicationRequest {
         discard: true,
         ..Default::default()
@@ -85,13 +81,13 @@ struct Licence {
     session: Session,
 }
 
-pub async fn licence(Extension(session): Extension<Session>) -> Shown {
+pub async fn licence(session: Session) -> Shown {
     let app = session.application().await?;
     Page::new("Licence", &Licence { app, session })
 }
 
 pub async fn save_licence(
-    Extension(session): Extension<Session>,
+    session: Session,
     Form(mut posted): Form<Posted>,
 ) -> Result<Redirect, PageError> {
     let request = ConfigureApplicationRequest {
@@ -230,7 +226,7 @@ struct Settings {
     session: Session,
 }
 
-pub async fn settings(Extension(session): Extension<Session>) -> Shown {
+pub async fn settings(session: Session) -> Shown {
     let app = session.application().await?;
     let all = inputs(&app)?;
     let several = all.iter().any(|input| input.chart != all[0].chart);
@@ -258,7 +254,7 @@ struct Mistakes {
 }
 
 pub async fn save_settings(
-    Extension(session): Extension<Session>,
+    session: Session,
     Form(posted): Form<Posted>,
 ) -> Result<Response, PageError> {
     let app = session.application().await?;
@@ -304,11 +300,8 @@ pub async fn save_settings(
     if problems.is_empty() {
         return Ok(Redirect::to(REVIEW).into_response());
     }
-    let place = |SettingProblem {
-                     chart,
-                     path,
-                     message,
-                 }: SettingProblem| {
+    let place = |problem: SettingProblem| {
+        let (chart, path, message) = (problem.chart, problem.path, problem.message);
         let name = format!("{chart}.{path}");
         if let Some(input) = inputs.iter().find(|input| is_within(&name, &input.name)) {
             let title = name.replacen(&input.name, &input.field.title, 1);

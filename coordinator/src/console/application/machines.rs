@@ -5,7 +5,6 @@ use crate::console::page::{Page, PageError, Shown};
 use crate::console::session::Session;
 use crate::console::view::*;
 use askama::Template;
-use axum::Extension;
 use axum::http::Method;
 use quorate_proto::v1::*;
 
@@ -18,7 +17,7 @@ struct Machines {
 }
 
 /// A post also creates the line to paste. Its token names no cluster, so the machines wait for the step to high availability.
-pub async fn add(Extension(session): Extension<Session>, method: Method) -> Shown {
+pub async fn add(session: Session, method: Method) -> Shown {
     let (app, mut token) = (session.application().await?, None);
     if method == Method::POST {
         let request = CreateTokenRequest {
@@ -43,28 +42,20 @@ struct Connected {
     machines: Vec<String>,
 }
 
-pub async fn connected(Extension(session): Extension<Session>) -> Shown {
+pub async fn connected(session: Session) -> Shown {
     let machines = session.application().await?.machines;
     Page::live("Machines", &Connected { machines })
 }
 
 /// Each coordinator's node, and the default address of its console.
 pub async fn consoles(session: &Session) -> Result<Vec<(String, String)>, PageError> {
-    let listed = session
-        .api()
-        .list_coordinators(ListCoordinatorsRequest {})
-        .await?
-        .into_inner();
+    let listed = session.coordinators().await?;
     let console = |coordinator: CoordinatorInfo| {
         let (host, port) = coordinator.address.rsplit_once(':')?;
         let port = port.parse::<u16>().ok()?.checked_add(CONSOLE_OFFSET)?;
         Some((coordinator.node, format!("https://{host}:{port}")))
     };
-    Ok(listed
-        .coordinators
-        .into_iter()
-        .filter_map(console)
-        .collect())
+    Ok(listed.into_iter().filter_map(console).collect())
 }
 
 #[derive(Template)]
@@ -75,7 +66,7 @@ struct Links {
 }
 
 /// A cookie belongs to one address, so each needs a link of its own.
-pub async fn sign_in(Extension(session): Extension<Session>) -> Shown {
+pub async fn sign_in(session: Session) -> Shown {
     let mut links = Vec::new();
     for (node, address) in consoles(&session).await? {
         let link = session

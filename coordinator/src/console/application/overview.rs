@@ -5,12 +5,11 @@ use crate::console::pages::cluster;
 use crate::console::session::Session;
 use crate::console::view::*;
 use askama::Template;
-use axum::Extension;
 use axum::response::{IntoResponse, Redirect, Response};
 use quorate_proto::v1::*;
 
 /// The start page: the application if there is one, and otherwise the clusters.
-pub async fn start(session: Extension<Session>) -> Response {
+pub async fn start(session: Session) -> Response {
     match session.application().await {
         Ok(_) => Redirect::to("/application").into_response(),
         Err(_) => cluster::all(session).await.into_response(),
@@ -28,7 +27,7 @@ struct Overview {
     session: Session,
 }
 
-pub async fn show(Extension(session): Extension<Session>) -> Result<Response, PageError> {
+pub async fn show(session: Session) -> Result<Response, PageError> {
     let (app, may_change) = (
         session.application().await?,
         session.may("DeployApplication"),

@@ -4,7 +4,6 @@ use crate::console::page::{Page, PageError, Shown};
 use crate::console::session::Session;
 use crate::console::view::*;
 use askama::Template;
-use axum::Extension;
 use axum::extract::{Form, Query};
 use axum::response::Redirect;
 use quorate_proto::v1::*;
@@ -62,10 +61,7 @@ struct Review {
     session: Session,
 }
 
-pub async fn plan(
-    Extension(session): Extension<Session>,
-    Query(mut options): Query<Options>,
-) -> Shown {
+pub async fn plan(session: Session, Query(mut options): Query<Options>) -> Shown {
     options.address = options.address.trim().to_owned();
     let app = session.application().await?;
     let plan = options
@@ -121,10 +117,7 @@ pub async fn plan(
     Page::new(&page.title, &page)
 }
 
-pub async fn run(
-    Extension(session): Extension<Session>,
-    Form(options): Form<Options>,
-) -> Result<Redirect, PageError> {
+pub async fn run(session: Session, Form(options): Form<Options>) -> Result<Redirect, PageError> {
     match options
         .deploy(&session, false)
         .await?

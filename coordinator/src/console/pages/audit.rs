@@ -4,7 +4,6 @@ use crate::console::page::{Page, Shown};
 use crate::console::session::Session;
 use crate::console::view::*;
 use askama::Template;
-use axum::Extension;
 use axum::extract::Query;
 use quorate_proto::v1::{AuditEntry, ListAuditRequest};
 use serde::Deserialize;
@@ -25,10 +24,7 @@ struct Audit {
     more: bool,
 }
 
-pub async fn all(
-    Extension(session): Extension<Session>,
-    Query(Search { text }): Query<Search>,
-) -> Shown {
+pub async fn all(session: Session, Query(Search { text }): Query<Search>) -> Shown {
     let limit = if text.is_empty() {
         SHOWN as u32 + 1
     } else {

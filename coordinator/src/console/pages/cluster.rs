@@ -6,7 +6,6 @@ use crate::console::session::Session;
 use crate::console::view::*;
 use crate::text::causes;
 use askama::Template;
-use axum::Extension;
 use axum::extract::Path;
 use quorate_proto::v1::*;
 
@@ -22,26 +21,13 @@ struct Clusters {
     may_change: bool,
 }
 
-pub async fn all(Extension(session): Extension<Session>) -> Shown {
-    let status = session
-        .api()
-        .status(StatusRequest::default())
-        .await?
-        .into_inner();
-    let coordinators = session
-        .api()
-        .list_coordinators(ListCoordinatorsRequest {})
-        .await?
-        .into_inner()
-        .coordinators;
-    Page::live(
-        "Clusters",
-        &Clusters {
-            status,
-            coordinators,
-            may_change: session.may("ChangeCoordinators"),
-        },
-    )
+pub async fn all(session: Session) -> Shown {
+    let page = Clusters {
+        status: session.status("").await?,
+        coordinators: session.coordinators().await?,
+        may_change: session.may("ChangeCoordinators"),
+    };
+    Page::live("Clusters", &page)
 }
 
 #[derive(Template)]
@@ -80,7 +66,7 @@ impl Cluster {
     }
 }
 
-pub async fn one(Extension(session): Extension<Session>, Path(name): Path<String>) -> Shown {
+pub async fn one(session: Session, Path(name): Path<String>) -> Shown {
     let (cluster, notices) = session.cluster(&name).await?;
     let listed = session
         .api()
@@ -121,7 +107,7 @@ struct Checks {
     now: i64,
 }
 
-pub async fn checks(Extension(session): Extension<Session>, Path(cluster): Path<String>) -> Shown {
+pub async fn checks(session: Session, Path(cluster): Path<String>) -> Shown {
     let lines = session
         .api()
         .check(CheckRequest {

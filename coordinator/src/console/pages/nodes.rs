@@ -4,7 +4,6 @@ use crate::console::page::{Page, Shown};
 use crate::console::session::Session;
 use crate::console::view::{self, *};
 use askama::Template;
-use axum::Extension;
 use axum::extract::{Path, Query};
 use quorate_proto::v1::*;
 use serde::Deserialize;
@@ -76,7 +75,7 @@ struct Nodes {
     next: String,
 }
 
-pub async fn all(Extension(session): Extension<Session>, Query(filter): Query<Filter>) -> Shown {
+pub async fn all(session: Session, Query(filter): Query<Filter>) -> Shown {
     let request = ListNodesRequest {
         name: format!("*{}*", filter.name.trim().to_lowercase()),
         cluster: filter.cluster.clone(),
@@ -86,12 +85,7 @@ pub async fn all(Extension(session): Extension<Session>, Query(filter): Query<Fi
         page_token: filter.after.clone(),
     };
     let listed = session.api().list_nodes(request).await?.into_inner();
-    let clusters = session
-        .api()
-        .status(StatusRequest::default())
-        .await?
-        .into_inner()
-        .clusters;
+    let clusters = session.status("").await?.clusters;
     let statuses: HashMap<_, _> = clusters
         .iter()
         .flat_map(|it| &it.nodes)
@@ -164,11 +158,7 @@ impl NodePage {
     }
 }
 
-pub async fn one(
-    Extension(session): Extension<Session>,
-    Path(name): Path<String>,
-    Query(log): Query<Log>,
-) -> Shown {
+pub async fn one(session: Session, Path(name): Path<String>, Query(log): Query<Log>) -> Shown {
     let listed = session
         .api()
         .list_nodes(ListNodesRequest {
@@ -214,11 +204,7 @@ struct Logs {
     lines: Vec<LogLine>,
 }
 
-pub async fn logs(
-    Extension(session): Extension<Session>,
-    Path(node): Path<String>,
-    Query(log): Query<Log>,
-) -> Shown {
+pub async fn logs(session: Session, Path(node): Path<String>, Query(log): Query<Log>) -> Shown {
     let request = ReadLogsRequest {
         node,
         component: log.component().into(),

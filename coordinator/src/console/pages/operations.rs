@@ -6,7 +6,6 @@ use crate::console::session::Session;
 use crate::console::timeline::{self, Timeline};
 use crate::console::view::{self, *};
 use askama::Template;
-use axum::Extension;
 use axum::extract::Path;
 use quorate_proto::v1::*;
 
@@ -18,7 +17,7 @@ struct Operations {
     operations: Vec<OperationInfo>,
 }
 
-pub async fn all(Extension(session): Extension<Session>) -> Shown {
+pub async fn all(session: Session) -> Shown {
     let mut operations = session
         .api()
         .list_operations(ListOperationsRequest {})
@@ -39,7 +38,7 @@ struct Operation {
     session: Session,
 }
 
-pub async fn one(Extension(session): Extension<Session>, Path(id): Path<String>) -> Shown {
+pub async fn one(session: Session, Path(id): Path<String>) -> Shown {
     let shown = session
         .api()
         .show_operation(ShowOperationRequest { id: id.clone() })

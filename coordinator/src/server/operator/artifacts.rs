@@ -36,7 +36,7 @@ pub async fn add(
     })
 }
 
-fn invalid_upload() -> Problem {
+pub fn invalid_upload() -> Problem {
     Problem::new(
         Code::InvalidUpload,
         "an upload must be one header followed by data",

@@ -4,7 +4,7 @@ use crate::server::Components;
 use crate::server::status::{problem, to_status};
 use prost::Message;
 use quorate_proto::v1::import_snapshot_request::Part;
-use quorate_proto::v1::{Code, ExportSnapshotRequest, FileChunk, ImportSnapshotRequest, Problem};
+use quorate_proto::v1::{ExportSnapshotRequest, FileChunk, ImportSnapshotRequest, Problem};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
@@ -42,10 +42,7 @@ pub async fn import(
         .await
         .map_err(|status| problem(&status))?;
     let Some(Part::Header(mut header)) = first.and_then(|it| it.part) else {
-        return Err(Problem::new(
-            Code::InvalidUpload,
-            "an upload must be one header followed by data",
-        ));
+        return Err(super::artifacts::invalid_upload());
     };
     let (transfer, to) = parts.transfers.offer(&header.node)?;
     let mut data = header.keys.take().unwrap_or_default().encode_to_vec();
