@@ -71,8 +71,38 @@ pub fn hostname() -> String {
         .unwrap_or_default()
 }
 
+/// The header of a regular file that root owns.
+pub fn tar_header(size: u64, mode: u32, modified_unix: u64) -> tar::Header {
+    let mut header = tar::Header::new_gnu();
+    header.set_size(size);
+    header.set_mode(mode);
+    header.set_mtime(modified_unix);
+    header.set_uid(0);
+    header.set_gid(0);
+    header
+}
+
 /// The space that unprivileged users can still use on the file system of `path`.
 pub fn free_bytes(path: &Path) -> std::io::Result<u64> {
     let stat = nix::sys::statvfs::statvfs(path)?;
     Ok(stat.blocks_available().saturating_mul(stat.fragment_size()))
+}
+
+#[cfg(test)]
+pub mod testing {
+    use std::path::{Path, PathBuf};
+
+    /// Every file and directory below `folder`, each directory before its content.
+    pub fn tree(folder: &Path) -> Vec<PathBuf> {
+        let mut found = Vec::new();
+        for entry in folder.read_dir().unwrap() {
+            let path = entry.unwrap().path();
+            if path.is_dir() {
+                found.extend(tree(&path));
+            }
+            found.push(path);
+        }
+        found.sort();
+        found
+    }
 }

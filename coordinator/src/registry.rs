@@ -67,7 +67,7 @@ impl Registry {
             let permit = Arc::clone(&self.requests).acquire_owned().await;
             let answered = tokio::task::spawn_blocking(move || {
                 let (_permit, (head, body)) = (permit, request.into_parts());
-                let mut body = Received::new(body);
+                let mut body = Received(Some(body));
                 let answer =
                     api::answer(&self.coordinators, &self.staging, &token, &head, &mut body);
                 // A client that is still sending would see a broken connection instead of the answer.

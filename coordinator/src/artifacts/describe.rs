@@ -27,8 +27,9 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
             .at(show(path))
         })?;
     let (digest, size, start) = digest(path)?;
-    let base = ArtifactRef {
+    let base = |kind: ArtifactKind| ArtifactRef {
         digest,
+        kind: kind.into(),
         size,
         name: name.to_owned(),
         ..ArtifactRef::default()
@@ -36,7 +37,7 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
     let lower = name.to_ascii_lowercase();
     let ends = |suffixes: &[&str]| suffixes.iter().any(|suffix| lower.ends_with(suffix));
     if ends(&[".deb"]) {
-        package(path, base)
+        package(path, base(ArtifactKind::Deb))
     } else if let Some(chart) = ends(&[".tar.gz", ".tgz"])
         .then(|| charts::inspect(path))
         .flatten()
@@ -44,22 +45,22 @@ pub fn describe(path: &Path) -> Result<ArtifactRef, Problem> {
         Ok(ArtifactRef {
             package: chart.name,
             version: chart.version,
-            ..with_kind(base, ArtifactKind::Chart)
+            ..base(ArtifactKind::Chart)
         })
     } else if ends(&[".tar", ".tar.gz", ".tgz"]) {
         let images = images::inspect(path)?;
         Ok(ArtifactRef {
             images: images.tags.into_iter().collect(),
             architecture: architecture::of_images(images.architectures),
-            ..with_kind(base, ArtifactKind::Image)
+            ..base(ArtifactKind::Image)
         })
     } else if ends(&[".yaml", ".yml"]) {
-        Ok(with_kind(base, ArtifactKind::Manifest))
+        Ok(base(ArtifactKind::Manifest))
     } else if start.starts_with(&ELF) {
         Ok(ArtifactRef {
             architecture: architecture::of_program(&start),
             version: program_version(path, name),
-            ..with_kind(base, ArtifactKind::Binary)
+            ..base(ArtifactKind::Binary)
         })
     } else {
         Err(Problem::new(
@@ -97,13 +98,6 @@ fn program_version(path: &Path, name: &str) -> String {
     let printed = String::from_utf8_lossy(&printed);
     let version = version_in(&printed).and_then(|it| it.strip_prefix('v'));
     version.unwrap_or_default().to_owned()
-}
-
-fn with_kind(artifact: ArtifactRef, kind: ArtifactKind) -> ArtifactRef {
-    ArtifactRef {
-        kind: kind as i32,
-        ..artifact
-    }
 }
 
 /// Returns the digest, the size, and the first bytes, which identify an ELF binary.
@@ -164,7 +158,7 @@ fn package(path: &Path, base: ArtifactRef) -> Result<ArtifactRef, Problem> {
         depends: depends.join(", "),
         provides: get("Provides"),
         architecture: get("Architecture"),
-        ..with_kind(base, ArtifactKind::Deb)
+        ..base
     })
 }
 

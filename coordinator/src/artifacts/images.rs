@@ -146,19 +146,14 @@ fn oci_tags(text: &[u8]) -> Result<Vec<String>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::artifacts::oci::append;
     use flate2::{Compression, write::GzEncoder};
     use std::io::Write;
 
     fn archive(files: &[(&str, &str)]) -> Vec<u8> {
         let mut builder = tar::Builder::new(Vec::new());
         for (name, content) in files {
-            let mut header = tar::Header::new_gnu();
-            header.set_size(content.len() as u64);
-            header.set_mode(0o644);
-            header.set_cksum();
-            builder
-                .append_data(&mut header, name, content.as_bytes())
-                .unwrap();
+            append(&mut builder, name, content.len() as u64, content.as_bytes()).unwrap();
         }
         builder.into_inner().unwrap()
     }

@@ -1,5 +1,6 @@
 //! Writes and reads archives in the OCI image layout. The same content always gives the same archive.
 
+use crate::files::tar_header;
 use oci_client::manifest::{OCI_IMAGE_INDEX_MEDIA_TYPE, OCI_IMAGE_MEDIA_TYPE};
 use serde_json::{Value, json};
 use std::fs::File;
@@ -90,11 +91,6 @@ pub fn append(
     size: u64,
     content: impl Read,
 ) -> io::Result<()> {
-    let mut header = tar::Header::new_gnu();
-    header.set_size(size);
-    header.set_mode(0o644);
-    header.set_mtime(0);
-    header.set_uid(0);
-    header.set_gid(0);
+    let mut header = tar_header(size, 0o644, 0);
     archive.append_data(&mut header, name, content)
 }

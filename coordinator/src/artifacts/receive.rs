@@ -130,11 +130,7 @@ impl Artifacts {
         let fail = |error: std::io::Error| file_problem("write", &self.folder, &error);
         let incoming = self.incoming()?;
         let mut file = tokio::fs::File::from_std(incoming.reopen().map_err(fail)?);
-        while let Some(chunk) = timeout(STALL_TIMEOUT, chunks.next())
-            .await
-            .map_err(|_| stalled())?
-            .transpose()?
-        {
+        while let Some(chunk) = next_chunk(&mut chunks).await? {
             self.check_space_beside_pods(chunk.len() as u64)?;
             file.write_all(&chunk).await.map_err(fail)?;
         }
@@ -210,32 +206,27 @@ async fn fill(
     let fail = |error: std::io::Error| file_problem("write", incoming.path(), &error);
     let mut hash = Sha256::new();
     let mut size = 0_u64;
-    while let Some(chunk) = timeout(STALL_TIMEOUT, chunks.next())
-        .await
-        .map_err(|_| stalled())?
-    {
-        let chunk = chunk?;
+    while let Some(chunk) = next_chunk(&mut chunks).await? {
         size += chunk.len() as u64;
         if size > header.size {
-            return Err(content_mismatch(
-                "the upload is larger than its declared size",
-            ));
+            return mismatch("the upload is larger than its declared size");
         }
         hash.update(&chunk);
         file.write_all(&chunk).await.map_err(fail)?;
     }
     file.flush().await.map_err(fail)?;
     if size != header.size {
-        return Err(content_mismatch(
-            "the upload is smaller than its declared size",
-        ));
+        return mismatch("the upload is smaller than its declared size");
     }
     if header.digest != format!("sha256:{}", hex::encode(hash.finalize())) {
-        return Err(content_mismatch(
-            "the content does not match its declared digest",
-        ));
+        return mismatch("the content does not match its declared digest");
     }
     Ok(incoming)
+}
+
+async fn next_chunk(chunks: &mut Chunks<'_>) -> Result<Option<Bytes>, Problem> {
+    let next = timeout(STALL_TIMEOUT, chunks.next()).await;
+    next.map_err(|_| stalled())?.transpose()
 }
 
 fn stalled() -> Problem {
@@ -244,13 +235,13 @@ fn stalled() -> Problem {
         .next("check the network, then add the file again")
 }
 
-fn content_mismatch(cause: &str) -> Problem {
-    Problem::new(
+fn mismatch<T>(cause: &str) -> Result<T, Problem> {
+    Err(Problem::new(
         Code::InvalidContent,
         "the uploaded content does not match its header",
     )
     .because(cause)
-    .next("add the file again; it may have changed during the upload")
+    .next("add the file again; it may have changed during the upload"))
 }
 
 fn check(header: &ArtifactRef) -> Result<(), Problem> {

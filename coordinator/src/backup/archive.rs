@@ -10,6 +10,7 @@
 //! snapshot.db           <- last, so that it can be streamed
 //! ```
 
+use crate::files::tar_header;
 use crate::spec::backups::encryptor;
 use crate::spec::file::{self, ClusterFile};
 use quorate_proto::v1::{Code, FlagFile, Problem, SnapshotInfo};
@@ -84,12 +85,7 @@ pub fn write(
 ) -> io::Result<()> {
     let mut archive = tar::Builder::new(to);
     let mut append = |name: &str, size: u64, content: &mut dyn Read| {
-        let mut header = tar::Header::new_gnu();
-        header.set_size(size);
-        header.set_mode(0o600);
-        header.set_mtime(info.taken_unix_ms.unsigned_abs() / 1_000);
-        header.set_uid(0);
-        header.set_gid(0);
+        let mut header = tar_header(size, 0o600, info.taken_unix_ms.unsigned_abs() / 1_000);
         archive.append_data(&mut header, name, content)
     };
     let attachments = serde_json::to_vec(&contents.attachments)?;

@@ -45,11 +45,7 @@ pub struct Backup {
     pub records: Copy,
 }
 
-pub fn write(installation: Installation, copy: &Copy, to: impl Write) -> Result<(), Problem> {
-    let mut out = Hashing {
-        to,
-        hash: Sha256::new(),
-    };
+pub fn write(installation: Installation, copy: &Copy, mut to: impl Write) -> Result<(), Problem> {
     let fail = |error: std::io::Error| {
         Problem::new(
             Code::BackupUnwritable,
@@ -66,17 +62,15 @@ pub fn write(installation: Installation, copy: &Copy, to: impl Write) -> Result<
     };
     let header = json_line::encode(&header)
         .map_err(|error| Problem::new(Code::BackupUnwritable, error.to_string()))?;
-    out.write_all(format!("{MAGIC}{FORMAT_VERSION}{WARNING}").as_bytes())
-        .map_err(fail)?;
-    out.write_all(header.as_bytes()).map_err(fail)?;
-    for line in copy.lines() {
-        out.write_all(line?.as_bytes()).map_err(fail)?;
+    let mut hash = Sha256::new();
+    let start = [format!("{MAGIC}{FORMAT_VERSION}{WARNING}"), header];
+    for line in start.into_iter().map(Ok).chain(copy.lines()) {
+        let line = line?;
+        hash.update(&line);
+        to.write_all(line.as_bytes()).map_err(fail)?;
     }
-    let digest = hex::encode(out.hash.finalize());
-    out.to
-        .write_all(format!("{DIGEST}{digest}\n").as_bytes())
-        .and_then(|()| out.to.flush())
-        .map_err(fail)
+    writeln!(to, "{DIGEST}{}", hex::encode(hash.finalize())).map_err(fail)?;
+    to.flush().map_err(fail)
 }
 
 /// Fails unless the whole backup is intact.
@@ -127,23 +121,6 @@ fn check_format(first: &str) -> Result<(), Problem> {
             Problem::new(Code::BackupUnreadable, "the file is not a coordinator backup")
                 .next("specify a file written by `quorate backup`"),
         ),
-    }
-}
-
-struct Hashing<W> {
-    to: W,
-    hash: Sha256,
-}
-
-impl<W: Write> Write for Hashing<W> {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        let written = self.to.write(bytes)?;
-        self.hash.update(&bytes[..written]);
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        self.to.flush()
     }
 }
 

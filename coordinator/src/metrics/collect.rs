@@ -149,7 +149,12 @@ fn nodes(parts: &Components, registry: &mut Registry) -> Result<(), Problem> {
     let mut nodes = parts.auth.nodes()?;
     nodes.retain(|node| node.revoked_unix.is_none());
     let placements = parts.engine.node_placements();
-    let mut certificates = Certificates::new(&placements);
+    let mut certificates = Certificates {
+        placements: &placements,
+        expiries: BTreeMap::new(),
+        kinds: BTreeMap::new(),
+        unreadable: BTreeSet::new(),
+    };
     for own in parts.auth.own_certificates()? {
         certificates.add_expiry("", &format!("coordinator-{}", own.kind), own.not_after_unix);
     }
@@ -190,15 +195,6 @@ struct Certificates<'a> {
 }
 
 impl<'a> Certificates<'a> {
-    fn new(placements: &'a NodePlacements) -> Self {
-        Certificates {
-            placements,
-            expiries: BTreeMap::new(),
-            kinds: BTreeMap::new(),
-            unreadable: BTreeSet::new(),
-        }
-    }
-
     fn cluster_of(&self, node: &str) -> &'a str {
         self.placements.get(node).map_or("", |home| &home.cluster)
     }

@@ -22,26 +22,18 @@ pub const MAX_PUSH_TIME: Duration = Duration::from_secs(5 * 3600);
 pub const MAX_BLOBS: usize = 1000;
 
 /// A request's body, for a thread that may block. It ends after an error.
-pub struct Received {
-    body: Option<Incoming>,
-}
-
-impl Received {
-    pub fn new(body: Incoming) -> Self {
-        Received { body: Some(body) }
-    }
-}
+pub struct Received(pub Option<Incoming>);
 
 impl Iterator for Received {
     type Item = Result<Bytes, Refusal>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let mut body = self.body.take()?;
+        let mut body = self.0.take()?;
         let frame = Handle::current().block_on(tokio::time::timeout(STALL_TIMEOUT, body.frame()));
         let Ok(Ok(frame)) = frame.transpose()? else {
             return Some(Err(Refusal::Broken));
         };
-        self.body = Some(body);
+        self.0 = Some(body);
         Some(Ok(frame.into_data().unwrap_or_default()))
     }
 }

@@ -69,12 +69,12 @@ impl Bucket {
 
     pub fn list(&self, folder: &str) -> io::Result<Vec<String>> {
         let (folder, mut names) = (self.key(folder), Vec::new());
-        let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
+        let mut action = self.bucket.list_objects_v2(self.login());
         action.with_prefix(&folder);
         action.with_delimiter("/");
         let mut next = action.clone();
         for _ in 0..MAX_PAGES {
-            let listing = document(self.send(Method::GET, next, None)?, "ListBucketResult")?;
+            let listing = document(self.send(next, None)?, "ListBucketResult")?;
             let page = ListObjectsV2::parse_response(&listing).map_err(unexpected)?;
             let keys = page
                 .contents
@@ -102,19 +102,12 @@ impl Bucket {
     }
 
     pub fn get(&self, name: &str) -> io::Result<Response> {
-        self.send(
-            Method::GET,
-            self.bucket
-                .get_object(Some(&self.credentials), &self.key(name)),
-            None,
-        )
+        self.send(self.bucket.get_object(self.login(), &self.key(name)), None)
     }
 
     pub fn delete(&self, name: &str) -> io::Result<()> {
         self.send(
-            Method::DELETE,
-            self.bucket
-                .delete_object(Some(&self.credentials), &self.key(name)),
+            self.bucket.delete_object(self.login(), &self.key(name)),
             None,
         )
         .map(drop)
@@ -132,9 +125,8 @@ impl Bucket {
         if let (Err(_), Some(id)) = (&done, &upload.id) {
             // The first error is the one that matters.
             let _ = self.send(
-                Method::DELETE,
                 self.bucket
-                    .abort_multipart_upload(Some(&self.credentials), &upload.key, id),
+                    .abort_multipart_upload(self.login(), &upload.key, id),
                 None,
             );
         }
@@ -145,12 +137,16 @@ impl Bucket {
         format!("{}{name}", self.prefix)
     }
 
-    fn send<'a>(
+    fn login(&self) -> Option<&Credentials> {
+        Some(&self.credentials)
+    }
+
+    fn send<'a, A: S3Action<'a>>(
         &self,
-        method: Method,
-        mut action: impl S3Action<'a>,
+        mut action: A,
         body: Option<&[u8]>,
     ) -> io::Result<Response> {
+        let method: Method = A::METHOD.to_str().parse().map_err(Error::other)?;
         // The store checks the content against it, and requires it in a bucket with object lock.
         let md5 = body.map(|it| BASE64.encode(&Md5::digest(it)));
         if let Some(md5) = &md5 {
@@ -193,12 +189,11 @@ struct Upload<'a> {
 
 impl Upload<'_> {
     fn send_part(&mut self) -> io::Result<()> {
-        let (to, credentials) = (self.to, Some(&self.to.credentials));
+        let (to, credentials) = (self.to, self.to.login());
         let id = match &self.id {
             Some(id) => id,
             None => {
                 let created = to.send(
-                    Method::POST,
                     to.bucket.create_multipart_upload(credentials, &self.key),
                     Some(&[]),
                 )?;
@@ -212,7 +207,6 @@ impl Upload<'_> {
         };
         let number = u16::try_from(self.etags.len() + 1).map_err(Error::other)?;
         let response = to.send(
-            Method::PUT,
             to.bucket.upload_part(credentials, &self.key, number, id),
             Some(&self.buffer),
         )?;
@@ -229,11 +223,10 @@ impl Upload<'_> {
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        let (to, credentials) = (self.to, Some(&self.to.credentials));
+        let (to, credentials) = (self.to, self.to.login());
         let Some(id) = self.id.clone() else {
             return to
                 .send(
-                    Method::PUT,
                     to.bucket.put_object(credentials, &self.key),
                     Some(&self.buffer),
                 )
@@ -248,7 +241,7 @@ impl Upload<'_> {
         );
         let body = action.clone().body();
         // This call can fail after it has sent the status 200.
-        let answer = text(to.send(Method::POST, action, Some(body.as_bytes()))?)?;
+        let answer = text(to.send(action, Some(body.as_bytes()))?)?;
         match answer.contains("<Error>") {
             true => Err(Error::other(reason(&answer))),
             false => Ok(()),

@@ -1,5 +1,6 @@
 //! The files of a support bundle: their names, their size, and the archive.
 
+use crate::files::tar_header;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use quorate_proto::mask;
@@ -73,12 +74,7 @@ impl Files {
     pub fn pack(self, unix: i64) -> std::io::Result<Vec<u8>> {
         let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
         for (name, text) in self.0 {
-            let mut header = tar::Header::new_gnu();
-            header.set_size(text.len() as u64);
-            header.set_mode(0o600);
-            header.set_uid(0);
-            header.set_gid(0);
-            header.set_mtime(unix.unsigned_abs());
+            let mut header = tar_header(text.len() as u64, 0o600, unix.unsigned_abs());
             archive.append_data(&mut header, format!("{ROOT}/{name}"), text.as_bytes())?;
         }
         archive.into_inner()?.finish()
