@@ -38,7 +38,7 @@ mod subnets;
 mod syntax;
 
 pub use resolve::{Spec, SpecNode, access, kubelet_names};
-pub use syntax::{is_dns_label, is_label_value, is_provider_id, split_url};
+pub use syntax::{is_dns_label, is_label_value, is_provider_id, items, split_url};
 
 /// Starts the path of a file that an installer has brought. The coordinator keeps such files, so the command line does not read them.
 pub const INSTALLER: &str = "installer:/";

@@ -5,7 +5,7 @@ use super::staging::{MAX_BLOBS, Staging};
 use crate::artifacts::oci::{self, Blob, Document};
 use crate::auth::TokenRecord;
 use crate::coordinators::Coordinators;
-use crate::spec::{charts, images::full_name};
+use crate::spec::{charts, images::full_name, items};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::token::is_pin;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef, Problem, Pushed};
@@ -71,10 +71,6 @@ pub fn document(bytes: Vec<u8>) -> Result<Document, Refusal> {
 fn read(mut blob: Blob) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     (blob.limit() <= MAX_MANIFEST_BYTES && blob.read_to_end(&mut bytes).is_ok()).then_some(bytes)
-}
-
-fn entries(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 impl Repository<'_> {
@@ -238,7 +234,7 @@ impl Repository<'_> {
         while let Some(next) = pending.pop() {
             let json = &next.json;
             for descriptor in
-                entries(&json["manifests"]).filter(|part| seen.insert(part["digest"].to_string()))
+                items(&json["manifests"]).filter(|part| seen.insert(part["digest"].to_string()))
             {
                 let (_, blob) = self.described(descriptor)?;
                 bytes += blob.limit();
@@ -247,7 +243,7 @@ impl Repository<'_> {
                     part.ok_or(Refusal::TooLarge(MAX_MANIFEST_BYTES))?,
                 )?);
             }
-            for descriptor in entries(&json["layers"]).chain(json.get("config")) {
+            for descriptor in items(&json["layers"]).chain(json.get("config")) {
                 match self.described(descriptor) {
                     // Clients do not push a layer that may not be distributed.
                     Err(Refusal::Incomplete(_)) if descriptor["urls"].is_array() => {}
@@ -327,7 +323,7 @@ impl Repository<'_> {
             ..Pushed::default()
         };
         if let Some(layer) =
-            entries(&top.json["layers"]).find(|layer| layer["mediaType"] == CHART_LAYER)
+            items(&top.json["layers"]).find(|layer| layer["mediaType"] == CHART_LAYER)
         {
             let (digest, chart) = self.described(layer)?;
             if chart.limit() > MAX_MESSAGE_BYTES as u64 {

@@ -2,6 +2,7 @@
 //! may have been labelled by hand.
 
 use super::charts;
+use super::syntax::items;
 use data_encoding::BASE64;
 use quorate_proto::kubeadm::security::{self, ENFORCE_LABEL, EXEMPT_NAMESPACE, PodSecurity};
 use quorate_proto::v1::{Chart, Manifest};
@@ -82,10 +83,6 @@ fn objects(yaml: &str) -> Vec<Value> {
                 .unwrap_or_else(|| vec![document])
         })
         .collect()
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 /// Knows the common reasons only. The apply asks the API server.

@@ -1,6 +1,7 @@
 //! Warns if a network add-on has a pod subnet that differs from the cluster's. Pods would then get no network, or get addresses that
 //! kube-proxy treats as external or that nodes have.
 
+use super::syntax::items;
 use super::{charts, subnets};
 use quorate_proto::v1::{Manifest, NodeConfig};
 use serde_json::Value;
@@ -85,7 +86,7 @@ fn networks(manifest: &Manifest) -> Vec<Network> {
     let texts = manifest.yaml.split("\n---");
     let texts = texts.filter(|text| HINTS.iter().any(|hint| text.contains(hint)));
     for object in texts.flat_map(|text| charts::documents(text).unwrap_or_default()) {
-        found.extend(list(&object["items"]).chain([&object]).map(of_object));
+        found.extend(items(&object["items"]).chain([&object]).map(of_object));
     }
     found
 }
@@ -94,7 +95,7 @@ fn of_object(object: &Value) -> Network {
     let (data, spec) = (&object["data"], &object["spec"]);
     let flannel = data["net-conf.json"].as_str().unwrap_or_default();
     let flannel: Value = serde_json::from_str(flannel).unwrap_or_default();
-    let calico = list(&spec["calicoNetwork"]["ipPools"])
+    let calico = items(&spec["calicoNetwork"]["ipPools"])
         .chain((object["kind"] == "IPPool").then_some(spec))
         .filter(|pool| pool["disabled"] != true)
         .map(|pool| &pool["cidr"]);
@@ -102,8 +103,8 @@ fn of_object(object: &Value) -> Network {
         &data["cluster-pool-ipv4-cidr"],
         &data["cluster-pool-ipv6-cidr"],
     ];
-    let containers = list(&spec["template"]["spec"]["containers"]);
-    let variables = containers.flat_map(|container| list(&container["env"]));
+    let containers = items(&spec["template"]["spec"]["containers"]);
+    let variables = containers.flat_map(|container| items(&container["env"]));
     let variables = variables.filter(|it| VARIABLES.iter().any(|name| it["name"] == *name));
     let place = [&object["kind"], &object["metadata"]["name"]];
     Network {
@@ -136,8 +137,8 @@ fn of_values(subchart: Option<String>, values: &Value) -> Vec<Network> {
     ];
     let network = |(path, _): (&str, bool)| {
         let value = path.split('.').fold(values, |it, key| &it[key]);
-        let items = list(value).map(|it| it.get("cidr").unwrap_or(it));
-        let found = subnets_in(items.chain([value]));
+        let listed = items(value).map(|it| it.get("cidr").unwrap_or(it));
+        let found = subnets_in(listed.chain([value]));
         let (outer, pools) = match is_flannel {
             true => (found, Vec::new()),
             false => (Vec::new(), found),
@@ -160,10 +161,6 @@ fn subnets_in<'a>(values: impl IntoIterator<Item = &'a Value>) -> Vec<String> {
     let words = texts.flat_map(|text| text.split([' ', ',']));
     let words = words.filter(|word| subnets::is_subnets(word));
     words.map(str::to_owned).collect()
-}
-
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
 }
 
 #[cfg(test)]

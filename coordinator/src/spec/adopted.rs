@@ -8,7 +8,7 @@ use super::file::{Mode, Role, Target};
 use super::kubeadm::take;
 use super::resolve::{API_PORT, STATS_PORT};
 use super::subnets;
-use super::syntax::is_provider_id;
+use super::syntax::{is_provider_id, items};
 use quorate_proto::kubeadm::documents::Kind;
 use quorate_proto::kubeadm::{LOCAL_PROXY, first_service};
 use quorate_proto::v1::{
@@ -125,9 +125,7 @@ fn endpoint(
     let virtual_ip = api
         .and_then(|it| it.0.virtual_ip.as_ref())
         .map(|it| it.address.as_str());
-    let names = Vec::from_iter(
-        documents::items(&cluster["apiServer"]["certSANs"]).filter_map(Value::as_str),
-    );
+    let names = Vec::from_iter(items(&cluster["apiServer"]["certSANs"]).filter_map(Value::as_str));
     let named = virtual_ip.filter(|it| names.contains(it) || names.is_empty());
     let named = named.or(names.into_iter().find(|it| *it != LOCAL_PROXY.0));
     Some(Endpoint {
@@ -141,7 +139,7 @@ fn endpoint(
 /// Takes the names out of the ClusterConfiguration. Only wildcards, which `certificateNames` does not accept, stay there.
 fn certificate_names(cluster: &mut Value, served: &[String], implied: &[String]) -> Vec<String> {
     let listed = take(cluster, "/apiServer/certSANs").unwrap_or_default();
-    let listed = documents::items(&listed).filter_map(Value::as_str);
+    let listed = items(&listed).filter_map(Value::as_str);
     let is_service = |name: &&str| {
         ["kubernetes", "kubernetes.default"].contains(name)
             || name.starts_with("kubernetes.default.svc")
@@ -215,7 +213,7 @@ pub fn has_external_etcd(cluster: &DiscoveredCluster) -> bool {
 pub fn mounted_paths(cluster: &DiscoveredCluster) -> Vec<String> {
     let cluster = documents::of(cluster, Kind::Cluster);
     let components = ["apiServer", "controllerManager", "scheduler"].iter();
-    let volumes = components.flat_map(|it| documents::items(&cluster[it]["extraVolumes"]));
+    let volumes = components.flat_map(|it| items(&cluster[it]["extraVolumes"]));
     let read = volumes.filter(|it| it["readOnly"] == true || it["pathType"] != "DirectoryOrCreate");
     read.filter_map(|it| Some(it["hostPath"].as_str()?.to_owned()))
         .collect()

@@ -9,11 +9,12 @@ mod tests;
 mod yaml;
 
 use super::address::{host_port, parse_endpoint, parse_host};
-use super::file::{self, ClusterFile, Mode, Role};
-use super::resolve::{Examined, examine};
+use super::file::{self, ClusterFile, Role};
+use super::resolve::{Examined, default_host, examine};
 use super::{Spec, SpecNode};
 use quorate_proto::v1::{Endpoint, NodeConfig, Problem};
 use rebuild::rebuild;
+pub use rebuild::without;
 use serde_json::{Value, json};
 use std::ops::Range;
 use yaml::nodes;
@@ -88,7 +89,14 @@ fn changed_fields(file: &ClusterFile, spec: &Spec) -> Vec<(&'static str, Value)>
     }
     let endpoint = match &file.endpoint {
         Some(text) => parse_endpoint(text, spec.api_port()).ok(),
-        None => default_endpoint(spec),
+        None => {
+            default_host(spec.nodes.iter(), spec.mode, spec.virtual_ip.as_deref()).map(|host| {
+                Endpoint {
+                    host,
+                    port: spec.api_port().into(),
+                }
+            })
+        }
     };
     if endpoint != spec.cluster.endpoint {
         changed.push((
@@ -109,24 +117,6 @@ fn changed_fields(file: &ClusterFile, spec: &Spec) -> Vec<(&'static str, Value)>
         changed.push(("nodes", Value::Null));
     }
     changed
-}
-
-fn default_endpoint(spec: &Spec) -> Option<Endpoint> {
-    let is_front = |it: &&NodeConfig| {
-        if spec.mode == Mode::Managed {
-            it.load_balancer
-        } else {
-            it.member
-        }
-    };
-    let first = spec.nodes.iter().map(|it| &it.config).find(is_front);
-    Some(Endpoint {
-        host: spec
-            .virtual_ip
-            .clone()
-            .or(first.map(|it| it.address.clone()))?,
-        port: spec.api_port().into(),
-    })
 }
 
 /// A node that was removed and has joined again may differ in anything.

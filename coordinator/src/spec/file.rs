@@ -296,8 +296,11 @@ pub enum Target {
     All,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum_macros::IntoStaticStr,
+)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Role {
     /// A control plane with its etcd member (kubeadm).
     #[serde(
@@ -477,12 +480,7 @@ impl Role {
     }
 
     pub fn as_str(self) -> &'static str {
-        match self {
-            Role::ControlPlane => "control-plane",
-            Role::Worker => "worker",
-            Role::Etcd => "etcd",
-            Role::LoadBalancer => "load-balancer",
-        }
+        self.into()
     }
 }
 

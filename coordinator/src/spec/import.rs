@@ -21,14 +21,18 @@ use quorate_proto::v1::{Code, Problem};
 use serde_json::Value;
 use source::Source;
 use std::collections::BTreeSet;
-use std::fmt;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum_macros::Display)]
 pub enum Format {
+    #[strum(to_string = "a KubeKey Cluster")]
     KubeKey,
+    #[strum(to_string = "a KubeKey 4 configuration")]
     KubeKey4,
+    #[strum(to_string = "a kubeadm configuration")]
     Kubeadm,
+    #[strum(to_string = "a kURL Installer")]
     Kurl,
+    #[strum(to_string = "a kubespray inventory")]
     Kubespray,
 }
 
@@ -139,17 +143,5 @@ fn format_of(document: &Value) -> Option<Format> {
         }
         ("", None) => kubespray::is_inventory(document).then_some(Format::Kubespray),
         _ => None,
-    }
-}
-
-impl fmt::Display for Format {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Format::KubeKey => "a KubeKey Cluster",
-            Format::KubeKey4 => "a KubeKey 4 configuration",
-            Format::Kubeadm => "a kubeadm configuration",
-            Format::Kurl => "a kURL Installer",
-            Format::Kubespray => "a kubespray inventory",
-        })
     }
 }

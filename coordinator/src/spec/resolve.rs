@@ -290,6 +290,20 @@ pub fn is_name(name: &str) -> bool {
         && name.ends_with(|c: char| c.is_ascii_alphanumeric())
 }
 
+/// The host of the endpoint if the file names none.
+pub fn default_host<'a>(
+    nodes: impl Iterator<Item = &'a SpecNode>,
+    mode: Mode,
+    virtual_ip: Option<&str>,
+) -> Option<String> {
+    let first = nodes.map(|node| &node.config).find(|node| match mode {
+        Mode::Managed => node.load_balancer,
+        Mode::None | Mode::External => node.member,
+    });
+    let address = first.map(|node| node.address.as_str());
+    virtual_ip.or(address).map(str::to_owned)
+}
+
 struct Resolver<'a> {
     file: &'a ClusterFile,
     attachments: &'a BTreeMap<String, String>,
@@ -401,16 +415,9 @@ impl Resolver<'_> {
         }
     }
 
-    fn attachment(&mut self, field: &str, path: &str) -> String {
-        match self.attachments.get(path) {
-            Some(text) => text.clone(),
-            None => {
-                self.report(
-                    field,
-                    format!("the file {path} was not sent with the cluster file"),
-                );
-                String::new()
-            }
-        }
+    fn attachment(&mut self, field: &'static str, path: &str) -> String {
+        let text = self.attachments.get(path).cloned();
+        let what = format!("the file {path} was not sent with the cluster file");
+        self.or_report(text.ok_or((field, what)))
     }
 }

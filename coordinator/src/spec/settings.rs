@@ -63,16 +63,7 @@ pub fn diff(old: &Spec, new: &Spec) -> Vec<String> {
             spec.cluster.containerd_version.clone(),
         );
         values.insert("install.hold".to_owned(), spec.hold.to_string());
-        if let Some(it) = &spec.containerd {
-            values.extend(
-                [
-                    ("sandboxImage", it.sandbox_image.clone()),
-                    ("systemdCgroup", it.systemd_cgroup.to_string()),
-                    ("restrictOomScoreAdj", it.restrict_oom_score_adj.to_string()),
-                ]
-                .map(|(name, value)| (format!("kubernetes.containerd.{name}"), value)),
-            );
-        }
+        values.extend(of_containerd(spec, super::kubeadm::text));
         values.retain(|name, it| {
             !it.is_empty() && !name.contains("oken") && !name.contains("extraEnvs")
         });
@@ -152,18 +143,26 @@ pub fn of_install(spec: &Spec) -> Settings {
         settings.insert(CONTAINERD_VERSION.to_owned(), digest(version));
     }
     if let Some(it) = &spec.containerd {
-        let drop_ins = it.drop_ins.iter();
-        let drop_ins = drop_ins.map(|(name, text)| (format!("dropIns.{name}"), digest(text)));
-        let fields = [
-            ("sandboxImage", digest(&it.sandbox_image)),
-            ("systemdCgroup", digest(&it.systemd_cgroup)),
-            ("restrictOomScoreAdj", digest(&it.restrict_oom_score_adj)),
-        ];
-        let fields = fields.map(|(name, value)| (name.to_owned(), value));
-        let all = drop_ins.chain(fields);
-        settings.extend(all.map(|(name, value)| (format!("kubernetes.containerd.{name}"), value)));
+        for (name, text) in &it.drop_ins {
+            let name = format!("kubernetes.containerd.dropIns.{name}");
+            settings.insert(name, digest(text));
+        }
     }
+    settings.extend(of_containerd(spec, digest));
     settings
+}
+
+fn of_containerd(spec: &Spec, render: fn(&Value) -> String) -> Settings {
+    let fields = spec.containerd.iter().flat_map(|own| {
+        [
+            ("sandboxImage", Value::from(own.sandbox_image.as_str())),
+            ("systemdCgroup", own.systemd_cgroup.into()),
+            ("restrictOomScoreAdj", own.restrict_oom_score_adj.into()),
+        ]
+    });
+    fields
+        .map(|(name, value)| (format!("kubernetes.containerd.{name}"), render(&value)))
+        .collect()
 }
 
 /// What kubeadm applies, under names such as `ClusterConfiguration.apiServer.extraArgs.v`. Comments, the order of fields and the

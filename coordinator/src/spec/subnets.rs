@@ -2,7 +2,6 @@
 
 use super::file;
 use quorate_proto::cidr;
-use std::fmt;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
@@ -14,9 +13,11 @@ pub const NONE: &str = "none";
 /// kube-controller-manager arguments that change how the pod subnet is divided among nodes.
 const NODE_CIDR_ARGUMENTS: [&str; 2] = ["node-cidr-mask-size", "allocate-node-cidrs"];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum_macros::Display)]
 enum Family {
+    #[strum(to_string = "IPv4")]
     V4,
+    #[strum(to_string = "IPv6")]
     V6,
 }
 
@@ -48,15 +49,6 @@ impl Family {
             Family::V6 => 64,
         };
         part - 16..=part
-    }
-}
-
-impl fmt::Display for Family {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Family::V4 => "IPv4",
-            Family::V6 => "IPv6",
-        })
     }
 }
 

@@ -63,3 +63,8 @@ pub fn split_url(url: &str) -> Option<(&str, &str)> {
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     (is_plain && !authority.is_empty()).then_some((authority, path))
 }
+
+/// The items of a list. Any other value has none.
+pub fn items(list: &serde_json::Value) -> impl Iterator<Item = &serde_json::Value> {
+    list.as_array().into_iter().flatten()
+}

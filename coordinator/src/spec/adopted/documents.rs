@@ -32,10 +32,6 @@ pub fn of(cluster: &DiscoveredCluster, kind: Kind) -> Value {
         .unwrap_or_else(|| kind.document())
 }
 
-pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
 /// `None` if only defaults are left.
 pub fn without_defaults(mut document: Value) -> Option<Value> {
     let defaults = match document["kind"].as_str()? {

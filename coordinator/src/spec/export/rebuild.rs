@@ -47,7 +47,7 @@ pub fn rebuild(spec: &Spec) -> (String, Attachments) {
     (text, attachments)
 }
 
-fn without(value: Value, default: &Value) -> Option<Value> {
+pub fn without(value: Value, default: &Value) -> Option<Value> {
     let Value::Object(map) = value else {
         return Some(value).filter(|it| it != default && !it.is_null());
     };

@@ -2,6 +2,7 @@
 
 use super::draft::{Draft, Node};
 use super::source::{self, Source};
+use crate::spec::export::without;
 use crate::spec::file::Role;
 use serde_json::{Value, json};
 
@@ -30,7 +31,9 @@ pub fn convert(source: &mut Source, draft: &mut Draft) {
         "KubeletConfiguration" | "KubeProxyConfiguration" => source.value.take(),
         _ => return,
     };
-    let kept = without_removed(kept).filter(|it| it.as_object().is_some_and(|it| it.len() > 2));
+    // Drop the fields that were taken, and the maps that held nothing else.
+    let kept =
+        without(kept, &Value::Null).filter(|it| it.as_object().is_some_and(|it| it.len() > 2));
     draft.documents.extend(kept);
 }
 
@@ -127,15 +130,4 @@ fn take_argument(arguments: &mut Value, name: &str) -> Option<Value> {
         Some(list) => Some(list.extract_if(.., |it| it["name"] == name).last()?["value"].take()),
         None => arguments.as_object_mut()?.remove(name),
     }
-}
-
-/// Drops the fields that were taken, and the maps that held nothing else.
-fn without_removed(value: Value) -> Option<Value> {
-    let Value::Object(map) = value else {
-        return Some(value).filter(|it| !it.is_null());
-    };
-    let kept = map
-        .into_iter()
-        .filter_map(|(key, it)| Some((key, without_removed(it)?)));
-    Some(Value::from_iter(kept)).filter(|it| *it != json!({}))
 }

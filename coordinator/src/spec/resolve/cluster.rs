@@ -34,7 +34,6 @@ impl Resolver<'_> {
             }
         }
         ClusterConfig {
-            id: String::new(),
             name: self.file.name.clone(),
             distribution: self.distribution() as i32,
             version: self.version(),
@@ -49,12 +48,10 @@ impl Resolver<'_> {
             kubeadm_documents: texts.to_vec(),
             ignore_preflight_errors: self.file.ignore_preflight_errors.clone(),
             token_ttl: "15m".into(),
-            etcd_servers: Vec::new(),
-            restore: String::new(),
-            out_of_service: Vec::new(),
-            external_balancer: false,
+
             node_local: self.node_local(),
             containerd_version: kubernetes.containerd.version.clone().unwrap_or_default(),
+            ..ClusterConfig::default()
         }
     }
 
@@ -180,7 +177,7 @@ impl Resolver<'_> {
             );
         }
         if let Some(image) = &kubernetes.containerd.sandbox_image
-            && !is_word(image, b"._-/:@")
+            && !crate::spec::images::is_name(image)
         {
             self.report(
                 "kubernetes.containerd.sandboxImage",

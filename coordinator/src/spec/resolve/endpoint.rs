@@ -18,19 +18,9 @@ impl Resolver<'_> {
                 Endpoint::default()
             });
         }
-        let managed = self.file.load_balancer.mode == Mode::Managed;
-        let node = nodes.iter().find(|n| {
-            if managed {
-                n.config.load_balancer
-            } else {
-                n.config.member
-            }
-        });
+        let host = super::default_host(nodes.iter(), self.file.load_balancer.mode, virtual_ip);
         Endpoint {
-            host: virtual_ip
-                .or(node.map(|n| n.config.address.as_str()))
-                .unwrap_or_default()
-                .to_owned(),
+            host: host.unwrap_or_default(),
             port: port.into(),
         }
     }

@@ -32,26 +32,24 @@ impl Resolver<'_> {
     }
 
     pub(super) fn nodes(&mut self) -> Vec<SpecNode> {
-        let mut names = BTreeSet::new();
-        let mut addresses = BTreeSet::new();
-        let mut provider_ids = BTreeSet::new();
+        let mut seen = BTreeSet::new();
+        let mut repeated = |kind: &'static str, value: &str| {
+            let is_new = seen.insert((kind, value.to_owned()));
+            (!is_new).then(|| format!("the {kind} {value} is used more than once"))
+        };
         let mut nodes = Vec::new();
         for (at, node) in self.file.nodes.iter().enumerate() {
             let field = format!("nodes[{at}] ({})", node.name);
             self.check_name(&format!("{field}.name"), &node.name);
-            if !names.insert(node.name.clone()) {
-                self.report(
-                    &field,
-                    format!("the name {} is used more than once", node.name),
-                );
+            if let Some(what) = repeated("name", &node.name) {
+                self.report(&field, what);
             }
             let (address, secondary_address) = self.node_addresses(&field, node);
             for address in [&address, &secondary_address] {
-                if !address.is_empty() && !addresses.insert(address.clone()) {
-                    self.report(
-                        &field,
-                        format!("the address {address} is used more than once"),
-                    );
+                if !address.is_empty()
+                    && let Some(what) = repeated("address", address)
+                {
+                    self.report(&field, what);
                 }
             }
             let (member, worker, load_balancer) = self.roles(&field, node);
@@ -59,11 +57,10 @@ impl Resolver<'_> {
             let provider_id = node.provider_id.clone().unwrap_or_default();
             if !is_provider_id(&provider_id) {
                 self.report(&field, "the providerID may have up to 512 ASCII characters, without spaces, quotes, backslashes and dollar signs");
-            } else if !provider_id.is_empty() && !provider_ids.insert(provider_id.clone()) {
-                self.report(
-                    &field,
-                    format!("the providerID {provider_id} is used more than once"),
-                );
+            } else if !provider_id.is_empty()
+                && let Some(what) = repeated("providerID", &provider_id)
+            {
+                self.report(&field, what);
             }
             nodes.push(SpecNode {
                 config: NodeConfig {
@@ -110,36 +107,28 @@ impl Resolver<'_> {
     }
 
     fn node_address(&mut self, field: &str, node: &file::Node, text: Option<String>) -> String {
-        let Some(text) = text.or_else(|| (self.known)(&node.name)) else {
-            self.report(
-                field,
-                format!(
-                    "{} has no address: set one in the file, or enroll its agent first",
-                    node.name
-                ),
-            );
-            return String::new();
-        };
-        match text
-            .trim_start_matches('[')
-            .trim_end_matches(']')
-            .parse::<IpAddr>()
-        {
-            Ok(ip) if !is_reachable(ip) => {
-                self.report(field, format!("{ip} is not reachable from other nodes"));
-                String::new()
-            }
-            Ok(ip) => ip.to_string(),
+        self.parse_address(&node.name, text).unwrap_or_else(|what| {
+            self.report(field, what);
+            String::new()
+        })
+    }
+
+    fn parse_address(&self, name: &str, text: Option<String>) -> Result<String, String> {
+        let text = text.or_else(|| (self.known)(name)).ok_or_else(|| {
+            format!("{name} has no address: set one in the file, or enroll its agent first")
+        })?;
+        let bare = text.trim_start_matches('[').trim_end_matches(']');
+        match bare.parse::<IpAddr>() {
+            Ok(ip) if !is_reachable(ip) => Err(format!("{ip} is not reachable from other nodes")),
+            Ok(ip) => Ok(ip.to_string()),
             Err(_) if is_dns_name(&text) => {
-                let reported = (self.known)(&node.name);
-                let reported = reported.map_or_else(String::new, |it| format!(", now {it}"));
-                self.report(field, format!("the address {text:?} is a DNS name, but etcd members and API servers need IP addresses; omit it to use the address that the node's agent reports{reported}"));
-                String::new()
+                let reported =
+                    (self.known)(name).map_or_else(String::new, |ip| format!(", now {ip}"));
+                Err(format!(
+                    "the address {text:?} is a DNS name, but etcd members and API servers need IP addresses; omit it to use the address that the node's agent reports{reported}"
+                ))
             }
-            Err(_) => {
-                self.report(field, format!("{text:?} is not an IP address"));
-                String::new()
-            }
+            Err(_) => Err(format!("{text:?} is not an IP address")),
         }
     }
 
