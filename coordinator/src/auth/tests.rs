@@ -12,7 +12,8 @@ use std::net::{IpAddr, Ipv4Addr};
 const PEER: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 pub(crate) struct TestEnv {
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
+    key: KeyRequest,
     pub auth: Arc<Auth>,
     pub store: Arc<Store>,
 }
@@ -21,13 +22,17 @@ pub(crate) fn setup() -> TestEnv {
     let folder = tempfile::tempdir().unwrap();
     Files::new(folder.path()).create_ca(clock::now()).unwrap();
     let store = Arc::new(Store::in_memory());
-    let names = server_names(&["localhost".to_owned()], "host").unwrap();
-    let auth = Auth::open(folder.path(), names, Arc::clone(&store)).unwrap();
     TestEnv {
-        _folder: folder,
-        auth: Arc::new(auth),
+        auth: Arc::new(open(folder.path(), &store)),
+        key: KeyRequest::generate().unwrap(),
+        folder,
         store,
     }
+}
+
+fn open(state: &Path, store: &Arc<Store>) -> Auth {
+    let names = server_names(&["localhost".to_owned()], "host").unwrap();
+    Auth::open(state, names, Arc::clone(store)).unwrap()
 }
 
 /// A requester whose certificate has not expired.
@@ -44,19 +49,22 @@ fn only_for(node: &str) -> TokenScope {
     }
 }
 
+fn serial(pem: &str) -> String {
+    inspect_pem(pem).unwrap().remove(0).serial
+}
+
 impl TestEnv {
+    async fn create(&self, scope: TokenScope, ttl: Option<Duration>) -> Result<JoinToken, Problem> {
+        let at = [quorate_proto::token::Address {
+            enroll: "c:7444".to_owned(),
+            session: "c:7443".to_owned(),
+        }];
+        let made = self.auth.create_token("admin/root", scope, ttl, &at).await;
+        JoinToken::decode(&made?.text)
+    }
+
     async fn token(&self, node: &str) -> JoinToken {
-        let made = self
-            .auth
-            .create_token(
-                "admin/root",
-                only_for(node),
-                None,
-                &addresses("c:7444", "c:7443"),
-            )
-            .await
-            .unwrap();
-        JoinToken::decode(&made.text).unwrap()
+        self.create(only_for(node), None).await.unwrap()
     }
 
     async fn enroll(&self, request: &EnrollRequest) -> Result<Enrolled, String> {
@@ -67,9 +75,13 @@ impl TestEnv {
     }
 
     /// Enrolls a node with a new token that is valid for any name.
-    async fn node(&self, name: &str, machine: &str, key: &KeyRequest) -> Enrolled {
-        let request = request(&self.token("").await, name, machine, key);
-        self.enroll(&request).await.unwrap()
+    async fn node(&self, name: &str, machine: &str) -> Result<Enrolled, String> {
+        let request = request(&self.token("").await, name, machine, &self.key);
+        self.enroll(&request).await
+    }
+
+    async fn renew(&self, id: &str) -> Result<quorate_proto::v1::RenewResponse, Problem> {
+        self.auth.renew(id, &self.key.csr_pem, VALID).await
     }
 
     async fn user(&self, name: &str, role: &str) -> Result<CreateUserResponse, Problem> {
@@ -83,14 +95,12 @@ impl TestEnv {
     }
 }
 
-fn addresses(enroll: &str, session: &str) -> [quorate_proto::token::Address; 1] {
-    [quorate_proto::token::Address {
-        enroll: enroll.to_owned(),
-        session: session.to_owned(),
-    }]
-}
-
-fn request(token: &JoinToken, node: &str, machine: &str, key: &KeyRequest) -> EnrollRequest {
+pub(crate) fn request(
+    token: &JoinToken,
+    node: &str,
+    machine: &str,
+    key: &KeyRequest,
+) -> EnrollRequest {
     EnrollRequest {
         token_id: token.id.clone(),
         token_secret: token.secret.to_string(),
@@ -120,9 +130,7 @@ async fn a_machine_brings_its_provider_id_and_a_zone_that_its_token_leaves_open(
             roles: Vec::new(),
             zone: of_token.into(),
         });
-        let at = addresses("c:7444", "c:7443");
-        let made = env.auth.create_token("admin/root", scope, None, &at).await;
-        let token = JoinToken::decode(&made.unwrap().text).unwrap();
+        let token = env.create(scope, None).await.unwrap();
         let mut asked = request(&token, "w1", "m1", &KeyRequest::generate().unwrap());
         for (zone, id, refusal) in [
             ("zones/own", "", Some("invalid-zone")),
@@ -134,7 +142,7 @@ async fn a_machine_brings_its_provider_id_and_a_zone_that_its_token_leaves_open(
         }
         let join = env
             .store
-            .read::<JoinRecord>(&crate::store::Key::join("w1"))
+            .read::<JoinRecord>(&Key::join("w1"))
             .unwrap()
             .unwrap();
         assert_eq!(join.placement.zone, expected);

@@ -6,8 +6,7 @@ use super::*;
 async fn a_lost_reply_is_repeated_and_a_replay_is_refused() {
     let env = setup();
     let token = env.token("").await;
-    let key = KeyRequest::generate().unwrap();
-    let asked = request(&token, "n1", "m1", &key);
+    let asked = request(&token, "n1", "m1", &env.key);
     let first = env.enroll(&asked).await.unwrap().response;
     assert_eq!(env.enroll(&asked).await.unwrap().response, first);
     let info = &inspect_pem(&first.certificate_pem).unwrap()[0];
@@ -51,61 +50,24 @@ async fn only_one_of_many_machines_can_use_a_token() {
 }
 
 #[tokio::test]
-async fn guessing_ends_after_ten_tries() {
-    let env = setup();
-    let token = env.token("").await;
-    let key = KeyRequest::generate().unwrap();
-    let mut wrong = request(&token, "n1", "m1", &key);
-    wrong.token_secret = "x".repeat(43);
-    for _ in 0..10 {
-        assert_eq!(
-            env.enroll(&wrong).await.err().as_deref(),
-            Some("denied-token")
-        );
-    }
-    let right = request(&token, "n1", "m1", &key);
-    assert_eq!(
-        env.enroll(&right).await.err().as_deref(),
-        Some("exhausted-tries")
-    );
-    let elsewhere = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
-    assert!(
-        env.auth
-            .enroll(elsewhere, &right, false, &|_, _| Ok(()))
-            .await
-            .is_ok()
-    );
-}
-
-#[tokio::test]
 async fn a_reenrolled_machine_replaces_its_old_identity() {
     let env = setup();
-    let key = KeyRequest::generate().unwrap();
-    let first = env.node("n1", "m1", &key).await.response;
-    let taken = env
-        .enroll(&request(&env.token("").await, "n1", "m2", &key))
-        .await;
+    let first = env.node("n1", "m1").await.unwrap().response;
+    let taken = env.node("n1", "m2").await;
     assert_eq!(taken.err().as_deref(), Some("denied-name-taken"));
 
     let old = agent_identity(&first.node_id).unwrap();
-    let serial = inspect_pem(&first.certificate_pem).unwrap()[0]
-        .serial
-        .clone();
+    let serial = serial(&first.certificate_pem);
     assert!(!env.auth.is_denied(&old, &serial));
-    let second = env.node("n1", "m1", &key).await;
+    let second = env.node("n1", "m1").await.unwrap();
     assert_eq!(second.replaced.unwrap().id, first.node_id);
     assert_ne!(second.response.node_id, first.node_id);
     assert!(env.auth.is_denied(&old, &serial));
     assert!(env.auth.node(&first.node_id).unwrap().is_none());
-    assert!(
-        env.auth
-            .renew(&first.node_id, &key.csr_pem, VALID)
-            .await
-            .is_err()
-    );
+    assert!(env.renew(&first.node_id).await.is_err());
 
     let named = env
-        .enroll(&request(&env.token("n1").await, "", "m3", &key))
+        .enroll(&request(&env.token("n1").await, "", "m3", &env.key))
         .await
         .unwrap();
     assert_eq!(named.replaced.unwrap().id, second.response.node_id);
@@ -116,13 +78,8 @@ async fn a_reenrolled_machine_replaces_its_old_identity() {
 #[tokio::test]
 async fn a_revoked_node_is_denied_until_it_enrolls_again() {
     let env = setup();
-    let key = KeyRequest::generate().unwrap();
-    let node = env.node("n1", "m1", &key).await.response;
-    let renewed = env
-        .auth
-        .renew(&node.node_id, &key.csr_pem, VALID)
-        .await
-        .unwrap();
+    let node = env.node("n1", "m1").await.unwrap().response;
+    let renewed = env.renew(&node.node_id).await.unwrap();
     assert_eq!(env.auth.certificates().unwrap().len(), 2);
 
     let before = env.auth.mutual_config();
@@ -138,7 +95,7 @@ async fn a_revoked_node_is_denied_until_it_enrolls_again() {
     let missing = env.auth.revoke_node("admin/root", "n1").await.unwrap_err();
     assert_eq!(missing.code, "missing-node");
     // The name is free again, for any machine.
-    env.node("n1", "m2", &key).await;
+    env.node("n1", "m2").await.unwrap();
 }
 
 #[tokio::test]
@@ -149,17 +106,15 @@ async fn tokens_can_be_revoked_and_do_not_store_their_secret() {
         .revoke_token("admin/root", &token.id)
         .await
         .unwrap();
-    let key = KeyRequest::generate().unwrap();
-    let refused = env.enroll(&request(&token, "n1", "m1", &key)).await;
+    let refused = env.enroll(&request(&token, "n1", "m1", &env.key)).await;
     assert_eq!(refused.err().as_deref(), Some("denied-token-revoked"));
     let kept = serde_json::to_string(&env.auth.tokens().unwrap()).unwrap();
     assert!(!kept.contains(token.secret.as_str()));
     let missing = env.auth.revoke_token("a", "nothing").await.unwrap_err();
     assert_eq!(missing.code, "missing-token");
     let long = Some(Duration::from_secs(8 * 24 * 3600));
-    let at = addresses("c:1", "c:2");
     for (node, ttl) in [("", long), ("Not/A/Name", None)] {
-        let made = env.auth.create_token("a", only_for(node), ttl, &at).await;
+        let made = env.create(only_for(node), ttl).await;
         assert!(made.is_err(), "{node:?} {ttl:?}");
     }
 }
@@ -167,7 +122,6 @@ async fn tokens_can_be_revoked_and_do_not_store_their_secret() {
 #[tokio::test]
 async fn names_and_machines_are_checked() {
     let env = setup();
-    let key = KeyRequest::generate().unwrap();
     for (name, machine) in [
         ("", "m1"),
         ("../x", "m1"),
@@ -175,14 +129,10 @@ async fn names_and_machines_are_checked() {
         ("n1", ""),
         ("n1", "a b"),
     ] {
-        let token = env.token("").await;
-        let refused = env.enroll(&request(&token, name, machine, &key)).await;
-        assert!(
-            refused.err().unwrap().starts_with("invalid-"),
-            "{name:?} {machine:?}"
-        );
+        let refused = env.node(name, machine).await.err().unwrap();
+        assert!(refused.starts_with("invalid-"), "{name:?} {machine:?}");
     }
-    let mut no_request = request(&env.token("").await, "n1", "m1", &key);
+    let mut no_request = request(&env.token("").await, "n1", "m1", &env.key);
     no_request.csr_pem = "none".to_owned();
     assert_eq!(
         env.enroll(&no_request).await.err().as_deref(),

@@ -5,9 +5,8 @@ use super::*;
 #[tokio::test]
 async fn expired_records_are_pruned() {
     let env = setup();
-    let key = KeyRequest::generate().unwrap();
-    env.node("n1", "m1", &key).await;
-    env.node("n2", "m2", &key).await;
+    env.node("n1", "m1").await.unwrap();
+    env.node("n2", "m2").await.unwrap();
     env.auth.revoke_node("admin/root", "n1").await.unwrap();
     let count = || {
         let auth = &env.auth;
@@ -45,17 +44,10 @@ async fn expired_records_are_pruned() {
 /// This includes a restart with a clock that is temporarily more than a year ahead.
 #[tokio::test]
 async fn revocations_survive_a_restart() {
-    let folder = tempfile::tempdir().unwrap();
-    Files::new(folder.path()).create_ca(clock::now()).unwrap();
-    let store = Arc::new(Store::in_memory());
-    let names = server_names(&["localhost".to_owned()], "host").unwrap();
-    let open = || Auth::open(folder.path(), names.clone(), Arc::clone(&store)).unwrap();
-    let auth = open();
-    let made = auth
-        .create_user("admin/root", &user("eve", "viewer"))
-        .await
-        .unwrap();
-    auth.revoke_user("admin/root", "eve").await.unwrap();
+    let env = setup();
+    let open = || open(env.folder.path(), &env.store);
+    let made = env.user("eve", "viewer").await.unwrap();
+    env.auth.revoke_user("admin/root", "eve").await.unwrap();
     let viewer = Identity::new(Role::Viewer, "eve").unwrap();
     let serial = &inspect_pem(&made.certificate_pem).unwrap()[0].serial;
     assert!(open().is_denied(&viewer, serial));
@@ -80,17 +72,14 @@ async fn revocations_survive_a_restart() {
 #[tokio::test]
 async fn renewals_are_limited_per_day() {
     let env = setup();
-    let key = KeyRequest::generate().unwrap();
-    let asked = request(&env.token("n1").await, "n1", "m1", &key);
+    let asked = request(&env.token("n1").await, "n1", "m1", &env.key);
     let id = env.enroll(&asked).await.unwrap().response.node_id;
-    let renew = async || env.auth.renew(&id, &key.csr_pem, VALID).await;
     for _ in 0..crate::auth::renew::RENEWALS_PER_DAY {
-        renew().await.unwrap();
+        env.renew(&id).await.unwrap();
     }
-    assert_eq!(renew().await.unwrap_err().code, "exhausted-renewals");
+    assert_eq!(env.renew(&id).await.unwrap_err().code, "exhausted-renewals");
     let mut yesterday = env.auth.node(&id).unwrap().unwrap();
     yesterday.renewal_day -= 1;
-    let written = crate::store::Transaction::new().put(Key::node(&id), &yesterday);
-    env.store.commit(written).await.unwrap();
-    renew().await.unwrap();
+    env.store.put(Key::node(&id), &yesterday).await.unwrap();
+    env.renew(&id).await.unwrap();
 }

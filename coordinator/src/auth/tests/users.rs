@@ -6,7 +6,6 @@ use super::*;
 async fn users_hold_one_role() {
     let env = setup();
     let auth = &env.auth;
-    let serial = |pem: &str| inspect_pem(pem).unwrap()[0].serial.clone();
     let first = env.user("eve", "operator").await.unwrap();
     let second = env.user("eve", "operator").await.unwrap();
     let operator = Identity::new(Role::Operator, "eve").unwrap();
@@ -20,14 +19,10 @@ async fn users_hold_one_role() {
     auth.revoke_user("admin/root", "eve").await.unwrap();
     assert!(auth.is_denied(&viewer, &serial(&third.certificate_pem)));
 
-    for wrong in [
-        user("eve", "agent"),
-        user("eve", "coordinator"),
-        user("eve", "root"),
-        user("E/e", "viewer"),
-    ] {
-        assert!(auth.create_user("admin/root", &wrong).await.is_err());
+    for role in ["agent", "coordinator", "root"] {
+        assert!(env.user("eve", role).await.is_err());
     }
+    assert!(env.user("E/e", "viewer").await.is_err());
     auth.create_user("admin/init", &user("root", "admin"))
         .await
         .unwrap();

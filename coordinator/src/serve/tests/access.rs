@@ -2,7 +2,7 @@
 
 use super::harness::*;
 use crate::server::problem;
-use quorate_pki::{KeyRequest, client_config};
+use quorate_pki::client_config;
 use quorate_proto::v1::*;
 use tonic::Code;
 
@@ -46,10 +46,6 @@ async fn a_denied_enrollment_gives_the_reason_and_is_audited() {
     let refused = env.enroll_as(&token, "n1").await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
     assert_eq!(problem(&refused).code, "denied-token-used");
-    let mut large = enroll_request(&token, "n1", &KeyRequest::generate().unwrap());
-    large.csr_pem = "x".repeat(20_000);
-    let refused = env.enroll(&token, large).await.unwrap_err();
-    assert_eq!(refused.code(), Code::OutOfRange);
     let audit = env.audit().await;
     let newest: Vec<_> = audit.iter().map(|entry| entry.what.as_str()).collect();
     assert_eq!(

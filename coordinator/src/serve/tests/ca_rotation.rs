@@ -19,7 +19,7 @@ async fn rotate(
         force,
         dry_run: false,
     };
-    let answer = env.operator(&env.admin).await.rotate_ca(request).await;
+    let answer = env.as_admin().await.rotate_ca(request).await;
     answer
         .map(tonic::Response::into_inner)
         .map_err(|it| problem(&it).code)
@@ -27,14 +27,6 @@ async fn rotate(
 
 async fn is_refused(env: &TestEnv, intent: RotationIntent, force: bool) -> bool {
     rotate(env, intent, force).await.err().as_deref() == Some("refused-ca-rotation")
-}
-
-async fn is_asked_to_renew(node: &TestNode) -> bool {
-    let first = node.open(&node.id).await.next().await;
-    let Some(ToAgent::Welcome(welcome)) = first else {
-        panic!("{first:?}");
-    };
-    welcome.renew
 }
 
 #[tokio::test]
@@ -62,23 +54,19 @@ async fn a_completion_waits_for_every_agent_and_then_refuses_the_old_ca() {
     until(|| async { env.listed("n1").await.connected }).await;
     let pending = rotate(&env, Begin, false).await.unwrap().pending;
     assert_eq!(pending[0].reason(), PendingReason::TooOld);
-    assert!(is_asked_to_renew(&n1).await);
+    assert!(n1.welcome().await.renew);
     n1.renew().await.unwrap();
     assert!(
         is_refused(&env, Complete, false).await,
         "the response may be lost"
     );
-    assert!(!is_asked_to_renew(&n1).await);
+    assert!(!n1.welcome().await.renew);
     let n2 = env.node("n2").await;
     let add = ChangeCoordinatorsRequest {
         add: vec!["n2".to_owned()],
         ..Default::default()
     };
-    let added = env
-        .operator(&env.admin)
-        .await
-        .change_coordinators(add)
-        .await;
+    let added = env.as_admin().await.change_coordinators(add).await;
     assert!(problem(&added.unwrap_err()).what.contains("being rotated"));
 
     // Revocation covers the new CA, and a backup has it.
@@ -94,10 +82,10 @@ async fn a_completion_waits_for_every_agent_and_then_refuses_the_old_ca() {
     assert_eq!(problem(&refused).code, "unauthenticated-revoked");
     ann.ca_bundle_pem = paused.ca_bundle_pem;
     assert!(!env.accepts(client_config(&ann).unwrap()).await);
-    assert!(is_asked_to_renew(&n1).await && is_asked_to_renew(&n2).await);
+    assert!(n1.welcome().await.renew && n2.welcome().await.renew);
     n1.renew().await.unwrap();
     assert!(!n1.material.ca_bundle_pem.contains(&old_admin.ca_bundle_pem));
-    assert!(!is_asked_to_renew(&n1).await);
+    assert!(!n1.welcome().await.renew);
     env.node("n3").await.session().await;
     let (after, _) = TestEnv::restored(&env.backup().await).await;
     assert_eq!(after.daemon.parts.auth.ca_pem(), n1.material.ca_bundle_pem);
@@ -132,11 +120,11 @@ async fn a_rollback_waits_for_an_agent_that_may_have_a_new_certificate() {
 
     let back = rotate(&env, RollBack, false).await.unwrap();
     assert_eq!((back.pending.len(), back.outside.len()), (1, 1));
-    assert!(is_asked_to_renew(&n1).await);
+    assert!(n1.welcome().await.renew);
     assert!(is_refused(&env, RollBack, false).await && is_refused(&env, Complete, true).await);
     assert!(env.accepts(client_config(&ann).unwrap()).await);
     n1.renew().await.unwrap();
-    assert!(!is_asked_to_renew(&n1).await);
+    assert!(!n1.welcome().await.renew);
 
     let ended = rotate(&env, RollBack, false).await.unwrap();
     assert_eq!(ended.stage(), CaRotationStage::Unspecified);

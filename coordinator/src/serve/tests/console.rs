@@ -2,6 +2,7 @@
 
 use super::harness::*;
 use crate::server::problem;
+use crate::spec::charts::testing::chart;
 use quorate_pki::TlsMaterial;
 use quorate_proto::v1::*;
 use reqwest::{Client, RequestBuilder};
@@ -108,6 +109,10 @@ impl Tab {
             .header("content-type", "application/x-www-form-urlencoded")
             .body(format!("{form}&csrf={}", self.csrf))
     }
+
+    async fn submit(&self, path: &str, form: &str) -> u16 {
+        status(self.post(path, form)).await
+    }
 }
 
 async fn open(env: &TestEnv, user: &TlsMaterial) -> Result<OpenConsoleResponse, Status> {
@@ -134,12 +139,12 @@ async fn a_link_works_once_and_nothing_is_shown_without_a_session() {
         assert_eq!(stranger.get(path).await.0, 401, "{path}");
     }
     for path in WRITES {
-        assert_eq!(status(stranger.post(path, FORM)).await, 401, "{path}");
+        assert_eq!(stranger.submit(path, FORM).await, 401, "{path}");
     }
     let tab = Tab::signed_in(&env, &env.admin).await;
-    assert_eq!(status(stranger.post("/sign-in", &tab.link)).await, 401);
+    assert_eq!(stranger.submit("/sign-in", &tab.link).await, 401);
     assert_eq!(env.audit().await[0].what, "console-sign-in");
-    assert_eq!(status(tab.post("/sign-out", "")).await, 303);
+    assert_eq!(tab.submit("/sign-out", "").await, 303);
     assert_eq!(tab.get("/").await.0, 401);
 }
 
@@ -150,19 +155,17 @@ async fn a_session_has_its_users_role_and_ends_with_its_revocation() {
     let off = open(&env, &vera).await.unwrap_err();
     assert_eq!(problem(&off).code, "denied-console");
     Tab::new(&env, &env.admin).await;
-    let (tab, unused) = (
-        Tab::signed_in(&env, &vera).await,
-        Tab::new(&env, &vera).await,
-    );
+    let tab = Tab::signed_in(&env, &vera).await;
+    let unused = Tab::new(&env, &vera).await;
     for path in WRITES {
-        assert_eq!(status(tab.post(path, FORM)).await, 403, "{path}");
+        assert_eq!(tab.submit(path, FORM).await, 403, "{path}");
     }
     for (path, expected) in [("/nodes", 200), ("/audit", 403), ("/nodes/n1/logs", 403)] {
         assert_eq!(tab.get(path).await.0, expected, "{path}");
     }
     env.revoke_user("vera").await;
     assert_eq!(tab.get("/nodes").await.0, 401);
-    assert_eq!(status(unused.post("/sign-in", &unused.link)).await, 401);
+    assert_eq!(unused.submit("/sign-in", &unused.link).await, 401);
 }
 
 #[tokio::test]
@@ -173,12 +176,12 @@ async fn a_write_needs_its_sessions_token_and_is_audited() {
         csrf: Tab::signed_in(&env, &env.admin).await.csrf,
         ..tab.clone()
     };
-    assert_eq!(status(forged.post("/support-bundle", "")).await, 403);
+    assert_eq!(forged.submit("/support-bundle", "").await, 403);
     let request = tab.post("/support-bundle", "");
     let from_another_origin = request.header("sec-fetch-site", "same-site");
     assert_eq!(status(from_another_origin).await, 403);
     assert_eq!(env.audit().await[0].what, "console-sign-in");
-    assert_eq!(status(tab.post("/support-bundle", "")).await, 200);
+    assert_eq!(tab.submit("/support-bundle", "").await, 200);
     let entry = env.audit().await.remove(0);
     assert_eq!(
         (&*entry.who, &*entry.what),
@@ -226,7 +229,7 @@ async fn the_console_stays_on_across_a_restart_until_it_is_turned_off() {
         Tab::signed_in(&env, &env.admin).await,
         Tab::signed_in(&env, &env.admin).await,
     );
-    assert_eq!(status(leaves.post("/sign-out", "")).await, 303);
+    assert_eq!(leaves.submit("/sign-out", "").await, 303);
     let env = env.restart().await;
     assert!(!open(&env, &env.admin).await.unwrap().turned_on);
     let mut tab = Tab::new(&env, &env.admin).await;
@@ -234,7 +237,7 @@ async fn the_console_stays_on_across_a_restart_until_it_is_turned_off() {
         tab.cookie = cookie;
         assert_eq!(tab.get("/").await.0, expected);
     }
-    env.operator(&env.admin)
+    env.as_admin()
         .await
         .close_console(CloseConsoleRequest {})
         .await
@@ -259,10 +262,7 @@ async fn an_application_is_uploaded_and_configured_without_showing_a_secret_or_m
         cluster_file: "{name: a, distribution: kubeadm, version: v1.33.4, nodes: []}".into(),
         charts: vec![ApplicationChart {
             name: "web".into(),
-            chart: Some(crate::spec::charts::testing::chart(
-                &[("values.schema.json", SCHEMA)],
-                "size: 1",
-            )),
+            chart: Some(chart(&[("values.schema.json", SCHEMA)], "size: 1")),
             ..Default::default()
         }],
         ..Default::default()
@@ -290,7 +290,7 @@ async fn an_application_is_uploaded_and_configured_without_showing_a_secret_or_m
         "{page}"
     );
     for form in ["web.pin=hunter2", "web.pin=&web.name=%22><script>"] {
-        assert_eq!(status(tab.post("/application/settings", form)).await, 303);
+        assert_eq!(tab.submit("/application/settings", form).await, 303);
     }
     assert!(
         tab.get("/application/settings")
@@ -308,16 +308,14 @@ async fn an_application_is_uploaded_and_configured_without_showing_a_secret_or_m
 
     let stricter: &[u8] =
         br#"{"additionalProperties": false, "properties": {"name": {}, "size": {}}}"#;
-    release.charts[0].chart = Some(crate::spec::charts::testing::chart(
-        &[("values.schema.json", stricter)],
-        "size: 1",
-    ));
+    release.charts[0].chart = Some(chart(&[("values.schema.json", stricter)], "size: 1"));
     release.version = "2.0.0".into();
     assert_eq!(upload(&tab, &testing::file(1, release, &[])).await, 303);
     let refused = tab.post("/application/settings", "").send().await.unwrap();
     assert!(refused.text().await.unwrap().contains("clear:web.pin"));
     assert_eq!(
-        status(tab.post("/application/settings", "clear:web.pin=on")).await,
+        tab.submit("/application/settings", "clear:web.pin=on")
+            .await,
         303
     );
 }

@@ -17,14 +17,17 @@ use quorate_proto::v1::operator_client::OperatorClient;
 use quorate_proto::v1::*;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
+use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
@@ -83,9 +86,8 @@ impl TestEnv {
 
     /// Downloads a backup as the command line does.
     pub async fn backup(&self) -> PathBuf {
-        let mut admin = self.operator(&self.admin).await;
-        let answer = admin.backup(BackupRequest {}).await.unwrap();
-        let mut chunks = answer.into_inner();
+        let mut admin = self.as_admin().await;
+        let mut chunks = admin.backup(BackupRequest {}).await.unwrap().into_inner();
         let mut bytes = Vec::new();
         while let Some(chunk) = chunks.message().await.unwrap() {
             bytes.extend(chunk.data);
@@ -116,6 +118,23 @@ impl TestEnv {
         OperatorClient::new(channel.unwrap())
     }
 
+    pub async fn as_admin(&self) -> OperatorClient<Channel> {
+        self.operator(&self.admin).await
+    }
+
+    pub fn store(&self) -> &crate::store::Store {
+        &self.daemon.parts.store
+    }
+
+    /// A node with these credentials that connects to this coordinator.
+    pub fn node_with(&self, id: &str, material: &TlsMaterial) -> TestNode {
+        TestNode {
+            address: self.daemon.session_address,
+            id: id.to_owned(),
+            material: material.clone(),
+        }
+    }
+
     pub async fn user(&self, name: &str, role: &str) -> TlsMaterial {
         let key = KeyRequest::generate().unwrap();
         let request = CreateUserRequest {
@@ -124,7 +143,7 @@ impl TestEnv {
             csr_pem: key.csr_pem.clone(),
             validity_seconds: 0,
         };
-        let mut admin = self.operator(&self.admin).await;
+        let mut admin = self.as_admin().await;
         let granted = admin.create_user(request).await.unwrap().into_inner();
         material(key, granted.certificate_pem, granted.ca_bundle_pem)
     }
@@ -132,10 +151,9 @@ impl TestEnv {
     pub async fn token(&self, node: &str) -> JoinToken {
         let request = CreateTokenRequest {
             node: node.to_owned(),
-            ttl_seconds: 0,
             ..Default::default()
         };
-        let mut admin = self.operator(&self.admin).await;
+        let mut admin = self.as_admin().await;
         let made = admin.create_token(request).await.unwrap().into_inner();
         JoinToken::decode(&made.token).unwrap()
     }
@@ -163,16 +181,12 @@ impl TestEnv {
         let key = KeyRequest::generate().unwrap();
         let request = enroll_request(&token, name, &key);
         let granted = self.enroll(&token, request).await.unwrap();
-        TestNode {
-            address: self.daemon.session_address,
-            id: granted.node_id,
-            material: material(key, granted.certificate_pem, granted.ca_bundle_pem),
-        }
+        let material = material(key, granted.certificate_pem, granted.ca_bundle_pem);
+        self.node_with(&granted.node_id, &material)
     }
 
     pub async fn nodes(&self) -> Vec<NodeInfo> {
-        let mut admin = self.operator(&self.admin).await;
-        list_nodes(&mut admin).await.unwrap()
+        list_nodes(&mut self.as_admin().await).await.unwrap()
     }
 
     pub async fn listed(&self, name: &str) -> NodeInfo {
@@ -184,18 +198,17 @@ impl TestEnv {
     pub async fn apply(&self, file: &str) {
         let mut request = ApplyRequest::default();
         request.plan.get_or_insert_default().file = file.to_owned();
-        let mut admin = self.operator(&self.admin).await;
-        admin.apply(request).await.unwrap();
+        self.as_admin().await.apply(request).await.unwrap();
     }
 
     pub async fn status(&self) -> StatusResponse {
-        let mut admin = self.operator(&self.admin).await;
+        let mut admin = self.as_admin().await;
         let status = admin.status(StatusRequest::default()).await;
         status.unwrap().into_inner()
     }
 
     pub async fn artifacts(&self) -> Vec<ArtifactRef> {
-        let mut admin = self.operator(&self.admin).await;
+        let mut admin = self.as_admin().await;
         let listed = admin.list_artifacts(ListArtifactsRequest {}).await;
         listed.unwrap().into_inner().artifacts
     }
@@ -214,21 +227,19 @@ impl TestEnv {
 
     /// The audit log, newest first.
     pub async fn audit(&self) -> Vec<AuditEntry> {
-        let mut admin = self.operator(&self.admin).await;
+        let mut admin = self.as_admin().await;
         let audit = admin.list_audit(ListAuditRequest { limit: 1000 }).await;
         audit.unwrap().into_inner().entries
     }
 
     pub async fn revoke_node(&self, name: &str) {
-        let mut admin = self.operator(&self.admin).await;
         let request = RevokeNodeRequest { name: name.into() };
-        admin.revoke_node(request).await.unwrap();
+        self.as_admin().await.revoke_node(request).await.unwrap();
     }
 
     pub async fn revoke_user(&self, name: &str) {
-        let mut admin = self.operator(&self.admin).await;
         let request = RevokeUserRequest { name: name.into() };
-        admin.revoke_user(request).await.unwrap();
+        self.as_admin().await.revoke_user(request).await.unwrap();
     }
 
     /// Whether a new connection with this configuration can list nodes.
@@ -247,7 +258,7 @@ impl TestEnv {
         let data = content.chunks(100_000).map(|it| Part::Data(it.to_vec()));
         let parts = std::iter::once(Part::Header(header)).chain(data);
         let parts: Vec<_> = parts.map(upload_part).collect();
-        let mut admin = self.operator(&self.admin).await;
+        let mut admin = self.as_admin().await;
         let answer = admin.add_artifact(tokio_stream::iter(parts)).await;
         answer.map(tonic::Response::into_inner)
     }
@@ -271,7 +282,7 @@ fn config(state: &Path) -> Config {
     Config::parse(&text).unwrap()
 }
 
-fn material(key: KeyRequest, certificate: String, ca: String) -> TlsMaterial {
+pub fn material(key: KeyRequest, certificate: String, ca: String) -> TlsMaterial {
     TlsMaterial {
         cert_chain_pem: certificate,
         key_pem: key.key_pem,
@@ -280,32 +291,48 @@ fn material(key: KeyRequest, certificate: String, ca: String) -> TlsMaterial {
 }
 
 pub fn enroll_request(token: &JoinToken, name: &str, key: &KeyRequest) -> EnrollRequest {
-    EnrollRequest {
-        token_id: token.id.clone(),
-        token_secret: token.secret.to_string(),
-        csr_pem: key.csr_pem.clone(),
-        node_name: name.to_owned(),
-        machine_id: format!("machine-{name}"),
-        ..EnrollRequest::default()
-    }
+    crate::auth::tests::request(token, name, &format!("machine-{name}"), key)
 }
 
 pub async fn dial(
     address: SocketAddr,
     config: ClientConfig,
 ) -> Result<Channel, tonic::transport::Error> {
-    let connector = TlsConnector::from(Arc::new(config));
     let connect = tower::service_fn(move |_| {
-        let connector = connector.clone();
-        async move {
-            let name = ServerName::try_from("localhost").map_err(std::io::Error::other)?;
-            let stream = TcpStream::connect(address).await?;
-            connector.connect(name, stream).await.map(TokioIo::new)
-        }
+        let config = config.clone();
+        async move { tls(address, config).await.map(TokioIo::new) }
     });
     Endpoint::from_static("http://localhost")
         .connect_with_connector(connect)
         .await
+}
+
+pub async fn tls(address: SocketAddr, config: ClientConfig) -> io::Result<TlsStream<TcpStream>> {
+    let name = ServerName::try_from("localhost").unwrap();
+    let stream = TcpStream::connect(address).await?;
+    TlsConnector::from(Arc::new(config))
+        .connect(name, stream)
+        .await
+}
+
+/// A TCP connection on which `bytes` have been sent.
+pub async fn sent_to(address: SocketAddr, bytes: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(bytes).await.unwrap();
+    stream
+}
+
+/// Waits until the coordinator closes the connection, and returns what it has sent. A reset counts as closing.
+pub async fn rest(mut stream: TcpStream) -> Vec<u8> {
+    let mut heard = Vec::new();
+    let ended = timeout(TIMEOUT, stream.read_to_end(&mut heard)).await;
+    assert!(ended.is_ok(), "the connection is still open");
+    heard
+}
+
+/// The code of the problem with which a call has failed.
+pub fn code_of<T: std::fmt::Debug>(answer: Result<T, Status>) -> String {
+    crate::server::problem(&answer.unwrap_err()).code
 }
 
 pub struct TestNode {
@@ -360,8 +387,12 @@ impl TestNode {
     /// Opens a session and waits for the welcome.
     pub async fn session(&self) -> TestSession {
         let mut session = self.open(&self.id).await;
-        assert!(matches!(session.next().await, Some(ToAgent::Welcome(_))));
+        session.welcome().await;
         session
+    }
+
+    pub async fn welcome(&self) -> Welcome {
+        self.open(&self.id).await.welcome().await
     }
 }
 
@@ -378,6 +409,18 @@ impl TestSession {
         };
         self.send(FromAgent::Heartbeat(beat)).await;
         assert_eq!(self.next().await, Some(ToAgent::Heard(beat)));
+    }
+
+    pub async fn welcome(&mut self) -> Welcome {
+        match self.next().await {
+            Some(ToAgent::Welcome(welcome)) => welcome,
+            other => panic!("no welcome: {other:?}"),
+        }
+    }
+
+    pub async fn assert_dismissed(&mut self) {
+        assert!(matches!(self.next().await, Some(ToAgent::Goodbye(_))));
+        assert_eq!(self.next().await, None);
     }
 
     /// Returns `None` when the stream ends or fails.

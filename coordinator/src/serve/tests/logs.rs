@@ -78,10 +78,10 @@ async fn a_log_is_followed_across_sessions_until_the_reader_is_revoked() {
 #[tokio::test]
 async fn a_node_that_cannot_send_logs_is_named_with_the_reason() {
     let env = TestEnv::new().await;
-    let admin = env.operator(&env.admin).await;
+    let admin = env.as_admin().await;
     let code = async || {
         let mut admin = admin.clone();
-        problem(&admin.read_logs(request("n1", false)).await.unwrap_err()).code
+        code_of(admin.read_logs(request("n1", false)).await)
     };
     assert_eq!(code().await, "missing-node");
     let node = env.node("n1").await;

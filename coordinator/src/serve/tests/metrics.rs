@@ -7,9 +7,8 @@ use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::*;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 
 /// Returns the whole response, which is empty if the server closed the connection.
 async fn ask(env: &TestEnv, request: &str) -> String {
@@ -17,13 +16,10 @@ async fn ask(env: &TestEnv, request: &str) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     // The server may close the connection before the whole request is written.
     let _ = stream.write_all(request.as_bytes()).await;
-    let mut answer = Vec::new();
-    let read = stream.read_to_end(&mut answer);
-    let _ = timeout(TIMEOUT, read).await.expect("no answer");
-    String::from_utf8(answer).unwrap()
+    String::from_utf8(rest(stream).await).unwrap()
 }
 
-async fn get(env: &TestEnv, path: &str) -> String {
+pub async fn get(env: &TestEnv, path: &str) -> String {
     ask(env, &format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n")).await
 }
 
@@ -37,7 +33,7 @@ fn certificate(kind: &str, location: &str, not_after_unix: i64) -> CertificateIn
 }
 
 #[tokio::test]
-async fn a_scrape_reports_nodes_and_their_certificates() {
+async fn a_scrape_reports_nodes_and_their_certificates_as_documented() {
     let env = TestEnv::new().await;
     let node = env.node("n1").await;
     let other = env.node("n2").await;
@@ -85,6 +81,8 @@ async fn a_scrape_reports_nodes_and_their_certificates() {
         1,
         "an unknown expiry is not exported"
     );
+    assert_the_manual_dashboard_and_alerts_match(&answer);
+
     env.revoke_node("n1").await;
     let answer = get(&env, "/metrics").await;
     assert!(!answer.contains("node=\"n1\""), "{answer}");
@@ -94,7 +92,7 @@ async fn a_scrape_reports_nodes_and_their_certificates() {
 #[tokio::test]
 async fn an_operator_sees_the_coordinators_own_certificates() {
     let env = TestEnv::new().await;
-    let admin = &mut env.operator(&env.admin).await;
+    let admin = &mut env.as_admin().await;
     let shown = admin.show_certificates(ShowCertificatesRequest::default());
     let shown = shown.await.unwrap().into_inner().certificates;
     let kinds: Vec<_> = shown
@@ -128,24 +126,11 @@ fn named(text: &str) -> BTreeSet<&str> {
 }
 
 /// The manual lists exactly the exported metrics, and the Grafana dashboard and the alerts use no others.
-#[tokio::test]
-async fn the_manual_dashboard_and_alerts_match_the_exported_metrics() {
+fn assert_the_manual_dashboard_and_alerts_match(answer: &str) {
     const MANUAL: &str = include_str!("../../../../docs/monitoring.md");
     const DASHBOARD: &str = include_str!("../../../../packaging/monitoring/grafana-dashboard.json");
     const ALERTS: &str = include_str!("../../../../packaging/monitoring/prometheus-alerts.yaml");
-    let env = TestEnv::new().await;
-    let node = env.node("n1").await;
-    let session = node.session().await;
-    let mut unreadable = certificate("ca", "/ca.crt", 0);
-    unreadable.problem = Some(Problem::new(Code::Certificate, "garbage"));
-    let report = NodeReport {
-        certificates: vec![unreadable],
-        ..NodeReport::default()
-    };
-    session.send(FromAgent::Report(Box::new(report))).await;
-    until(|| async { get(&env, "/metrics").await.contains("/ca.crt") }).await;
-    let answer = get(&env, "/metrics").await;
-    let mut exposed = exposed(&answer);
+    let mut exposed = exposed(answer);
     // These have no series without a cluster.
     exposed.extend([
         "quorate_cures_total",
@@ -185,7 +170,7 @@ async fn health_depends_on_the_store() {
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
     assert!(answer.ends_with("\r\n\r\nok\n"), "{answer}");
     let env = env.restart().await;
-    env.daemon.parts.store.close().await;
+    env.store().close().await;
     let answer = get(&env, "/healthz").await;
     assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
     assert!(answer.ends_with("the store is closed\n"), "{answer}");
@@ -194,56 +179,27 @@ async fn health_depends_on_the_store() {
 }
 
 #[tokio::test]
-async fn a_superseded_coordinator_is_not_healthy() {
-    let old = TestEnv::new().await;
-    let (new, _) = TestEnv::restored(&old.backup().await).await;
-    let newer = &new.daemon.parts.epoch;
-    old.daemon
-        .parts
-        .epoch
-        .heard("n1", newer.current(), &newer.proof())
-        .await;
-    let answer = get(&old, "/healthz").await;
-    assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
-}
-
-#[tokio::test]
 async fn nothing_else_is_served() {
     let env = TestEnv::new().await;
-    for (request, want) in [
+    let long = "x".repeat(100_000);
+    let many = "x: y\r\n".repeat(100);
+    for (request, status) in [
+        ("GET / HTTP/1.1\r\nhost: x\r\n\r\n", "404 "),
         (
-            "GET / HTTP/1.1\r\nhost: x\r\n\r\n".to_owned(),
-            "HTTP/1.1 404 ",
+            "POST /metrics HTTP/1.1\r\nhost: x\r\ncontent-length: 0\r\n\r\n",
+            "405 ",
         ),
-        (
-            "POST /metrics HTTP/1.1\r\nhost: x\r\ncontent-length: 0\r\n\r\n".to_owned(),
-            "HTTP/1.1 405 ",
-        ),
-        (
-            format!("GET /{} HTTP/1.1\r\nhost: x\r\n\r\n", "x".repeat(100_000)),
-            "HTTP/1.1 4",
-        ),
-        (
-            format!(
-                "GET /metrics HTTP/1.1\r\nx: {}\r\n\r\n",
-                "x".repeat(100_000)
-            ),
-            "HTTP/1.1 4",
-        ),
-        (
-            format!("GET /metrics HTTP/1.1\r\n{}\r\n", "x: y\r\n".repeat(100)),
-            "HTTP/1.1 4",
-        ),
-        (
-            "\u{16}\u{3}\u{1}".to_owned() + &"x".repeat(200),
-            "HTTP/1.1 4",
-        ),
+        (&format!("GET /{long} HTTP/1.1\r\nhost: x\r\n\r\n"), "4"),
+        (&format!("GET /metrics HTTP/1.1\r\nx: {long}\r\n\r\n"), "4"),
+        (&format!("GET /metrics HTTP/1.1\r\n{many}\r\n"), "4"),
+        (&format!("\u{16}\u{3}\u{1}{long:.200}"), "4"),
     ] {
-        let answer = ask(&env, &request).await;
+        let want = format!("HTTP/1.1 {status}");
+        let answer = ask(&env, request).await;
         let start: String = request.chars().take(30).collect();
         // An oversized request may be closed without a response.
         let cut = answer.is_empty() && request.len() > 10_000;
-        assert!(answer.starts_with(want) || cut, "{start}: {answer}");
+        assert!(answer.starts_with(&want) || cut, "{start}: {answer}");
     }
     let head = ask(&env, "HEAD /metrics HTTP/1.1\r\nhost: x\r\n\r\n").await;
     assert!(

@@ -8,10 +8,7 @@ use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::operator_server::Operator;
 use quorate_proto::v1::*;
-use rustls_pki_types::ServerName;
 use std::sync::Arc;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 use tonic::Code;
 
 #[tokio::test]
@@ -20,9 +17,7 @@ async fn a_session_shows_in_the_list() {
     let node = env.node("n1").await;
     assert!(!env.listed("n1").await.connected);
     let mut session = node.open(&node.id).await;
-    let Some(ToAgent::Welcome(welcome)) = session.next().await else {
-        panic!("no welcome");
-    };
+    let welcome = session.welcome().await;
     assert_eq!(welcome.epoch, env.daemon.parts.epoch.current());
     assert_eq!(welcome.endpoints, ["localhost:7443"]);
     let report = NodeReport {
@@ -75,8 +70,7 @@ async fn a_hello_of_another_node_is_refused() {
     let env = TestEnv::new().await;
     let (one, two) = (env.node("n1").await, env.node("n2").await);
     let mut session = one.open(&two.id).await;
-    assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
-    assert_eq!(session.next().await, None);
+    session.assert_dismissed().await;
     assert!(!env.listed("n1").await.connected && !env.listed("n2").await.connected);
 }
 
@@ -115,8 +109,7 @@ async fn a_revoked_node_is_disconnected_immediately() {
         let mut client = node.client().await.unwrap();
 
         env.revoke_node("n1").await;
-        assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
-        assert_eq!(session.next().await, None);
+        session.assert_dismissed().await;
         let refused = client.renew(RenewRequest::default()).await.unwrap_err();
         assert_eq!(refused.code(), Code::Unauthenticated);
         assert!(node.renew().await.is_none());
@@ -140,10 +133,7 @@ async fn the_old_and_the_renewed_certificate_both_work() {
 /// The serving certificate that a new connection sees.
 async fn served(node: &TestNode) -> Vec<u8> {
     let config = client_config(&node.material).unwrap();
-    let stream = TcpStream::connect(node.address).await.unwrap();
-    let name = ServerName::try_from("localhost").unwrap();
-    let connected = TlsConnector::from(Arc::new(config)).connect(name, stream);
-    let stream = connected.await.unwrap();
+    let stream = tls(node.address, config).await.unwrap();
     stream.get_ref().1.peer_certificates().unwrap()[0].to_vec()
 }
 
@@ -168,13 +158,9 @@ async fn a_stop_says_goodbye_and_a_start_has_a_higher_epoch() {
     let mut session = node.session().await;
     let before = env.daemon.parts.epoch.current();
     let env = env.restart().await;
-    assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
-    assert_eq!(session.next().await, None);
+    session.assert_dismissed().await;
     assert!(env.daemon.parts.epoch.current() > before);
-    let node = TestNode {
-        address: env.daemon.session_address,
-        ..node
-    };
+    let node = env.node_with(&node.id, &node.material);
     let _session = node.session().await;
     until(|| async { env.listed("n1").await.connected }).await;
 }
@@ -188,7 +174,7 @@ async fn lists_are_paginated_and_filtered() {
     }
     let _session = nodes[1].session().await;
     until(|| async { env.listed("w1").await.connected }).await;
-    let mut admin = env.operator(&env.admin).await;
+    let mut admin = env.as_admin().await;
     env.revoke_node("w4").await;
     let mut list = async |name: &str, state: &str, page_size, page_token: &str| {
         let request = ListNodesRequest {
@@ -248,7 +234,7 @@ async fn tokens_are_paginated_and_filtered() {
     for name in ["w2", "cp1"] {
         env.token(name).await;
     }
-    let mut admin = env.operator(&env.admin).await;
+    let mut admin = env.as_admin().await;
     for (node, state, expected) in [
         ("", "", "cp1 w1 w2"),
         ("w*", "", "w1 w2"),

@@ -24,7 +24,7 @@ impl Pusher {
             push: "r.test/shop".into(),
             ..Default::default()
         };
-        let made = env.operator(&env.admin).await.create_token(request).await;
+        let made = env.as_admin().await.create_token(request).await;
         Pusher {
             password: made.unwrap().into_inner().token,
             env,

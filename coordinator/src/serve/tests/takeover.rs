@@ -17,26 +17,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// The number of concurrent writers.
 const CALLERS: usize = 4;
 
-fn code(status: &tonic::Status) -> String {
-    crate::server::problem(status).code
-}
-
-async fn welcome(node: &TestNode) -> Welcome {
-    let mut session = node.open(&node.id).await;
-    match session.next().await {
-        Some(ToAgent::Welcome(welcome)) => welcome,
-        other => panic!("no welcome: {other:?}"),
-    }
-}
-
-fn at(node: &TestNode, env: &TestEnv) -> TestNode {
-    TestNode {
-        address: env.daemon.session_address,
-        id: node.id.clone(),
-        material: node.material.clone(),
-    }
-}
-
 /// The hello of an agent that has received this welcome.
 fn hello(node: &TestNode, heard: &Welcome, epoch_only: bool) -> Hello {
     Hello {
@@ -85,7 +65,7 @@ async fn a_backup_under_load_contains_all_acknowledged_commits() {
     assert!(there.is_subset(&all), "the backup has an unknown token");
     // Both audit logs record the backup.
     for one in [&*env, &new] {
-        let audit = one.daemon.parts.store.audit(usize::MAX).unwrap();
+        let audit = one.store().audit(usize::MAX).unwrap();
         assert!(audit.iter().any(|(_, line)| line.what == "backup"));
     }
 }
@@ -100,7 +80,7 @@ async fn a_restored_coordinator_supersedes_the_old_one() {
     assert_eq!(report.init.pin, old.daemon.parts.auth.pin());
 
     // The new coordinator accepts the existing certificate.
-    let heard = welcome(&at(&one, &new)).await;
+    let heard = new.node_with(&one.id, &one.material).welcome().await;
     assert_eq!(heard.epoch, new.daemon.parts.epoch.current());
     assert!(heard.epoch > old.daemon.parts.epoch.current());
     until(|| async { new.listed("n1").await.host.is_none() }).await;
@@ -108,25 +88,22 @@ async fn a_restored_coordinator_supersedes_the_old_one() {
     // The hello tells the old coordinator that it is superseded.
     let mut session = one.send_hello(hello(&one, &heard, true)).await;
     assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
-    assert!(matches!(
-        still_there.next().await,
-        Some(ToAgent::Goodbye(_))
-    ));
-    assert_eq!(still_there.next().await, None);
+    still_there.assert_dismissed().await;
     let mut session = two.open(&two.id).await;
     assert!(matches!(session.next().await, Some(ToAgent::Goodbye(_))));
 
-    let mut admin = old.operator(&old.admin).await;
+    let mut admin = old.as_admin().await;
     let refused = admin.create_token(CreateTokenRequest::default()).await;
-    assert_eq!(code(&refused.unwrap_err()), "refused-superseded");
+    assert_eq!(code_of(refused), "refused-superseded");
     let key = KeyRequest::generate().unwrap();
     let renew = RenewRequest {
         csr_pem: key.csr_pem,
     };
     let refused = two.client().await.unwrap().renew(renew).await;
-    assert_eq!(code(&refused.unwrap_err()), "refused-superseded");
-    let status = admin.status(StatusRequest::default()).await.unwrap();
-    let notices = status.into_inner().notices;
+    assert_eq!(code_of(refused), "refused-superseded");
+    let health = super::metrics::get(&old, "/healthz").await;
+    assert!(health.starts_with("HTTP/1.1 503 "), "{health}");
+    let notices = old.status().await.notices;
     assert!(
         notices.iter().any(|it| it.starts_with("SUPERSEDED")),
         "{notices:?}"
@@ -135,12 +112,12 @@ async fn a_restored_coordinator_supersedes_the_old_one() {
     // It stays superseded after a restart, and can still be backed up.
     let old = old.restart().await;
     assert!(old.daemon.parts.epoch.current() < heard.epoch);
-    let mut admin = old.operator(&old.admin).await;
+    let mut admin = old.as_admin().await;
     let refused = admin.create_token(CreateTokenRequest::default()).await;
-    assert_eq!(code(&refused.unwrap_err()), "refused-superseded");
+    assert_eq!(code_of(refused), "refused-superseded");
     assert!(backup::check(&old.backup().await).is_ok());
     // The new coordinator is not affected.
-    let theirs = welcome(&at(&two, &new)).await;
+    let theirs = new.node_with(&two.id, &two.material).welcome().await;
     assert_eq!(theirs.epoch, heard.epoch);
     new.token("n9").await;
 }
@@ -149,15 +126,15 @@ async fn a_restored_coordinator_supersedes_the_old_one() {
 async fn an_epoch_without_proof_is_noticed_and_does_not_supersede() {
     let env = TestEnv::new().await;
     let node = env.node("n1").await;
-    let heard = welcome(&node).await;
-    assert!(env.daemon.parts.store.notices().is_empty());
+    let heard = node.welcome().await;
+    assert!(env.store().notices().is_empty());
     let forged = Welcome {
         epoch: u64::MAX,
         ..heard
     };
     let mut session = node.send_hello(hello(&node, &forged, false)).await;
     assert!(matches!(session.next().await, Some(ToAgent::Welcome(_))));
-    let notices = env.daemon.parts.store.notices();
+    let notices = env.store().notices();
     assert_eq!(notices.len(), 1, "{notices:?}");
     assert!(notices[0].contains("newer coordinator"), "{notices:?}");
     env.token("n2").await;
@@ -168,7 +145,7 @@ async fn a_superseded_coordinator_can_be_restored() {
     let old = TestEnv::new().await;
     let node = old.node("n1").await;
     let (new, _) = TestEnv::restored(&old.backup().await).await;
-    let heard = welcome(&at(&node, &new)).await;
+    let heard = new.node_with(&node.id, &node.material).welcome().await;
     node.send_hello(hello(&node, &heard, true))
         .await
         .next()
@@ -176,7 +153,7 @@ async fn a_superseded_coordinator_can_be_restored() {
     new.daemon.stop().await;
     let (again, _) = TestEnv::restored(&old.backup().await).await;
     assert!(again.daemon.parts.epoch.newer().is_none());
-    let last = welcome(&at(&node, &again)).await;
+    let last = again.node_with(&node.id, &node.material).welcome().await;
     assert!(last.epoch >> EPOCH_RESTORE_SHIFT >= heard.epoch >> EPOCH_RESTORE_SHIFT);
     again.token("n2").await;
 }
@@ -191,21 +168,9 @@ fn cluster() -> serde_json::Value {
     })
 }
 
-#[tokio::test]
-async fn a_restore_raises_cluster_revisions() {
-    let old = TestEnv::new().await;
-    let put = Transaction::new().put(Key::cluster("db"), &cluster());
-    old.daemon.parts.store.commit(put).await.unwrap();
-    let (new, report) = TestEnv::restored(&old.backup().await).await;
-    assert_eq!(report.invalidated.clusters, ["db"]);
-    let store = &new.daemon.parts.store;
-    let cluster: ClusterRecord = store.read(&Key::cluster("db")).unwrap().unwrap();
-    assert!(cluster.revision > 3 + 100_000);
-}
-
 /// The cluster was started, and its third machine joined, after the backup.
 #[tokio::test]
-async fn a_restore_discards_work_in_progress() {
+async fn a_restore_raises_revisions_and_discards_work_in_progress() {
     let old = TestEnv::new().await;
     let mut record = cluster();
     record["dirty"] = serde_json::json!(["n3"]);
@@ -227,13 +192,15 @@ async fn a_restore_discards_work_in_progress() {
         .put(Key::cluster("db"), &record)
         .put(Key::operation("o1"), &operation)
         .put(Key::order("db", "1"), &order);
-    old.daemon.parts.store.commit(put).await.unwrap();
-    let (new, _) = TestEnv::restored(&old.backup().await).await;
-    let store = &new.daemon.parts.store;
+    old.store().commit(put).await.unwrap();
+    let (new, report) = TestEnv::restored(&old.backup().await).await;
+    assert_eq!(report.invalidated.clusters, ["db"]);
+    let store = new.store();
     let cluster: ClusterRecord = store.read(&Key::cluster("db")).unwrap().unwrap();
     assert_eq!(cluster.bootstrap_node.as_deref(), Some("n1"));
     assert!(cluster.active.shutdown().is_none() && cluster.dirty.is_empty());
     assert_eq!(cluster.operation, None);
+    assert!(cluster.revision > 3 + 100_000);
     let operation: OperationRecord = store.read(&Key::operation("o1")).unwrap().unwrap();
     assert_eq!(operation.state.as_str(), "failed");
     assert!(store.revisions(&Prefix::all(Kind::Order)).is_empty());
@@ -247,20 +214,15 @@ async fn a_failed_restore_changes_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let (state, etc) = (folder.path().join("state"), folder.path().join("etc"));
     let path = folder.path().join("wrong");
-    let restoring = |file: &Path, advertise: &str| {
-        let (file, advertise) = (file.to_owned(), [advertise.to_owned()]);
-        let (state, etc) = (state.clone(), etc.clone());
-        async move {
-            restore(RestoreOptions {
-                backup: crate::backup::check(&file).map_err(|problem| problem.code)?,
-                state_dir: &state,
-                config_dir: &etc,
-                advertise: &advertise,
-                force: true,
-            })
-            .await
-            .map_err(|problem| problem.code)
-        }
+    let restoring = async |file: &Path, advertise: &str| {
+        let options = RestoreOptions {
+            backup: backup::check(file)?,
+            state_dir: &state,
+            config_dir: &etc,
+            advertise: &[advertise.to_owned()],
+            force: true,
+        };
+        restore(options).await
     };
     for (content, advertise, expected) in [
         (&bytes[..bytes.len() / 2], "a:1", "backup-damaged"),
@@ -273,7 +235,10 @@ async fn a_failed_restore_changes_nothing() {
         (bytes.as_slice(), "a", "endpoint-malformed"),
     ] {
         std::fs::write(&path, content).unwrap();
-        assert_eq!(restoring(&path, advertise).await.unwrap_err(), expected);
+        assert_eq!(
+            restoring(&path, advertise).await.unwrap_err().code,
+            expected
+        );
         assert!(!state.exists() && !etc.exists(), "{expected}");
     }
     assert!(restoring(&file, "a:1").await.unwrap().moved.is_empty());
@@ -281,7 +246,10 @@ async fn a_failed_restore_changes_nothing() {
     let before = key(&state);
     // A running coordinator holds the store's lock.
     let store = crate::store::Store::open(&state.join("store")).unwrap();
-    assert_eq!(restoring(&file, "a:1").await.unwrap_err(), "store-locked");
+    assert_eq!(
+        restoring(&file, "a:1").await.unwrap_err().code,
+        "store-locked"
+    );
     store.close().await;
     drop(store);
     let moved = restoring(&file, "b:1").await.unwrap().moved;

@@ -23,7 +23,7 @@ fn header(content: &[u8]) -> ArtifactRef {
 }
 
 #[tokio::test]
-async fn an_upload_can_be_downloaded_from_any_offset() {
+async fn only_an_upload_can_be_downloaded_from_any_offset() {
     let env = TestEnv::new().await;
     let content = content();
     let header = header(&content);
@@ -56,27 +56,17 @@ async fn an_upload_can_be_downloaded_from_any_offset() {
         }
         assert!(got == content[offset..], "offset {offset}");
     }
-}
-
-#[tokio::test]
-async fn unknown_digests_are_not_found() {
-    let env = TestEnv::new().await;
-    let node = env.node("n1").await;
-    let mut client = node.client().await.unwrap();
-    for digest in ["sha256:../../ca/ca.key", "", &header(b"x").digest] {
-        let request = FetchArtifactRequest {
-            digest: digest.to_owned(),
-            offset: 0,
-        };
-        let refused = client.fetch_artifact(request).await.unwrap_err();
-        assert_eq!(refused.code(), Code::NotFound, "{digest}");
+    for digest in ["sha256:../../ca/ca.key", "", &header_of(b"x").digest] {
+        let digest = digest.to_owned();
+        let refused = client.fetch_artifact(FetchArtifactRequest { digest, offset: 0 });
+        assert_eq!(refused.await.unwrap_err().code(), Code::NotFound);
     }
 }
 
 #[tokio::test]
 async fn an_upload_without_a_header_is_refused() {
     let env = TestEnv::new().await;
-    let mut operator = env.operator(&env.admin).await;
+    let mut operator = env.as_admin().await;
     let headless = upload_part(Part::Data(content()));
     let refused = operator
         .add_artifact(tokio_stream::iter([headless]))

@@ -10,7 +10,6 @@ use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::*;
 use std::time::{Duration, SystemTime};
-use tokio::net::TcpStream;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -26,8 +25,8 @@ fn leaf(role: Role, id: &str, usage: Usage) -> Leaf {
     }
 }
 
-fn issue(env: &TestEnv, ca: &Ca, leaf: &Leaf) -> TlsMaterial {
-    let made = ca.issue(leaf, SystemTime::now()).unwrap();
+fn issue(env: &TestEnv, ca: &Ca, leaf: &Leaf, days_ago: u32) -> TlsMaterial {
+    let made = ca.issue(leaf, SystemTime::now() - DAY * days_ago).unwrap();
     TlsMaterial {
         cert_chain_pem: made.issued.cert_pem,
         key_pem: made.key_pem,
@@ -40,7 +39,7 @@ async fn a_connection_does_not_outlive_its_certificate() {
     let env = TestEnv::new().await;
     let mut brief = leaf(Role::Admin, "brief", Usage::Client);
     brief.validity = Duration::from_secs(3);
-    let brief = issue(&env, &load_ca(&env), &brief);
+    let brief = issue(&env, &load_ca(&env), &brief, 0);
     let mut client = env.operator(&brief).await;
     list_nodes(&mut client).await.unwrap();
     let refused = tokio::time::timeout(TIMEOUT, async {
@@ -60,19 +59,7 @@ async fn a_connection_does_not_outlive_its_certificate() {
 /// The node with a certificate that was valid for a day, so many days ago.
 fn expired(env: &TestEnv, node: &TestNode, days: u32) -> TestNode {
     let leaf = leaf(Role::Agent, &node.id, Usage::Client);
-    let made = load_ca(env)
-        .issue(&leaf, SystemTime::now() - DAY * days)
-        .unwrap();
-    let material = TlsMaterial {
-        cert_chain_pem: made.issued.cert_pem,
-        key_pem: made.key_pem,
-        ..node.material.clone()
-    };
-    TestNode {
-        address: node.address,
-        id: node.id.clone(),
-        material,
-    }
+    env.node_with(&node.id, &issue(env, &load_ca(env), &leaf, days))
 }
 
 /// Makes the node's record as old as if it had enrolled so many days ago.
@@ -80,8 +67,7 @@ async fn age_record(env: &TestEnv, node: &TestNode, days: i64) {
     let parts = &env.daemon.parts;
     let mut record = parts.auth.node(&node.id).unwrap().unwrap();
     record.certificate_expires_unix -= days * 86_400;
-    let write = Transaction::new().put(Key::node(&node.id), &record);
-    parts.store.commit(write).await.unwrap();
+    parts.store.put(Key::node(&node.id), &record).await.unwrap();
 }
 
 #[tokio::test]
@@ -94,10 +80,7 @@ async fn an_expired_agent_can_only_renew_and_only_its_last_certificate() {
     let mut last = expired(&env, &node, 400);
     let mut client = last.client().await.unwrap();
     let session = client.session(tokio_stream::iter([AgentMessage::default()]));
-    assert_eq!(
-        problem(&session.await.unwrap_err()).code,
-        "unauthenticated-expired"
-    );
+    assert_eq!(code_of(session.await), "unauthenticated-expired");
     assert!(!env.accepts(client_config(&last.material).unwrap()).await);
 
     // The first response is lost.
@@ -122,13 +105,8 @@ async fn an_expired_certificate_does_not_readmit_a_revoked_or_forgotten_node() {
     assert_eq!(expired(&env, &revoked, 400).renew().await, None);
     // Housekeeping deletes the record of a revoked node after a month.
     let prune = Transaction::new().delete(Key::node(&revoked.id));
-    env.daemon.parts.store.commit(prune).await.unwrap();
+    env.store().commit(prune).await.unwrap();
     let env = env.restart().await;
-    let at_new_address = |node| TestNode {
-        address: env.daemon.session_address,
-        ..node
-    };
-    let (revoked, forgotten) = (at_new_address(revoked), at_new_address(forgotten));
     assert_eq!(expired(&env, &revoked, 400).renew().await, None);
 
     age_record(&env, &forgotten, 800).await;
@@ -142,23 +120,19 @@ async fn a_node_without_a_record_is_denied() {
     // The certificate is valid, but the node has no record, as if it had been deleted.
     let id = "01jd0000000000000000000001";
     let agent = leaf(Role::Agent, id, Usage::Client);
-    let unknown = TestNode {
-        address: env.daemon.session_address,
-        id: id.to_owned(),
-        material: issue(&env, &load_ca(&env), &agent),
-    };
+    let unknown = env.node_with(id, &issue(&env, &load_ca(&env), &agent, 0));
     let mut client = unknown.client().await.unwrap();
     let digest = format!("sha256:{}", "0".repeat(64));
     let fetch = client
         .fetch_artifact(FetchArtifactRequest { digest, offset: 0 })
         .await;
-    assert_eq!(problem(&fetch.unwrap_err()).code, "denied-node");
+    assert_eq!(code_of(fetch), "denied-node");
     let renew = client.renew(RenewRequest::default()).await.unwrap_err();
     assert_eq!(problem(&renew).code, "denied-node");
     let session = client
         .session(tokio_stream::iter([AgentMessage::default()]))
         .await;
-    assert_eq!(problem(&session.unwrap_err()).code, "denied-node");
+    assert_eq!(code_of(session), "denied-node");
 }
 
 #[tokio::test]
@@ -181,7 +155,7 @@ async fn only_client_certificates_of_this_ca_with_an_identity_are_accepted() {
         (&ours, of(Role::Coordinator, Usage::Server), false),
         (&ours, of(Role::Coordinator, Usage::Client), false),
     ] {
-        let material = issue(&env, ca, &leaf);
+        let material = issue(&env, ca, &leaf, 0);
         let accepted = env.accepts(client_config(&material).unwrap()).await;
         assert_eq!(accepted, expected, "{leaf:?}");
     }
@@ -243,14 +217,8 @@ const CLIENT_HELLO_OF_TLS_1_2: &[u8] = &[
 
 /// Whether the server sends anything other than an alert.
 async fn answers(address: std::net::SocketAddr, bytes: &[u8]) -> bool {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     const ALERT: u8 = 0x15;
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    stream.write_all(bytes).await.unwrap();
-    let mut heard = Vec::new();
     // The server closes the connection, possibly after an alert.
-    let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut heard))
-        .await
-        .expect("it is closed");
+    let heard = rest(sent_to(address, bytes).await).await;
     !heard.is_empty() && heard[0] != ALERT
 }

@@ -5,12 +5,9 @@ use quorate_pki::pinned_client_config;
 use quorate_proto::limits::{MAX_ENROLL_BYTES, MAX_MESSAGE_BYTES};
 use quorate_proto::v1::*;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 use tonic::Code;
 use tonic::metadata::MetadataValue;
 
@@ -18,7 +15,7 @@ use tonic::metadata::MetadataValue;
 const MANY: usize = 200;
 
 async fn is_served(env: &TestEnv) -> bool {
-    let mut admin = env.operator(&env.admin).await;
+    let mut admin = env.as_admin().await;
     let list = list_nodes(&mut admin);
     timeout(TIMEOUT / 2, list)
         .await
@@ -31,15 +28,9 @@ async fn idle_and_trickling_connections_block_nobody() {
     let mut slow = Vec::new();
     for address in [env.daemon.session_address, env.daemon.enroll_address] {
         for at in 0..MANY {
-            let mut stream = TcpStream::connect(address).await.unwrap();
-            if at % 2 == 0 {
-                // Send the header of a handshake record, but never its body.
-                stream
-                    .write_all(&[0x16, 0x03, 0x01, 0x40, 0x00, 0x01])
-                    .await
-                    .unwrap();
-            }
-            slow.push(stream);
+            // Send the header of a handshake record, but never its body.
+            let start: &[u8] = &[0x16, 0x03, 0x01, 0x40, 0x00, 0x01];
+            slow.push(sent_to(address, if at % 2 == 0 { start } else { &[] }).await);
         }
     }
     assert!(is_served(&env).await);
@@ -47,10 +38,7 @@ async fn idle_and_trickling_connections_block_nobody() {
     // Trickling bytes does not extend the handshake timeout.
     let mut dripping = slow.swap_remove(0);
     let drip = async {
-        loop {
-            if dripping.write_all(&[0]).await.is_err() {
-                return;
-            }
+        while dripping.write_all(&[0]).await.is_ok() {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
@@ -77,10 +65,8 @@ async fn an_idle_enrollment_connection_is_closed() {
         b"PRI * HTTP/2.0\r\n",
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0",
     ] {
-        let connector = TlsConnector::from(Arc::new(pinned_client_config(&pin).unwrap()));
-        let name = rustls_pki_types::ServerName::try_from("localhost").unwrap();
-        let stream = TcpStream::connect(env.daemon.enroll_address).await.unwrap();
-        let mut stream = connector.connect(name, stream).await.unwrap();
+        let config = pinned_client_config(&pin).unwrap();
+        let mut stream = tls(env.daemon.enroll_address, config).await.unwrap();
         stream.write_all(said).await.unwrap();
         stream.flush().await.unwrap();
         ends.spawn(async move {
@@ -100,7 +86,7 @@ async fn an_idle_enrollment_connection_is_closed() {
 #[tokio::test]
 async fn oversized_messages_are_rejected() {
     let env = TestEnv::new().await;
-    let mut admin = env.operator(&env.admin).await;
+    let mut admin = env.as_admin().await;
     let plan = PlanRequest {
         file: "x".repeat(MAX_MESSAGE_BYTES),
         ..PlanRequest::default()
@@ -142,7 +128,7 @@ async fn oversized_messages_are_rejected() {
 #[tokio::test]
 async fn headers_are_bounded() {
     let env = TestEnv::new().await;
-    let mut client = env.operator(&env.admin).await;
+    let mut client = env.as_admin().await;
     let mut request = tonic::Request::new(ListNodesRequest::default());
     let long = MetadataValue::try_from("x".repeat(64 * 1024)).unwrap();
     request.metadata_mut().insert("x-long", long);
@@ -192,26 +178,12 @@ async fn metrics_are_served_past_slow_readers() {
     let address: SocketAddr = env.daemon.metrics_address.unwrap();
     let mut slow = Vec::new();
     for _ in 0..15 {
-        let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all(b"GET /met").await.unwrap();
-        slow.push(stream);
+        slow.push(sent_to(address, b"GET /met").await);
     }
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    stream
-        .write_all(b"GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n")
-        .await
-        .unwrap();
-    let mut answer = String::new();
-    timeout(TIMEOUT, stream.read_to_string(&mut answer))
-        .await
-        .expect("an answer")
-        .unwrap();
+    let answer = super::super::metrics::get(&env, "/healthz").await;
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    for mut stream in slow {
-        let mut rest = Vec::new();
+    for stream in slow {
         // The header timeout is five seconds.
-        let _ = timeout(TIMEOUT, stream.read_to_end(&mut rest))
-            .await
-            .expect("it is closed");
+        rest(stream).await;
     }
 }

@@ -12,16 +12,6 @@ fn mode(path: &Path) -> u32 {
     fs::symlink_metadata(path).unwrap().permissions().mode() & 0o777
 }
 
-fn files(folder: &Path, found: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            files(&path, found);
-        }
-        found.push(path);
-    }
-}
-
 /// The child process of [`nothing_is_readable_by_others_under_any_umask`].
 #[tokio::test]
 #[ignore = "run by another test, under umask 000"]
@@ -44,8 +34,7 @@ async fn under_umask_000() {
     assert_eq!(mode(&env.state()), 0o700);
     let context = env.state().with_file_name("etc").join("context.yaml");
     assert_eq!(mode(&context), 0o600);
-    let mut found = Vec::new();
-    files(&env.state(), &mut found);
+    let found = crate::files::testing::tree(&env.state());
     let private = |path: &&PathBuf| {
         let name = path.file_name().unwrap().to_string_lossy();
         path.is_dir() && path.parent() == Some(&env.state())

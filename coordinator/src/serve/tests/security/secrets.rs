@@ -5,35 +5,9 @@ use quorate_pki::KeyRequest;
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::*;
 use std::fs;
-use std::io::Write;
-use std::path::Path;
-use std::sync::{Arc, Mutex};
 use tracing_subscriber::EnvFilter;
-use tracing_subscriber::fmt::MakeWriter;
 
 const SEALED: &str = "sealed-material-that-nobody-keeps-4f1c";
-
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
-
-impl Write for Log {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().extend_from_slice(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
-}
-
-impl<'a> MakeWriter<'a> for Log {
-    type Writer = Log;
-
-    fn make_writer(&'a self) -> Log {
-        self.clone()
-    }
-}
 
 /// The longest line of a PEM key, which any leak would contain.
 fn longest_line(pem: &str) -> String {
@@ -50,28 +24,13 @@ fn contains(bytes: &[u8], secret: &str) -> bool {
         .any(|window| window == secret.as_bytes())
 }
 
-fn assert_absent(folder: &Path, secrets: &[(&str, String)], seen: &mut usize) {
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            assert_absent(&path, secrets, seen);
-            continue;
-        }
-        *seen += 1;
-        let bytes = fs::read(&path).unwrap();
-        for (what, secret) in secrets {
-            assert!(!contains(&bytes, secret), "{what} is in {}", path.display());
-        }
-    }
-}
-
 #[tokio::test]
 async fn secrets_are_in_no_file_no_answer_and_no_log() {
-    let log = Log::default();
+    let log = tempfile::NamedTempFile::new().unwrap();
     // The most verbose logging that an operator could enable.
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new("debug,quorate=trace,quorate_pki=trace"))
-        .with_writer(log.clone())
+        .with_writer(log.reopen().unwrap())
         .finish();
     // All tasks of this test run on this thread.
     let guard = tracing::subscriber::set_default(subscriber);
@@ -89,15 +48,8 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
     guess.token_secret.push('x');
     env.enroll(&unused, guess).await.unwrap_err();
     let user = env.user("eve", "viewer").await;
-    let node = TestNode {
-        address: env.daemon.session_address,
-        id: enrolled.node_id,
-        material: quorate_pki::TlsMaterial {
-            cert_chain_pem: enrolled.certificate_pem,
-            key_pem: key.key_pem.clone(),
-            ca_bundle_pem: enrolled.ca_bundle_pem,
-        },
-    };
+    let material = material(key, enrolled.certificate_pem, enrolled.ca_bundle_pem);
+    let node = env.node_with(&enrolled.node_id, &material);
     let session = node.session().await;
     // An unsolicited result that contains a secret.
     let done = OrderDone {
@@ -113,7 +65,7 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
     session.send(FromAgent::Done(done)).await;
     env.report(&session, HostFacts::default()).await;
 
-    let mut admin = env.operator(&env.admin).await;
+    let mut admin = env.as_admin().await;
     let audit = env.audit().await;
     let tokens = admin
         .list_tokens(ListTokensRequest::default())
@@ -133,18 +85,24 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
     let secrets = [
         ("a token that was used", token.secret.to_string()),
         ("a token that was not", unused.secret.to_string()),
-        ("an agent's key", longest_line(&key.key_pem)),
+        ("an agent's key", longest_line(&material.key_pem)),
         ("a user's key", longest_line(&user.key_pem)),
         ("the first admin's key", longest_line(&env.admin.key_pem)),
         ("sealed material", SEALED.to_owned()),
     ];
     // Closing the store writes a full export.
-    env.daemon.parts.store.close().await;
-    let mut seen = 0;
-    assert_absent(&env.state(), &secrets, &mut seen);
-    assert!(seen >= 5, "there are files to look into");
+    env.store().close().await;
+    let mut files = crate::files::testing::tree(&env.state());
+    files.retain(|path| path.is_file());
+    for path in &files {
+        let bytes = fs::read(path).unwrap();
+        for (what, secret) in &secrets {
+            assert!(!contains(&bytes, secret), "{what} is in {path:?}");
+        }
+    }
+    assert!(files.len() >= 5, "there are files to look into");
     drop(guard);
-    let log = log.0.lock().unwrap().clone();
+    let log = fs::read(log.path()).unwrap();
     assert!(contains(&log, "enrolled a node"), "the log was taken");
     let ca_key = fs::read_to_string(env.state().join("ca/ca.key")).unwrap();
     for (what, secret) in secrets

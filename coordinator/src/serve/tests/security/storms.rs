@@ -9,7 +9,7 @@ use rustls_pki_types::ServerName;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -63,9 +63,7 @@ fn hello(config: ClientConfig) -> Vec<u8> {
 
 /// Sends a ClientHello, reads the reply, and then stalls.
 async fn stalled_handshake(address: SocketAddr, material: &TlsMaterial) -> TcpStream {
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    let hello = hello(client_config(material).unwrap());
-    stream.write_all(&hello).await.unwrap();
+    let mut stream = sent_to(address, &hello(client_config(material).unwrap())).await;
     let answered = timeout(TIMEOUT, stream.read(&mut [0; 16])).await.unwrap();
     assert!(answered.unwrap() > 7, "an answer, and no alert");
     stream
@@ -101,10 +99,7 @@ async fn an_address_over_its_limit_is_rejected_and_others_are_not() {
     for _ in 0..3 {
         held.push(TcpStream::connect(acceptor.address).await.unwrap());
     }
-    let mut fourth = TcpStream::connect(acceptor.address).await.unwrap();
-    let mut said = Vec::new();
-    let end = timeout(TIMEOUT, fourth.read_to_end(&mut said)).await;
-    end.expect("turned away at once").unwrap();
+    let said = rest(sent_to(acceptor.address, b"").await).await;
     assert_eq!(
         said,
         [21, 3, 3, 0, 2, 2, 80],
@@ -160,9 +155,8 @@ async fn one_agent_cannot_take_all_connections() {
             .unwrap();
     }
     until(async || *acceptor.accepted.borrow() == PER_NODE.each).await;
-    let connector = TlsConnector::from(Arc::new(client_config(&greedy.material).unwrap()));
-    let stream = TcpStream::connect(acceptor.address).await.unwrap();
-    let mut stream = connector.connect(name(), stream).await.unwrap();
+    let config = client_config(&greedy.material).unwrap();
+    let mut stream = tls(acceptor.address, config).await.unwrap();
     assert!(
         timeout(TIMEOUT, stream.read_u8())
             .await
@@ -188,10 +182,7 @@ async fn only_operators_offer_the_operator_protocol() {
     config.alpn_protocols.push(OPERATOR.to_vec());
     let channel = dial(env.daemon.session_address, config).await.unwrap();
     let mut claims = quorate_proto::v1::operator_client::OperatorClient::new(channel);
-    let refused = claims
-        .list_tokens(quorate_proto::v1::ListTokensRequest::default())
-        .await
-        .unwrap_err();
+    let refused = list_nodes(&mut claims).await.unwrap_err();
     assert_eq!(refused.code(), tonic::Code::PermissionDenied);
 }
 
@@ -207,27 +198,15 @@ async fn half_open_handshakes_are_closed_in_time() {
     let mut ends = tokio::task::JoinSet::new();
     for said in [&hello[..0], &hello[..20], &hello[..]] {
         for _ in 0..EACH {
-            let mut stream = TcpStream::connect(env.daemon.session_address)
-                .await
-                .unwrap();
-            stream.write_all(said).await.unwrap();
+            let mut stream = sent_to(env.daemon.session_address, said).await;
             ends.spawn(async move {
                 while matches!(stream.read(&mut [0; 4096]).await, Ok(read) if read > 0) {}
             });
         }
     }
-    let mut sequence = 0;
     while !ends.is_empty() {
-        sequence += 1;
-        let beat = quorate_proto::v1::Heartbeat {
-            sequence,
-            ..Default::default()
-        };
-        session
-            .send(quorate_proto::v1::agent_message::Message::Heartbeat(beat))
-            .await;
-        let heard = timeout(Duration::from_secs(2), session.next()).await;
-        assert!(heard.expect("answered in time").is_some());
+        let heard = timeout(Duration::from_secs(2), session.assert_heard()).await;
+        heard.expect("answered in time");
         while let Ok(Some(ended)) = timeout(Duration::from_millis(200), ends.join_next()).await {
             ended.unwrap();
         }

@@ -46,6 +46,7 @@ async fn guessing_is_rate_limited_and_reveals_nothing() {
     }
     let refused = env.enroll_as(&token, "n1").await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
+    assert_eq!(problem(&refused).code, "exhausted-tries");
     // Clients with a certificate are not rate-limited from the same address.
     let audit = env.audit().await;
     let refusals = audit.iter().filter(|entry| entry.what == "enroll-refused");
@@ -60,9 +61,8 @@ async fn a_token_is_bound_to_its_node_name_and_ttl() {
     assert_eq!(code(&env, &named, "n1").await, "let in");
     assert_eq!(code(&env, &named, "n1").await, "denied-token-used");
 
-    let mut admin = env.operator(&env.admin).await;
+    let mut admin = env.as_admin().await;
     let request = CreateTokenRequest {
-        node: String::new(),
         ttl_seconds: 1,
         ..Default::default()
     };
@@ -168,7 +168,7 @@ async fn a_machine_keeps_the_limit_of_its_token_until_it_enrolls_again() {
             "{name: b, distribution: etcd, nodes: [{name: x, address: 10.0.0.9, roles: [etcd]}]}"
                 .to_owned();
         let plan = env
-            .operator(&env.admin)
+            .as_admin()
             .await
             .plan(PlanRequest {
                 file,
@@ -189,7 +189,7 @@ async fn a_machine_keeps_the_limit_of_its_token_until_it_enrolls_again() {
 #[tokio::test]
 async fn tokens_and_waiting_joins_end_with_their_creator() {
     let env = with_cluster().await;
-    let mut admin = env.operator(&env.admin).await;
+    let mut admin = env.as_admin().await;
     let mut tokens = Vec::new();
     for name in ["ann", "bob", "joann"] {
         tokens.push(

@@ -38,11 +38,7 @@ async fn names_and_digests_cannot_traverse_paths() {
         let mut header = header();
         header.name.clone_from(&name);
         let refused = env.upload(header, CONTENT).await;
-        assert_eq!(
-            problem(&refused.unwrap_err()).code,
-            "invalid-artifact",
-            "{name:?}"
-        );
+        assert_eq!(code_of(refused), "invalid-artifact", "{name:?}");
     }
     for digest in [
         "sha256:../../ca/ca.key",
@@ -67,17 +63,13 @@ async fn names_and_digests_cannot_traverse_paths() {
 #[tokio::test]
 async fn a_truncated_or_altered_upload_leaves_no_files() {
     let env = TestEnv::new().await;
-    let other = b"\x7fELF some program!".len() as u64;
+    let mut longer = header();
+    longer.size += 1;
     for (header, content) in [
+        (header(), &CONTENT[..0]),
         (header(), &CONTENT[..9]),
         (header(), &b"\x7fELF same program"[..]),
-        (
-            ArtifactRef {
-                size: other,
-                ..header()
-            },
-            CONTENT,
-        ),
+        (longer, CONTENT),
         (header(), &b"\x7fELF some program and more"[..]),
     ] {
         let refused = env.upload(header, content).await.unwrap_err();
@@ -85,15 +77,10 @@ async fn a_truncated_or_altered_upload_leaves_no_files() {
     }
     // The sender disconnects during the upload.
     let (sender, parts) = tokio::sync::mpsc::channel(4);
-    sender
-        .send(upload_part(Part::Header(header())))
-        .await
-        .unwrap();
-    sender
-        .send(upload_part(Part::Data(CONTENT[..4].to_vec())))
-        .await
-        .unwrap();
-    let mut admin = env.operator(&env.admin).await;
+    for part in [Part::Header(header()), Part::Data(CONTENT[..4].to_vec())] {
+        sender.send(upload_part(part)).await.unwrap();
+    }
+    let mut admin = env.as_admin().await;
     let upload = tokio::spawn(async move {
         let parts = tokio_stream::wrappers::ReceiverStream::new(parts);
         admin.add_artifact(parts).await.map(|_| ())
@@ -116,29 +103,26 @@ async fn downloads_are_limited_per_node() {
     env.upload(header.clone(), &content).await.unwrap();
 
     let (greedy, other) = (env.node("n1").await, env.node("n2").await);
-    let request = || FetchArtifactRequest {
-        digest: header.digest.clone(),
-        offset: 0,
+    let fetch = async |node: &TestNode| {
+        let request = FetchArtifactRequest {
+            digest: header.digest.clone(),
+            offset: 0,
+        };
+        let mut client = node.client().await.unwrap();
+        let answer = client.fetch_artifact(request).await;
+        answer.map(|stream| (client, stream.into_inner()))
     };
     let mut open = Vec::new();
     let refused = loop {
         // The limit is per node, so it also applies across connections.
-        let mut client = greedy.client().await.unwrap();
-        match client.fetch_artifact(request()).await {
-            Ok(stream) => open.push((client, stream)),
+        match fetch(&greedy).await {
+            Ok(download) => open.push(download),
             Err(status) => break status,
         }
         assert!(open.len() < 64, "there is no bound");
     };
     assert_eq!(problem(&refused).code, "exhausted-downloads");
-    let mut stream = other
-        .client()
-        .await
-        .unwrap()
-        .fetch_artifact(request())
-        .await
-        .unwrap()
-        .into_inner();
+    let (_client, mut stream) = fetch(&other).await.unwrap();
     let mut got = 0;
     while let Some(chunk) = stream.next().await {
         got += chunk.unwrap().data.len();
@@ -146,9 +130,5 @@ async fn downloads_are_limited_per_node() {
     assert_eq!(got, content.len());
     // Closed downloads release their permits.
     open.clear();
-    until(|| async {
-        let mut client = greedy.client().await.unwrap();
-        client.fetch_artifact(request()).await.is_ok()
-    })
-    .await;
+    until(|| async { fetch(&greedy).await.is_ok() }).await;
 }
