@@ -182,13 +182,16 @@ mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt;
 
+    async fn init(folder: &Path, address: &str) -> Result<InitReport, Problem> {
+        let (state, config) = (folder.join("state"), folder.join("etc"));
+        initialize(&state, &config, &[address.to_owned()]).await
+    }
+
     #[tokio::test]
     async fn init_runs_only_once() {
         let folder = tempfile::tempdir().unwrap();
-        let (state, config) = (folder.path().join("state"), folder.path().join("etc"));
-        let report = initialize(&state, &config, &["10.0.0.1:7443".to_owned()])
-            .await
-            .unwrap();
+        let state = folder.path().join("state");
+        let report = init(folder.path(), "10.0.0.1:7443").await.unwrap();
         let read = Config::load(&report.config).unwrap();
         assert_eq!(
             (read.advertise.as_str(), read.listen.port()),
@@ -205,9 +208,7 @@ mod tests {
         assert_eq!(mode(&state.join("ca/ca.key")), 0o600);
 
         let before = std::fs::read(state.join("ca/ca.crt")).unwrap();
-        let again = initialize(&state, &config, &["10.0.0.2:7443".to_owned()])
-            .await
-            .unwrap_err();
+        let again = init(folder.path(), "10.0.0.2:7443").await.unwrap_err();
         assert_eq!(again.code, "exists-coordinator");
         assert_eq!(std::fs::read(state.join("ca/ca.crt")).unwrap(), before);
     }
@@ -215,14 +216,9 @@ mod tests {
     #[tokio::test]
     async fn an_interrupted_init_can_be_repeated() {
         let folder = tempfile::tempdir().unwrap();
-        let (state, config) = (folder.path().join("state"), folder.path().join("etc"));
-        let first = initialize(&state, &config, &["a.example:7443".to_owned()])
-            .await
-            .unwrap();
+        let first = init(folder.path(), "a.example:7443").await.unwrap();
         std::fs::remove_file(&first.config).unwrap();
-        let second = initialize(&state, &config, &["a.example:7443".to_owned()])
-            .await
-            .unwrap();
+        let second = init(folder.path(), "a.example:7443").await.unwrap();
         assert_eq!(first.pin, second.pin);
     }
 

@@ -103,6 +103,14 @@ fn edited(vendor: u8, version: &str, kubernetes: &str, edit: impl FnOnce(&mut Ch
     testing::file(vendor, release, &[b"helm", version.as_bytes(), b"deb"])
 }
 
+fn on_any_machine(virtual_ip: &str) -> DeployApplicationRequest {
+    DeployApplicationRequest {
+        virtual_ip: virtual_ip.into(),
+        ignore_requirements: true,
+        ..Default::default()
+    }
+}
+
 struct Site {
     world: Arc<World>,
     app: Arc<Application>,
@@ -181,18 +189,16 @@ impl Site {
         licence: String,
     ) -> Result<Vec<SettingProblem>, Problem> {
         let settings = [("web".to_owned(), values.to_string())].into();
-        Ok(self
-            .app
-            .configure(
-                WHO,
-                ConfigureApplicationRequest {
-                    settings,
-                    licence,
-                    ..Default::default()
-                },
-            )
-            .await?
-            .problems)
+        let request = ConfigureApplicationRequest {
+            settings,
+            licence,
+            ..Default::default()
+        };
+        Ok(self.app.configure(WHO, request).await?.problems)
+    }
+
+    async fn set(&self, values: Value) {
+        self.configure(values, String::new()).await.unwrap();
     }
 
     async fn refusals(&self, request: DeployApplicationRequest) -> String {
@@ -217,14 +223,12 @@ impl Site {
     }
 
     fn values(&self) -> Value {
-        let chart = cluster_record(&self.app.engine)
-            .spec
-            .manifests
-            .pop()
-            .unwrap()
-            .chart
-            .unwrap();
-        charts::values(&chart).pop().unwrap().1
+        charts::values(&self.chart()).pop().unwrap().1
+    }
+
+    fn chart(&self) -> Chart {
+        let addon = cluster_record(&self.app.engine).spec.manifests.pop();
+        addon.unwrap().chart.unwrap()
     }
 
     async fn export(&self) -> String {
@@ -345,9 +349,7 @@ async fn wrong_files_and_an_expired_licence_change_nothing() {
         assert_eq!((status.has_draft, &site.values()["size"]), (false, &size));
     }
     sleep_secs(300).await;
-    site.configure(json!({"size": 2}), String::new())
-        .await
-        .unwrap();
+    site.set(json!({"size": 2})).await;
     assert_eq!(site.deploy(Default::default()).await.state, "ready");
     assert_eq!(site.values()["size"], 2);
     site.stage(newer).await.unwrap();
@@ -373,9 +375,7 @@ async fn a_failed_update_is_put_back_across_a_restart_and_keeps_the_customers_ed
     site.stage(file(1, "2.0.0-broken", "v1.33.5"))
         .await
         .unwrap();
-    site.configure(json!({"size": 2}), String::new())
-        .await
-        .unwrap();
+    site.set(json!({"size": 2})).await;
     assert_eq!(site.refusals(Default::default()).await, "");
     until("the new chart is applied", || site.values() != before).await;
     site.app.engine.stop();
@@ -409,11 +409,9 @@ async fn a_failed_update_is_put_back_across_a_restart_and_keeps_the_customers_ed
 async fn one_request_makes_three_machines_highly_available() {
     for (virtual_ip, load_balancer) in [("10.0.0.100", ""), ("", "10.0.0.100")] {
         let site = Site::installed(0).await;
-        let mut request = DeployApplicationRequest {
-            virtual_ip: virtual_ip.into(),
-            load_balancer: load_balancer.into(),
-            ..Default::default()
-        };
+        let mut request = on_any_machine(virtual_ip);
+        request.load_balancer = load_balancer.into();
+        request.ignore_requirements = false;
         assert_contains(
             &site.refusals(request.clone()).await,
             "needs 2 CPUs, and the machine has 1",
@@ -427,12 +425,7 @@ async fn one_request_makes_three_machines_highly_available() {
         assert_eq!(voters(&site.world), THREE);
         assert_eq!(*site.requests.0.lock().await, THREE);
         site.stage(file(1, "2.0.0", "v1.33.4")).await.unwrap();
-        let updated = site
-            .deploy(DeployApplicationRequest {
-                ignore_requirements: true,
-                ..Default::default()
-            })
-            .await;
+        let updated = site.deploy(on_any_machine("")).await;
         assert_eq!((updated.failure, updated.link), (None, status.link));
         assert_eq!(site.values()["replicas"], 3);
     }
@@ -441,9 +434,7 @@ async fn one_request_makes_three_machines_highly_available() {
 #[tokio::test(start_paused = true)]
 async fn the_file_and_attachments_of_a_backup_bring_the_application_to_a_new_coordinator() {
     let (lost, new) = (Site::installed(0).await, Site::staged().await);
-    new.configure(json!({"pin": "other", "size": 7}), String::new())
-        .await
-        .unwrap();
+    new.set(json!({"pin": "other", "size": 7})).await;
     let attachments = lost
         .app
         .store
@@ -477,9 +468,7 @@ async fn the_file_and_attachments_of_a_backup_bring_the_application_to_a_new_coo
 #[tokio::test(start_paused = true)]
 async fn updates_lose_no_setting_and_fill_no_disk() {
     let site = Site::installed(0).await;
-    site.configure(json!({"door": "sesame", "ports": ["x"]}), String::new())
-        .await
-        .unwrap();
+    site.set(json!({"door": "sesame", "ports": ["x"]})).await;
     assert!(
         site.stage(edited(1, "2.0.0", "v1.33.4", |chart| chart.namespace =
             "other".into()))
@@ -545,16 +534,11 @@ async fn updates_lose_no_setting_and_fill_no_disk() {
 #[tokio::test(start_paused = true)]
 async fn a_first_file_can_be_discarded_and_reaches_no_other_cluster() {
     let site = Site::staged().await;
-    site.app
-        .configure(
-            WHO,
-            ConfigureApplicationRequest {
-                discard: true,
-                ..Default::default()
-            },
-        )
-        .await
-        .unwrap();
+    let request = ConfigureApplicationRequest {
+        discard: true,
+        ..Default::default()
+    };
+    site.app.configure(WHO, request).await.unwrap();
     converge(
         &site.app.engine,
         crate::engine::tests::kubeadm_file(0, "").replace("name: c", "name: prod"),
@@ -586,17 +570,11 @@ fn the_disk_reserve_follows_the_kubelets_thresholds() {
 #[tokio::test(start_paused = true)]
 async fn settings_change_while_a_machine_is_down() {
     let site = Site::installed(0).await;
-    let request = DeployApplicationRequest {
-        virtual_ip: "10.0.0.100".into(),
-        ignore_requirements: true,
-        ..Default::default()
-    };
+    let request = on_any_machine("10.0.0.100");
     assert_eq!(site.deploy(request).await.failure, None);
     power_off(&site.world, &["n3"]).await;
     for size in [1, 2] {
-        site.configure(json!({"size": size}), String::new())
-            .await
-            .unwrap();
+        site.set(json!({"size": size})).await;
         let status = site.deploy(Default::default()).await;
         assert_eq!((status.failure, status.has_draft), (None, false));
         assert_eq!(site.values()["size"], size);
@@ -611,9 +589,7 @@ async fn settings_change_while_a_machine_is_down() {
 #[tokio::test(start_paused = true)]
 async fn a_declined_file_leaves_the_draft_and_a_short_secret_is_marked() {
     let site = Site::installed(0).await;
-    site.configure(json!({"pin": "4711"}), String::new())
-        .await
-        .unwrap();
+    site.set(json!({"pin": "4711"})).await;
     site.stage(file(1, "2.0.0", "v1.33.4")).await.unwrap();
     let request = ConfigureApplicationRequest {
         discard_file: true,
@@ -622,10 +598,5 @@ async fn a_declined_file_leaves_the_draft_and_a_short_secret_is_marked() {
     site.app.configure(WHO, request).await.unwrap();
     assert!(!site.app.staged.exists());
     assert_eq!(site.deploy(Default::default()).await.version, "1.0.0");
-    let addon = cluster_record(&site.app.engine)
-        .spec
-        .manifests
-        .pop()
-        .unwrap();
-    assert_eq!(addon.chart.unwrap().secrets, ["4711"]);
+    assert_eq!(site.chart().secrets, ["4711"]);
 }

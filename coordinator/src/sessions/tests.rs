@@ -19,6 +19,12 @@ async fn open(sessions: &Sessions, node: Node) -> (Session, Outbox) {
     (session.expect("a session"), messages)
 }
 
+async fn connected() -> (Sessions, mpsc::Receiver<Event>, Session, Outbox) {
+    let (sessions, events) = Sessions::new();
+    let (session, outbox) = open(&sessions, node("a")).await;
+    (sessions, events, session, outbox)
+}
+
 fn message(id: usize) -> CoordinatorMessage {
     let acknowledge = Acknowledge { id: id.to_string() };
     CoordinatorMessage {
@@ -28,19 +34,13 @@ fn message(id: usize) -> CoordinatorMessage {
 
 #[tokio::test]
 async fn a_newer_session_ends_the_older_one() {
-    let (sessions, mut events) = Sessions::new();
-    let (old, mut old_outbox) = open(&sessions, node("a")).await;
+    let (sessions, mut events, old, mut old_outbox) = connected().await;
     let (new, mut outbox) = open(&sessions, node("a")).await;
     assert!(old.ended.is_cancelled() && !new.ended.is_cancelled());
     assert!(old_outbox.recv().await.is_none());
 
     // Messages of the old session are ignored.
-    let stale = NodeReport {
-        sequence: 1,
-        unix_ms: 0,
-        ..NodeReport::default()
-    };
-    sessions.report(&old, stale);
+    sessions.report(&old, NodeReport::default());
     sessions.close(&old, false).await;
     let view = sessions.view("n1").unwrap();
     assert!(view.connected && view.report.is_none());
@@ -65,8 +65,7 @@ async fn a_newer_session_ends_the_older_one() {
 
 #[tokio::test]
 async fn an_agent_that_does_not_read_fills_its_own_queue_only() {
-    let (sessions, _events) = Sessions::new();
-    let (_session, _outbox) = open(&sessions, node("a")).await;
+    let (sessions, _events, _session, _outbox) = connected().await;
     for at in 0..OUTBOX {
         sessions.send("n1", message(at)).unwrap();
     }
@@ -110,16 +109,11 @@ async fn revocation_applies_to_the_identity_and_not_the_name() {
 
 #[tokio::test]
 async fn progress_is_dropped_when_the_event_queue_is_full() {
-    let (sessions, mut events) = Sessions::new();
-    let (session, _outbox) = open(&sessions, node("a")).await;
+    let (sessions, events, session, _outbox) = connected().await;
     for sequence in 1..2 * EVENTS as u64 {
         sessions.progress(&session, progress(sequence));
     }
-    let mut seen = 0;
-    while events.try_recv().is_ok() {
-        seen += 1;
-    }
-    assert_eq!(seen, EVENTS);
+    assert_eq!(events.len(), EVENTS);
 }
 
 fn progress(sequence: u64) -> OrderProgress {
@@ -131,10 +125,20 @@ fn progress(sequence: u64) -> OrderProgress {
     }
 }
 
+/// The sequence numbers of the progress that has been passed on.
+fn lines(events: &mut mpsc::Receiver<Event>) -> Vec<u64> {
+    let mut seen = Vec::new();
+    while let Ok(event) = events.try_recv() {
+        if let Event::Progress { progress, .. } = event {
+            seen.push(progress.sequence);
+        }
+    }
+    seen
+}
+
 #[tokio::test]
 async fn a_repeated_activity_is_passed_on() {
-    let (sessions, mut events) = Sessions::new();
-    let (session, _outbox) = open(&sessions, node("a")).await;
+    let (sessions, mut events, session, _outbox) = connected().await;
     for _ in 0..2 {
         let activity = Some(Default::default());
         sessions.progress(
@@ -145,38 +149,25 @@ async fn a_repeated_activity_is_passed_on() {
             },
         );
     }
-    let events = std::iter::from_fn(|| events.try_recv().ok());
-    assert_eq!(
-        events
-            .filter(|it| matches!(it, Event::Progress { .. }))
-            .count(),
-        2
-    );
+    assert_eq!(lines(&mut events), [0, 0]);
 }
 
 #[tokio::test]
 async fn progress_is_not_repeated_after_an_agent_restart() {
-    let (sessions, mut events) = Sessions::new();
-    let (before, _outbox) = open(&sessions, node("a")).await;
+    let (sessions, mut events, before, _outbox) = connected().await;
     sessions.progress(&before, progress(1));
     let (after, _outbox) = open(&sessions, node("a")).await;
     for sequence in [1, 2] {
         sessions.progress(&after, progress(sequence));
     }
     sessions.progress(&before, progress(3));
-    let mut seen = Vec::new();
-    while let Ok(event) = events.try_recv() {
-        if let Event::Progress { progress, .. } = event {
-            seen.push(progress.sequence);
-        }
-    }
+    let seen = lines(&mut events);
     assert_eq!(seen, [1, 2], "the replaced session's lines are ignored");
 }
 
 #[tokio::test]
 async fn a_report_updates_the_clock_offset_and_liveness() {
-    let (sessions, _events) = Sessions::new();
-    let (session, _outbox) = open(&sessions, node("a")).await;
+    let (sessions, _events, session, _outbox) = connected().await;
     let report = NodeReport {
         sequence: 3,
         unix_ms: crate::clock::unix_ms() - 60_000,
@@ -184,15 +175,10 @@ async fn a_report_updates_the_clock_offset_and_liveness() {
     };
     sessions.report(&session, report);
     let view = sessions.view("n1").unwrap();
-    assert_eq!(view.report.unwrap().sequence, 3);
+    assert_eq!(view.report.as_ref().unwrap().sequence, 3);
     assert!((-61_000..=-59_000).contains(&view.clock_offset_ms));
-    assert!(sessions.view("n1").unwrap().is_alive(Instant::now()));
-    assert!(
-        !sessions
-            .view("n1")
-            .unwrap()
-            .is_alive(Instant::now() + std::time::Duration::from_secs(46))
-    );
+    assert!(view.is_alive(Instant::now()));
+    assert!(!view.is_alive(Instant::now() + std::time::Duration::from_secs(46)));
 }
 
 /// The spread is the time needed to accept them all again.
@@ -220,8 +206,7 @@ async fn at_shutdown_agents_are_asked_to_spread_their_reconnects() {
 
 #[tokio::test]
 async fn an_unchanged_report_causes_no_event_while_idle() {
-    let (sessions, mut events) = Sessions::new();
-    let (session, _outbox) = open(&sessions, node("a")).await;
+    let (sessions, mut events, session, _outbox) = connected().await;
     let report = |sequence, installed: &str| NodeReport {
         sequence,
         markers: Some(quorate_proto::v1::Markers {
@@ -253,8 +238,7 @@ async fn an_unchanged_report_causes_no_event_while_idle() {
 /// A node with isolation enabled stops its pods if its heartbeats get no reply.
 #[tokio::test]
 async fn heartbeats_are_answered_only_if_isolation_may_be_enabled() {
-    let (sessions, _events) = Sessions::new();
-    let (session, _outbox) = open(&sessions, node("a")).await;
+    let (sessions, _events, session, _outbox) = connected().await;
     assert!(
         sessions.heartbeat(&session, 0),
         "an earlier session may have enabled isolation"
@@ -276,8 +260,7 @@ async fn heartbeats_are_answered_only_if_isolation_may_be_enabled() {
 
 #[tokio::test]
 async fn the_default_pace_is_not_sent_to_a_new_session() {
-    let (sessions, _events) = Sessions::new();
-    let (_session, mut outbox) = open(&sessions, node("a")).await;
+    let (sessions, _events, _session, mut outbox) = connected().await;
     for (pace, sent) in [
         (at_rest(), false),
         (Pace::default(), true),
@@ -320,8 +303,7 @@ async fn queued_results_are_limited_by_the_quota() {
 
 #[tokio::test]
 async fn omitted_certificates_are_kept_from_the_previous_report() {
-    let (sessions, mut events) = Sessions::new();
-    let (session, _outbox) = open(&sessions, node("a")).await;
+    let (sessions, mut events, session, _outbox) = connected().await;
     events.recv().await;
     for (sent, same_certificates, known, is_change) in [
         (2, false, 2, true),

@@ -188,7 +188,12 @@ fn unconditional_access(template: &str) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    fn warns(mut addon: Manifest) -> bool {
+    fn warns(yaml: String, chart: Option<Chart>) -> bool {
+        let mut addon = Manifest {
+            yaml,
+            chart,
+            ..Manifest::default()
+        };
         let found = warnings(std::slice::from_ref(&addon), PodSecurity::Baseline);
         addon.pod_security = PodSecurity::Privileged.to_string();
         let in_default = usize::from(addon.chart.is_some());
@@ -198,38 +203,22 @@ mod tests {
 
     #[test]
     fn an_addon_that_needs_the_host_is_named_until_it_has_its_level() {
+        let host = "hostNetwork: true, containers: []";
+        let provisioner = "containers: [{image: rancher/local-path-provisioner}]";
+        let admin = "containers: [{securityContext: {capabilities: {add: [NET_ADMIN]}}}]";
         for (namespace, pod, expected) in [
-            ("a", "hostNetwork: true, containers: []", true),
-            ("kube-system", "hostNetwork: true, containers: []", false),
-            ("labelled", "hostNetwork: true, containers: []", false),
-            (
-                "a",
-                "containers: [{image: rancher/local-path-provisioner}]",
-                true,
-            ),
-            (
-                "a",
-                "containers: [{securityContext: {capabilities: {add: [NET_ADMIN]}}}]",
-                true,
-            ),
-            (
-                "a",
-                "containers: [{securityContext: {capabilities: {add: [CHOWN]}}}]",
-                false,
-            ),
+            ("a", host, true),
+            ("kube-system", host, false),
+            ("labelled", host, false),
+            ("a", provisioner, true),
+            ("a", admin, true),
+            ("a", &admin.replace("NET_ADMIN", "CHOWN"), false),
         ] {
             let yaml = format!(
                 "kind: Namespace\nmetadata: {{name: labelled, labels: {{{ENFORCE_LABEL}: privileged}}}}\n---\n\
                  kind: DaemonSet\nmetadata: {{namespace: {namespace}}}\nspec: {{template: {{spec: {{{pod}}}}}}}"
             );
-            assert_eq!(
-                warns(Manifest {
-                    yaml,
-                    ..Manifest::default()
-                }),
-                expected,
-                "{namespace} {pod}"
-            );
+            assert_eq!(warns(yaml, None), expected, "{namespace} {pod}");
         }
         for (template, expected) in [
             (
@@ -245,14 +234,7 @@ mod tests {
                 &[("templates/a.yaml", template.as_bytes())],
                 "",
             ));
-            assert_eq!(
-                warns(Manifest {
-                    chart,
-                    ..Manifest::default()
-                }),
-                expected,
-                "{template}"
-            );
+            assert_eq!(warns(String::new(), chart), expected, "{template}");
         }
     }
 }

@@ -229,32 +229,23 @@ mod tests {
         let calico = "installation: {calicoNetwork: {ipPools: [{cidr: 192.168.0.0/16}]}}";
         let own_pool = "ipam: {operator: {clusterPoolIPv4PodCIDRList: 10.32.0.0/16}}";
         let commented = format!("other:\n{}{calico}", "  # an example\n".repeat(50));
+        let own = "10.32.0.0/16";
         for (defaults, values, pod_subnet, expected) in [
-            (commented.as_bytes(), "", "10.32.0.0/16", "192.168.0.0/16"),
+            (commented.as_bytes(), "", own, "192.168.0.0/16"),
             (
                 CILIUM_VALUES,
                 "",
-                "10.32.0.0/16",
+                own,
                 "PodCIDRList) uses the pod subnet 10.0.0.0/8, which contains the address 10.0.0.11 of cp1",
             ),
             (CILIUM_VALUES, "", "", "change it to an unused subnet"),
-            (
-                CILIUM_VALUES,
-                "ipam: {mode: kubernetes}",
-                "10.32.0.0/16",
-                "",
-            ),
-            (CILIUM_VALUES, own_pool, "10.32.0.0/16", ""),
+            (CILIUM_VALUES, "ipam: {mode: kubernetes}", own, ""),
+            (CILIUM_VALUES, own_pool, own, ""),
             (CILIUM_VALUES, own_pool, "", ""),
-            (
-                CILIUM_VALUES,
-                "ipv6: {enabled: true}",
-                "10.32.0.0/16",
-                "fd00::/104",
-            ),
+            (CILIUM_VALUES, "ipv6: {enabled: true}", own, "fd00::/104"),
             (flannel, "", "10.244.0.0/20", ""),
-            (flannel, "", "10.32.0.0/16", "will not work"),
-            (b"", calico, "10.32.0.0/16", "192.168.0.0/16"),
+            (flannel, "", own, "will not work"),
+            (b"", calico, own, "192.168.0.0/16"),
         ] {
             let found = of_chart(&[("values.yaml", defaults)], values, pod_subnet);
             assert!(

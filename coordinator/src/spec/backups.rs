@@ -259,43 +259,24 @@ mod tests {
     #[test]
     fn mistakes_name_their_field_and_quote_no_secret() {
         let identity = pq::Identity::generate();
-        let (public, private) = (
-            format!("recipients: {}", identity.to_public()),
-            identity.to_string(),
-        );
-        for (fields, field) in [
-            (
-                format!("location: /a, recipients: {}", private.expose_secret()),
-                "backups.recipients",
-            ),
-            (
-                "location: /a, recipients: []".to_owned(),
-                "backups.recipients",
-            ),
-            (format!("location: a, {public}"), "backups.location"),
-            (format!("location: 's3://', {public}"), "backups.location"),
-            (
-                format!("location: 's3://a:hunter2@b', {public}"),
-                "backups.location",
-            ),
-            (
-                format!("location: 's3://b/../c', {public}"),
-                "backups.location",
-            ),
-            (format!("location: 's3://b', {public}"), "backups.s3"),
-            (
-                format!("location: /a, keepFor: 1h, {public}"),
-                "backups.keepFor",
-            ),
-            (
-                format!(
-                    "location: 's3://b', {public}, s3: {{accessKeyID: a, secretAccessKey: hunter2, endpoint: 'http://a:hunter2@b'}}"
-                ),
-                "backups.s3.endpoint",
-            ),
+        let public: &str = &identity.to_public().to_string();
+        let private = identity.to_string();
+        let login =
+            "s3: {accessKeyID: a, secretAccessKey: hunter2, endpoint: 'http://a:hunter2@b'}";
+        for (location, recipients, field) in [
+            ("/a", private.expose_secret(), "recipients"),
+            ("/a", "[]", "recipients"),
+            ("a", public, "location"),
+            ("'s3://'", public, "location"),
+            ("'s3://a:hunter2@b'", public, "location"),
+            ("'s3://b/../c'", public, "location"),
+            ("'s3://b'", public, "s3"),
+            ("/a, keepFor: 1h", public, "keepFor"),
+            (&format!("'s3://b', {login}"), public, "s3.endpoint"),
         ] {
+            let fields = format!("location: {location}, recipients: {recipients}");
             let (at, what) = resolved(&fields).unwrap_err();
-            assert_eq!(at, field, "{fields}");
+            assert_eq!(at, format!("backups.{field}"), "{fields}");
             assert!(
                 !what.contains("hunter2") && !what.contains(private.expose_secret()),
                 "{what}"

@@ -191,8 +191,6 @@ fn fixed(what: &str, old: &str, new: &str, next: &str) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::resolve::resolve;
-    use std::collections::BTreeMap;
 
     fn with(role: &str) -> Spec {
         let text = format!(
@@ -200,7 +198,7 @@ mod tests {
              - {{name: cp1, address: 10.0.0.1, roles: [control-plane]}}\n\
              - {{name: n2, address: 10.0.0.2, roles: [{role}]}}\n"
         );
-        resolve(&text, &BTreeMap::new(), &|_| None).expect("a right file")
+        crate::spec::resolve::valid(&text)
     }
 
     #[test]

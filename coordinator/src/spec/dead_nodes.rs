@@ -115,25 +115,18 @@ mod tests {
         let purge = resolved("kubeadm", "{policy: purge, purgeAfter: 5m}").expect("a policy");
         let times = (purge.policy, purge.after_ms, purge.purge_after_ms);
         assert_eq!(times, (DeadNodePolicy::Purge, 18_000, 300_000));
-        for (distribution, policy, field) in [
-            ("etcd", "{policy: taint}", "deadNodes.policy"),
-            ("kubeadm", "{after: 14s}", "deadNodes.after"),
-            ("kubeadm", "{policy: fence, after: 17s}", "deadNodes.after"),
-            ("kubeadm", "{purgeAfter: 1m}", "deadNodes.purgeAfter"),
-            ("kubeadm", "{after: 2h}", "deadNodes.after"),
-            ("kubeadm", "{after: soon}", "deadNodes.after"),
-            (
-                "kubeadm",
-                "{minHealthyWorkers: 2}",
-                "deadNodes.minHealthyWorkers",
-            ),
-            (
-                "kubeadm",
-                "{minHealthyControlPlanes: 2}",
-                "deadNodes.minHealthyControlPlanes",
-            ),
+        assert_eq!(resolved("etcd", "{policy: taint}"), Err("deadNodes.policy"));
+        for (policy, field) in [
+            ("{after: 14s}", "after"),
+            ("{policy: fence, after: 17s}", "after"),
+            ("{purgeAfter: 1m}", "purgeAfter"),
+            ("{after: 2h}", "after"),
+            ("{after: soon}", "after"),
+            ("{minHealthyWorkers: 2}", "minHealthyWorkers"),
+            ("{minHealthyControlPlanes: 2}", "minHealthyControlPlanes"),
         ] {
-            assert_eq!(resolved(distribution, policy), Err(field), "{policy}");
+            let found = resolved("kubeadm", policy).unwrap_err();
+            assert_eq!(found, format!("deadNodes.{field}"), "{policy}");
         }
     }
 }

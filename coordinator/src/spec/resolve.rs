@@ -235,6 +235,13 @@ pub fn resolve(
     }
 }
 
+/// Resolves a valid file that has no attachments.
+#[cfg(test)]
+pub fn valid(text: &str) -> Spec {
+    let resolved = resolve(text, &BTreeMap::new(), &|_| None);
+    resolved.unwrap_or_else(|problems| panic!("{text}: {problems:?}"))
+}
+
 pub fn examine(
     text: &str,
     attachments: &BTreeMap<String, String>,

@@ -113,32 +113,17 @@ mod tests {
         let text = "check: {rook-ceph: {}, timeout: 1m}";
         assert_eq!(resolved(text, true), Ok(Some(rook)));
         assert_eq!(resolved("{}", true), Ok(None));
-        for (text, kubeadm, field) in [
-            ("check: {rook-ceph: {}}", false, "storage.check.rook-ceph"),
-            ("check: {}", true, "storage.check"),
-            (
-                "check: {command: [/a], rook-ceph: {}}",
-                true,
-                "storage.check",
-            ),
-            ("check: {command: []}", true, "storage.check.command"),
-            (
-                "check: {command: [ceph, status]}",
-                true,
-                "storage.check.command",
-            ),
-            (
-                "check: {command: [/a], timeout: 6m}",
-                true,
-                "storage.check.timeout",
-            ),
-            (
-                "check: {rook-ceph: {namespace: a b}}",
-                true,
-                "storage.check.rook-ceph.namespace",
-            ),
+        for (check, kubeadm, field) in [
+            ("rook-ceph: {}", false, ".rook-ceph"),
+            ("", true, ""),
+            ("command: [/a], rook-ceph: {}", true, ""),
+            ("command: []", true, ".command"),
+            ("command: [ceph, status]", true, ".command"),
+            ("command: [/a], timeout: 6m", true, ".timeout"),
+            ("rook-ceph: {namespace: a b}", true, ".rook-ceph.namespace"),
         ] {
-            assert_eq!(resolved(text, kubeadm), Err(field.to_owned()), "{text}");
+            let found = resolved(&format!("check: {{{check}}}"), kubeadm);
+            assert_eq!(found, Err(format!("storage.check{field}")), "{check}");
         }
         // Shell command lines and other locations are not supported.
         assert!(resolved("check: {command: /a b}", true).is_err());

@@ -11,6 +11,10 @@ fn put(key: &str, value: u64) -> Transaction {
     Transaction::new().put(Key::node(key), &value)
 }
 
+fn set(store: &Store, key: &str, value: u64) -> Revision {
+    store.commit_blocking(put(key, value)).unwrap()
+}
+
 fn all(store: &Store) -> Vec<(String, u64)> {
     store.scan(&Prefix::all(Kind::Node)).unwrap()
 }
@@ -23,7 +27,7 @@ fn open(folder: &Path) -> Store {
 fn filled(folder: &Path) -> Vec<(String, u64)> {
     let store = open(folder);
     for at in 0..10 {
-        store.commit_blocking(put(&format!("n{at}"), at)).unwrap();
+        set(&store, &format!("n{at}"), at);
     }
     all(&store)
 }

@@ -1,5 +1,4 @@
-use crate::spec::Spec;
-use crate::spec::resolve::resolve;
+use crate::spec::resolve::{resolve, valid};
 use std::collections::BTreeMap;
 
 const FILE: &str = "name: prod
@@ -16,10 +15,6 @@ nodes:
 kubernetes:
   podSubnet: 10.244.0.0/16,fd00:1::/56
 ";
-
-fn spec(text: &str) -> Spec {
-    resolve(text, &BTreeMap::new(), &|_| None).unwrap_or_else(|it| panic!("{text}: {it:?}"))
-}
 
 #[test]
 fn ordinary_forms_mean_the_same() {
@@ -49,7 +44,7 @@ fn ordinary_forms_mean_the_same() {
         ("\n", "\r\n"),
     ] {
         assert!(FILE.contains(plain), "{plain}");
-        assert_eq!(spec(&FILE.replace(plain, other)), spec(FILE), "{other:?}");
+        assert_eq!(valid(&FILE.replace(plain, other)), valid(FILE), "{other:?}");
     }
 }
 
@@ -69,13 +64,13 @@ fn a_missing_field_is_named_without_the_content_of_a_file() {
 fn a_comment_can_have_any_length() {
     let comment = "  # - name: retired\n".repeat(100);
     let commented = FILE.replace("nodes:\n", &format!("nodes:\n{comment}"));
-    assert_eq!(spec(&commented).nodes.len(), 1);
+    assert_eq!(valid(&commented).nodes.len(), 1);
 }
 
 #[test]
 fn a_control_plane_that_is_a_worker_gets_the_workers_traffic() {
     let frontend = "loadBalancer: {frontends: [{name: web, port: 80, to: workers}]}\n";
-    let spec = spec(&(FILE.replace("[control-plane]", "[control-plane, worker]") + frontend));
+    let spec = valid(&(FILE.replace("[control-plane]", "[control-plane, worker]") + frontend));
     let node = &spec.nodes[0].config;
     assert!(node.member && spec.frontends[0].leads_to(node));
 }
@@ -85,7 +80,7 @@ fn documents_can_be_written_as_yaml_of_the_file() {
     const KUBELET: &str =
         "{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, maxPods: 50}";
     let settings = |config: &str| {
-        let spec = spec(&format!("{FILE}  config: {config}\n"));
+        let spec = valid(&format!("{FILE}  config: {config}\n"));
         crate::spec::settings::of_documents(&spec.cluster.kubeadm_documents)
     };
     let as_text = settings(&format!("|\n    {KUBELET}"));
@@ -125,7 +120,7 @@ fn overlapping_subnets_are_refused_unless_their_check_is_ignored() {
         let text = FILE.replace(plain, other);
         let problems = resolve(&text, &BTreeMap::new(), &|_| None).expect_err(other);
         assert!(problems[0].what.contains(what), "{problems:?}");
-        spec(&format!("{text}ignorePreflightErrors: [{check}]\n"));
+        valid(&format!("{text}ignorePreflightErrors: [{check}]\n"));
     }
 }
 
@@ -134,7 +129,7 @@ fn one_taint_needs_no_list() {
     const BOTH: &str =
         "[{key: a, value: '1', effect: NoSchedule}, {key: example.org/b, effect: NoExecute}]";
     assert!(FILE.contains(BOTH));
-    let with = |taints: &str| spec(&FILE.replace(BOTH, taints));
+    let with = |taints: &str| valid(&FILE.replace(BOTH, taints));
     assert_eq!(with("a=b:NoSchedule"), with("['a=b:NoSchedule']"));
     assert_eq!(
         with("{key: a, value: b, effect: NoSchedule}"),

@@ -30,7 +30,8 @@ pub fn warnings(spec: &Spec) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::{export, resolve::resolve};
+    use crate::spec::export;
+    use crate::spec::resolve::valid;
     use quorate_proto::kubeadm::{documents::Kind, ours};
 
     const FILE: &str = "name: c\ndistribution: kubeadm\nversion: v1.33.4
@@ -41,21 +42,17 @@ kubernetes:
     - {apiVersion: kubeadm.k8s.io/v1beta3, kind: InitConfiguration, nodeRegistration: {kubeletExtraArgs: {cloud-provider: external}}}
 ";
 
-    fn spec(text: &str) -> Spec {
-        resolve(text, &Default::default(), &|_| None).unwrap()
-    }
-
     #[test]
     fn names_the_other_document_and_the_certificate_names() {
-        assert_eq!(warnings(&spec(FILE)).len(), 2);
+        assert_eq!(warnings(&valid(FILE)).len(), 2);
         let join = FILE.lines().last().unwrap().replace("Init", "Join");
         let whole = format!("{FILE}{join}\n  kubeletCertificateNames: ['*.internal']\n");
-        assert_eq!(warnings(&spec(&whole)), [""; 0]);
+        assert_eq!(warnings(&valid(&whole)), [""; 0]);
     }
 
     #[test]
     fn a_provider_id_survives_an_export_reaches_the_kubelet_and_is_unique() {
-        let spec = spec(&export::file(&spec(FILE), None));
+        let spec = valid(&export::file(&valid(FILE), None));
         let mut node = spec.nodes[0].config.clone();
         let init = ours::document(Kind::Init, &spec.cluster, &node);
         assert_eq!(

@@ -63,10 +63,14 @@ fn good() -> Value {
     })
 }
 
+fn attachments() -> BTreeMap<String, String> {
+    let names = ["key.asc", "cni.yaml", "Release.key"];
+    names.map(|name| (name.to_owned(), String::new())).into()
+}
+
 fn resolved(file: &Value) -> Result<Spec, Vec<Problem>> {
-    let attachments = BTreeMap::from([("key.asc".to_owned(), "a key".to_owned())]);
     // JSON is valid YAML, and escapes every special character.
-    resolve(&file.to_string(), &attachments, &|_| None)
+    resolve(&file.to_string(), &attachments(), &|_| None)
 }
 
 /// The JSON pointer of each string, and the field that its error must name.
@@ -93,9 +97,9 @@ const PLACES: [(&str, &str); 17] = [
     ),
 ];
 
-fn with(location: &str, text: &str) -> Value {
+fn with(location: &str, value: impl serde::Serialize) -> Value {
     let mut file = good();
-    *file.pointer_mut(location).expect("a place of the file") = json!(text);
+    *file.pointer_mut(location).expect("a place of the file") = json!(value);
     file
 }
 
@@ -129,8 +133,7 @@ fn hostile_texts_are_refused_by_field() {
 #[test]
 fn hostile_keys_and_package_sources_are_refused() {
     for text in HOSTILE {
-        let mut file = good();
-        file["nodes"][2]["labels"] = json!({text: "x"});
+        let file = with("/nodes/2/labels", json!({text: "x"}));
         assert!(resolved(&file).is_err(), "label {text:?}");
         let mut file = good();
         file["kubernetes"]["containerd"]["dropIns"] = json!({text: "key.asc"});
@@ -142,17 +145,11 @@ fn hostile_keys_and_package_sources_are_refused() {
         ("uri", "ftp://a/"),
         ("suite", "stable\nTrusted: yes"),
         ("suite", ""),
-        ("components", "main\nTrusted: yes"),
     ] {
-        let mut file = good();
-        let value = if field == "components" {
-            json!([text])
-        } else {
-            json!(text)
-        };
-        file["install"]["apt"][field] = value;
+        let file = with(&format!("/install/apt/{field}"), text);
         assert!(resolved(&file).is_err(), "{field} {text:?}");
     }
+    assert!(resolved(&with("/install/apt/components", ["main\nTrusted: yes"])).is_err());
 }
 
 #[test]
@@ -167,8 +164,7 @@ fn invalid_frontends_versions_and_subnets_are_rejected() {
         json!([{"name": "web", "port": 8080, "to": "all"}]),
     ];
     for frontends in frontends {
-        let mut file = good();
-        file["loadBalancer"]["frontends"] = frontends.clone();
+        let file = with("/loadBalancer/frontends", &frontends);
         assert!(resolved(&file).is_err(), "{frontends}");
     }
     for version in [
@@ -217,15 +213,14 @@ fn unreachable_addresses_are_rejected() {
 #[test]
 fn a_dns_name_as_address_is_rejected_with_a_suggestion() {
     let known = |name: &str| (name == "cp1").then(|| "10.0.0.1".to_owned());
-    let attachments = BTreeMap::from([("key.asc".to_owned(), String::new())]);
     let mut file = with("/nodes/1/address", "cp1.example.org");
-    let refused = resolve(&file.to_string(), &attachments, &known).expect_err("refused");
+    let refused = resolve(&file.to_string(), &attachments(), &known).expect_err("refused");
     assert!(refused[0].what.contains("now 10.0.0.1"), "{refused:?}");
     file["nodes"][1]
         .as_object_mut()
         .expect("a node")
         .remove("address");
-    let spec = resolve(&file.to_string(), &attachments, &known).expect("the file is right");
+    let spec = resolve(&file.to_string(), &attachments(), &known).expect("the file is right");
     assert_eq!(spec.nodes[1].config.address, "10.0.0.1");
 }
 
@@ -307,13 +302,18 @@ fn is_reported(problems: &[Problem]) -> bool {
     !problems.is_empty() && problems.iter().all(reported)
 }
 
+fn assert_safe_or_reported(resolved: Result<Spec, Vec<Problem>>) {
+    match resolved {
+        Ok(spec) => assert!(is_safe(&spec), "{spec:?}"),
+        Err(problems) => assert!(is_reported(&problems), "{problems:?}"),
+    }
+}
+
 /// The examples need only the attachments that they explain how to get.
 #[test]
 fn the_examples_are_valid() {
-    let attachments = ["cni.yaml", "Release.key"].map(|name| (name.to_owned(), String::new()));
-    let attachments = BTreeMap::from(attachments);
     for text in EXAMPLES {
-        let resolved = resolve(text, &attachments, &|_| None);
+        let resolved = resolve(text, &attachments(), &|_| None);
         assert!(resolved.is_ok(), "{:?}", resolved.err());
     }
 }
@@ -334,20 +334,12 @@ proptest! {
         EXAMPLES[0],
         EXAMPLES[1],
     ])) {
-        let attachments = ["key.asc", "cni.yaml", "Release.key"];
-        let attachments = attachments.map(|name| (name.to_owned(), String::new()));
-        match resolve(&text, &attachments.into(), &|_| None) {
-            Ok(spec) => prop_assert!(is_safe(&spec), "{spec:?}"),
-            Err(problems) => prop_assert!(is_reported(&problems), "{problems:?}"),
-        }
+        assert_safe_or_reported(resolve(&text, &attachments(), &|_| None));
     }
 
     #[test]
     fn fuzz_any_value(location in prop::sample::select(&PLACES[..]), text in fuzz::text()) {
-        match resolved(&with(location.0, &text)) {
-            Ok(spec) => prop_assert!(is_safe(&spec), "{spec:?}"),
-            Err(problems) => prop_assert!(is_reported(&problems), "{problems:?}"),
-        }
+        assert_safe_or_reported(resolved(&with(location.0, &text)));
     }
 
     #[test]
@@ -355,11 +347,7 @@ proptest! {
         let mut file = good();
         file["nodes"][1].as_object_mut().expect("a node").remove("address");
         let known = |name: &str| (name == "cp1").then(|| text.clone());
-        let attachments = BTreeMap::from([("key.asc".to_owned(), String::new())]);
-        match resolve(&file.to_string(), &attachments, &known) {
-            Ok(spec) => prop_assert!(is_safe(&spec), "{spec:?}"),
-            Err(problems) => prop_assert!(is_reported(&problems), "{problems:?}"),
-        }
+        assert_safe_or_reported(resolve(&file.to_string(), &attachments(), &known));
     }
 }
 

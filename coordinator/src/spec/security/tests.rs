@@ -1,4 +1,4 @@
-use crate::spec::resolve::{Examined, examine};
+use crate::spec::resolve::{Examined, examine, valid};
 use crate::spec::settings;
 use quorate_proto::kubeadm::security::{ENCRYPTION_CONFIG, names, split};
 use std::collections::BTreeMap;
@@ -88,12 +88,7 @@ fn a_rebuilt_file_has_the_section_and_not_its_documents() {
     let spec = examined("security: {profile: cis, auditLog: false}").spec;
     let text = crate::spec::export::file(&spec, None);
     assert!(!text.contains("extraArgs"), "{text}");
-    assert_eq!(
-        crate::spec::resolve::resolve(&text, &BTreeMap::new(), &|_| None)
-            .unwrap()
-            .cluster,
-        spec.cluster
-    );
+    assert_eq!(valid(&text).cluster, spec.cluster);
 }
 
 #[test]

@@ -11,7 +11,7 @@ fn each(test: impl Fn(Store)) {
 #[test]
 fn conditions_name_the_key_that_conflicts() {
     each(|store| {
-        let first = store.commit_blocking(put("a", 1)).unwrap();
+        let first = set(&store, "a", 1);
         let taken = store.commit_blocking(put("a", 2).absent(Key::node("a")));
         assert!(matches!(taken, Err(StoreError::Conflict(key)) if key == "node/a"));
         let second = store
@@ -31,7 +31,7 @@ fn conditions_name_the_key_that_conflicts() {
 #[test]
 fn a_refused_transaction_writes_nothing_at_all() {
     each(|store| {
-        store.commit_blocking(put("a", 1)).unwrap();
+        set(&store, "a", 1);
         let before = store.revision();
         let refused = put("b", 1)
             .delete(Key::node("a"))
@@ -47,7 +47,7 @@ fn a_refused_transaction_writes_nothing_at_all() {
 #[test]
 fn deletes_apply_to_puts_of_the_same_transaction() {
     each(|store| {
-        store.commit_blocking(put("a", 1)).unwrap();
+        set(&store, "a", 1);
         let mixed = put("b", 2)
             .delete_all(Prefix::all(Kind::Node))
             .put(Key::node("c"), &3_u64);
@@ -138,7 +138,7 @@ fn encoding_and_decoding_errors_are_reported() {
             Err(StoreError::Encode { .. })
         ));
         assert!(all(&store).is_empty());
-        store.commit_blocking(put("a", 1)).unwrap();
+        set(&store, "a", 1);
         assert!(matches!(
             store.read::<String>(&Key::node("a")),
             Err(StoreError::Decode { .. })
@@ -150,7 +150,7 @@ fn encoding_and_decoding_errors_are_reported() {
 fn surplus_lists_the_oldest_finished_records() {
     each(|store| {
         for (key, ended) in [("1", 1), ("2", 0), ("3", 1), ("4", 1)] {
-            store.commit_blocking(put(key, ended)).unwrap();
+            set(&store, key, ended);
         }
         let over = |kept| {
             store

@@ -1,43 +1,32 @@
 //! Tests with corrupted files. The store must return the right data or restore it with a notice, and never panic or lose data silently.
 
 use super::*;
+use crate::files::testing::tree;
 use std::fs;
 use std::path::PathBuf;
 
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let target = to.join(entry.file_name());
-        match entry.file_type().unwrap().is_dir() {
-            true => copy(&entry.path(), &target),
-            false => drop(fs::copy(entry.path(), target).unwrap()),
-        }
-    }
-}
-
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
+    for path in tree(from) {
+        let target = to.join(path.strip_prefix(from).unwrap());
         match path.is_dir() {
-            true => found.extend(files(&path)),
-            false => found.push(path),
+            true => fs::create_dir_all(target).unwrap(),
+            false => drop(fs::copy(path, target).unwrap()),
         }
     }
-    found.sort();
-    found
 }
 
 /// Corrupts each database file of a copy at many offsets and checks the data. Returns the number of restores.
 fn corrupt_each_file(
     original: &Path,
     expected: &[(String, u64)],
-    damage: &dyn Fn(&mut Vec<u8>, usize),
+    damage: fn(&mut Vec<u8>, usize),
     steps: usize,
 ) -> usize {
     let mut restored = 0;
-    for file in files(&original.join("db")) {
+    let mut files = tree(&original.join("db"));
+    files.retain(|path| path.is_file());
+    for file in files {
         let length = fs::metadata(&file).unwrap().len() as usize;
         let steps = steps.min(length);
         for step in 0..steps {
@@ -50,7 +39,7 @@ fn corrupt_each_file(
             let store = open(folder.path());
             assert_eq!(all(&store), expected, "{} step {step}", file.display());
             restored += usize::from(!store.notices().is_empty());
-            store.commit_blocking(put("later", 1)).unwrap();
+            set(&store, "later", 1);
         }
     }
     restored
@@ -60,9 +49,9 @@ fn corrupt_each_file(
 fn flipped_bytes_and_truncated_files() {
     let folder = tempfile::tempdir().unwrap();
     let expected = filled(folder.path());
-    let restored = corrupt_each_file(folder.path(), &expected, &|bytes, at| bytes[at] ^= 0x55, 24);
+    let restored = corrupt_each_file(folder.path(), &expected, |bytes, at| bytes[at] ^= 0x55, 24);
     assert!(restored > 0);
-    let restored = corrupt_each_file(folder.path(), &expected, &Vec::<u8>::truncate, 10);
+    let restored = corrupt_each_file(folder.path(), &expected, Vec::truncate, 10);
     assert!(restored > 0);
 }
 
@@ -74,9 +63,7 @@ fn each_4_kib() {
     filled(folder.path());
     let store = open(folder.path());
     for at in 0..3000 {
-        store
-            .commit_blocking(put(&format!("more{at}"), at))
-            .unwrap();
+        set(&store, &format!("more{at}"), at);
     }
     let expected = all(&store);
     drop(store);
@@ -85,15 +72,10 @@ fn each_4_kib() {
     let flipped = corrupt_each_file(
         folder.path(),
         &expected,
-        &|bytes, at| bytes[at] ^= 0x80,
+        |bytes, at| bytes[at] ^= 0x80,
         steps,
     );
-    let cut = corrupt_each_file(
-        folder.path(),
-        &expected,
-        &|bytes, at| bytes.truncate(at),
-        steps,
-    );
+    let cut = corrupt_each_file(folder.path(), &expected, Vec::truncate, steps);
     println!("{steps} steps: restored after {flipped} flips, {cut} cuts");
 }
 
@@ -104,9 +86,7 @@ fn killed(folder: &Path) -> Vec<(String, u64)> {
     copy(live.path(), folder);
     let store = open(live.path());
     for at in 0..5 {
-        store
-            .commit_blocking(put(&format!("late{at}"), at))
-            .unwrap();
+        set(&store, &format!("late{at}"), at);
     }
     fs::copy(last_segment(live.path()), last_segment(folder)).unwrap();
     all(&store)
@@ -118,14 +98,15 @@ fn last_segment(folder: &Path) -> PathBuf {
 
 #[test]
 fn a_torn_last_line_is_a_crash_and_any_other_is_damage() {
-    for (torn, left, notices) in [("late4", 14, 0), ("late2", 12, 1)] {
+    for (torn, left, notices) in [("nothing", 15, 0), ("late4", 14, 0), ("late2", 12, 1)] {
         let folder = tempfile::tempdir().unwrap();
-        killed(folder.path());
+        let written = killed(folder.path());
         let segment = last_segment(folder.path());
         let text = fs::read_to_string(&segment).unwrap();
         fs::write(&segment, text.replace(torn, "\0\0\0\0\0")).unwrap();
         let store = open(folder.path());
         assert_eq!((all(&store).len(), store.notices().len()), (left, notices));
+        assert!(all(&store).iter().all(|record| written.contains(record)));
     }
 }
 
@@ -169,15 +150,6 @@ fn a_failed_write_is_overridden_by_the_next_segment() {
 }
 
 #[test]
-fn a_killed_store_is_intact() {
-    let folder = tempfile::tempdir().unwrap();
-    let expected = killed(folder.path());
-    let store = open(folder.path());
-    assert_eq!(all(&store), expected);
-    assert!(store.notices().is_empty());
-}
-
-#[test]
 fn the_wal_restores_commits_that_no_export_has() {
     let folder = tempfile::tempdir().unwrap();
     let expected = killed(folder.path());
@@ -203,7 +175,7 @@ fn a_rolled_back_database_is_noticed() {
     let old = tempfile::tempdir().unwrap();
     copy(&folder.path().join("db"), old.path());
     let store = open(folder.path());
-    store.commit_blocking(put("newer", 1)).unwrap();
+    set(&store, "newer", 1);
     let expected = all(&store);
     drop(store);
     fs::remove_dir_all(folder.path().join("db")).unwrap();

@@ -12,7 +12,7 @@ fn records_survive_reopening() {
     let store = open(folder.path());
     assert_eq!(all(&store), before);
     assert!(store.notices().is_empty());
-    let next = store.commit_blocking(put("later", 1)).unwrap();
+    let next = set(&store, "later", 1);
     assert_eq!(next, Revision(11));
 }
 
@@ -77,6 +77,15 @@ fn size(folder: &Path) -> u64 {
     sizes.sum()
 }
 
+/// A backend that calls the function for each write.
+struct Scripted<F>(F);
+
+impl<F: FnMut() -> Result<(), StoreError> + Send + 'static> Backend for Scripted<F> {
+    fn write(&mut self, _: &Records, _: &Writes, _: Revision) -> Result<(), StoreError> {
+        (self.0)()
+    }
+}
+
 /// Orders and audit entries churn like this for years. Each write here is a checkpoint.
 #[test]
 fn record_churn_does_not_grow_the_database() {
@@ -126,29 +135,17 @@ fn a_database_that_is_mostly_empty_is_compacted_with_the_next_export() {
     assert!(store.notices().is_empty());
 }
 
-/// A backend that counts its writes and blocks the first one.
-struct Slow {
-    writes: Arc<AtomicUsize>,
-    go: std::sync::mpsc::Receiver<()>,
-}
-
-impl Backend for Slow {
-    fn write(&mut self, _: &Records, _: &Writes, _: Revision) -> Result<(), StoreError> {
-        if self.writes.fetch_add(1, Ordering::SeqCst) == 0 {
-            self.go.recv().unwrap();
-        }
-        Ok(())
-    }
-}
-
 #[tokio::test]
 async fn queued_commits_share_one_fsync() {
     let writes = Arc::new(AtomicUsize::new(0));
-    let (start, go) = std::sync::mpsc::channel();
-    let slow = Slow {
-        writes: Arc::clone(&writes),
-        go,
-    };
+    let (start, go) = std::sync::mpsc::channel::<()>();
+    let counter = Arc::clone(&writes);
+    let slow = Scripted(move || {
+        if counter.fetch_add(1, Ordering::SeqCst) == 0 {
+            go.recv().unwrap();
+        }
+        Ok(())
+    });
     let store = Arc::new(Store::start(slow, Records::default(), Vec::new()));
     let commit = |at: u64| {
         let store = Arc::clone(&store);
@@ -173,25 +170,15 @@ async fn queued_commits_share_one_fsync() {
     assert_eq!(all(&store).len(), 500);
 }
 
-/// A backend that fails once.
-struct Failing(bool);
-
-impl Backend for Failing {
-    fn write(&mut self, _: &Records, _: &Writes, _: Revision) -> Result<(), StoreError> {
-        match std::mem::take(&mut self.0) {
-            true => Err(StoreError::NoSpace("/".into())),
-            false => Ok(()),
-        }
-    }
-}
-
 #[test]
 fn a_failed_write_is_not_visible() {
-    let store = Store::start(Failing(true), Records::default(), Vec::new());
+    let mut first = Some(StoreError::NoSpace("/".into()));
+    let failing = Scripted(move || first.take().map_or(Ok(()), Err));
+    let store = Store::start(failing, Records::default(), Vec::new());
     let refused = store.commit_blocking(put("a", 1));
     assert!(matches!(refused, Err(StoreError::NoSpace(_))));
     assert!(all(&store).is_empty());
-    store.commit_blocking(put("b", 1)).unwrap();
+    set(&store, "b", 1);
     assert_eq!(all(&store), [("b".to_owned(), 1)]);
 }
 

@@ -21,9 +21,7 @@ static WRITTEN: LazyLock<Written> = LazyLock::new(|| {
     // Closing wrote an export, and the next commit starts a segment.
     let store = open(folder.path());
     for at in 0..3 {
-        store
-            .commit_blocking(put(&format!("later{at}"), at))
-            .expect("written");
+        set(&store, &format!("later{at}"), at);
     }
     let exports = folder.path().join("exports");
     let newest = |found: Vec<(Revision, std::path::PathBuf)>| {

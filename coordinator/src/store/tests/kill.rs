@@ -18,7 +18,7 @@ fn writes_until_it_is_killed() {
     let store = open(Path::new(&folder));
     let first = all(&store).len() as u64;
     for at in first.. {
-        store.commit_blocking(put(&number(at), at)).unwrap();
+        set(&store, &number(at), at);
         println!("written {at}");
     }
 }
