@@ -31,15 +31,18 @@ pub mod token;
 mod upload;
 pub mod user;
 
-use super::connect::{self, Client, SHORT, call};
+use super::connect::{self, Api, Client};
 use super::context::{self, ContextPaths};
 use super::exit::Exit;
 use super::failure::{Failure, Outcome};
 use super::files::PrivateFile;
+use super::paging;
 use super::streams::Streams;
 use crate::clock;
-use crate::context_file::ContextFile;
-use quorate_proto::v1::{ArtifactRef, Code, FileChunk, ListArtifactsRequest, Problem};
+use quorate_proto::v1::{
+    ArtifactRef, Code, FileChunk, ListArtifactsRequest, ListCoordinatorsRequest,
+    ListCoordinatorsResponse, ListNodesRequest, NodeInfo, Problem,
+};
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Streaming;
@@ -50,28 +53,27 @@ pub struct Session<'a> {
     pub paths: &'a ContextPaths,
 }
 
-impl Session<'_> {
-    pub async fn open(&self) -> Outcome<(ContextFile, Client)> {
-        let context = context::load(self.paths)?;
-        let client = connect::connect(&context).await?;
-        connect::known::learn(&context, client.clone()).await;
-        if let Some(note) = context.expiry_warning(clock::unix_ms()) {
+impl<'a> Session<'a> {
+    pub async fn open(&self) -> Outcome<Api<'a>> {
+        const LEARN_TIMEOUT: Duration = Duration::from_secs(5);
+        let api = Api::open(self.streams, context::load(self.paths)?).await?;
+        // An older coordinator refuses the call.
+        if let Ok(Ok(listed)) = timeout(LEARN_TIMEOUT, list_coordinators(&api)).await {
+            connect::known::remember(&api.context, &listed);
+        }
+        if let Some(note) = api.context.expiry_warning(clock::unix_ms()) {
             self.streams.note(note);
         }
-        Ok((context, client))
+        Ok(api)
     }
 }
 
 /// Returns the named cluster, or the only one if no name was given.
-async fn resolve_cluster(
-    context: &ContextFile,
-    client: &Client,
-    named: Option<String>,
-) -> Outcome<String> {
+async fn resolve_cluster(api: &Api<'_>, named: Option<String>) -> Outcome<String> {
     if let Some(name) = named {
         return Ok(name);
     }
-    let status = status::fetch(context, client, "").await?;
+    let status = status::fetch(api, "").await?;
     let mut names: Vec<String> = status.clusters.into_iter().map(|one| one.name).collect();
     names.retain(|it| it != quorate_proto::coordinators::CLUSTER);
     match (names.pop(), names.as_slice()) {
@@ -91,9 +93,20 @@ async fn resolve_cluster(
     }
 }
 
-async fn list_artifacts(context: &ContextFile, client: &mut Client) -> Outcome<Vec<ArtifactRef>> {
-    let list = client.list_artifacts(ListArtifactsRequest {});
-    Ok(call(context, SHORT, list).await?.artifacts)
+async fn list_artifacts(api: &Api<'_>) -> Outcome<Vec<ArtifactRef>> {
+    let list = api.call(Client::list_artifacts, ListArtifactsRequest {});
+    Ok(list.await?.artifacts)
+}
+
+async fn list_coordinators(api: &Api<'_>) -> Outcome<ListCoordinatorsResponse> {
+    let list = api.call(Client::list_coordinators, ListCoordinatorsRequest {});
+    list.await.map_err(explain_version("coordinator"))
+}
+
+async fn list_nodes(api: &Api<'_>) -> Outcome<Vec<NodeInfo>> {
+    let request = ListNodesRequest::default();
+    let list = paging::all(api, Client::list_nodes, &request, None, false);
+    Ok(list.await?.nodes)
 }
 
 /// Writes a stream to `file` and passes each chunk to `inspect`.
@@ -116,15 +129,12 @@ async fn download(
 }
 
 /// An older coordinator denies the calls that it does not know.
-pub fn explain_version(failure: Failure, command: &str) -> Failure {
-    if failure
-        .problems
-        .iter()
-        .all(|it| it.code != Code::DeniedMethod)
-    {
-        return failure;
+pub fn explain_version(command: &'static str) -> impl Fn(Failure) -> Failure {
+    let is_unknown = |problem: &Problem| problem.code == Code::DeniedMethod;
+    move |failure| match failure.problems.iter().any(is_unknown) {
+        true => too_old(command),
+        false => failure,
     }
-    too_old(command)
 }
 
 fn too_old(command: &str) -> Failure {

@@ -5,6 +5,7 @@ pub mod known;
 
 use super::exit::Exit;
 use super::failure::{Failure, Outcome};
+use super::streams::Streams;
 use crate::clock;
 use crate::context_file::ContextFile;
 use hyper_util::rt::TokioIo;
@@ -14,7 +15,6 @@ use quorate_proto::v1::operator_client::OperatorClient;
 use quorate_proto::v1::{Code, Problem};
 use rustls_pki_types::ServerName;
 use std::error::Error;
-use std::future::Future;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Response, Status};
+use tonic::{Response, Status, Streaming};
 use tower::service_fn;
 
 /// Allows for a lost packet or two in each step of the TCP and TLS handshakes.
@@ -40,8 +40,84 @@ const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 
 pub type Client = OperatorClient<Channel>;
 
+/// A method of [`Client`] with the request `R` and the response `T`.
+pub trait Method<R, T>: AsyncFn(&mut Client, R) -> Result<Response<T>, Status> + Copy {}
+
+impl<R, T, F: AsyncFn(&mut Client, R) -> Result<Response<T>, Status> + Copy> Method<R, T> for F {}
+
+/// A command's connection to the coordinator, with the streams on which it reports.
+pub struct Api<'a> {
+    pub streams: &'a Streams,
+    pub context: ContextFile,
+    pub client: Client,
+}
+
+impl<'a> Api<'a> {
+    pub async fn open(streams: &'a Streams, context: ContextFile) -> Outcome<Self> {
+        let client = connect(&context).await?;
+        Ok(Api {
+            streams,
+            context,
+            client,
+        })
+    }
+
+    pub async fn call<R, T>(&self, method: impl Method<R, T>, request: R) -> Outcome<T> {
+        self.within(SHORT, method, request).await
+    }
+
+    pub async fn long<R, T>(&self, method: impl Method<R, T>, request: R) -> Outcome<T> {
+        self.within(LONG, method, request).await
+    }
+
+    pub async fn within<R, T>(
+        &self,
+        limit: Duration,
+        method: impl Method<R, T>,
+        request: R,
+    ) -> Outcome<T> {
+        let mut client = self.client.clone();
+        match timeout(limit, Box::pin(method(&mut client, request))).await {
+            Ok(Ok(response)) => Ok(response.into_inner()),
+            Ok(Err(status)) => Err(self.failure(&status).await),
+            Err(_) => {
+                let seconds = limit.as_secs();
+                let what = format!("the coordinator did not respond within {seconds} s");
+                let problem = Problem::new(Code::CoordinatorSilent, what)
+                    .at(&self.context.server)
+                    .next("on the coordinator host: journalctl -u quorate-coordinator");
+                Err(Failure::new(Exit::Unreachable, problem))
+            }
+        }
+    }
+
+    /// The next message of a stream.
+    pub async fn next<T>(&self, stream: &mut Streaming<T>) -> Outcome<Option<T>> {
+        match stream.message().await {
+            Ok(message) => Ok(message),
+            Err(status) => Err(self.failure(&status).await),
+        }
+    }
+
+    /// Converts an error response or a broken connection into a failure.
+    pub async fn failure(&self, status: &Status) -> Failure {
+        let broken = matches!(
+            status.code(),
+            tonic::Code::Unavailable | tonic::Code::Unknown | tonic::Code::Internal
+        ) || is_unsent(status);
+        match status.source() {
+            // Only local errors have a source; a response from the coordinator has none.
+            Some(source) if broken && status.details().is_empty() => {
+                let dialer = Dialer::new(&self.context).ok();
+                Box::pin(unreachable(source, &self.context.server, dialer.as_ref())).await
+            }
+            Some(_) | None => Failure::from_status(status),
+        }
+    }
+}
+
 /// Connects eagerly, so that a connection error is reported as such.
-pub async fn connect(context: &ContextFile) -> Outcome<Client> {
+async fn connect(context: &ContextFile) -> Outcome<Client> {
     context.check_expiry(clock::unix_ms())?;
     let dialer = Dialer::new(context)?;
     let probe = dialer.clone();
@@ -120,48 +196,9 @@ fn server_name(address: &str) -> Result<ServerName<'static>, &'static str> {
     ServerName::try_from(host.to_owned()).map_err(|_| "`server` has an invalid host")
 }
 
-/// Awaits a response with a timeout.
-pub async fn call<T>(
-    context: &ContextFile,
-    limit: Duration,
-    response: impl Future<Output = Result<Response<T>, Status>>,
-) -> Outcome<T> {
-    match timeout(limit, response).await {
-        Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) => Err(failed(&status, context).await),
-        Err(_) => Err(Failure::new(
-            Exit::Unreachable,
-            Problem::new(
-                Code::CoordinatorSilent,
-                format!(
-                    "the coordinator did not respond within {} s",
-                    limit.as_secs()
-                ),
-            )
-            .at(context.server.clone())
-            .next("on the coordinator host: journalctl -u quorate-coordinator"),
-        )),
-    }
-}
-
 /// Whether the connection closed before the request was sent, as it may when the certificate is rejected.
 fn is_unsent(status: &Status) -> bool {
     status.code() == tonic::Code::Cancelled && status.message() == "operation was canceled"
-}
-
-/// Converts an error response or a broken connection into a failure.
-pub async fn failed(status: &Status, context: &ContextFile) -> Failure {
-    let broken = matches!(
-        status.code(),
-        tonic::Code::Unavailable | tonic::Code::Unknown | tonic::Code::Internal
-    ) || is_unsent(status);
-    match status.source() {
-        // Only local errors have a source; a response from the coordinator has none.
-        Some(source) if broken && status.details().is_empty() => {
-            unreachable(source, &context.server, Dialer::new(context).ok().as_ref()).await
-        }
-        Some(_) | None => Failure::from_status(status),
-    }
 }
 
 async fn unreachable(

@@ -45,12 +45,25 @@ impl Exit {
     }
 }
 
+/// The exit code of a plan that a safety rule refuses or that is invalid.
+pub fn refused(refusals: &[Problem]) -> Option<Exit> {
+    if refusals.is_empty() {
+        None
+    } else if refusals.iter().any(is_quorum_loss) {
+        Some(Exit::Quorum)
+    } else if refusals.iter().any(is_refusal) {
+        Some(Exit::Refused)
+    } else {
+        Some(Exit::Failure)
+    }
+}
+
 /// Whether the problem comes from a safety rule.
-pub fn is_refusal(problem: &Problem) -> bool {
+fn is_refusal(problem: &Problem) -> bool {
     problem.class() == Some(Class::Refused)
 }
 
-pub fn is_quorum_loss(problem: &Problem) -> bool {
+fn is_quorum_loss(problem: &Problem) -> bool {
     problem.code == Code::RefusedQuorumLoss
 }
 

@@ -30,6 +30,15 @@ impl Failure {
         }
     }
 
+    /// Ends a command that has printed all that there is to say.
+    pub fn silent(exit: Exit) -> Self {
+        Failure::all(exit, Vec::new())
+    }
+
+    pub fn refused(problem: Problem) -> Self {
+        Failure::new(Exit::Refused, problem)
+    }
+
     pub fn usage(what: &str, next: &str) -> Self {
         Failure::new(Exit::Usage, Problem::new(Code::Usage, what).next(next))
     }

@@ -143,6 +143,13 @@ fn folder(absolute: &Path) -> &Path {
     absolute.parent().unwrap_or(Path::new("/"))
 }
 
+pub fn cache_folder() -> Option<PathBuf> {
+    let named = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
+    let named = named.filter(|path| path.is_absolute());
+    let base = named.or_else(|| Some(std::env::home_dir()?.join(".cache")))?;
+    Some(base.join("quorate"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,13 +1,15 @@
 //! Prints a response in the requested format.
 
 use super::args::Format;
+use super::exit::Exit;
 use super::failure::Outcome;
 use super::render::Show;
 use super::streams::Streams;
 use crate::text::{clean_lines, json, yaml};
 
-pub fn show(streams: &Streams, format: Format, response: &impl Show) -> Outcome<()> {
-    streams.print(&text(streams, format, response)?)
+pub fn show(streams: &Streams, format: Format, response: &impl Show) -> Outcome<Exit> {
+    streams.print(&text(streams, format, response)?)?;
+    Ok(Exit::Ok)
 }
 
 pub fn text(streams: &Streams, format: Format, response: &impl Show) -> Outcome<String> {

@@ -1,19 +1,22 @@
 //! Fetches and joins paged responses.
 
 use super::args::Format;
-use super::connect::{SHORT, call};
+use super::connect::{Api, Method};
+use super::exit::Exit;
 use super::failure::Outcome;
 use super::output;
 use super::render::Show;
 use super::streams::Streams;
-use crate::context_file::ContextFile;
 use quorate_proto::v1::{
-    Code, ListCertificatesResponse, ListNodesResponse, ListTokensResponse, Problem,
-    ShowCertificatesResponse, StatusResponse,
+    Code, ListCertificatesRequest, ListCertificatesResponse, ListNodesRequest, ListNodesResponse,
+    ListTokensRequest, ListTokensResponse, Problem, ShowCertificatesRequest,
+    ShowCertificatesResponse, StatusRequest, StatusResponse,
 };
-use tonic::{Response, Status};
 
 pub trait Paged {
+    type Request;
+    /// The request for one page.
+    fn page(request: &Self::Request, size: u32, token: &str) -> Self::Request;
     /// The token of the next page. Empty on the last page.
     fn next(&self) -> &str;
 
@@ -27,16 +30,16 @@ pub trait Paged {
 }
 
 /// Fetches pages until the last one or until `limit`. `filtered` says whether the user set a filter or a limit.
-/// `fetch` takes the page size and token.
-pub async fn all<T: Paged>(
-    context: &ContextFile,
+pub async fn all<T: Paged<Request = R>, R>(
+    api: &Api<'_>,
+    method: impl Method<R, T>,
+    request: &R,
     limit: Option<u32>,
     filtered: bool,
-    mut fetch: impl AsyncFnMut(u32, String) -> Result<Response<T>, Status>,
 ) -> Outcome<T> {
     // The coordinator caps the page size. A size of 0 would turn paging off.
     let mut remaining = limit.unwrap_or(u32::MAX);
-    let mut response = call(context, SHORT, fetch(remaining, String::new())).await?;
+    let mut response = api.call(method, T::page(request, remaining, "")).await?;
     if filtered && !response.is_filtered() {
         return Err(outdated_coordinator().into());
     }
@@ -47,8 +50,8 @@ pub async fn all<T: Paged>(
         if remaining == 0 {
             break;
         }
-        let token = response.next().to_owned();
-        response.join(call(context, SHORT, fetch(remaining, token)).await?);
+        let page = T::page(request, remaining, response.next());
+        response.join(api.call(method, page).await?);
     }
     Ok(response)
 }
@@ -59,9 +62,10 @@ pub fn show<T: Paged + Show>(
     format: Format,
     filtered: bool,
     response: &T,
-) -> Outcome<()> {
+) -> Outcome<Exit> {
     if filtered && response.count() == 0 && matches!(format, Format::Table | Format::Wide) {
-        return streams.print("No matching resources found.\n");
+        streams.print("No matching resources found.\n")?;
+        return Ok(Exit::Ok);
     }
     output::show(streams, format, response)
 }
@@ -73,8 +77,16 @@ fn outdated_coordinator() -> Problem {
 }
 
 macro_rules! list {
-    ($response:ty, $items:ident, $is_filtered:expr) => {
+    ($request:ty, $response:ty, $items:ident, $is_filtered:expr) => {
         impl Paged for $response {
+            type Request = $request;
+
+            fn page(request: &Self::Request, size: u32, token: &str) -> Self::Request {
+                let mut page = request.clone();
+                (page.page_size, page.page_token) = (size, token.to_owned());
+                page
+            }
+
             fn next(&self) -> &str {
                 &self.next_page_token
             }
@@ -97,12 +109,33 @@ macro_rules! list {
 }
 
 // Joining keeps the counts of the first page.
-list!(ListNodesResponse, nodes, |it| it.counts.is_some());
-list!(ListTokensResponse, tokens, |it| it.chosen);
-list!(ListCertificatesResponse, certificates, |it| it.chosen);
-list!(ShowCertificatesResponse, certificates, |it| it.chosen);
+list!(ListNodesRequest, ListNodesResponse, nodes, |page| page
+    .counts
+    .is_some());
+list!(ListTokensRequest, ListTokensResponse, tokens, |page| page
+    .chosen);
+list!(
+    ListCertificatesRequest,
+    ListCertificatesResponse,
+    certificates,
+    |page| page.chosen
+);
+list!(
+    ShowCertificatesRequest,
+    ShowCertificatesResponse,
+    certificates,
+    |page| page.chosen
+);
 
 impl Paged for StatusResponse {
+    type Request = StatusRequest;
+
+    fn page(request: &Self::Request, size: u32, token: &str) -> Self::Request {
+        let mut page = request.clone();
+        (page.page_size, page.page_token) = (size, token.to_owned());
+        page
+    }
+
     fn next(&self) -> &str {
         &self.next_page_token
     }

@@ -3,8 +3,8 @@
 use super::exit::Exit;
 use super::failure::{self, Failure, Outcome};
 use crate::clock;
-use crate::text::Style;
 use crate::text::style::{ColorVariables, wants_color};
+use crate::text::{Style, clean};
 use quorate_proto::v1::{Code, Problem};
 use std::io::{self, BufRead, ErrorKind, IsTerminal, Read, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -90,9 +90,7 @@ impl Streams {
             .and_then(|()| writer.flush());
         match result {
             Ok(()) => Ok(()),
-            Err(error) if error.kind() == ErrorKind::BrokenPipe => {
-                Err(Failure::all(Exit::Ok, Vec::new()))
-            }
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => Err(Failure::silent(Exit::Ok)),
             Err(error) => Err(Problem::new(Code::OutputFailed, error.to_string())
                 .at("standard output")
                 .into()),
@@ -104,6 +102,10 @@ impl Streams {
         if !self.quiet {
             self.alert(text.as_ref());
         }
+    }
+
+    pub fn warn(&self, text: &str) {
+        self.alert(&format!("warning: {}", clean(text)));
     }
 
     pub fn print_error(&self, failure: &Failure) {

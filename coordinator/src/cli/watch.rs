@@ -11,19 +11,16 @@ mod summary;
 mod view;
 
 use super::args::WatchArgs;
-use super::connect::{Client, failed};
+use super::connect::{Api, Client};
 use super::exit::{self, Exit};
 use super::failure::{Failure, Outcome};
 use super::render::operations::{is_finished, result_line, succeeded};
-use super::streams::Streams;
-use crate::context_file::ContextFile;
 use crate::text::clean;
 use quorate_proto::v1::{Code, OperationInfo, Problem, WatchOperationRequest};
 use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until};
-use tonic::Status;
+use tokio::time::{Instant, sleep};
 use view::View;
 
 /// A coordinator restarts well within this time.
@@ -42,33 +39,36 @@ pub fn interrupt() -> Detach {
         Ok(mut signal) => Box::pin(async move {
             signal.recv().await;
         }),
-        Err(_) => Box::pin(std::future::pending()),
+        Err(_) => never(),
     }
 }
 
-pub struct Watcher<'a> {
-    pub streams: &'a Streams,
-    pub context: &'a ContextFile,
-    pub client: Client,
-    pub id: String,
-    pub args: WatchArgs,
-    pub detach: Detach,
+pub fn never() -> Detach {
+    Box::pin(std::future::pending())
 }
 
-/// Why a watch attempt ended.
+pub struct Watcher<'a> {
+    api: &'a Api<'a>,
+    id: &'a str,
+    args: WatchArgs,
+}
+
+/// Why a watch ended.
 enum Stop {
     Finished(Box<OperationInfo>),
-    /// The stream ended or broke before the operation did.
-    Broken(Option<Status>),
     Detached,
     TimedOut,
 }
 
-impl Watcher<'_> {
-    pub async fn until_finished(mut self) -> Outcome<Exit> {
-        let view = View::new(self.streams, self.args.progress);
+impl<'a> Watcher<'a> {
+    pub fn new(api: &'a Api<'a>, id: &'a str, args: WatchArgs) -> Self {
+        Watcher { api, id, args }
+    }
 
-        match self.watch(view).await? {
+    pub async fn until_finished(self, detach: Detach) -> Outcome<Exit> {
+        let view = View::new(self.api.streams, self.args.progress);
+
+        match self.watch(view, detach).await? {
             Stop::Finished(operation) => Ok(self.report(&operation)),
             Stop::TimedOut => {
                 let failure = Problem::new(
@@ -80,8 +80,8 @@ impl Watcher<'_> {
                     failure.next(self.watch_command()),
                 ))
             }
-            Stop::Detached | Stop::Broken(_) => {
-                self.streams.alert(&format!(
+            Stop::Detached => {
+                self.api.streams.alert(&format!(
                     "Detached. The operation is still running: {}",
                     self.watch_command()
                 ));
@@ -91,85 +91,61 @@ impl Watcher<'_> {
     }
 
     /// Shows only the progress, for a caller that reports the outcome itself.
-    pub async fn show_progress(mut self) -> Outcome<()> {
-        let mut view = View::new(self.streams, self.args.progress);
+    pub async fn show_progress(self) -> Outcome<()> {
+        let mut view = View::new(self.api.streams, self.args.progress);
         view.hides_failures = true;
-        self.watch(view).await.map(drop)
+        self.watch(view, never()).await.map(drop)
     }
 
     /// Waits without showing progress. Returns false on a timeout or Ctrl-C.
-    pub async fn wait_silently(mut self) -> Outcome<bool> {
-        let view = View::silent(self.streams);
+    pub async fn wait_silently(self, detach: Detach) -> Outcome<bool> {
+        let view = View::silent(self.api.streams);
 
-        let stop = self.watch(view).await?;
+        let stop = self.watch(view, detach).await?;
         Ok(matches!(stop, Stop::Finished(_)))
     }
 
-    async fn watch(&mut self, mut view: View<'_>) -> Outcome<Stop> {
-        let deadline = Instant::now() + self.args.timeout.unwrap_or(FOREVER);
-        let mut give_up = Instant::now() + RECONNECT_TIMEOUT;
-        loop {
-            let before = view.events();
-            let stop = self.attempt(&mut view, deadline).await?;
-            let Stop::Broken(status) = stop else {
-                return Ok(stop);
-            };
-            if view.events() > before {
-                give_up = Instant::now() + RECONNECT_TIMEOUT;
-            }
-            let failure = match &status {
-                Some(status) => failed(status, self.context).await,
-                None => ended_early(),
-            };
-            // A retry would get the same error.
-            if failure.exit != Exit::Unreachable {
-                return Err(failure);
-            }
-            let retry_at = Instant::now() + RECONNECT_DELAY;
-            if retry_at > give_up {
-                return Err(self.lost(failure));
-            }
-            view.note("lost connection to the coordinator; reconnecting");
-            tokio::select! {
-                () = sleep_until(retry_at) => {}
-                () = sleep_until(deadline) => return Ok(Stop::TimedOut),
-                () = &mut self.detach => return Ok(Stop::Detached),
-            }
+    async fn watch(&self, view: View<'_>, detach: Detach) -> Outcome<Stop> {
+        tokio::select! {
+                    operation = self.follow(view) => Ok(Stop::Finished(Box::new(operation?))),
+                    () = sleep(self.args.timeout.unwrap_or(FOREVER)) => Ok(Stop::TimedOut),
+                    () = detach => Ok(Stop::Detached),
         }
     }
 
-    async fn attempt(&mut self, view: &mut View<'_>, deadline: Instant) -> Outcome<Stop> {
+    async fn follow(&self, mut view: View<'_>) -> Outcome<OperationInfo> {
+        let mut lost_since = None;
+        loop {
+            let before = view.events();
+            let failure = match self.attempt(&mut view).await {
+                Err(failure) if failure.exit == Exit::Unreachable => failure,
+                // A retry would get the same error.
+                result => return result,
+            };
+            if view.events() > before || lost_since.is_none() {
+                view.note("lost connection to the coordinator; reconnecting");
+                lost_since = Some(Instant::now());
+            }
+            if lost_since.is_some_and(|since| since.elapsed() > RECONNECT_TIMEOUT) {
+                return Err(self.lost(failure));
+            }
+            sleep(RECONNECT_DELAY).await;
+        }
+    }
+
+    async fn attempt(&self, view: &mut View<'_>) -> Outcome<OperationInfo> {
         let request = WatchOperationRequest {
-            id: self.id.clone(),
+            id: self.id.to_owned(),
             changes: true,
         };
-        let mut client = self.client.clone();
-        let opened = tokio::select! {
-            opened = client.watch_operation(request) => opened,
-            () = sleep_until(deadline) => return Ok(Stop::TimedOut),
-            () = &mut self.detach => return Ok(Stop::Detached),
-        };
-        let mut events = match opened {
-            Ok(response) => response.into_inner(),
-            Err(status) => return Ok(Stop::Broken(Some(status))),
-        };
-        loop {
-            let next = tokio::select! {
-                next = events.message() => next,
-                () = sleep_until(deadline) => return Ok(Stop::TimedOut),
-                () = &mut self.detach => return Ok(Stop::Detached),
-            };
-            match next {
-                Ok(Some(event)) => {
-                    view.show(&event)?;
-                    if let Some(operation) = event.operation.filter(is_finished) {
-                        return Ok(Stop::Finished(Box::new(operation)));
-                    }
-                }
-                Ok(None) => return Ok(Stop::Broken(None)),
-                Err(status) => return Ok(Stop::Broken(Some(status))),
+        let mut events = self.api.call(Client::watch_operation, request).await?;
+        while let Some(event) = self.api.next(&mut events).await? {
+            view.show(&event)?;
+            if let Some(operation) = event.operation.filter(is_finished) {
+                return Ok(operation);
             }
         }
+        Err(ended_early())
     }
 
     fn lost(&self, mut failure: Failure) -> Failure {
@@ -182,21 +158,18 @@ impl Watcher<'_> {
     }
 
     fn report(&self, operation: &OperationInfo) -> Exit {
-        let text = result_line(operation, &self.streams.err_style());
+        let text = result_line(operation, &self.api.streams.err_style());
         if succeeded(operation) {
-            self.streams.note(text.trim_end());
+            self.api.streams.note(text.trim_end());
             return Exit::Ok;
         }
-        self.streams.alert(text.trim_end());
-        self.streams.note(next_commands(operation));
-        match &operation.problem {
-            Some(problem) if exit::is_refusal(problem) => Exit::Refused,
-            Some(_) | None => Exit::Failure,
-        }
+        self.api.streams.alert(text.trim_end());
+        self.api.streams.note(next_commands(operation));
+        exit::refused(operation.problem.as_slice()).unwrap_or(Exit::Failure)
     }
 
     fn watch_command(&self) -> String {
-        format!("quorate operation watch {}", clean(&self.id))
+        format!("quorate operation watch {}", clean(self.id))
     }
 }
 

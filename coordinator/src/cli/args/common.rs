@@ -31,7 +31,7 @@ pub struct OutputArgs {
 }
 
 /// Flags of every command that starts an operation.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 pub struct ChangeArgs {
     /// Skip the confirmation prompt
     #[arg(long)]
@@ -43,7 +43,7 @@ pub struct ChangeArgs {
     pub watch: WatchArgs,
 }
 
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 pub struct WatchArgs {
     /// Stop waiting after this long; an operation that has started continues
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]

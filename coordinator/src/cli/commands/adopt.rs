@@ -3,7 +3,7 @@
 use super::change::Change;
 use super::{Session, explain_version};
 use crate::cli::args::AdoptArgs;
-use crate::cli::connect::{LONG, call};
+use crate::cli::connect::{Client, LONG};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::files::PrivateFile;
@@ -22,19 +22,19 @@ pub async fn run(session: &Session<'_>, args: AdoptArgs) -> Outcome<Exit> {
         forgotten: args.forgotten,
         file: String::new(),
     };
-    let (context, mut client) = session.open().await?;
-    let plan = call(&context, LONG, client.plan_adoption(request.clone())).await;
-    let plan = plan.map_err(|it| explain_version(it, "adopt"))?;
-    let mut change = Change::new(streams, &context, &client, &args.plan.change);
-    let exit = change.present_plan(&plan, &plan.refusals, dry_run)?;
-    let (None, Some(mut output)) = (exit, output) else {
-        return Ok(exit.unwrap_or(Exit::Ok));
+    let api = &session.open().await?;
+    let plan = api.long(Client::plan_adoption, request.clone()).await;
+    let plan = plan.map_err(explain_version("adopt"))?;
+    let mut change = Change::planned(api, &args.plan);
+    change.present_plan(&plan, &plan.refusals)?;
+    let Some(mut output) = output else {
+        return Ok(Exit::Ok);
     };
     let (name, path) = (clean(&plan.cluster), clean_path(&args.write));
     change.confirm(&format!("Adopt {name} and write {path}?"))?;
     output.write(plan.file.as_bytes())?;
     request.file.clone_from(&plan.file);
-    let response = change.start(LONG, client.adopt(request)).await?;
+    let response = change.start(LONG, Client::adopt, request).await?;
     output.commit().map_err(|it| {
         it.next(format!(
             "the cluster is adopted; to get its file: quorate cluster export {name}"

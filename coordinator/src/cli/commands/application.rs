@@ -3,15 +3,13 @@
 use super::{Session, change, explain_version};
 use crate::cli::args::{AnswerArgs, ApplicationCommand, DeployArgs, ProgressMode, WatchArgs};
 use crate::cli::attachments::MAX_FILE_BYTES;
-use crate::cli::connect::{Client, LONG, SHORT, call};
-use crate::cli::exit::Exit;
+use crate::cli::connect::{Api, Client};
+use crate::cli::exit::{self, Exit};
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::output::show;
 use crate::cli::render::Show;
-use crate::cli::streams::Streams;
 use crate::cli::watch::{self, Watcher};
 use crate::cli::{confirm, files};
-use crate::context_file::ContextFile;
 use crate::spec::charts;
 use crate::text::{clean, clean_lines};
 use quorate_proto::v1::*;
@@ -91,8 +89,7 @@ pub fn check_no_other_update(status: &ApplicationStatus, version: &str) -> Outco
     let what = format!("an update to {staged} waits, and would be installed with these answers");
     let next =
         "pass them to that version's file, or drop the update: quorate application apply --discard";
-    Err(Failure::new(
-        Exit::Refused,
+    Err(Failure::refused(
         Problem::new(Code::RefusedInstaller, what).next(next),
     ))
 }
@@ -148,45 +145,28 @@ impl Answers {
 }
 
 pub struct Application<'a> {
-    pub streams: &'a Streams,
-    pub context: ContextFile,
-    client: Client,
+    pub api: Api<'a>,
     /// As the command found it.
     pub before: ApplicationStatus,
 }
 
 impl<'a> Application<'a> {
     pub async fn open(session: &Session<'a>) -> Outcome<Self> {
-        let (context, client) = session.open().await?;
-        let mut application = Application {
-            streams: session.streams,
-            context,
-            client,
-            before: Default::default(),
-        };
-        application.before = application
-            .status()
-            .await
-            .map_err(|failure| explain_version(failure, "application"))?;
-        Ok(application)
-    }
-
-    pub fn client(&self) -> Client {
-        self.client.clone()
+        let api = session.open().await?;
+        let before = api.call(Client::show_application, ShowApplicationRequest {});
+        let before = before.await.map_err(explain_version("application"))?;
+        Ok(Application { api, before })
     }
 
     pub async fn status(&self) -> Outcome<ApplicationStatus> {
-        call(
-            &self.context,
-            SHORT,
-            self.client().show_application(ShowApplicationRequest {}),
-        )
-        .await
+        self.api
+            .call(Client::show_application, ShowApplicationRequest {})
+            .await
     }
 
     pub async fn edit(&self, request: ConfigureApplicationRequest) -> Outcome<()> {
-        let mut client = self.client();
-        call(&self.context, SHORT, client.configure_application(request))
+        self.api
+            .call(Client::configure_application, request)
             .await
             .map(drop)
     }
@@ -269,17 +249,11 @@ impl<'a> Application<'a> {
         if args.dry_run {
             return Ok(Exit::Ok);
         }
-        let ApplicationStatus {
-            title,
-            version,
-            state,
-            link,
-            ..
-        } = self.status().await?;
-        self.streams
-            .note(clean(&format!("{title} {version} is {state}.")));
+        let now = self.status().await?;
+        let line = format!("{} {} is {}.", now.title, now.version, now.state);
+        self.api.streams.note(clean(&line));
         if args.watch.progress != ProgressMode::Json {
-            self.streams.print(&clean_lines(link.lines()))?;
+            self.api.streams.print(&clean_lines(now.link.lines()))?;
         }
         Ok(Exit::Ok)
     }
@@ -291,15 +265,13 @@ impl<'a> Application<'a> {
         mut request: DeployApplicationRequest,
         args: &DeployArgs,
     ) -> Outcome<bool> {
-        let streams = self.streams;
+        let streams = self.api.streams;
         request.answers = self.request(answers).await?;
         (request.dry_run, request.ignore_requirements) = (true, args.ignore_requirements);
-        let plan = call(
-            &self.context,
-            LONG,
-            self.client().deploy_application(request.clone()),
-        )
-        .await?;
+        let plan = self
+            .api
+            .long(Client::deploy_application, request.clone())
+            .await?;
         let notes = clean_lines(self.status().await?.notes.lines());
         match args.dry_run {
             true => streams.print(&(notes + &plan.table(&streams.out_style(false))))?,
@@ -308,21 +280,16 @@ impl<'a> Application<'a> {
             }
             false => streams.alert(&(notes + &plan.table(&streams.err_style()))),
         }
-        if let Some(exit) = change::refused(&plan.refusals) {
-            return Err(Failure::all(exit, Vec::new()));
+        if let Some(exit) = exit::refused(&plan.refusals) {
+            return Err(Failure::silent(exit));
         }
         if args.dry_run || plan.nothing_to_do {
             return Ok(false);
         }
         confirm::yes(streams, "Make these changes?", args.yes)?;
         (request.dry_run, request.expected_revision) = (false, plan.revision);
-        let begun = call(
-            &self.context,
-            LONG,
-            self.client().deploy_application(request),
-        )
-        .await?;
-        match change::refused(&begun.refusals) {
+        let begun = self.api.long(Client::deploy_application, request).await?;
+        match exit::refused(&begun.refusals) {
             Some(exit) => Err(Failure::all(exit, begun.refusals)),
             None => Ok(!begun.nothing_to_do),
         }
@@ -353,17 +320,18 @@ impl<'a> Application<'a> {
                 let Some(problem) = status.failure else {
                     return Ok(());
                 };
-                self.streams.print_error(&problem.into());
+                self.api.streams.print_error(&problem.into());
                 let (title, version) = (&status.title, &status.version);
                 if status.state.parse() == Ok(ApplicationState::Ready) {
-                    self.streams
+                    self.api
+                        .streams
                         .alert(&clean(&format!("{title} {version} is running.")));
                 } else if !version.is_empty() {
-                    self.streams.alert(&clean(&format!(
+                    self.api.streams.alert(&clean(&format!(
                         "{title} is not known to be ready: quorate application status"
                     )));
                 }
-                return Err(Failure::all(Exit::Failure, Vec::new()));
+                return Err(Failure::silent(Exit::Failure));
             }
             for step in status
                 .steps
@@ -371,20 +339,14 @@ impl<'a> Application<'a> {
                 .filter(|step| step.state.parse() == Ok(StepState::Running))
             {
                 if shown.insert(step.description.clone()) {
-                    self.streams.note(clean(&step.description));
+                    self.api.streams.note(clean(&step.description));
                 }
                 if !step.operation.is_empty() && shown.insert(step.operation.clone()) {
-                    let watcher = Watcher {
-                        streams: self.streams,
-                        context: &self.context,
-                        client: self.client(),
-                        id: step.operation,
-                        args: WatchArgs {
-                            timeout: None,
-                            progress,
-                        },
-                        detach: Box::pin(std::future::pending()),
+                    let args = WatchArgs {
+                        timeout: None,
+                        progress,
                     };
+                    let watcher = Watcher::new(&self.api, &step.operation, args);
                     // The status has the outcome, after a rollback if there is one.
                     let _ = watcher.show_progress().await;
                 }

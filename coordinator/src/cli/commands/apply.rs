@@ -1,20 +1,19 @@
 //! `quorate plan` and `quorate apply`.
 
-use super::change::{self, Change};
+use super::change::Change;
 use super::{Session, list_artifacts};
 use crate::artifacts::find_addon;
 use crate::cli::args::{ApplyArgs, Format, PlanArgs};
 use crate::cli::attachments::{self, MAX_FILE_BYTES};
-use crate::cli::connect::{Client, LONG, call};
+use crate::cli::connect::{Api, Client, LONG};
 use crate::cli::download::{self, cache::Cache};
-use crate::cli::exit::Exit;
+use crate::cli::exit::{self, Exit};
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::files;
 use crate::cli::output::show;
 use crate::cli::outside_files;
 use crate::cli::render::Show;
 use crate::cli::streams::Streams;
-use crate::context_file::ContextFile;
 use crate::spec::addons::{self, Location};
 use crate::spec::import;
 use crate::text::clean_path;
@@ -24,11 +23,11 @@ use std::path::Path;
 
 pub async fn plan(session: &Session<'_>, args: PlanArgs) -> Outcome<Exit> {
     let mut request = read(session.streams, &args.file.file)?;
-    let (context, mut client) = session.open().await?;
-    download_addons(session.streams, &context, &mut client, &mut request).await?;
-    let plan = call(&context, LONG, client.plan(request)).await?;
+    let api = &session.open().await?;
+    download_addons(api, &mut request).await?;
+    let plan = api.long(Client::plan, request).await?;
     show(session.streams, args.output.output, &plan)?;
-    if let Some(exit) = change::refused(&plan.refusals) {
+    if let Some(exit) = exit::refused(&plan.refusals) {
         return Ok(exit);
     }
     let human = matches!(args.output.output, Format::Table | Format::Wide);
@@ -46,11 +45,11 @@ pub async fn plan(session: &Session<'_>, args: PlanArgs) -> Outcome<Exit> {
 pub async fn apply(session: &Session<'_>, args: ApplyArgs) -> Outcome<Exit> {
     let streams = session.streams;
     let mut request = read(streams, &args.file.file)?;
-    let (context, mut client) = session.open().await?;
-    download_addons(streams, &context, &mut client, &mut request).await?;
-    let mut change = Change::new(streams, &context, &client, &args.change);
+    let api = &session.open().await?;
+    download_addons(api, &mut request).await?;
+    let mut change = Change::new(api, args.change);
     loop {
-        let plan = call(&context, LONG, client.plan(request.clone())).await?;
+        let plan = api.long(Client::plan, request.clone()).await?;
         if change.wait_if_busy(&plan.refusals).await? {
             continue;
         }
@@ -58,9 +57,7 @@ pub async fn apply(session: &Session<'_>, args: ApplyArgs) -> Outcome<Exit> {
             streams.alert(plan.table(&streams.err_style()).trim_end());
             return Ok(Exit::Ok);
         }
-        if let Some(exit) = change.present_plan(&plan, &plan.refusals, None)? {
-            return Ok(exit);
-        }
+        change.present_plan(&plan, &plan.refusals)?;
         if plan.nothing_to_do {
             return Ok(Exit::Ok);
         }
@@ -69,7 +66,7 @@ pub async fn apply(session: &Session<'_>, args: ApplyArgs) -> Outcome<Exit> {
             plan: Some(request.clone()),
             expected_revision: plan.revision,
         };
-        let response = change.start(LONG, client.apply(request)).await;
+        let response = change.start(LONG, Client::apply, request).await;
         if !change.should_replan(&response).await? {
             return change.follow(response?).await;
         }
@@ -77,12 +74,7 @@ pub async fn apply(session: &Session<'_>, args: ApplyArgs) -> Outcome<Exit> {
 }
 
 /// Downloads the add-ons that are neither local files nor among the artifacts. The coordinator itself never downloads anything.
-pub async fn download_addons(
-    streams: &Streams,
-    context: &ContextFile,
-    client: &mut Client,
-    request: &mut PlanRequest,
-) -> Outcome<()> {
+pub async fn download_addons(api: &Api<'_>, request: &mut PlanRequest) -> Outcome<()> {
     let mut sources = addons::sources(&request.file);
     sources.retain(|it| !matches!(it.location, Location::Path(_)));
     // A backup brings its add-ons, unless the file now asks for other content.
@@ -91,11 +83,11 @@ pub async fn download_addons(
         request.attachments.remove(&source.key());
     }
     if !sources.is_empty() {
-        let artifacts = list_artifacts(context, client).await?;
+        let artifacts = list_artifacts(api).await?;
         sources.retain(|it| find_addon(&artifacts, it).is_none());
     }
     if !sources.is_empty() {
-        let cache = Cache::of_user(streams)?;
+        let cache = Cache::of_user(api.streams)?;
         let registries = download::addons::registries(&cache, request);
         download::addons::attach(&registries, request, &sources).await.map_err(|problem| Problem {
             next: format!("{}\nfor an air gap, run on a connected machine: quorate artifacts pull -f FILE -o BUNDLE", problem.next),

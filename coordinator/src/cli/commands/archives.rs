@@ -5,11 +5,10 @@ use crate::backup::catalog::Catalog;
 use crate::backup::source::Source;
 use crate::backup::storage::Storage;
 use crate::cli::args::SourceArgs;
-use crate::cli::connect::{Client, call};
+use crate::cli::connect::{Api, Client};
 use crate::cli::failure::Outcome;
 use crate::cli::progress;
 use crate::cli::streams::Streams;
-use crate::context_file::ContextFile;
 use crate::files::{self, problem};
 use crate::spec::backups::{self, Location};
 use crate::spec::file::{S3, Secret};
@@ -126,17 +125,11 @@ pub enum Parts {
     Both,
 }
 
-pub async fn send(
-    streams: &Streams,
-    (context, client): (&ContextFile, &mut Client),
-    source: &Arc<Source>,
-    node: &str,
-    parts: Parts,
-) -> Outcome<()> {
+pub async fn send(api: &Api<'_>, source: &Arc<Source>, node: &str, parts: Parts) -> Outcome<()> {
     let snapshot = Some(source.entry.snapshot.clone()).filter(|_| parts != Parts::Keys);
     let bytes = snapshot.as_ref().map_or(0, |it| it.bytes);
     let bar = progress::bytes(
-        streams,
+        api.streams,
         &format!("sending the backup to {node}"),
         Some(bytes),
     );
@@ -175,14 +168,9 @@ pub async fn send(
             Ok(())
         })
     });
-    let (fed, stored) = tokio::join!(
-        feeding,
-        call(
-            context,
-            IMPORT_TIMEOUT,
-            client.import_snapshot(ReceiverStream::new(receiver))
-        )
-    );
+    let parts = ReceiverStream::new(receiver);
+    let storing = api.within(IMPORT_TIMEOUT, Client::import_snapshot, parts);
+    let (fed, stored) = tokio::join!(feeding, storing);
     // A damaged backup is the cause of any error from the coordinator.
     fed?;
     stored.map(drop)

@@ -6,7 +6,7 @@ use super::{Session, list_artifacts, upload};
 use crate::artifacts::describe;
 use crate::cli::args::ArtifactsCommand;
 use crate::cli::bundle::{self, LocalArtifact};
-use crate::cli::connect::{SHORT, call};
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::files;
@@ -23,23 +23,22 @@ pub async fn run(session: &Session<'_>, command: ArtifactsCommand) -> Outcome<Ex
         ArtifactsCommand::Add { paths } => add(session, &paths).await,
         ArtifactsCommand::Pull(args) => pull::run(session, &args).await,
         ArtifactsCommand::List(output) => {
-            let (context, mut client) = session.open().await?;
+            let api = &session.open().await?;
             let request = ListArtifactsRequest {};
-            let response = call(&context, SHORT, client.list_artifacts(request)).await?;
-            show(session.streams, output.output, &response)?;
-            Ok(Exit::Ok)
+            let response = api.call(Client::list_artifacts, request).await?;
+            show(session.streams, output.output, &response)
         }
         ArtifactsCommand::Remove { artifact } => remove(session, &artifact).await,
     }
 }
 
 async fn remove(session: &Session<'_>, wanted: &str) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
-    let artifact = find_one(wanted, list_artifacts(&context, &mut client).await?)?;
+    let api = &session.open().await?;
+    let artifact = find_one(wanted, list_artifacts(api).await?)?;
     let request = RemoveArtifactRequest {
         digest: artifact.digest,
     };
-    call(&context, SHORT, client.remove_artifact(request)).await?;
+    api.call(Client::remove_artifact, request).await?;
     let name = clean(&artifact.name);
     session.streams.note(format!("artifact {name} removed"));
     Ok(Exit::Ok)
@@ -62,8 +61,8 @@ fn find_one(wanted: &str, mut all: Vec<ArtifactRef>) -> Result<ArtifactRef, Prob
 async fn add(session: &Session<'_>, paths: &[PathBuf]) -> Outcome<Exit> {
     let streams = session.streams;
     let (all, skipped) = read(streams, paths).await?;
-    let (context, mut client) = session.open().await?;
-    let mut line = upload::all(streams, &context, &mut client, &all).await?;
+    let api = &session.open().await?;
+    let mut line = upload::all(api, &all).await?;
     if skipped > 0 {
         line.push_str(&format!(", {} skipped", count(skipped, "file", "files")));
     }

@@ -5,7 +5,7 @@ use super::{Session, archives, download};
 use crate::backup::source::Source;
 use crate::backup::{self, Backup, RestoreOptions, RestoreReport};
 use crate::cli::args::{BackupArgs, RestoreArgs};
-use crate::cli::connect::{SHORT, call};
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::files::PrivateFile;
@@ -31,8 +31,8 @@ pub async fn backup(session: &Session<'_>, args: &BackupArgs) -> Outcome<Exit> {
     match args.offline {
         true => from_files(&args.config, &mut file).await?,
         false => {
-            let (context, mut client) = session.open().await?;
-            let chunks = call(&context, SHORT, client.backup(BackupRequest {})).await?;
+            let api = &session.open().await?;
+            let chunks = api.call(Client::backup, BackupRequest {}).await?;
             download(chunks, &mut file, |_| {}).await?;
         }
     }

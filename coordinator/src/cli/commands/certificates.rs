@@ -6,7 +6,7 @@ use crate::cli::args::{
     CertificatesArgs, CertificatesCommand, CertificatesListArgs, Format, IssuedArgs, RenewArgs,
     RotateKeysArgs, SetNamesArgs, word,
 };
-use crate::cli::connect::{LONG, call};
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::paging;
@@ -36,30 +36,25 @@ pub async fn run(session: &Session<'_>, args: CertificatesArgs) -> Outcome<Exit>
 }
 
 async fn list(session: &Session<'_>, args: CertificatesListArgs) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
+    let api = &session.open().await?;
     let request = ShowCertificatesRequest {
         cluster: args.name.or(args.cluster).unwrap_or_default(),
         node: args.node.clone().unwrap_or_default(),
         state: word(args.state),
         ..ShowCertificatesRequest::default()
     };
-    let fetch = async |page_size, page_token| {
-        let request = ShowCertificatesRequest {
-            page_size,
-            page_token,
-            ..request.clone()
-        };
-        client.show_certificates(request).await
-    };
-    let filtered = args.node.is_some() || args.state.is_some() || args.limit.limit.is_some();
-    let mut response = paging::all(&context, args.limit.limit, filtered, fetch).await?;
-    if let Some(limit) = args.limit.limit {
+
+    let limit = args.limit.limit;
+    let filtered = args.node.is_some() || args.state.is_some() || limit.is_some();
+    let mut response =
+        paging::all(api, Client::show_certificates, &request, limit, filtered).await?;
+    if let Some(limit) = limit {
         // A page holds all certificates of a node, so it can exceed the limit.
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         response.certificates.truncate(limit);
     }
     let format = args.output.output;
-    match args.limit.limit {
+    match limit {
         // An explicit limit overrides the row limit for terminals.
         Some(_) if format == Format::Table && !response.certificates.is_empty() => {
             let style = session.streams.out_style(false);
@@ -67,32 +62,29 @@ async fn list(session: &Session<'_>, args: CertificatesListArgs) -> Outcome<Exit
                 .streams
                 .print(&table(&response, &style, usize::MAX))?;
         }
-        Some(_) | None => paging::show(session.streams, format, filtered, &response)?,
+        Some(_) | None => {
+            paging::show(session.streams, format, filtered, &response)?;
+        }
     }
     Ok(Exit::of_health(all_ok(&response)))
 }
 
 async fn issued(session: &Session<'_>, args: IssuedArgs) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
-    let fetch = async |page_size, page_token| {
-        let request = ListCertificatesRequest {
-            identity: args.identity.clone().unwrap_or_default(),
-            state: word(args.state),
-            page_size,
-            page_token,
-        };
-        client.list_certificates(request).await
+    let api = &session.open().await?;
+    let request = ListCertificatesRequest {
+        identity: args.identity.clone().unwrap_or_default(),
+        state: word(args.state),
+        ..ListCertificatesRequest::default()
     };
-    let filtered = args.identity.is_some() || args.state.is_some() || args.limit.limit.is_some();
-    let response = paging::all(&context, args.limit.limit, filtered, fetch).await?;
-    paging::show(session.streams, args.output.output, filtered, &response)?;
-    Ok(Exit::Ok)
+    let limit = args.limit.limit;
+    let filtered = args.identity.is_some() || args.state.is_some() || limit.is_some();
+    let response = paging::all(api, Client::list_certificates, &request, limit, filtered).await?;
+    paging::show(session.streams, args.output.output, filtered, &response)
 }
 
 async fn renew(session: &Session<'_>, args: RenewArgs) -> Outcome<Exit> {
-    let streams = session.streams;
-    let (context, mut client) = session.open().await?;
-    let cluster = resolve_cluster(&context, &client, args.cluster.cluster).await?;
+    let api = &session.open().await?;
+    let cluster = resolve_cluster(api, args.cluster.cluster).await?;
     let nodes = match args.nodes.as_slice() {
         [] => "every node".to_owned(),
         nodes => nodes.join(", "),
@@ -103,37 +95,36 @@ async fn renew(session: &Session<'_>, args: RenewArgs) -> Outcome<Exit> {
         clean(&nodes),
         clean(&cluster)
     );
-    let change = Change::new(streams, &context, &client, &args.change);
+    let change = Change::new(api, args.change);
     change.present(&summary);
     change.confirm("Renew the certificates?")?;
     let request = RenewClusterCertificatesRequest {
         cluster,
         nodes: args.nodes,
     };
-    let renew = async || client.renew_cluster_certificates(request.clone()).await;
-    change.run_when_idle(renew).await
+    change
+        .run_when_idle(Client::renew_cluster_certificates, request)
+        .await
 }
 
 async fn rotate(session: &Session<'_>, args: RotateKeysArgs) -> Outcome<Exit> {
-    let ((context, mut client), intent) = (session.open().await?, args.intent.intent());
-    let cluster = resolve_cluster(&context, &client, args.cluster.cluster).await?;
+    let (api, intent) = (&session.open().await?, args.intent.intent());
+    let cluster = resolve_cluster(api, args.cluster.cluster).await?;
     let mut request = RotateKeysRequest {
         cluster,
         keys: args.keys,
         intent: intent.into(),
         expected_revision: 0,
     };
-    let mut change = Change::new(session.streams, &context, &client, &args.plan.change);
+    let mut change = Change::planned(api, &args.plan);
     let plan = loop {
-        let plan = call(&context, LONG, client.plan_key_rotation(request.clone())).await;
-        let plan = plan.map_err(|it| explain_version(it, "certificates rotate"))?;
-        if args.plan.dry_run().is_some() || !change.wait_if_busy(&plan.refusals).await? {
+        let plan = api.long(Client::plan_key_rotation, request.clone()).await;
+        let plan = plan.map_err(explain_version("certificates rotate"))?;
+        if !change.wait_if_busy(&plan.refusals).await? {
             break plan;
         }
     };
-    if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.plan.dry_run())? {
-        return Ok(exit);
-    }
+    change.present_plan(&plan, &plan.refusals)?;
     if plan.nothing_to_do {
         return Ok(Exit::Ok);
     }
@@ -148,7 +139,7 @@ async fn rotate(session: &Session<'_>, args: RotateKeysArgs) -> Outcome<Exit> {
         RotationIntent::RollBack => change.confirm("Discard the new keys?"),
     }?;
     request.expected_revision = plan.revision;
-    let exit = change.run(client.rotate_cluster_keys(request)).await?;
+    let exit = change.run(Client::rotate_cluster_keys, request).await?;
     if exit == Exit::Ok && plan.pauses && !args.plan.change.no_wait {
         session.streams.note(format!(
             "\nOld and new keys are both trusted.\n{}",
@@ -164,9 +155,9 @@ async fn set_names(session: &Session<'_>, args: SetNamesArgs) -> Outcome<Exit> {
         let problem = Problem::new(Code::NamesUnclear, what);
         return Err(Failure::new(Exit::Usage, problem));
     }
-    let streams = session.streams;
-    let (context, mut client) = session.open().await?;
-    let cluster = resolve_cluster(&context, &client, args.cluster.cluster).await?;
+
+    let api = &session.open().await?;
+    let cluster = resolve_cluster(api, args.cluster.cluster).await?;
     let mut summary = format!(
         "This reissues the serving certificates of {}, one node at a time:\n",
         clean(&cluster)
@@ -176,7 +167,7 @@ async fn set_names(session: &Session<'_>, args: SetNamesArgs) -> Outcome<Exit> {
             summary.push_str(&format!("  {mark} {}\n", clean(name)));
         }
     }
-    let change = Change::new(streams, &context, &client, &args.change);
+    let change = Change::new(api, args.change);
     change.present(&summary);
     change.confirm("Change the SANs?")?;
     let request = SetNamesRequest {
@@ -184,6 +175,5 @@ async fn set_names(session: &Session<'_>, args: SetNamesArgs) -> Outcome<Exit> {
         add: args.add,
         drop: args.drop,
     };
-    let set_names = async || client.set_names(request.clone()).await;
-    change.run_when_idle(set_names).await
+    change.run_when_idle(Client::set_names, request).await
 }

@@ -3,33 +3,28 @@
 //! A cluster runs one operation at a time, and the coordinator refuses others instead of queueing them. Some commands
 //! therefore wait for the running operation and retry. A user who interrupts that wait has requested nothing.
 
-use crate::cli::args::{ChangeArgs, Format, WatchArgs};
+use crate::cli::args::{ChangeArgs, DryRunArgs, Format, WatchArgs};
 use crate::cli::confirm;
-use crate::cli::connect::{Client, LONG, SHORT, call};
+use crate::cli::connect::{Api, Client, LONG, Method};
 use crate::cli::exit::{self, Exit};
-use crate::cli::failure::Outcome;
+use crate::cli::failure::{Failure, Outcome};
 use crate::cli::output::show;
 use crate::cli::render::Show;
 use crate::cli::render::operations::is_finished;
-use crate::cli::streams::Streams;
 use crate::cli::watch::{self, Detach, Watcher};
-use crate::context_file::ContextFile;
 use crate::text::clean;
 use quorate_proto::v1::{ApplyResponse, Code, ListOperationsRequest, OperationInfo, Problem};
 use std::time::Duration;
 use tokio::time::Instant;
-use tonic::{Response, Status};
 
 /// The wait without `--timeout`. The coordinator fails a stalled operation within a day.
 pub const MAX_WAIT: Duration = Duration::from_secs(24 * 3600);
 
-type Started = Result<Response<ApplyResponse>, Status>;
-
 pub struct Change<'a> {
-    streams: &'a Streams,
-    context: &'a ContextFile,
-    client: Client,
-    args: &'a ChangeArgs,
+    api: &'a Api<'a>,
+    args: ChangeArgs,
+    /// The format of the plan, if nothing is to be started.
+    pub dry_run: Option<Format>,
     /// What is left of `--timeout`, which covers both waiting and watching.
     remaining: Duration,
     /// The Ctrl-C handler, once it is installed.
@@ -39,73 +34,80 @@ pub struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    pub fn new(
-        streams: &'a Streams,
-        context: &'a ContextFile,
-        client: &Client,
-        args: &'a ChangeArgs,
-    ) -> Self {
+    pub fn new(api: &'a Api<'a>, args: ChangeArgs) -> Self {
         Change {
-            streams,
-            context,
-            client: client.clone(),
+            api,
             args,
+            dry_run: None,
             remaining: args.watch.timeout.unwrap_or(MAX_WAIT),
             detach: None,
             idle: false,
         }
     }
 
+    pub fn planned(api: &'a Api<'a>, args: &DryRunArgs) -> Self {
+        Change {
+            dry_run: args.dry_run(),
+            ..Change::new(api, args.change)
+        }
+    }
+
     /// Prints what is about to happen. `--quiet` hides it only together with `--yes`, because a prompt needs it.
     pub fn present(&self, text: &str) {
         if self.args.yes {
-            self.streams.note(text.trim_end());
+            self.api.streams.note(text.trim_end());
         } else {
-            self.streams.alert(text.trim_end());
+            self.api.streams.alert(text.trim_end());
         }
     }
 
-    /// Prints a plan. Returns an exit code if the command ends here, because this is a dry run or the plan is refused.
-    pub fn present_plan(
-        &self,
-        plan: &impl Show,
-        refusals: &[Problem],
-        dry_run: Option<Format>,
-    ) -> Outcome<Option<Exit>> {
-        let refused = refused(refusals);
-        if let Some(format) = dry_run {
-            show(self.streams, format, plan)?;
-            return Ok(Some(refused.unwrap_or(Exit::Ok)));
+    /// Prints a plan. The command ends here if this is a dry run or the plan is refused.
+    pub fn present_plan(&self, plan: &impl Show, refusals: &[Problem]) -> Outcome<()> {
+        let (streams, refused) = (self.api.streams, exit::refused(refusals));
+        if let Some(format) = self.dry_run {
+            show(streams, format, plan)?;
+            return Err(Failure::silent(refused.unwrap_or(Exit::Ok)));
         }
-        let text = plan.table(&self.streams.err_style());
-        match refused {
-            Some(_) => self.streams.alert(text.trim_end()),
-            None => self.present(&text),
+        let text = plan.table(&streams.err_style());
+        if let Some(exit) = refused {
+            streams.alert(text.trim_end());
+            return Err(Failure::silent(exit));
         }
-        Ok(refused)
+        self.present(&text);
+        Ok(())
     }
 
     pub fn confirm(&self, question: &str) -> Outcome<()> {
-        confirm::yes(self.streams, &format!("\n{question}"), self.args.yes)
+        confirm::yes(self.api.streams, &format!("\n{question}"), self.args.yes)
     }
 
     pub fn confirm_typed(&self, warning: &str, name: &str) -> Outcome<()> {
-        confirm::typed(self.streams, &format!("\n{warning}"), name, self.args.yes)
+        confirm::typed(
+            self.api.streams,
+            &format!("\n{warning}"),
+            name,
+            self.args.yes,
+        )
     }
 
     /// Starts the operation and watches it. Fails if the cluster is busy.
-    pub async fn run(mut self, request: impl Future<Output = Started>) -> Outcome<Exit> {
-        let response = self.start(LONG, request).await?;
+    pub async fn run<R>(
+        mut self,
+        method: impl Method<R, ApplyResponse>,
+        request: R,
+    ) -> Outcome<Exit> {
+        let response = self.start(LONG, method, request).await?;
         self.follow(response).await
     }
 
     /// Like [`Self::run`], but waits and retries while the cluster is busy. For requests without a plan.
-    pub async fn run_when_idle(
+    pub async fn run_when_idle<R: Clone>(
         mut self,
-        mut request: impl AsyncFnMut() -> Started,
+        method: impl Method<R, ApplyResponse>,
+        request: R,
     ) -> Outcome<Exit> {
         loop {
-            match self.start(LONG, request()).await {
+            match self.start(LONG, method, request.clone()).await {
                 Err(failure) if self.wait_if_busy(&failure.problems).await? => {}
                 response => return self.follow(response?).await,
             }
@@ -113,13 +115,14 @@ impl<'a> Change<'a> {
     }
 
     /// Sends the request. From here on, Ctrl-C detaches from the operation instead of terminating the process.
-    pub async fn start(
+    pub async fn start<R>(
         &mut self,
         limit: Duration,
-        request: impl Future<Output = Started>,
+        method: impl Method<R, ApplyResponse>,
+        request: R,
     ) -> Outcome<ApplyResponse> {
         self.detach.get_or_insert_with(watch::interrupt);
-        call(self.context, limit, request).await
+        self.api.within(limit, method, request).await
     }
 
     /// Whether to plan again, because another operation started first and has now finished. Only with `--yes`: a user
@@ -134,12 +137,13 @@ impl<'a> Change<'a> {
     /// Waits for the running operation if it is the only reason for the refusals, and returns whether to retry. It does
     /// not wait for an operation that failed halfway, because only an operator can resolve that.
     pub async fn wait_if_busy(&mut self, refusals: &[Problem]) -> Outcome<bool> {
-        let waits = !self.args.no_wait && refusals.iter().all(|it| it.code == Code::RefusedBusy);
+        let is_busy = |refusal: &Problem| refusal.code == Code::RefusedBusy;
+        let waits = !self.args.no_wait && self.dry_run.is_none() && refusals.iter().all(is_busy);
         let Some(first) = refusals.first().filter(|_| waits) else {
             return Ok(false);
         };
-        let list = self.client.list_operations(ListOperationsRequest {});
-        let list = call(self.context, SHORT, list).await?;
+        let request = ListOperationsRequest {};
+        let list = self.api.call(Client::list_operations, request).await?;
         let blocks = |it: &OperationInfo| {
             !is_finished(it) && it.cluster == first.r#where && !it.kind.starts_with("coordinator-")
         };
@@ -152,38 +156,35 @@ impl<'a> Change<'a> {
     }
 
     async fn wait_for(&mut self, operation: OperationInfo) -> Outcome<bool> {
-        self.streams.note(format!(
+        self.api.streams.note(format!(
             "waiting for operation {} ({} of {})",
             clean(&operation.id),
             clean(&operation.kind),
             clean(&operation.cluster)
         ));
         let started = Instant::now();
-        let follow = Watcher {
-            streams: self.streams,
-            context: self.context,
-            client: self.client.clone(),
-            id: operation.id,
-            args: WatchArgs {
-                timeout: Some(self.remaining),
-                progress: self.args.watch.progress,
-            },
-            detach: match &self.detach {
-                Some(_) => watch::interrupt(),
-                None => Box::pin(std::future::pending()),
-            },
+        let detach = match &self.detach {
+            Some(_) => watch::interrupt(),
+            None => watch::never(),
         };
-        let finished = follow.wait_silently().await?;
+        let args = WatchArgs {
+            timeout: Some(self.remaining),
+            ..self.args.watch
+        };
+        let watcher = Watcher::new(self.api, &operation.id, args);
+        let finished = watcher.wait_silently(detach).await?;
         self.remaining = self.remaining.saturating_sub(started.elapsed());
         if !finished {
-            self.streams.note("stopped waiting; nothing was changed");
+            self.api
+                .streams
+                .note("stopped waiting; nothing was changed");
         }
         Ok(finished)
     }
 
     /// Watches the started operation for the rest of the timeout, or prints its ID with `--no-wait`.
     pub async fn follow(self, response: ApplyResponse) -> Outcome<Exit> {
-        let streams = self.streams;
+        let streams = self.api.streams;
         if response.nothing_to_do {
             streams.note("Nothing to do.");
             return Ok(Exit::Ok);
@@ -194,30 +195,10 @@ impl<'a> Change<'a> {
             streams.note(format!("To watch it, run: quorate operation watch {id}"));
             return Ok(Exit::Ok);
         }
-        let follow = Watcher {
-            streams,
-            context: self.context,
-            client: self.client,
-            id: response.operation,
-            args: WatchArgs {
-                timeout: self.args.watch.timeout.map(|_| self.remaining),
-                progress: self.args.watch.progress,
-            },
-            detach: self.detach.unwrap_or_else(watch::interrupt),
-        };
-        follow.until_finished().await
-    }
-}
-
-/// The exit code of a plan that a safety rule refuses or that is invalid.
-pub fn refused(refusals: &[Problem]) -> Option<Exit> {
-    if refusals.is_empty() {
-        None
-    } else if refusals.iter().any(exit::is_quorum_loss) {
-        Some(Exit::Quorum)
-    } else if refusals.iter().any(exit::is_refusal) {
-        Some(Exit::Refused)
-    } else {
-        Some(Exit::Failure)
+        let mut args = self.args.watch;
+        args.timeout = args.timeout.map(|_| self.remaining);
+        let detach = self.detach.unwrap_or_else(watch::interrupt);
+        let watcher = Watcher::new(self.api, &response.operation, args);
+        watcher.until_finished(detach).await
     }
 }

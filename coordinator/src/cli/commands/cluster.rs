@@ -7,7 +7,7 @@ use super::change::Change;
 use super::snapshot::SNAPSHOT_TIMEOUT;
 use super::{Session, explain_version, resolve_cluster};
 use crate::cli::args::{ClusterCommand, DryRunArgs};
-use crate::cli::connect::{LONG, SHORT, call};
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::outside_files;
@@ -48,11 +48,11 @@ pub async fn run(session: &Session<'_>, command: ClusterCommand) -> Outcome<Exit
 }
 
 async fn export(session: &Session<'_>, cluster: Option<String>) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
-    let cluster = resolve_cluster(&context, &client, cluster).await?;
+    let api = &session.open().await?;
+    let cluster = resolve_cluster(api, cluster).await?;
     let request = ExportClusterRequest { cluster };
-    let response = call(&context, SHORT, client.export_cluster(request)).await;
-    let response = response.map_err(|it| explain_version(it, "cluster export"))?;
+    let response = api.call(Client::export_cluster, request).await;
+    let response = response.map_err(explain_version("cluster export"))?;
     let file = outside_files::with_note(&response.file, &response.other_author, Path::new("."));
     // A file must get the exact text, and a terminal no control characters.
     let is_terminal = session.streams.out_style(false).is_terminal();
@@ -65,12 +65,10 @@ async fn export(session: &Session<'_>, cluster: Option<String>) -> Outcome<Exit>
 }
 
 async fn set(session: &Session<'_>, request: PowerRequest, args: DryRunArgs) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
-    let plan = call(&context, LONG, client.plan_power(request.clone())).await?;
-    let mut change = Change::new(session.streams, &context, &client, &args.change);
-    if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.dry_run())? {
-        return Ok(exit);
-    }
+    let api = &session.open().await?;
+    let plan = api.long(Client::plan_power, request.clone()).await?;
+    let mut change = Change::planned(api, &args);
+    change.present_plan(&plan, &plan.refusals)?;
     if plan.nothing_to_do {
         return Ok(Exit::Ok);
     }
@@ -82,7 +80,9 @@ async fn set(session: &Session<'_>, request: PowerRequest, args: DryRunArgs) -> 
         let verb = if request.on { "Start" } else { "Stop" };
         change.confirm(&format!("{verb} {name}?"))?;
     }
-    let request = client.set_power(request);
-    let response = change.start(SNAPSHOT_TIMEOUT, request).await?;
+
+    let response = change
+        .start(SNAPSHOT_TIMEOUT, Client::set_power, request)
+        .await?;
     change.follow(response).await
 }

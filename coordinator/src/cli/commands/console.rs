@@ -1,25 +1,24 @@
 //! `quorate console`.
 
 use super::{Session, explain_version};
-use crate::cli::connect::{SHORT, call};
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::text::clean;
 use quorate_proto::v1::{CloseConsoleRequest, OpenConsoleRequest};
 
 pub async fn run(session: &Session<'_>, off: bool) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
+    let api = &session.open().await?;
     let streams = session.streams;
-    let explain = |failure| explain_version(failure, "console");
+    let explain = explain_version("console");
     if off {
-        let close = client.close_console(CloseConsoleRequest {});
-        call(&context, SHORT, close).await.map_err(explain)?;
+        let close = api.call(Client::close_console, CloseConsoleRequest {});
+        close.await.map_err(explain)?;
         streams.note("The console is off.");
         return Ok(Exit::Ok);
     }
-    let opened = call(&context, SHORT, client.open_console(OpenConsoleRequest {}))
-        .await
-        .map_err(explain)?;
+    let open = api.call(Client::open_console, OpenConsoleRequest {});
+    let opened = open.await.map_err(explain)?;
     if opened.turned_on {
         streams.note("The console is now on. To turn it off, run: quorate console --off");
     }

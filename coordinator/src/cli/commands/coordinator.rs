@@ -4,13 +4,12 @@ mod machine;
 mod rotate_ca;
 mod upgrade;
 
-use super::{Session, explain_version};
+use super::{Session, explain_version, list_coordinators};
 use crate::cli::args::{CoordinatorChangeArgs, CoordinatorCommand, ExternalEtcdArgs, Format};
-use crate::cli::connect::{Client, SHORT, call};
+use crate::cli::connect::{Api, Client};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::{confirm, files, output};
-use crate::context_file::ContextFile;
 use crate::text::{clean, clean_lines};
 use quorate_proto::v1::*;
 use std::collections::BTreeSet;
@@ -34,19 +33,15 @@ pub async fn run(session: &Session<'_>, command: CoordinatorCommand) -> Outcome<
             change(session, request, &args).await
         }
         CoordinatorCommand::Remove(args) => {
-            change(
-                session,
-                ChangeCoordinatorsRequest {
-                    remove: args.nodes.clone(),
-                    ..Default::default()
-                },
-                &args,
-            )
-            .await
+            let request = ChangeCoordinatorsRequest {
+                remove: args.nodes.clone(),
+                ..Default::default()
+            };
+            change(session, request, &args).await
         }
         CoordinatorCommand::List(args) => {
-            let (context, client) = session.open().await?;
-            let listed = list(&context, &client).await?;
+            let api = &session.open().await?;
+            let listed = list_coordinators(api).await?;
             output::show(session.streams, args.output, &listed)?;
             Ok(Exit::of_health(is_settled(&listed)))
         }
@@ -80,16 +75,6 @@ fn external(args: ExternalEtcdArgs) -> Result<Option<ExternalEtcd>, Problem> {
     }))
 }
 
-async fn list(context: &ContextFile, client: &Client) -> Outcome<ListCoordinatorsResponse> {
-    let listed = call(
-        context,
-        SHORT,
-        client.clone().list_coordinators(ListCoordinatorsRequest {}),
-    )
-    .await;
-    listed.map_err(|it| explain_version(it, "coordinator"))
-}
-
 fn is_settled(listed: &ListCoordinatorsResponse) -> bool {
     !listed.changing
         && listed
@@ -103,14 +88,15 @@ async fn change(
     request: ChangeCoordinatorsRequest,
     args: &CoordinatorChangeArgs,
 ) -> Outcome<Exit> {
-    let ((context, mut client), streams) = (session.open().await?, session.streams);
+    let (api, streams) = (&session.open().await?, session.streams);
     let dry_run = ChangeCoordinatorsRequest {
         dry_run: true,
         ..request.clone()
     };
-    let plan = call(&context, SHORT, client.change_coordinators(dry_run))
+    let plan = api
+        .call(Client::change_coordinators, dry_run)
         .await
-        .map_err(|it| explain_version(it, "coordinator"))?;
+        .map_err(explain_version("coordinator"))?;
     let warnings = plan.warnings.iter().map(|it| format!("warning: {it}"));
     let text = clean_lines(plan.changes.iter().cloned().chain(warnings));
     if args.dry_run {
@@ -125,19 +111,20 @@ async fn change(
         streams.note(text.trim_end());
         confirm::yes(streams, "Change the coordinators?", args.yes)?;
     }
-    let begun = call(&context, SHORT, client.change_coordinators(request)).await?;
+    let begun = api.call(Client::change_coordinators, request).await?;
     if !begun.operation.is_empty() {
         streams.note(format!("operation {}", clean(&begun.operation)));
     }
-    let listed = settled(session, &context, &client, args.timeout).await?;
+    let listed = settled(api, args.timeout).await?;
     output::show(streams, Format::Table, &listed)?;
     if !begun.operation.is_empty() {
-        let shown = client.show_operation(ShowOperationRequest {
+        let request = ShowOperationRequest {
             id: begun.operation,
-        });
+        };
         // The removal of this machine may have revoked its context.
-        let shown = call(&context, SHORT, shown).await.unwrap_or_default();
+        let shown = api.call(Client::show_operation, request).await;
         let own = shown
+            .unwrap_or_default()
             .operation
             .filter(|operation| operation.kind == "coordinator-change");
         if let Some(cancelled) = own.and_then(|operation| operation.problem) {
@@ -148,18 +135,13 @@ async fn change(
 }
 
 /// Follows a change of the coordinators to its end.
-pub async fn settled(
-    session: &Session<'_>,
-    context: &ContextFile,
-    client: &Client,
-    timeout: Duration,
-) -> Outcome<ListCoordinatorsResponse> {
-    let streams = session.streams;
+pub async fn settled(api: &Api<'_>, timeout: Duration) -> Outcome<ListCoordinatorsResponse> {
+    let streams = api.streams;
     let (begun, mut shown) = (Instant::now(), BTreeSet::new());
     let mut last_change = begun;
     while begun.elapsed() < timeout {
         // The leader may be handing over.
-        match list(context, client).await {
+        match list_coordinators(api).await {
             Err(failure)
                 if failure.exit != Exit::Unreachable
                     || last_change.elapsed() > 6 * FIRST_REPORT =>
@@ -168,7 +150,7 @@ pub async fn settled(
             }
             Err(_) => {}
             Ok(listed) => {
-                crate::cli::connect::known::remember(context, &listed);
+                crate::cli::connect::known::remember(&api.context, &listed);
                 for it in listed
                     .coordinators
                     .iter()

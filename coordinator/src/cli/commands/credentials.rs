@@ -3,13 +3,12 @@
 use super::user::make_key;
 use super::{Session, resolve_cluster};
 use crate::cli::args::KubeconfigArgs;
-use crate::cli::connect::{Client, LONG, SHORT, call};
+use crate::cli::connect::{Api, Client};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::kubeconfig::merge_file;
 use crate::cli::streams::Streams;
 use crate::cli::{etcd_credentials, files};
-use crate::context_file::ContextFile;
 use crate::text::kubeconfig::{self, Credentials};
 use crate::text::{clean, clean_path, units};
 use quorate_proto::v1::{Distribution, SignUserRequest, StatusRequest};
@@ -28,11 +27,11 @@ enum Target {
 }
 
 pub async fn run(session: &Session<'_>, args: KubeconfigArgs) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
-    let cluster = resolve_cluster(&context, &client, args.cluster.clone()).await?;
-    let distribution = distribution(&context, &mut client, &cluster).await?;
+    let api = &session.open().await?;
+    let cluster = resolve_cluster(api, args.cluster.clone()).await?;
+    let distribution = distribution(api, &cluster).await?;
     let target = target(&args, &cluster, distribution, merge_target())?;
-    let credentials = sign(&context, &mut client, &cluster, &args).await?;
+    let credentials = sign(api, &cluster, &args).await?;
     save(session.streams, &credentials, target, args.force)?;
     session.streams.note(format!(
         "Credentials for {} are valid for {}.",
@@ -42,29 +41,20 @@ pub async fn run(session: &Session<'_>, args: KubeconfigArgs) -> Outcome<Exit> {
     Ok(Exit::Ok)
 }
 
-async fn distribution(
-    context: &ContextFile,
-    client: &mut Client,
-    cluster: &str,
-) -> Outcome<Distribution> {
+async fn distribution(api: &Api<'_>, cluster: &str) -> Outcome<Distribution> {
     let request = StatusRequest {
         cluster: cluster.to_owned(),
         page_size: 1,
         ..StatusRequest::default()
     };
-    let status = call(context, SHORT, client.status(request)).await?;
+    let status = api.call(Client::status, request).await?;
     let found = status.clusters.iter().find(|one| one.name == cluster);
     Ok(found.map_or(Distribution::Unspecified, |one| one.distribution()))
 }
 
-async fn sign(
-    context: &ContextFile,
-    client: &mut Client,
-    cluster: &str,
-    args: &KubeconfigArgs,
-) -> Outcome<Credentials> {
+async fn sign(api: &Api<'_>, cluster: &str, args: &KubeconfigArgs) -> Outcome<Credentials> {
     let key = make_key()?;
-    let own = Some(context.user()).filter(|name| !name.is_empty());
+    let own = Some(api.context.user()).filter(|name| !name.is_empty());
     let user = args
         .user
         .clone()
@@ -76,7 +66,7 @@ async fn sign(
         user: user.clone(),
         validity_seconds: units::seconds(args.ttl),
     };
-    let response = call(context, LONG, client.sign_user(request)).await?;
+    let response = api.long(Client::sign_user, request).await?;
     Ok(Credentials::new(user, key, response)?)
 }
 

@@ -3,7 +3,7 @@
 use super::change::Change;
 use super::{Session, resolve_cluster};
 use crate::cli::args::{DrillArgs, DrillCommand};
-use crate::cli::connect::{LONG, SHORT, call};
+use crate::cli::connect::{Client, LONG};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output::show;
@@ -48,23 +48,21 @@ pub async fn run(session: &Session<'_>, command: DrillCommand) -> Outcome<Exit> 
 
 async fn drill(session: &Session<'_>, mut request: DrillRequest, args: DrillArgs) -> Outcome<Exit> {
     let streams = session.streams;
-    let (context, mut client) = session.open().await?;
-    request.cluster = resolve_cluster(&context, &client, args.cluster.cluster).await?;
-    let plan = call(&context, LONG, client.plan_drill(request.clone())).await?;
-    let mut change = Change::new(streams, &context, &client, &args.change);
-    let dry_run = args.dry_run.then_some(args.output);
-    if let Some(exit) = change.present_plan(&plan, &plan.refusals, dry_run)? {
-        return Ok(exit);
-    }
+    let api = &session.open().await?;
+    request.cluster = resolve_cluster(api, args.cluster.cluster).await?;
+    let plan = api.long(Client::plan_drill, request.clone()).await?;
+    let mut change = Change::new(api, args.change);
+    change.dry_run = args.dry_run.then_some(args.output);
+    change.present_plan(&plan, &plan.refusals)?;
     // Use the node that was shown, even if the etcd leader has changed since.
     request.subject.clone_from(&plan.subject);
     change.confirm(&format!("Start the drill on {}?", clean(&plan.subject)))?;
-    let response = change.start(LONG, client.run_drill(request)).await?;
+    let response = change.start(LONG, Client::run_drill, request).await?;
     let id = response.operation.clone();
     let exit = change.follow(response).await?;
     if !args.change.no_wait && matches!(exit, Exit::Ok | Exit::Failure) {
-        let list = client.list_operations(ListOperationsRequest {});
-        let list = call(&context, SHORT, list).await?;
+        let request = ListOperationsRequest {};
+        let list = api.call(Client::list_operations, request).await?;
         let operation = list.operations.into_iter().find(|it| it.id == id);
         if let Some(measured) = operation.and_then(|it| it.measured) {
             show(streams, args.output, &measured)?;

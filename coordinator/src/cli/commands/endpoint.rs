@@ -5,14 +5,13 @@ use super::{Session, resolve_cluster};
 use crate::cli::args::{
     DropArgs, EndpointChangeArgs, EndpointCommand, EndpointShowArgs, RotateArgs,
 };
-use crate::cli::connect::{Client, LONG, SHORT, call};
+use crate::cli::connect::{Api, Client, LONG};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output::show;
 use crate::cli::render::endpoint;
 use crate::cli::render::endpoint_rotation::{address, from_to};
 use crate::cli::streams::Streams;
-use crate::context_file::ContextFile;
 use crate::text::{clean, units};
 use quorate_proto::v1::{
     DropEndpointRequest, PlanRotationResponse, RepairEndpointRequest, RollBackEndpointRequest,
@@ -20,60 +19,53 @@ use quorate_proto::v1::{
 };
 
 pub async fn run(session: &Session<'_>, command: EndpointCommand) -> Outcome<Exit> {
+    let api = &session.open().await?;
     match command {
-        EndpointCommand::Show(args) => show_endpoint(session, args).await,
-        EndpointCommand::Rotate(args) => rotate(session, args).await,
-        EndpointCommand::Rollback(args) => roll_back(session, args).await,
-        EndpointCommand::Drop(args) => drop_old(session, args).await,
-        EndpointCommand::Repair(args) => repair(session, args).await,
+        EndpointCommand::Show(args) => show_endpoint(api, args).await,
+        EndpointCommand::Rotate(args) => rotate(api, args).await,
+        EndpointCommand::Rollback(args) => roll_back(api, args).await,
+        EndpointCommand::Drop(args) => drop_old(api, args).await,
+        EndpointCommand::Repair(args) => repair(api, args).await,
     }
 }
 
-async fn show_endpoint(session: &Session<'_>, args: EndpointShowArgs) -> Outcome<Exit> {
-    let (context, client) = session.open().await?;
+async fn show_endpoint(api: &Api<'_>, args: EndpointShowArgs) -> Outcome<Exit> {
     let named = args.name.or(args.cluster.cluster);
-    let response = fetch(&context, &client, named).await?;
-    show(session.streams, args.output.output, &response)?;
+    let response = fetch(api, named).await?;
+    show(api.streams, args.output.output, &response)?;
     Ok(Exit::of_health(endpoint::is_in_sync(&response)))
 }
 
-async fn fetch(
-    context: &ContextFile,
-    client: &Client,
-    named: Option<String>,
-) -> Outcome<ShowEndpointResponse> {
-    let cluster = resolve_cluster(context, client, named).await?;
+async fn fetch(api: &Api<'_>, named: Option<String>) -> Outcome<ShowEndpointResponse> {
+    let cluster = resolve_cluster(api, named).await?;
     let request = ShowEndpointRequest { cluster };
-    call(context, SHORT, client.clone().show_endpoint(request)).await
+    api.call(Client::show_endpoint, request).await
 }
 
-async fn rotate(session: &Session<'_>, args: RotateArgs) -> Outcome<Exit> {
-    let streams = session.streams;
-    let (context, mut client) = session.open().await?;
+async fn rotate(api: &Api<'_>, args: RotateArgs) -> Outcome<Exit> {
     let mut request = RotateEndpointRequest {
-        cluster: resolve_cluster(&context, &client, args.cluster.cluster).await?,
+        cluster: resolve_cluster(api, args.cluster.cluster).await?,
         to: Some(args.to),
         external: args.external,
         soak_seconds: units::seconds(args.soak),
         expected_revision: 0,
     };
-    let dry_run = args.plan.dry_run();
-    let mut change = Change::new(streams, &context, &client, &args.plan.change);
+
+    let mut change = Change::planned(api, &args.plan);
     loop {
-        let plan = call(&context, LONG, client.plan_rotation(request.clone())).await?;
-        if dry_run.is_none() && change.wait_if_busy(&plan.refusals).await? {
+        let plan = api.long(Client::plan_rotation, request.clone()).await?;
+        if change.wait_if_busy(&plan.refusals).await? {
             continue;
         }
-        if let Some(exit) = change.present_plan(&plan, &plan.refusals, dry_run)? {
-            return Ok(exit);
-        }
+        change.present_plan(&plan, &plan.refusals)?;
         if plan.nothing_to_do {
             return Ok(Exit::Ok);
         }
         change.confirm("Rotate the endpoint?")?;
         request.expected_revision = plan.revision;
-        let rotate = client.rotate_endpoint(request.clone());
-        let response = change.start(LONG, rotate).await;
+        let response = change
+            .start(LONG, Client::rotate_endpoint, request.clone())
+            .await;
         if change.should_replan(&response).await? {
             continue;
         }
@@ -81,7 +73,7 @@ async fn rotate(session: &Session<'_>, args: RotateArgs) -> Outcome<Exit> {
         let waits = !args.plan.change.no_wait && !response.nothing_to_do;
         let exit = change.follow(response).await?;
         if exit == Exit::Ok && waits {
-            print_next_steps(streams, &plan);
+            print_next_steps(api.streams, &plan);
         }
         return Ok(exit);
     }
@@ -99,10 +91,8 @@ fn print_next_steps(streams: &Streams, plan: &PlanRotationResponse) {
     ));
 }
 
-async fn roll_back(session: &Session<'_>, args: EndpointChangeArgs) -> Outcome<Exit> {
-    let streams = session.streams;
-    let (context, mut client) = session.open().await?;
-    let response = fetch(&context, &client, args.cluster.cluster).await?;
+async fn roll_back(api: &Api<'_>, args: EndpointChangeArgs) -> Outcome<Exit> {
+    let response = fetch(api, args.cluster.cluster).await?;
     let mut summary = describe_rotation(&response);
     if let Some(rotation) = &response.rotation {
         // During a rollback, `to` is already the old address.
@@ -115,18 +105,16 @@ async fn roll_back(session: &Session<'_>, args: EndpointChangeArgs) -> Outcome<E
             address(back.as_ref())
         ));
     }
-    let change = Change::new(streams, &context, &client, &args.change);
+    let change = Change::new(api, args.change);
     change.present(&summary);
     change.confirm("Roll back?")?;
     let cluster = response.cluster;
     let request = RollBackEndpointRequest { cluster };
-    change.run(client.roll_back_endpoint(request)).await
+    change.run(Client::roll_back_endpoint, request).await
 }
 
-async fn drop_old(session: &Session<'_>, args: DropArgs) -> Outcome<Exit> {
-    let streams = session.streams;
-    let (context, mut client) = session.open().await?;
-    let response = fetch(&context, &client, args.cluster.cluster).await?;
+async fn drop_old(api: &Api<'_>, args: DropArgs) -> Outcome<Exit> {
+    let response = fetch(api, args.cluster.cluster).await?;
     let mut summary = describe_rotation(&response);
     if let Some(rotation) = &response.rotation {
         summary.push_str(&format!(
@@ -142,27 +130,24 @@ async fn drop_old(session: &Session<'_>, args: DropArgs) -> Outcome<Exit> {
             summary.push_str(&format!("{label}: {}\n", clean(&nodes)));
         }
     }
-    let change = Change::new(streams, &context, &client, &args.change);
+    let change = Change::new(api, args.change);
     change.present(&summary);
     change.confirm("Drop the address now?")?;
     let request = DropEndpointRequest {
         cluster: response.cluster,
         without_absent: args.without_absent,
     };
-    change.run(client.drop_endpoint(request)).await
+    change.run(Client::drop_endpoint, request).await
 }
 
-async fn repair(session: &Session<'_>, args: EndpointChangeArgs) -> Outcome<Exit> {
-    let streams = session.streams;
-    let (context, mut client) = session.open().await?;
-    let response = fetch(&context, &client, args.cluster.cluster).await?;
-    let change = Change::new(streams, &context, &client, &args.change);
-    change.present(&endpoint::drift(&response, &streams.err_style()));
+async fn repair(api: &Api<'_>, args: EndpointChangeArgs) -> Outcome<Exit> {
+    let response = fetch(api, args.cluster.cluster).await?;
+    let change = Change::new(api, args.change);
+    change.present(&endpoint::drift(&response, &api.streams.err_style()));
     change.confirm("Repair the references?")?;
     let cluster = response.cluster;
     let request = RepairEndpointRequest { cluster };
-    let repair = async || client.repair_endpoint(request.clone()).await;
-    change.run_when_idle(repair).await
+    change.run_when_idle(Client::repair_endpoint, request).await
 }
 
 /// Without a rotation, the coordinator refuses the request and explains why.

@@ -2,11 +2,9 @@
 
 use super::{Session, explain_version};
 use crate::cli::args::LogsArgs;
-use crate::cli::connect::{Client, SHORT, call, failed};
+use crate::cli::connect::{Api, Client};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
-use crate::cli::streams::Streams;
-use crate::context_file::ContextFile;
 use crate::text::clean;
 use crate::text::units::rfc3339;
 use quorate_proto::v1::{LogComponent, LogPage, ReadLogsRequest};
@@ -17,11 +15,9 @@ const RECONNECT_TRIES: u32 = 60;
 const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 
 pub async fn run(session: &Session<'_>, args: LogsArgs) -> Outcome<Exit> {
-    let (context, client) = session.open().await?;
+    let api = &session.open().await?;
     let mut reader = LogReader {
-        streams: session.streams,
-        context,
-        client,
+        api,
         request: ReadLogsRequest {
             node: args.node,
             component: LogComponent::from(args.component).into(),
@@ -37,7 +33,7 @@ pub async fn run(session: &Session<'_>, args: LogsArgs) -> Outcome<Exit> {
             return Ok(Exit::Ok);
         };
         if failure.exit != Exit::Unreachable || reader.tries_left == 0 {
-            return Err(explain_version(failure, "logs"));
+            return Err(explain_version("logs")(failure));
         }
         if reader.tries_left == RECONNECT_TRIES {
             let note = "lost connection to the coordinator; reconnecting";
@@ -49,9 +45,7 @@ pub async fn run(session: &Session<'_>, args: LogsArgs) -> Outcome<Exit> {
 }
 
 struct LogReader<'a> {
-    streams: &'a Streams,
-    context: ContextFile,
-    client: Client,
+    api: &'a Api<'a>,
     /// Holds the cursor of the last page, so that no line is printed twice after a reconnect.
     request: ReadLogsRequest,
     tries_left: u32,
@@ -59,30 +53,27 @@ struct LogReader<'a> {
 
 impl LogReader<'_> {
     async fn read(&mut self) -> Outcome<()> {
-        let pages = self.client.read_logs(self.request.clone());
-        let mut pages = call(&self.context, SHORT, pages).await?;
-        loop {
-            match pages.message().await {
-                Ok(Some(page)) => self.print(page)?,
-                Ok(None) => return Ok(()),
-                Err(status) => return Err(failed(&status, &self.context).await),
-            }
+        let api = self.api;
+        let mut pages = api.call(Client::read_logs, self.request.clone()).await?;
+        while let Some(page) = api.next(&mut pages).await? {
+            self.print(page)?;
         }
+        Ok(())
     }
 
     fn print(&mut self, page: LogPage) -> Outcome<()> {
         if page.truncated {
             let note = "some lines were omitted because the log exceeds the size limit";
-            self.streams.note(note);
+            self.api.streams.note(note);
         }
         if self.request.follow {
             self.tries_left = RECONNECT_TRIES;
         } else if page.lines.is_empty() && self.request.tail > 0 {
-            self.streams.note("The log is empty.");
+            self.api.streams.note("The log is empty.");
         }
         self.request.cursor = page.cursor;
         let lines = page.lines.iter();
         let lines = lines.map(|line| format!("{} {}\n", rfc3339(line.unix_ms), clean(&line.text)));
-        self.streams.print(&lines.collect::<String>())
+        self.api.streams.print(&lines.collect::<String>())
     }
 }

@@ -5,7 +5,7 @@ use super::{Session, resolve_cluster};
 use crate::cli::args::{
     DrainArgs, DryRunArgs, OutageArgs, PatchArgs, RebootArgs, UncordonArgs, UpgradeAgentArgs,
 };
-use crate::cli::connect::{LONG, call};
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::text::clean;
@@ -76,15 +76,13 @@ async fn run(
     args: &DryRunArgs,
     verb: Option<&str>,
 ) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
+    let api = &session.open().await?;
     if request.nodes.is_empty() && request.cluster.is_empty() {
-        request.cluster = resolve_cluster(&context, &client, None).await?;
+        request.cluster = resolve_cluster(api, None).await?;
     }
-    let plan = call(&context, LONG, client.plan_maintenance(request.clone())).await?;
-    let change = Change::new(session.streams, &context, &client, &args.change);
-    if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.dry_run())? {
-        return Ok(exit);
-    }
+    let plan = api.long(Client::plan_maintenance, request.clone()).await?;
+    let change = Change::planned(api, args);
+    change.present_plan(&plan, &plan.refusals)?;
     let subject = match &plan.nodes[..] {
         [] => return Ok(Exit::Ok),
         [one] => clean(one).to_string(),
@@ -95,5 +93,5 @@ async fn run(
     }
     // Only the nodes that were shown, even if more need a reboot by now.
     request.nodes = plan.nodes;
-    change.run(client.maintain_nodes(request)).await
+    change.run(Client::maintain_nodes, request).await
 }

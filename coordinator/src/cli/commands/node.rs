@@ -3,17 +3,16 @@
 use super::{Session, maintenance, removal};
 use crate::cli::args::{Format, NodeCommand, NodeState, NodesArgs, word};
 use crate::cli::confirm;
-use crate::cli::connect::{Client, SHORT, call};
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::paging;
 use crate::cli::render::MAX_ROWS;
-use crate::context_file::ContextFile;
 use crate::text::clean;
 use quorate_proto::v1::{ListNodesRequest, ListNodesResponse, NodeInfo, RevokeNodeRequest};
 
 pub async fn list(session: &Session<'_>, args: NodesArgs) -> Outcome<Exit> {
-    let (context, client) = session.open().await?;
+    let api = &session.open().await?;
     let request = ListNodesRequest {
         cluster: args.cluster.unwrap_or_default(),
         role: word(args.role),
@@ -25,37 +24,16 @@ pub async fn list(session: &Session<'_>, args: NodesArgs) -> Outcome<Exit> {
     let on_terminal = session.streams.out_style(false).is_terminal() && format == Format::Table;
     let limit = args.limit.limit.or(on_terminal.then_some(MAX_ROWS as u32));
     let filtered = args.limit.limit.is_some() || request != ListNodesRequest::default();
-    let mut response = nodes(&context, &client, &request, limit, filtered).await?;
+    let mut response = paging::all(api, Client::list_nodes, &request, limit, filtered).await?;
     if !response.next_page_token.is_empty() && args.limit.limit.is_none() && args.state.is_none() {
         let lost = ListNodesRequest {
             state: word(Some(NodeState::Lost)),
             ..request
         };
-        response = prioritize(
-            nodes(&context, &client, &lost, limit, true).await?,
-            response,
-        );
+        let lost = paging::all(api, Client::list_nodes, &lost, limit, true).await?;
+        response = prioritize(lost, response);
     }
-    paging::show(session.streams, format, filtered, &response)?;
-    Ok(Exit::Ok)
-}
-
-pub async fn nodes(
-    context: &ContextFile,
-    client: &Client,
-    request: &ListNodesRequest,
-    limit: Option<u32>,
-    filtered: bool,
-) -> Outcome<ListNodesResponse> {
-    let fetch = async |page_size, page_token| {
-        let request = ListNodesRequest {
-            page_size,
-            page_token,
-            ..request.clone()
-        };
-        client.clone().list_nodes(request).await
-    };
-    paging::all(context, limit, filtered, fetch).await
+    paging::show(session.streams, format, filtered, &response)
 }
 
 /// Moves the urgent nodes to the front, keeping the length of the list.
@@ -88,9 +66,9 @@ async fn revoke(session: &Session<'_>, name: String, yes: bool) -> Outcome<Exit>
         clean(&name)
     );
     confirm::typed(session.streams, &warning, &name, yes)?;
-    let (context, mut client) = session.open().await?;
+    let api = &session.open().await?;
     let request = RevokeNodeRequest { name: name.clone() };
-    call(&context, SHORT, client.revoke_node(request)).await?;
+    api.call(Client::revoke_node, request).await?;
     let name = clean(&name);
     session.streams.note(format!("node {name} revoked"));
     Ok(Exit::Ok)

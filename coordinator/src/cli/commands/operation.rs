@@ -2,7 +2,7 @@
 
 use super::{Session, explain_version};
 use crate::cli::args::OperationCommand;
-use crate::cli::connect::{SHORT, call};
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output::show;
@@ -12,40 +12,28 @@ use crate::text::clean;
 use quorate_proto::v1::{CancelOperationRequest, ListOperationsRequest, ShowOperationRequest};
 
 pub async fn run(session: &Session<'_>, command: OperationCommand) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
-    let follow = |client, id, args, detach| {
-        let follow = Watcher {
-            streams: session.streams,
-            context: &context,
-            client,
-            id,
-            args,
-            detach,
-        };
-        follow.until_finished()
-    };
+    let api = &session.open().await?;
+
     match command {
         OperationCommand::List(output) => {
             let request = ListOperationsRequest {};
-            let response = call(&context, SHORT, client.list_operations(request)).await?;
-            show(session.streams, output.output, &response)?;
-            Ok(Exit::Ok)
+            let response = api.call(Client::list_operations, request).await?;
+            show(session.streams, output.output, &response)
         }
         OperationCommand::Show { id, output } => {
-            let response = client.show_operation(ShowOperationRequest { id });
-            let response = call(&context, SHORT, response).await;
-            let response =
-                response.map_err(|failure| explain_version(failure, "operation show"))?;
-            show(session.streams, output.output, &response)?;
-            Ok(Exit::Ok)
+            let request = ShowOperationRequest { id };
+            let response = api.call(Client::show_operation, request).await;
+            let response = response.map_err(explain_version("operation show"))?;
+            show(session.streams, output.output, &response)
         }
         OperationCommand::Watch { id, watch } => {
-            follow(client, id, watch, watch::interrupt()).await
+            let watcher = Watcher::new(api, &id, watch);
+            watcher.until_finished(watch::interrupt()).await
         }
         OperationCommand::Cancel { id, watch } => {
             let detach = watch::interrupt();
             let request = CancelOperationRequest { id: id.clone() };
-            let response = call(&context, SHORT, client.cancel_operation(request)).await?;
+            let response = api.call(Client::cancel_operation, request).await?;
             if response.operation.as_ref().is_some_and(is_finished) {
                 let line = format!("{} has already finished; nothing was changed", clean(&id));
                 session.streams.note(line);
@@ -53,7 +41,7 @@ pub async fn run(session: &Session<'_>, command: OperationCommand) -> Outcome<Ex
                 session.streams.note(cancelling(&id, &response.finishing));
             }
             // Cancelling succeeds once the operation has finished, whatever its outcome.
-            let exit = follow(client, id, watch, detach).await?;
+            let exit = Watcher::new(api, &id, watch).until_finished(detach).await?;
             let detached = exit == Exit::StillRunning;
             Ok(if detached { exit } else { Exit::Ok })
         }

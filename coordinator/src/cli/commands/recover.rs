@@ -3,7 +3,7 @@
 use super::Session;
 use super::change::Change;
 use crate::cli::args::RecoverArgs;
-use crate::cli::connect::{LONG, call};
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::text::clean;
@@ -18,12 +18,10 @@ pub async fn run(session: &Session<'_>, args: RecoverArgs) -> Outcome<Exit> {
         without: args.without,
         snapshot: args.snapshot.unwrap_or_default(),
     };
-    let (context, mut client) = session.open().await?;
-    let plan = call(&context, LONG, client.plan_recovery(request.clone())).await?;
-    let change = Change::new(streams, &context, &client, &args.plan.change);
-    if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.plan.dry_run())? {
-        return Ok(exit);
-    }
+    let api = &session.open().await?;
+    let plan = api.long(Client::plan_recovery, request.clone()).await?;
+    let change = Change::planned(api, &args.plan);
+    change.present_plan(&plan, &plan.refusals)?;
     let warning = match &plan.snapshot {
         Some(snapshot) => format!(
             "This restores {} to its state at {}. All later writes are lost.",
@@ -39,7 +37,7 @@ pub async fn run(session: &Session<'_>, args: RecoverArgs) -> Outcome<Exit> {
     change.confirm_typed(&warning, &plan.cluster)?;
     // Use the member that was confirmed, even if another one is ahead by now.
     request.from_member.clone_from(&plan.source);
-    let exit = change.run(client.recover(request)).await?;
+    let exit = change.run(Client::recover, request).await?;
     if exit == Exit::Ok && !args.plan.change.no_wait && !plan.lost.is_empty() {
         streams.note(format!(
             "Next: replace {} with new nodes in the cluster file, then apply it.",

@@ -3,7 +3,7 @@
 use super::change::Change;
 use super::{Session, coordinator, resolve_cluster};
 use crate::cli::args::{MemberCommand, RemovalArgs, RemoveArgs, ReplaceArgs};
-use crate::cli::connect::{LONG, call};
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::text::clean;
@@ -40,12 +40,10 @@ async fn node(
 ) -> Outcome<Exit> {
     request.dead = args.dead;
     request.without_storage = args.without_storage_check;
-    let (context, mut client) = session.open().await?;
-    let plan = call(&context, LONG, client.plan_removal(request.clone())).await?;
-    let change = Change::new(session.streams, &context, &client, &args.plan.change);
-    if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.plan.dry_run())? {
-        return Ok(exit);
-    }
+    let api = &session.open().await?;
+    let plan = api.long(Client::plan_removal, request.clone()).await?;
+    let change = Change::planned(api, &args.plan);
+    change.present_plan(&plan, &plan.refusals)?;
     let name = clean(&request.node);
     let moves = move_coordinator && plan.removes_coordinator;
     // A lost coordinator has to leave first. Otherwise the new one comes first, so that they never tolerate less.
@@ -61,7 +59,7 @@ async fn node(
             ..addition.clone()
         };
         trial.add.retain(|_| adds_first);
-        call(&context, LONG, client.change_coordinators(trial)).await?;
+        api.long(Client::change_coordinators, trial).await?;
         session.streams.note(format!(
             "{} becomes a coordinator, and gets the private key of the coordinator's CA.",
             clean(&plan.successor)
@@ -80,25 +78,22 @@ async fn node(
     }
     let timeout = args.plan.change.watch.timeout.unwrap_or(COORDINATOR_CHANGE);
     if adds_first {
-        call(&context, LONG, client.change_coordinators(addition.clone())).await?;
-        coordinator::settled(session, &context, &client, timeout).await?;
+        api.long(Client::change_coordinators, addition.clone())
+            .await?;
+        coordinator::settled(api, timeout).await?;
     }
-    let exit = change.run(client.remove_node(request.clone())).await?;
+    let exit = change.run(Client::remove_node, request.clone()).await?;
     if exit != Exit::Ok || args.plan.change.no_wait {
         return Ok(exit);
     }
     session.streams.note(next_step(&request));
     // The user may switch the machine off as soon as this command ends.
-    if plan.removes_coordinator
-        && coordinator::settled(session, &context, &client, timeout)
-            .await
-            .is_err()
-    {
+    if plan.removes_coordinator && coordinator::settled(api, timeout).await.is_err() {
         session.streams.alert(&format!("{name} may still be a coordinator. Before you switch it off, run on another machine: quorate coordinator list"));
     }
     if moves && !adds_first {
-        call(&context, LONG, client.change_coordinators(addition)).await?;
-        coordinator::settled(session, &context, &client, timeout).await?;
+        api.long(Client::change_coordinators, addition).await?;
+        coordinator::settled(api, timeout).await?;
     }
     Ok(exit)
 }
@@ -120,21 +115,19 @@ fn next_step(request: &RemovalRequest) -> String {
 
 pub async fn member(session: &Session<'_>, command: MemberCommand) -> Outcome<Exit> {
     let MemberCommand::Remove(args) = command;
-    let (context, mut client) = session.open().await?;
+    let api = &session.open().await?;
     let request = RemovalRequest {
         member: args.member,
-        cluster: resolve_cluster(&context, &client, args.cluster.cluster).await?,
+        cluster: resolve_cluster(api, args.cluster.cluster).await?,
         ..RemovalRequest::default()
     };
-    let plan = call(&context, LONG, client.plan_removal(request.clone())).await?;
-    let change = Change::new(session.streams, &context, &client, &args.plan.change);
-    if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.plan.dry_run())? {
-        return Ok(exit);
-    }
+    let plan = api.long(Client::plan_removal, request.clone()).await?;
+    let change = Change::planned(api, &args.plan);
+    change.present_plan(&plan, &plan.refusals)?;
     change.confirm(&format!(
         "Remove the etcd member {:x} from {}? Data stored only on it is lost.",
         args.member,
         clean(&request.cluster)
     ))?;
-    change.run(client.remove_node(request)).await
+    change.run(Client::remove_node, request).await
 }

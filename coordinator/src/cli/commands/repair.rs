@@ -3,7 +3,7 @@
 use super::change::Change;
 use super::{Session, resolve_cluster};
 use crate::cli::args::RepairArgs;
-use crate::cli::connect::{LONG, call};
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::text::clean;
@@ -11,9 +11,9 @@ use quorate_proto::v1::{ApplyResponse, CheckName, RepairRequest};
 
 /// Exits with 3 if only findings without a cure remain.
 pub async fn run(session: &Session<'_>, args: RepairArgs) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
+    let api = &session.open().await?;
     let mut request = RepairRequest {
-        cluster: resolve_cluster(&context, &client, args.cluster.cluster).await?,
+        cluster: resolve_cluster(api, args.cluster.cluster).await?,
         checks: args.checks,
         nodes: args.node,
         ..RepairRequest::default()
@@ -24,17 +24,15 @@ pub async fn run(session: &Session<'_>, args: RepairArgs) -> Outcome<Exit> {
             (vec![CheckName::EtcdMember.to_string()], vec![node.clone()]);
         request.rebuild_member = node;
     }
-    let mut change = Change::new(session.streams, &context, &client, &args.plan.change);
+    let mut change = Change::planned(api, &args.plan);
     // The coordinator may be running a cure by itself.
     let plan = loop {
-        let plan = call(&context, LONG, client.plan_repair(request.clone())).await?;
-        if args.plan.dry_run().is_some() || !change.wait_if_busy(&plan.refusals).await? {
+        let plan = api.long(Client::plan_repair, request.clone()).await?;
+        if !change.wait_if_busy(&plan.refusals).await? {
             break plan;
         }
     };
-    if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.plan.dry_run())? {
-        return Ok(exit);
-    }
+    change.present_plan(&plan, &plan.refusals)?;
     if plan.cures.is_empty() {
         return Ok(Exit::of_health(plan.uncured.is_empty()));
     }
@@ -42,7 +40,7 @@ pub async fn run(session: &Session<'_>, args: RepairArgs) -> Outcome<Exit> {
     request.confirmed = plan.cures;
     // Some cures are operations of their own, so a plan may take several.
     loop {
-        let started = match call(&context, LONG, client.repair(request.clone())).await {
+        let started = match api.long(Client::repair, request.clone()).await {
             Err(failure) if change.wait_if_busy(&failure.problems).await? => continue,
             started => started?,
         };
@@ -50,9 +48,7 @@ pub async fn run(session: &Session<'_>, args: RepairArgs) -> Outcome<Exit> {
             nothing_to_do: started.operation.is_empty(),
             operation: started.operation,
         };
-        let exit = Change::new(session.streams, &context, &client, &args.plan.change)
-            .follow(response)
-            .await?;
+        let exit = Change::planned(api, &args.plan).follow(response).await?;
         if started.remaining.is_empty() {
             return Ok(exit);
         }

@@ -6,14 +6,12 @@ use super::archives::{self, Parts};
 use super::{Session, download, explain_version, resolve_cluster};
 use crate::backup::{blocking, inventory};
 use crate::cli::args::{Format, SnapshotCommand, SourceArgs};
-use crate::cli::connect::{Client, SHORT, call};
+use crate::cli::connect::{Api, Client};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::files::PrivateFile;
 use crate::cli::output::show;
 use crate::cli::progress;
-use crate::cli::streams::Streams;
-use crate::context_file::ContextFile;
 use crate::text::units::bytes;
 use crate::text::{clean, clean_path};
 use quorate_proto::v1::{
@@ -32,7 +30,7 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(870);
 pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exit> {
     match command {
         SnapshotCommand::Export { id, file, force } => {
-            export(session.streams, session.open().await?, &id, &file, force).await
+            export(&session.open().await?, &id, &file, force).await
         }
         SnapshotCommand::Verify {
             id,
@@ -50,44 +48,33 @@ pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exi
         }
         SnapshotCommand::List {
             cluster,
-            from: Some(from),
+            from,
             output,
         } => {
-            let list = archives::list(session.streams, &from, cluster).await?;
-            match list.snapshots.is_empty() && matches!(output.output, Format::Table | Format::Wide)
-            {
-                true => session.streams.print(
-                    "No backups at this location. It must be the same as in the cluster file.\n",
-                )?,
-                false => show(session.streams, output.output, &list)?,
-            }
-            Ok(Exit::Ok)
-        }
-        SnapshotCommand::List {
-            cluster,
-            from: None,
-            output,
-        } => {
-            let (context, mut client) = session.open().await?;
-            let request = ListSnapshotsRequest {
-                cluster: cluster.unwrap_or_default(),
+            let list = match &from {
+                Some(from) => archives::list(session.streams, from, cluster).await?,
+                None => list(&session.open().await?, cluster.unwrap_or_default()).await?,
             };
-            let response = call(&context, SHORT, client.list_snapshots(request)).await?;
-            show(session.streams, output.output, &response)?;
-            Ok(Exit::Ok)
+            let is_table = matches!(output.output, Format::Table | Format::Wide);
+            if from.is_some() && list.snapshots.is_empty() && is_table {
+                let text =
+                    "No backups at this location. It must be the same as in the cluster file.\n";
+                return session.streams.print(text).map(|()| Exit::Ok);
+            }
+            show(session.streams, output.output, &list)
         }
         SnapshotCommand::Create(args) => {
-            let (context, mut client) = session.open().await?;
-            let cluster = resolve_cluster(&context, &client, args.cluster).await?;
+            let api = &session.open().await?;
+            let cluster = resolve_cluster(api, args.cluster).await?;
             let request = CreateSnapshotRequest { cluster };
-            let response =
-                call(&context, SNAPSHOT_TIMEOUT, client.create_snapshot(request)).await?;
+            let response = api
+                .within(SNAPSHOT_TIMEOUT, Client::create_snapshot, request)
+                .await?;
             for line in &response.snapshots {
                 session.streams.note(describe(line));
             }
             // The snapshot exists, even if a report is late.
-            let _ = tokio::time::timeout(REPORT_TIMEOUT, listed(&mut client, &response.snapshots))
-                .await;
+            let _ = tokio::time::timeout(REPORT_TIMEOUT, listed(api, &response.snapshots)).await;
             // At least one copy exists. Report a missing second copy with exit code 3.
             match response.problems.is_empty() {
                 true => Ok(Exit::Ok),
@@ -97,16 +84,21 @@ pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exi
     }
 }
 
+async fn list(api: &Api<'_>, cluster: String) -> Outcome<ListSnapshotsResponse> {
+    let request = ListSnapshotsRequest { cluster };
+    api.call(Client::list_snapshots, request).await
+}
+
 /// Waits for the members' next reports, before which a following command would take an older snapshot for the newest.
-async fn listed(client: &mut Client, created: &[SnapshotLine]) {
+async fn listed(api: &Api<'_>, created: &[SnapshotLine]) {
     let key = |line: &SnapshotLine| {
         (
             line.node.clone(),
             line.snapshot.as_ref().map(|info| info.id.clone()),
         )
     };
-    while let Ok(list) = client.list_snapshots(ListSnapshotsRequest::default()).await {
-        let known = Vec::from_iter(list.get_ref().snapshots.iter().map(key));
+    while let Ok(list) = list(api, String::new()).await {
+        let known = Vec::from_iter(list.snapshots.iter().map(key));
         if created.iter().all(|line| known.contains(&key(line))) {
             return;
         }
@@ -120,24 +112,14 @@ async fn verify(
     id: Option<String>,
     source: &SourceArgs,
 ) -> Outcome<VerifySnapshotResponse> {
-    let (context, mut client) = session.open().await?;
-    let cluster = resolve_cluster(&context, &client, cluster).await?;
-    let list = client.list_snapshots(ListSnapshotsRequest {
-        cluster: cluster.clone(),
-    });
-    let list = call(&context, SHORT, list).await?;
+    let api = &session.open().await?;
+    let cluster = resolve_cluster(api, cluster).await?;
+    let list = list(api, cluster.clone()).await?;
     let (node, snapshot, mut backup, keys) =
         match archives::open(source, Some(cluster.clone()), id.clone()).await? {
             Some(source) => {
                 let node = receiver(&list, &source.entry.snapshot)?;
-                archives::send(
-                    session.streams,
-                    (&context, &mut client),
-                    &source,
-                    &node,
-                    Parts::Snapshot,
-                )
-                .await?;
+                archives::send(api, &source, &node, Parts::Snapshot).await?;
                 let id = source.entry.snapshot.id.clone();
                 let bar = progress::percent(session.streams, "reading the artifacts");
                 let (report, keys) = blocking(move || examine::backup(&source, &bar)).await?;
@@ -154,18 +136,16 @@ async fn verify(
             }
         };
     let decrypts = keys.is_some();
-    let response = call(
-        &context,
-        VERIFY_TIMEOUT,
-        client.verify_snapshot(ExportSnapshotRequest {
-            cluster,
-            node,
-            snapshot,
-            keys,
-        }),
-    )
-    .await;
-    let response = response.map_err(|failure| explain_version(failure, "snapshot verify"))?;
+    let request = ExportSnapshotRequest {
+        cluster,
+        node,
+        snapshot,
+        keys,
+    };
+    let response = api
+        .within(VERIFY_TIMEOUT, Client::verify_snapshot, request)
+        .await;
+    let response = response.map_err(explain_version("snapshot verify"))?;
     if let Some(report) = backup.as_mut().filter(|_| decrypts) {
         report.problems.extend(inventory::unreadable(
             response.decryption.as_ref(),
@@ -203,16 +183,9 @@ fn receiver(list: &ListSnapshotsResponse, wanted: &SnapshotInfo) -> Result<Strin
     )
 }
 
-async fn export(
-    streams: &Streams,
-    (context, mut client): (ContextFile, Client),
-    id: &str,
-    file: &Path,
-    force: bool,
-) -> Outcome<Exit> {
+async fn export(api: &Api<'_>, id: &str, file: &Path, force: bool) -> Outcome<Exit> {
     let mut file = PrivateFile::create(file, force)?;
-    let list = client.list_snapshots(ListSnapshotsRequest::default());
-    let list = call(&context, SHORT, list).await?;
+    let list = list(api, String::new()).await?;
     let (line, info) = holder(&list, id)?;
     let request = ExportSnapshotRequest {
         cluster: line.cluster.clone(),
@@ -220,7 +193,7 @@ async fn export(
         snapshot: id.to_owned(),
         keys: None,
     };
-    let chunks = call(&context, SHORT, client.export_snapshot(request)).await?;
+    let chunks = api.call(Client::export_snapshot, request).await?;
     let mut hash = Sha256::new();
     download(chunks, &mut file, |data| hash.update(data)).await?;
     if hex::encode(hash.finalize()) != info.sha256 {
@@ -233,7 +206,7 @@ async fn export(
     }
     let path = clean_path(file.path());
     file.commit()?;
-    streams.note(format!(
+    api.streams.note(format!(
         "Wrote and verified {path} ({} from {}, revision {}).\n\
          Warning: it contains every secret of the cluster.",
         bytes(info.bytes),

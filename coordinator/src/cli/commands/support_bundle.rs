@@ -2,7 +2,7 @@
 
 use super::{Session, download, explain_version};
 use crate::cli::args::SupportBundleArgs;
-use crate::cli::connect::call;
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::files::PrivateFile;
@@ -25,14 +25,14 @@ pub async fn run(session: &Session<'_>, args: SupportBundleArgs) -> Outcome<Exit
         format!("support-bundle-{}.tar.gz", clock::compact(clock::unix_ms())).into()
     });
     let mut file = PrivateFile::create(&path, args.force)?;
-    let (context, mut client) = session.open().await?;
+    let api = &session.open().await?;
     session.streams.note("Gathering from the nodes...");
     let request = SupportBundleRequest {
         cluster: args.cluster.unwrap_or_default(),
         nodes: args.nodes,
     };
-    let chunks = call(&context, TIMEOUT, client.support_bundle(request)).await;
-    let chunks = chunks.map_err(|it| explain_version(it, "support-bundle"))?;
+    let chunks = api.within(TIMEOUT, Client::support_bundle, request).await;
+    let chunks = chunks.map_err(explain_version("support-bundle"))?;
     let mut size = 0;
     download(chunks, &mut file, |data| size += data.len() as u64).await?;
     file.commit()?;

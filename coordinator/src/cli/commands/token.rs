@@ -2,7 +2,7 @@
 
 use super::{Session, too_old};
 use crate::cli::args::{CreateTokenArgs, TokenCommand, TokensArgs};
-use crate::cli::connect::{SHORT, call};
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::{files, paging};
@@ -19,9 +19,9 @@ pub async fn run(session: &Session<'_>, command: TokenCommand) -> Outcome<Exit> 
         TokenCommand::Create(args) => create(session, args).await,
         TokenCommand::List(args) => list(session, args).await,
         TokenCommand::Revoke { id } => {
-            let (context, mut client) = session.open().await?;
+            let api = &session.open().await?;
             let request = RevokeTokenRequest { id: id.clone() };
-            call(&context, SHORT, client.revoke_token(request)).await?;
+            api.call(Client::revoke_token, request).await?;
             let id = clean(&id);
             session.streams.note(format!("token {id} revoked"));
             Ok(Exit::Ok)
@@ -30,26 +30,21 @@ pub async fn run(session: &Session<'_>, command: TokenCommand) -> Outcome<Exit> 
 }
 
 async fn list(session: &Session<'_>, args: TokensArgs) -> Outcome<Exit> {
-    let (context, client) = session.open().await?;
-    let fetch = async |page_size, page_token| {
-        let request = ListTokensRequest {
-            state: args.state.clone().unwrap_or_default(),
-            node: args.node.clone().unwrap_or_default(),
-            page_size,
-            page_token,
-        };
-        client.clone().list_tokens(request).await
+    let api = &session.open().await?;
+    let request = ListTokensRequest {
+        state: args.state.clone().unwrap_or_default(),
+        node: args.node.clone().unwrap_or_default(),
+        ..ListTokensRequest::default()
     };
     let limit = args.limit.limit;
     let filtered = limit.is_some() || args.state.is_some() || args.node.is_some();
-    let response = paging::all(&context, limit, filtered, fetch).await?;
-    paging::show(session.streams, args.output.output, filtered, &response)?;
-    Ok(Exit::Ok)
+    let response = paging::all(api, Client::list_tokens, &request, limit, filtered).await?;
+    paging::show(session.streams, args.output.output, filtered, &response)
 }
 
 async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
-    let ca = context.ca_pem.as_bytes();
+    let api = &session.open().await?;
+    let ca = api.context.ca_pem.as_bytes();
     if let Some(file) = args
         .save_ca
         .as_ref()
@@ -72,10 +67,10 @@ async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
         roles: args.role.clone(),
         zone: args.zone.clone().unwrap_or_default(),
     };
-    let response = call(&context, SHORT, client.create_token(request)).await?;
+    let response = api.call(Client::create_token, request).await?;
     if let Some(failure) = unmet(&args, &response) {
         let request = RevokeTokenRequest { id: response.id };
-        call(&context, SHORT, client.revoke_token(request)).await?;
+        api.call(Client::revoke_token, request).await?;
         return Err(failure);
     }
     let streams = session.streams;

@@ -3,12 +3,10 @@
 use crate::artifacts::merged_releases;
 use crate::cli::bundle::LocalArtifact;
 use crate::cli::commands::list_artifacts;
-use crate::cli::connect::{Client, call};
+use crate::cli::connect::{Api, Client};
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::progress;
 use crate::cli::render::count;
-use crate::cli::streams::Streams;
-use crate::context_file::ContextFile;
 use crate::files::problem;
 use crate::text::clean;
 use crate::text::units::bytes;
@@ -17,10 +15,9 @@ use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::add_artifact_request::Part;
 use quorate_proto::v1::{AddArtifactRequest, ArtifactRef, Code, Problem};
 use std::collections::BTreeSet;
-use std::io::SeekFrom;
 use std::path::Path;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncSeekExt};
+use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -30,15 +27,10 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 const READ_AHEAD: usize = 4;
 
 /// Returns a summary.
-pub async fn all(
-    streams: &Streams,
-    context: &ContextFile,
-    client: &mut Client,
-    all: &[LocalArtifact],
-) -> Outcome<String> {
-    let mut stored = list_artifacts(context, client).await?;
+pub async fn all(api: &Api<'_>, all: &[LocalArtifact]) -> Outcome<String> {
+    let mut stored = list_artifacts(api).await?;
     // An admin vouches for an operator's artifact by adding it again.
-    if context.is_admin() {
+    if api.context.is_admin() {
         stored.retain(|known| known.operator.is_empty());
     }
     // A package is added again if it is for another release too.
@@ -53,7 +45,7 @@ pub async fn all(
         let LocalArtifact { artifact, .. } = local;
         if !known.contains(&*artifact.digest) && sent.insert((&artifact.digest, &artifact.releases))
         {
-            upload(streams, context, client, local).await?;
+            upload(api, local).await?;
         }
     }
     Ok(format!(
@@ -81,18 +73,15 @@ fn up_to_date<'a>(stored: &'a [ArtifactRef], adding: &BTreeSet<&str>) -> BTreeSe
     current.map(|it| it.digest.as_str()).collect()
 }
 
-async fn upload(
-    streams: &Streams,
-    context: &ContextFile,
-    client: &mut Client,
-    local: &LocalArtifact,
-) -> Outcome<()> {
-    let LocalArtifact { artifact, path, .. } = local;
+async fn upload(api: &Api<'_>, local: &LocalArtifact) -> Outcome<()> {
+    let (LocalArtifact { artifact, path, .. }, streams) = (local, api.streams);
     let bar = progress::bytes(streams, &artifact.name, Some(artifact.size));
     let (sender, receiver) = mpsc::channel(READ_AHEAD);
     let feeding = tokio::spawn(feed(local.clone(), sender, bar.clone()));
-    let response = client.add_artifact(ReceiverStream::new(receiver));
-    let response = call(context, UPLOAD_TIMEOUT, response).await;
+    let parts = ReceiverStream::new(receiver);
+    let response = api
+        .within(UPLOAD_TIMEOUT, Client::add_artifact, parts)
+        .await;
     bar.finish_and_clear();
     // A local read error is the cause of any error from the coordinator.
     if let Ok(Err(problem)) = feeding.await {
@@ -126,19 +115,13 @@ fn locate(mut failure: Failure, path: &Path) -> Failure {
 
 /// Sends the header and then the content. A read error cuts the stream short, so that the coordinator rejects it.
 async fn feed(
-    LocalArtifact {
-        artifact,
-        path,
-        offset,
-    }: LocalArtifact,
+    local: LocalArtifact,
     sender: mpsc::Sender<AddArtifactRequest>,
     bar: ProgressBar,
 ) -> Result<(), Problem> {
-    let fail = |error: std::io::Error| problem("read", &path, &error);
-    let mut file = tokio::fs::File::open(&path).await.map_err(fail)?;
-    file.seek(SeekFrom::Start(offset)).await.map_err(fail)?;
-    let mut file = file.take(artifact.size);
-    let mut part = Part::Header(artifact);
+    let fail = |error: std::io::Error| problem("read", &local.path, &error);
+    let mut file = tokio::fs::File::from_std(local.open()?.into_inner()).take(local.artifact.size);
+    let mut part = Part::Header(local.artifact.clone());
     loop {
         let sending = sender.send(AddArtifactRequest { part: Some(part) });
         if sending.await.is_err() {

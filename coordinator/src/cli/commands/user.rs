@@ -2,7 +2,7 @@
 
 use super::Session;
 use crate::cli::args::{AuditArgs, UserCommand, UserRole, word};
-use crate::cli::connect::{SHORT, call};
+use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output::show;
@@ -39,9 +39,9 @@ async fn revoke(session: &Session<'_>, name: String, yes: bool) -> Outcome<Exit>
         clean(&name)
     );
     confirm::typed(session.streams, &warning, &name, yes)?;
-    let (context, mut client) = session.open().await?;
+    let api = &session.open().await?;
     let request = RevokeUserRequest { name: name.clone() };
-    call(&context, SHORT, client.revoke_user(request)).await?;
+    api.call(Client::revoke_user, request).await?;
     let name = clean(&name);
     session.streams.note(format!("user {name} revoked"));
     Ok(Exit::Ok)
@@ -55,7 +55,7 @@ async fn create(
     output: &Path,
     force: bool,
 ) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
+    let api = &session.open().await?;
     let key = make_key()?;
     let role = word(Some(role));
     let request = CreateUserRequest {
@@ -64,10 +64,10 @@ async fn create(
         csr_pem: key.csr_pem.clone(),
         validity_seconds: units::seconds(ttl),
     };
-    let response = call(&context, SHORT, client.create_user(request)).await?;
+    let response = api.call(Client::create_user, request).await?;
     let created = ContextFile {
         name: name.to_owned(),
-        server: context.server.clone(),
+        server: api.context.server.clone(),
         ca_pem: response.ca_bundle_pem,
         cert_pem: response.certificate_pem,
         key_pem: key.key_pem,
@@ -88,9 +88,8 @@ pub fn make_key() -> Result<KeyRequest, Problem> {
 }
 
 pub async fn audit(session: &Session<'_>, args: AuditArgs) -> Outcome<Exit> {
-    let (context, mut client) = session.open().await?;
+    let api = &session.open().await?;
     let request = ListAuditRequest { limit: args.limit };
-    let response = call(&context, SHORT, client.list_audit(request)).await?;
-    show(session.streams, args.output.output, &response)?;
-    Ok(Exit::Ok)
+    let response = api.call(Client::list_audit, request).await?;
+    show(session.streams, args.output.output, &response)
 }

@@ -1,15 +1,12 @@
 //! Remembers the addresses of several coordinators in the user's cache, because a context names only one, which may be lost.
 
-use super::Client;
+use crate::cli::files::cache_folder;
 use crate::context_file::ContextFile;
 use crate::files;
 use quorate_proto::token::parse_endpoint;
-use quorate_proto::v1::{ListCoordinatorsRequest, ListCoordinatorsResponse};
+use quorate_proto::v1::ListCoordinatorsResponse;
 use sha2::{Digest, Sha256};
 use std::path::PathBuf;
-use std::time::Duration;
-
-const LEARN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The context's address, and then the remembered ones.
 pub fn addresses(context: &ContextFile) -> Vec<String> {
@@ -22,18 +19,6 @@ pub fn addresses(context: &ContextFile) -> Vec<String> {
         .chain(others)
         .map(str::to_owned)
         .collect()
-}
-
-/// An older coordinator refuses the call.
-pub async fn learn(context: &ContextFile, mut client: Client) {
-    if let Ok(Ok(listed)) = tokio::time::timeout(
-        LEARN_TIMEOUT,
-        client.list_coordinators(ListCoordinatorsRequest {}),
-    )
-    .await
-    {
-        remember(context, listed.get_ref());
-    }
 }
 
 pub fn remember(context: &ContextFile, listed: &ListCoordinatorsResponse) {
@@ -65,13 +50,6 @@ fn read(context: &ContextFile) -> String {
 }
 
 fn file(context: &ContextFile) -> Option<PathBuf> {
-    let cache = std::env::var_os("XDG_CACHE_HOME")
-        .map(PathBuf::from)
-        .filter(|it| it.is_absolute());
     let name = hex::encode(&Sha256::digest(&context.ca_pem)[..8]);
-    Some(
-        cache
-            .or(Some(std::env::home_dir()?.join(".cache")))?
-            .join(format!("quorate/coordinators-{name}")),
-    )
+    Some(cache_folder()?.join(format!("coordinators-{name}")))
 }

@@ -1,5 +1,6 @@
 //! The download cache, in which a file is named by its digest. An interrupted download continues where it stopped, also in a later run.
 
+use crate::cli::files::cache_folder;
 use crate::cli::progress;
 use crate::cli::streams::Streams;
 use crate::files::problem;
@@ -42,15 +43,11 @@ pub struct Cache<'a> {
 
 impl<'a> Cache<'a> {
     pub fn of_user(streams: &'a Streams) -> Result<Self, Problem> {
-        let base = std::env::var_os("XDG_CACHE_HOME")
-            .map(PathBuf::from)
-            .filter(|it| it.is_absolute());
-        let base = base.or_else(|| Some(std::env::home_dir()?.join(".cache")));
-        let base = base.ok_or_else(|| {
+        let folder = cache_folder().ok_or_else(|| {
             Problem::new(Code::File, "there is no directory for downloads")
                 .next("set XDG_CACHE_HOME")
         })?;
-        Cache::open(streams, base.join("quorate"))
+        Cache::open(streams, folder)
     }
 
     pub fn open(streams: &'a Streams, folder: PathBuf) -> Result<Self, Problem> {

@@ -1,10 +1,9 @@
 //! Commands that wait while another operation is running.
 
 use super::harness::*;
-use crate::cli::args::{Cli, Command};
+use crate::cli::args::ChangeArgs;
 use crate::cli::commands::change::Change;
-use crate::cli::connect::connect;
-use clap::Parser;
+use crate::cli::connect::Api;
 use quorate_proto::v1::{Code, Problem};
 
 const DRILL: &str = "drill control-plane n3 --for 10s --accept-downtime";
@@ -42,17 +41,18 @@ async fn waits_for_the_running_operation() {
 async fn after_losing_a_race_it_replans_only_with_yes() {
     let cli = formed().await;
     cli.start(DRILL).await;
-    let (client, (streams, _)) = (connect(&cli.context).await.unwrap(), cli.streams(""));
+    let (streams, _) = cli.streams("");
+    let api = Api::open(&streams, cli.context.clone()).await.unwrap();
     let busy = Err(Problem::new(Code::RefusedBusy, "busy").at("c").into());
-    for (flags, replans) in [(&[][..], false), (&["--yes"], true)] {
-        let words = [&["quorate", "apply", "-f", "c"], flags].concat();
-        let Command::Apply(args) = Cli::parse_from(words).command else {
-            panic!("not an apply");
+    for yes in [false, true] {
+        let args = ChangeArgs {
+            yes,
+            ..ChangeArgs::default()
         };
-        let mut change = Change::new(&streams, &cli.context, &client, &args.change);
+        let mut change = Change::new(&api, args);
         // It waits for the drill. Then no operation is running, and it tries only once more.
-        assert_eq!(change.should_replan(&busy).await.unwrap(), replans);
-        assert_eq!(change.should_replan(&busy).await.unwrap(), replans);
+        assert_eq!(change.should_replan(&busy).await.unwrap(), yes);
+        assert_eq!(change.should_replan(&busy).await.unwrap(), yes);
         assert!(!change.should_replan(&busy).await.unwrap());
     }
 }

@@ -3,6 +3,7 @@
 use super::harness::*;
 use crate::cli::args::Format;
 use crate::cli::commands::explain_version;
+use crate::cli::connect::{Api, Client};
 use crate::cli::watch::status::draw;
 use crate::cli::{fixtures, paging};
 use quorate_proto::v1::*;
@@ -40,11 +41,13 @@ async fn pipe_gets_every_node_and_terminal_gets_a_few_with_the_lost_first() {
 
 #[tokio::test]
 async fn pages_are_fetched_up_to_the_limit_and_an_old_coordinator_is_reported() {
-    let context = Harness::new().await.context;
+    let cli = Harness::new().await;
+    let (streams, _) = cli.streams("");
+    let api = Api::open(&streams, cli.context.clone()).await.unwrap();
     let fetch = async |limit: Option<u32>, counts: Option<NodeCounts>| {
-        let page = async |size: u32, token: String| {
-            let after = token.parse().unwrap_or(0);
-            let end = 250.min(after + size.min(100) as usize);
+        let page = async |_: &mut Client, request: ListNodesRequest| {
+            let after = request.page_token.parse().unwrap_or(0);
+            let end = 250.min(after + request.page_size.min(100) as usize);
             Ok(tonic::Response::new(ListNodesResponse {
                 nodes: vec![NodeInfo::default(); end - after],
                 next_page_token: if end < 250 {
@@ -55,7 +58,8 @@ async fn pages_are_fetched_up_to_the_limit_and_an_old_coordinator_is_reported() 
                 counts,
             }))
         };
-        let all = paging::all(&context, limit, limit.is_some(), page).await;
+        let request = ListNodesRequest::default();
+        let all = paging::all(&api, page, &request, limit, limit.is_some()).await;
         all.map(|it| it.nodes.len())
     };
     assert_eq!(fetch(None, None).await.unwrap(), 250);
@@ -66,7 +70,7 @@ async fn pages_are_fetched_up_to_the_limit_and_an_old_coordinator_is_reported() 
     // An old coordinator ignores filters and sends no counts, and denies the calls that it does not know.
     let unfiltered = fetch(Some(150), None).await.unwrap_err();
     assert_contains(&unfiltered.problems[0].cause, "older than this client");
-    let denied = explain_version(Problem::new(Code::DeniedMethod, "no").into(), "logs");
+    let denied = explain_version("logs")(Problem::new(Code::DeniedMethod, "no").into());
     assert_contains(&denied.problems[0].what, "too old for `quorate logs`");
 }
 

@@ -3,14 +3,13 @@
 use super::interrupt;
 use super::status_cache::StatusCache;
 use crate::cli::args::Format;
-use crate::cli::connect::{Client, failed};
+use crate::cli::connect::Api;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output;
 use crate::cli::render::status::all_healthy;
 use crate::cli::streams::Streams;
 use crate::clock;
-use crate::context_file::ContextFile;
 use crate::text::units::rfc3339;
 use quorate_proto::v1::{StatusEvent, WatchStatusRequest};
 use std::time::Duration;
@@ -26,13 +25,8 @@ const CLEAR_BELOW: &str = "\x1b[J";
 const CLEAR_LINE_END: &str = "\x1b[K\n";
 
 /// Runs until Ctrl-C, and reconnects while the coordinator is unreachable.
-pub async fn follow(
-    streams: &Streams,
-    context: &ContextFile,
-    mut client: Client,
-    cluster: String,
-    format: Format,
-) -> Outcome<Exit> {
+pub async fn follow(api: &Api<'_>, cluster: String, format: Format) -> Outcome<Exit> {
+    let (streams, mut client) = (api.streams, api.client.clone());
     let mut detach = interrupt();
     let mut healthy = true;
     loop {
@@ -49,7 +43,7 @@ pub async fn follow(
         };
         let failure = match ended {
             Ok(printed) => return printed.map(|()| Exit::Ok),
-            Err(status) => failed(&status, context).await,
+            Err(status) => api.failure(&status).await,
         };
         if failure.exit != Exit::Unreachable {
             return Err(failure);

@@ -4,7 +4,7 @@ use super::inspect;
 use crate::artifacts::{Platform, merged_releases, supports_architecture};
 use crate::cli::args::{DownloadArgs, PullArgs};
 use crate::cli::bundle::{self, LocalArtifact};
-use crate::cli::commands::{Session, apply, node, upload};
+use crate::cli::commands::{Session, apply, list_nodes, upload};
 use crate::cli::download::cache::Cache;
 use crate::cli::download::distribution::{self, Mirrors};
 use crate::cli::download::packages::{self, Sources};
@@ -20,7 +20,7 @@ use crate::spec::{self, Spec, apt, file};
 use crate::text::units::bytes;
 use crate::text::{clean, clean_path};
 use quorate_proto::releases::{self, Minor, parse_version};
-use quorate_proto::v1::{Code, ListNodesRequest, PlanRequest, Problem};
+use quorate_proto::v1::{Code, PlanRequest, Problem};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -54,8 +54,8 @@ pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
     gather(&mut found, &registries, &args.download, &spec, &platforms).await?;
 
     let Some(output) = output else {
-        let (context, mut client) = session.open().await?;
-        streams.note(upload::all(streams, &context, &mut client, &found.0).await?);
+        let api = &session.open().await?;
+        streams.note(upload::all(api, &found.0).await?);
         return Ok(Exit::Ok);
     };
     let path = clean_path(args.output.as_deref().unwrap_or(output.path()));
@@ -188,13 +188,11 @@ async fn platforms(
     if !args.platform.is_empty() {
         return Ok(args.platform.iter().cloned().collect());
     }
-    let (context, client) = session
+    let api = &session
         .open()
         .await
         .map_err(|it| with_next(it, &format!("without a coordinator, {NEXT}")))?;
-    let enrolled = node::nodes(&context, &client, &ListNodesRequest::default(), None, false)
-        .await?
-        .nodes;
+    let enrolled = list_nodes(api).await?;
     let platform = |node: &spec::SpecNode| {
         let name = &node.config.name;
         let host = enrolled
@@ -327,9 +325,7 @@ pub async fn images_of_charts(
     let rendered = render::addons(cache, helm, &spec.manifests, &spec.cluster.version).await?;
     let nodes = Vec::from_iter(spec.nodes.iter().map(|it| &it.config));
     for warning in spec::addon_subnets::warnings(&rendered, &spec.cluster.pod_subnet, &nodes) {
-        cache
-            .streams
-            .alert(&format!("warning: {}", clean(&warning)));
+        cache.streams.warn(&warning);
     }
     Ok(spec::images::of(&rendered))
 }

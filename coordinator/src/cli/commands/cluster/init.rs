@@ -3,8 +3,7 @@
 mod software;
 
 use crate::cli::args::StarterArgs;
-use crate::cli::commands::{Session, list_artifacts, node};
-use crate::cli::connect::{SHORT, call};
+use crate::cli::commands::{Session, list_artifacts, list_coordinators, list_nodes};
 use crate::cli::download::cache::Cache;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
@@ -14,7 +13,6 @@ use crate::clock;
 use crate::files::problem;
 use crate::text::{clean, clean_path};
 use quorate_proto::releases::{Date, Minor, support_ends, support_has_ended};
-use quorate_proto::v1::{ListCoordinatorsRequest, ListNodesRequest};
 use software::Wanted;
 use std::path::Path;
 
@@ -23,10 +21,8 @@ pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
     let wanted = Wanted::parse(args.kubernetes_version.as_deref())?;
     let mut output = PrivateFile::create(&args.output, args.force)?;
     let folder = output.path().parent().unwrap_or(Path::new("/")).to_owned();
-    let (context, mut client) = session.open().await?;
-    let mut machines = node::nodes(&context, &client, &ListNodesRequest::default(), None, false)
-        .await?
-        .nodes;
+    let api = &session.open().await?;
+    let mut machines = list_nodes(api).await?;
     machines.retain(|it| it.cluster.is_empty() && !it.revoked);
     for machine in machines.extract_if(.., |it| !it.connected || it.host.is_none()) {
         streams.note(format!(
@@ -35,12 +31,7 @@ pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
         ));
     }
     // An older coordinator does not know the call.
-    let listed = call(
-        &context,
-        SHORT,
-        client.list_coordinators(ListCoordinatorsRequest {}),
-    )
-    .await;
+    let listed = list_coordinators(api).await;
     for coordinator in listed.unwrap_or_default().coordinators {
         if machines
             .iter()
@@ -52,7 +43,7 @@ pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
             ));
         }
     }
-    let artifacts = list_artifacts(&context, &mut client).await?;
+    let artifacts = list_artifacts(api).await?;
     let now = clock::unix().unsigned_abs();
     let available = wanted.among(&artifacts);
     let mut version = available.unwrap_or(wanted.guess(now));

@@ -9,19 +9,17 @@ use crate::cli::args::RestoreClusterArgs;
 use crate::cli::attachments::path_fields;
 use crate::cli::commands::archives::{self, Parts};
 use crate::cli::commands::change::Change;
-use crate::cli::commands::{Session, apply, list_artifacts};
-use crate::cli::connect::{Client, LONG, call};
+use crate::cli::commands::{Session, apply, list_artifacts, list_nodes};
+use crate::cli::connect::{Api, Client};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
-use crate::cli::paging;
-use crate::context_file::ContextFile;
 use crate::spec::addons::{self, Location};
 use crate::spec::file::Role;
 use crate::spec::{charts, relocate};
 use crate::text::clean;
 use crate::text::units::rfc3339;
 use quorate_proto::kubeadm::encryption;
-use quorate_proto::v1::{ApplyRequest, Code, ListNodesRequest, PlanRequest, Problem, Restore};
+use quorate_proto::v1::{ApplyRequest, Code, PlanRequest, Problem, Restore};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -39,11 +37,11 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
     )?;
     let opened = Arc::clone(&source);
     let contents = blocking(move || opened.contents()).await?;
-    let (context, mut client) = session.open().await?;
-    let refused = |problem| Failure::new(Exit::Refused, problem);
+    let api = &session.open().await?;
+    let refused = Failure::refused;
     let lost = contents.cluster_file()?;
     let (mut attachments, mut addons) = (contents.attachments.clone(), BTreeMap::new());
-    let artifacts = list_artifacts(&context, &mut client).await?;
+    let artifacts = list_artifacts(api).await?;
     let stored = Inventory::read(&contents, &source.entry.cluster)?;
     for (addon, content) in stored.addons(&contents.file) {
         if find_addon(&artifacts, &addon).is_none() {
@@ -68,12 +66,8 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
                     .node(&node.name)
                     .map(|old| old.config.address_list());
             }
-            let moves = relocate::moves(
-                &located,
-                &addresses(&context, &client).await?,
-                args.virtual_ip,
-            )
-            .map_err(refused)?;
+            let moves = relocate::moves(&located, &addresses(api).await?, args.virtual_ip)
+                .map_err(refused)?;
             streams.note(String::from_iter(
                 moves
                     .iter()
@@ -97,7 +91,7 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
     relocate::ensure_same_cluster(&lost, &file).map_err(refused)?;
     let lacking =
         secrets::ensure_readable(&contents, &lost, &file, &request.attachments).map_err(refused)?;
-    apply::download_addons(streams, &context, &mut client, &mut request).await?;
+    apply::download_addons(api, &mut request).await?;
     let snapshot = &source.entry.snapshot;
     request.restore = Some(Restore {
         cluster_id: source.entry.cluster_id.clone(),
@@ -106,7 +100,7 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
         key_rotation: stored.key_rotation,
     });
 
-    let mut plan = call(&context, LONG, client.plan(request.clone())).await?;
+    let mut plan = api.long(Client::plan, request.clone()).await?;
     let keys =
         secrets::of_backup(&contents, &lost).and_then(|config| encryption::keys(&config.content?));
     let outside = inventory::outside(&contents, &keys.unwrap_or_default());
@@ -121,10 +115,8 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
         &file,
         &texts(&request, &contents, addons),
     ));
-    let change = Change::new(streams, &context, &client, &args.plan.change);
-    if let Some(exit) = change.present_plan(&plan, &plan.refusals, args.plan.dry_run())? {
-        return Ok(exit);
-    }
+    let change = Change::planned(api, &args.plan);
+    change.present_plan(&plan, &plan.refusals)?;
     let state = format!(
         "{} to its state at {} (backup {})",
         clean(&args.cluster),
@@ -142,14 +134,13 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
         .into_iter()
         .flatten();
     for (node, parts) in receivers.zip([Parts::Both, Parts::Keys]) {
-        archives::send(streams, (&context, &mut client), &source, &node.name, parts).await?;
+        archives::send(api, &source, &node.name, parts).await?;
     }
-    change
-        .run(client.apply(ApplyRequest {
-            plan: Some(request),
-            expected_revision: plan.revision,
-        }))
-        .await
+    let request = ApplyRequest {
+        plan: Some(request),
+        expected_revision: plan.revision,
+    };
+    change.run(Client::apply, request).await
 }
 
 /// All that the restore applies or writes, by the name under which the user finds it.
@@ -194,24 +185,8 @@ fn texts(
 }
 
 /// The addresses of the connected machines, by name.
-async fn addresses(
-    context: &ContextFile,
-    client: &Client,
-) -> Outcome<BTreeMap<String, Vec<String>>> {
-    let page = async |page_size, page_token| {
-        client
-            .clone()
-            .list_nodes(ListNodesRequest {
-                page_size,
-                page_token,
-                ..ListNodesRequest::default()
-            })
-            .await
-    };
-    let nodes = paging::all(context, None, false, page)
-        .await?
-        .nodes
-        .into_iter();
+async fn addresses(api: &Api<'_>) -> Outcome<BTreeMap<String, Vec<String>>> {
+    let nodes = list_nodes(api).await?.into_iter();
     Ok(nodes
         .filter(|it| it.connected)
         .filter_map(|it| Some((it.name, it.host?.addresses)))

@@ -3,17 +3,16 @@
 use crate::auth::{MAX_USER_VALIDITY, agents_locked_out};
 use crate::cli::args::{CONFIG_DIR, RotateCaArgs};
 use crate::cli::commands::user::make_key;
-use crate::cli::commands::{Session, explain_version};
-use crate::cli::connect::{Client, SHORT, call, connect, known};
+use crate::cli::commands::{Session, explain_version, list_coordinators};
+use crate::cli::connect::{Api, Client, known};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::files::PrivateFile;
 use crate::cli::render::ca_rotation::{lists, summary};
 use crate::cli::{confirm, context};
 use crate::clock;
-use crate::context_file::ContextFile;
 use crate::coordinators::ca_rotation::RECONNECT;
-use crate::text::{clean, clean_path, units};
+use crate::text::{clean_path, units};
 use quorate_proto::v1::*;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -24,18 +23,12 @@ const POLL: Duration = Duration::from_millis(500);
 struct Rotation<'a> {
     session: &'a Session<'a>,
     args: &'a RotateCaArgs,
-    context: ContextFile,
-    client: Client,
+    api: Api<'a>,
 }
 
 pub async fn run(session: &Session<'_>, args: &RotateCaArgs) -> Outcome<Exit> {
-    let (context, client) = session.open().await?;
-    let mut rotation = Rotation {
-        session,
-        args,
-        context,
-        client,
-    };
+    let api = session.open().await?;
+    let mut rotation = Rotation { session, args, api };
     let (before, intent) = (rotation.look().await?, args.intent.intent());
     if args.dry_run {
         session.streams.print(&summary(&before, intent))?;
@@ -61,7 +54,7 @@ impl Rotation<'_> {
         if stage != CaRotationStage::Paused {
             let question =
                 "Move the agents and this context to a new CA? The old one stays trusted.";
-            confirm::yes(self.session.streams, question, self.args.yes)?;
+            confirm::yes(self.api.streams, question, self.args.yes)?;
         }
         self.advance().await?;
         self.wait_for_agents().await
@@ -71,11 +64,11 @@ impl Rotation<'_> {
         if before.stage() == CaRotationStage::Paused {
             self.renew_context(before).await?;
             let ready = self.wait_for_agents().await?;
-            let streams = self.session.streams;
+            let streams = self.api.streams;
             streams.alert(lists(&ready).trim_end());
             if !ready.pending.is_empty() && !self.args.force {
                 let nodes = Vec::from_iter(ready.pending.iter().map(|it| it.node.as_str()));
-                return Err(Failure::new(Exit::Refused, agents_locked_out(&nodes)));
+                return Err(Failure::refused(agents_locked_out(&nodes)));
             }
             let warning =
                 "Whatever still depends on the old CA is locked out. This cannot be undone.";
@@ -84,14 +77,10 @@ impl Rotation<'_> {
         self.advance().await?;
         let after = self.wait_for_agents().await?;
         let done = "The old CA is refused from now on. Take a new backup: quorate backup FILE";
-        self.session.streams.note(done);
-        let listed = super::list(&self.context, &self.client)
-            .await
-            .unwrap_or_default();
+        self.api.streams.note(done);
+        let listed = list_coordinators(&self.api).await.unwrap_or_default();
         for warning in listed.warnings {
-            self.session
-                .streams
-                .alert(&format!("warning: {}", clean(&warning)));
+            self.api.streams.warn(&warning);
         }
         Ok(after)
     }
@@ -103,7 +92,7 @@ impl Rotation<'_> {
             }
             false => "Move the agents back, and discard the new CA?",
         };
-        confirm::yes(self.session.streams, question, self.args.yes)?;
+        confirm::yes(self.api.streams, question, self.args.yes)?;
         let now = self.look().await?;
         match now.stage() {
             CaRotationStage::Paused => drop(self.advance().await?),
@@ -116,7 +105,7 @@ impl Rotation<'_> {
             return Ok(ready);
         }
         self.advance().await?;
-        let (after, streams) = (self.wait_for_agents().await?, self.session.streams);
+        let (after, streams) = (self.wait_for_agents().await?, self.api.streams);
         streams.alert(lists(&ready).trim_end());
         streams.note("The new CA is discarded.");
         Ok(after)
@@ -138,8 +127,8 @@ impl Rotation<'_> {
             force: self.args.force,
             dry_run,
         };
-        let state = call(&self.context, SHORT, self.client.rotate_ca(request)).await;
-        state.map_err(|it| explain_version(it, "coordinator rotate-ca"))
+        let state = self.api.call(Client::rotate_ca, request).await;
+        state.map_err(explain_version("coordinator rotate-ca"))
     }
 
     /// Waits until only those agents are left that are away or too old.
@@ -171,7 +160,7 @@ impl Rotation<'_> {
     }
 
     async fn renew_context(&mut self, state: &RotateCaResponse) -> Outcome<()> {
-        renew(self.session, &mut self.context, &mut self.client, state).await
+        renew(self.session, &mut self.api, state).await
     }
 }
 
@@ -186,13 +175,13 @@ pub async fn renew_roots_context(session: &Session<'_>) -> Outcome<Exit> {
             streams: session.streams,
             paths: &paths,
         };
-        let (mut context, mut client) = session.open().await?;
+        let mut api = session.open().await?;
         let look = RotateCaRequest {
             dry_run: true,
             ..RotateCaRequest::default()
         };
-        let state = call(&context, SHORT, client.rotate_ca(look)).await?;
-        renew(&session, &mut context, &mut client, &state).await?;
+        let state = api.call(Client::rotate_ca, look).await?;
+        renew(&session, &mut api, &state).await?;
     }
     Ok(Exit::Ok)
 }
@@ -209,12 +198,8 @@ fn context_file(path: &Path) -> Result<PrivateFile, Problem> {
 }
 
 /// Replaces a context that has other CAs than a new one would have. Its expiry stays.
-async fn renew(
-    session: &Session<'_>,
-    context: &mut ContextFile,
-    client: &mut Client,
-    state: &RotateCaResponse,
-) -> Outcome<()> {
+async fn renew(session: &Session<'_>, api: &mut Api<'_>, state: &RotateCaResponse) -> Outcome<()> {
+    let mut context = api.context.clone();
     if context.ca_pem == state.ca_bundle_pem {
         return Ok(());
     }
@@ -230,13 +215,8 @@ async fn renew(
         csr_pem: key.csr_pem,
         validity_seconds: units::seconds(left.unwrap_or_default().min(MAX_USER_VALIDITY)).max(1),
     };
-    let listed = call(
-        context,
-        SHORT,
-        client.list_coordinators(ListCoordinatorsRequest {}),
-    )
-    .await?;
-    let granted = call(context, SHORT, client.create_user(request)).await?;
+    let listed = list_coordinators(api).await?;
+    let granted = api.call(Client::create_user, request).await?;
     context.ca_pem = granted.ca_bundle_pem;
     context.cert_pem = granted.certificate_pem;
     context.key_pem = key.key_pem;
@@ -246,7 +226,7 @@ async fn renew(
         .streams
         .note(format!("Renewed the context {}.", clean_path(&path)));
     // The addresses are remembered by CA, and the context's own may be that of a lost coordinator.
-    known::remember(context, &listed);
-    *client = connect(context).await?;
+    known::remember(&context, &listed);
+    *api = Api::open(api.streams, context).await?;
     Ok(())
 }

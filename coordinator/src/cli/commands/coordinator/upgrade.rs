@@ -4,18 +4,15 @@
 
 mod packages;
 
-use super::{POLL, is_settled, list};
-use crate::cli::args::{ChangeArgs, UpgradeQuorateArgs, WatchArgs};
-use crate::cli::bundle::LocalArtifact;
+use super::{POLL, is_settled};
+use crate::cli::args::{ChangeArgs, UpgradeQuorateArgs};
 use crate::cli::commands::change::Change;
-use crate::cli::commands::upload;
 use crate::cli::commands::{Session, list_artifacts};
-use crate::cli::connect::{Client, SHORT, call};
+use crate::cli::commands::{list_coordinators, list_nodes, upload};
+use crate::cli::connect::{Api, Client};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
-use crate::cli::streams::Streams;
 use crate::cli::{confirm, watch};
-use crate::context_file::ContextFile;
 use crate::coordinators::upgrade::has_not_started;
 use crate::text::{clean, clean_lines};
 use packages::Packages;
@@ -34,39 +31,17 @@ const COME_UP: Duration = Duration::from_secs(60);
 const BATCH_SIZE: u32 = 5;
 
 struct Upgrade<'a> {
-    streams: &'a Streams,
-    context: ContextFile,
-    client: Client,
+    api: &'a Api<'a>,
     packages: Packages,
-    change: ChangeArgs,
 }
 
 pub async fn run(session: &Session<'_>, args: &UpgradeQuorateArgs) -> Outcome<Exit> {
     let (packages, streams) = (Packages::read(&args.packages)?, session.streams);
-    let (context, mut client) = session.open().await?;
+    let api = &session.open().await?;
     // Only an admin may read it. An operator would otherwise be denied halfway.
-    call(
-        &context,
-        SHORT,
-        client.list_audit(ListAuditRequest { limit: 1 }),
-    )
-    .await?;
-    let watch = WatchArgs {
-        timeout: None,
-        progress: Default::default(),
-    };
-    let change = ChangeArgs {
-        yes: true,
-        no_wait: false,
-        watch,
-    };
-    let upgrade = Upgrade {
-        streams,
-        context,
-        client,
-        packages,
-        change,
-    };
+    api.call(Client::list_audit, ListAuditRequest { limit: 1 })
+        .await?;
+    let upgrade = Upgrade { api, packages };
     let (nodes, version) = (upgrade.nodes().await?, clean(&upgrade.packages.version));
     let plan = upgrade.plan(&nodes).await?;
     if args.dry_run {
@@ -100,7 +75,7 @@ pub async fn run(session: &Session<'_>, args: &UpgradeQuorateArgs) -> Outcome<Ex
 fn succeeded(exit: Exit) -> Outcome<()> {
     (exit == Exit::Ok)
         .then_some(())
-        .ok_or(Failure::all(exit, Vec::new()))
+        .ok_or(Failure::silent(exit))
 }
 
 fn agent_version(node: &NodeInfo) -> &str {
@@ -129,13 +104,7 @@ fn to_bridge(listed: &ListCoordinatorsResponse) -> Vec<&CoordinatorInfo> {
 impl Upgrade<'_> {
     /// The agent of a coordinator's etcd member restarts with that of its machine.
     async fn nodes(&self) -> Outcome<Vec<NodeInfo>> {
-        let mut nodes = call(
-            &self.context,
-            SHORT,
-            self.client.clone().list_nodes(ListNodesRequest::default()),
-        )
-        .await?
-        .nodes;
+        let mut nodes = list_nodes(self.api).await?;
         nodes.retain(|node| !node.revoked && !node.name.ends_with(NODE_SUFFIX));
         Ok(nodes)
     }
@@ -166,10 +135,10 @@ impl Upgrade<'_> {
     }
 
     async fn plan(&self, nodes: &[NodeInfo]) -> Outcome<String> {
-        let refused = |problem| Failure::new(Exit::Refused, problem);
-        let stored = list_artifacts(&self.context, &mut self.client.clone()).await?;
+        let refused = Failure::refused;
+        let stored = list_artifacts(self.api).await?;
         self.packages.check_rivals(&stored).map_err(refused)?;
-        let listed = list(&self.context, &self.client).await?;
+        let listed = list_coordinators(self.api).await?;
         for one in to_bridge(&listed) {
             if !nodes
                 .iter()
@@ -206,7 +175,7 @@ impl Upgrade<'_> {
     }
 
     async fn carry_out(&self, nodes: &[NodeInfo]) -> Outcome<()> {
-        self.add(&self.packages.files).await?;
+        upload::all(self.api, &self.packages.files).await?;
         let old = nodes
             .iter()
             .filter(|node| node.connected && !node.cluster.is_empty() && self.is_old(node));
@@ -223,21 +192,22 @@ impl Upgrade<'_> {
                     .map(|file| file.artifact.digest.clone()),
             ),
         };
-        let mut client = self.client.clone();
-        succeeded(self.change().run(client.upgrade_quorate(request)).await?)
+
+        succeeded(self.change().run(Client::upgrade_quorate, request).await?)
     }
 
     /// A leader of release 0.3.0 upgrades only agents, so each coordinator's machine gets one that depends on the new coordinator.
     async fn bridge(&self, nodes: &[NodeInfo]) -> Outcome<()> {
-        let listed = list(&self.context, &self.client).await?;
+        let listed = list_coordinators(self.api).await?;
         let old = to_bridge(&listed);
         if old.is_empty() {
             return Ok(());
         }
         let (_folder, bridges) = self.packages.bridges()?;
-        self.add(&bridges).await?;
+        upload::all(self.api, &bridges).await?;
         for CoordinatorInfo { node, .. } in old {
-            self.streams
+            self.api
+                .streams
                 .note(format!("Upgrading the coordinator on {}.", clean(node)));
             self.upgrade_agents(String::new(), vec![node.clone()])
                 .await?;
@@ -254,7 +224,7 @@ impl Upgrade<'_> {
                 now.coordinators.iter().any(is_new) && (is_settled(&now) || has_lost(&now))
             };
             let begun = Instant::now();
-            while !list(&self.context, &self.client).await.is_ok_and(is_up) {
+            while !list_coordinators(self.api).await.is_ok_and(is_up) {
                 if begun.elapsed() > COME_UP {
                     return Err(has_not_started(node, PACKAGE, &self.packages.version).into());
                 }
@@ -267,23 +237,13 @@ impl Upgrade<'_> {
 
     /// A machine that joins would take a bridge for the newest agent.
     async fn remove_bridges(&self) -> Outcome<()> {
-        let mut client = self.client.clone();
-        let stored = list_artifacts(&self.context, &mut client).await?;
+        let stored = list_artifacts(self.api).await?;
         for ArtifactRef { digest, .. } in stored.into_iter().filter(packages::is_bridge) {
-            call(
-                &self.context,
-                SHORT,
-                client.remove_artifact(RemoveArtifactRequest { digest }),
-            )
-            .await?;
+            self.api
+                .call(Client::remove_artifact, RemoveArtifactRequest { digest })
+                .await?;
         }
         Ok(())
-    }
-
-    async fn add(&self, files: &[LocalArtifact]) -> Outcome<()> {
-        upload::all(self.streams, &self.context, &mut self.client.clone(), files)
-            .await
-            .map(drop)
     }
 
     async fn upgrade_agents(&self, cluster: String, nodes: Vec<String>) -> Outcome<()> {
@@ -295,12 +255,16 @@ impl Upgrade<'_> {
             batch_size: BATCH_SIZE,
             ..MaintenanceRequest::default()
         };
-        let mut client = self.client.clone();
-        let begin = async move || client.maintain_nodes(request.clone()).await;
-        succeeded(self.change().run_when_idle(begin).await?)
+
+        let run = self.change().run_when_idle(Client::maintain_nodes, request);
+        succeeded(run.await?)
     }
 
     fn change(&self) -> Change<'_> {
-        Change::new(self.streams, &self.context, &self.client, &self.change)
+        let args = ChangeArgs {
+            yes: true,
+            ..ChangeArgs::default()
+        };
+        Change::new(self.api, args)
     }
 }

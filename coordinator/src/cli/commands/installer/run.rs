@@ -5,7 +5,7 @@ use crate::cli::args::{RunArgs, VendorArgs};
 use crate::cli::bundle::LocalArtifact;
 use crate::cli::commands::application::{Answers, Application, POLL, check_no_other_update};
 use crate::cli::commands::{Session, console};
-use crate::cli::connect::{SHORT, call};
+use crate::cli::connect::{Api, Client, SHORT};
 use crate::cli::context::ContextPaths;
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
@@ -129,7 +129,7 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     }
     let status = match before.held_release == digest {
         true => before.clone(),
-        false => stage(&application, &args.file).await?,
+        false => stage(&application.api, &args.file).await?,
     };
     if is_local && is_first && !args.deploy.dry_run {
         enroll(&application, &machine, args.name).await?;
@@ -165,23 +165,17 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
 }
 
 /// A read error cuts the stream short, so that the coordinator refuses it.
-async fn stage(application: &Application<'_>, path: &Path) -> Outcome<ApplicationStatus> {
-    application
-        .streams
-        .note("Copying the file to the coordinator.");
-    let (file, bar) = open(application.streams, "copying", path)?;
+async fn stage(api: &Api<'_>, path: &Path) -> Outcome<ApplicationStatus> {
+    api.streams.note("Copying the file to the coordinator.");
+    let (file, bar) = open(api.streams, "copying", path)?;
     let chunks = ReaderStream::with_capacity(tokio::fs::File::from_std(file), ARTIFACT_CHUNK_BYTES)
         .map_while(move |chunk| {
             let data = Vec::from(chunk.ok()?);
             bar.inc(data.len() as u64);
             Some(FileChunk { data })
         });
-    call(
-        &application.context,
-        UPLOAD_TIMEOUT,
-        application.client().stage_application(chunks),
-    )
-    .await
+    api.within(UPLOAD_TIMEOUT, Client::stage_application, chunks)
+        .await
 }
 
 async fn enroll(
@@ -196,12 +190,7 @@ async fn enroll(
             count: 1,
             ..Default::default()
         };
-        let created = call(
-            &application.context,
-            SHORT,
-            application.client().create_token(request),
-        )
-        .await?;
+        let created = application.api.call(Client::create_token, request).await?;
         machine.enroll(&created.token).await?;
     }
     machine::start(AGENT_PACKAGE)?;
