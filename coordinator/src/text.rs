@@ -14,7 +14,7 @@ pub mod yaml;
 
 pub use escape::{clean, clean_lines, clean_path, one_line};
 pub use style::{Style, Tone};
-pub use table::{Cell, Column, Table};
+pub use table::{Cell, Table};
 
 /// Groups the items that have the same key, in order of first appearance.
 pub fn group_by<T, K: PartialEq>(

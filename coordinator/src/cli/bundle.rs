@@ -24,6 +24,14 @@ pub struct LocalArtifact {
 }
 
 impl LocalArtifact {
+    pub fn of_file(path: PathBuf) -> Result<Self, Problem> {
+        Ok(LocalArtifact {
+            artifact: crate::artifacts::describe(&path)?,
+            path,
+            offset: 0,
+        })
+    }
+
     pub fn open(&self) -> Result<io::Take<File>, Problem> {
         let fail = |error: io::Error| problem("read", &self.path, &error);
         let mut file = File::open(&self.path).map_err(fail)?;
@@ -135,11 +143,7 @@ mod tests {
         let local = |name: &str| {
             let path = folder.path().join(name);
             std::fs::write(&path, name.repeat(500)).unwrap();
-            LocalArtifact {
-                artifact: crate::artifacts::describe(&path).unwrap(),
-                path,
-                offset: 0,
-            }
+            LocalArtifact::of_file(path).unwrap()
         };
         let all = [local("a.yaml"), local(&format!("{}.yaml", "b".repeat(120)))];
         let path = folder.path().join("bundle.tar");

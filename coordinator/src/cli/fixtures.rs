@@ -18,6 +18,12 @@ pub fn step(node: &str, action: &str, detail: &str, membership_change: bool) -> 
     }
 }
 
+fn stage(steps: &[PlanStep]) -> PlanStage {
+    PlanStage {
+        steps: steps.to_vec(),
+    }
+}
+
 /// Two voters in two zones, and a load balancer.
 fn availability() -> Availability {
     let loss = |machine: &str, zone: &str, part: &str| Loss {
@@ -46,9 +52,6 @@ fn availability() -> Availability {
 }
 
 pub fn plan() -> PlanResponse {
-    let stage = |steps: &[PlanStep]| PlanStage {
-        steps: steps.to_vec(),
-    };
     let effect = |change: &str, voters, quorum, tolerance| QuorumEffect {
         change: change.into(),
         voters,
@@ -133,11 +136,6 @@ pub fn status() -> StatusResponse {
     };
     StatusResponse {
         clusters: vec![ClusterStatus {
-            conditions: Vec::new(),
-            version_notes: Vec::new(),
-            shutdown_unix: 0,
-            availability: None,
-            virtual_ip: String::new(),
             id: "01j".into(),
             name: "prod".into(),
             distribution: Distribution::Kubeadm as i32,
@@ -320,4 +318,22 @@ pub fn operations() -> ListOperationsResponse {
 #[track_caller]
 pub fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in:\n{text}");
+}
+
+pub fn progress(node: &str, phase: &str, detail: &str) -> NodeProgress {
+    NodeProgress {
+        node: node.into(),
+        phase: phase.into(),
+        detail: detail.into(),
+        ..NodeProgress::default()
+    }
+}
+
+pub fn node_line(node: &str, finding: Finding) -> CheckLine {
+    CheckLine {
+        category: "node".into(),
+        node: node.into(),
+        finding: Some(finding),
+        ..CheckLine::default()
+    }
 }

@@ -3,7 +3,7 @@
 use super::exit::Exit;
 use super::failure::{self, Failure, Outcome};
 use crate::clock;
-use crate::text::style::{ColorVariables, wants_color};
+use crate::text::style::wants_color;
 use crate::text::{Style, clean};
 use quorate_proto::v1::{Code, Problem};
 use std::io::{self, BufRead, ErrorKind, IsTerminal, Read, Write};
@@ -34,21 +34,21 @@ pub struct Stream {
 
 impl Streams {
     pub fn of_process(no_color: bool, quiet: bool, verbose: bool) -> Self {
-        let variables = ColorVariables::from_process();
+        let variable = |name: &str| std::env::var(name).unwrap_or_default();
         let (out, err) = (io::stdout(), io::stderr());
         let (out_terminal, err_terminal) = (out.is_terminal(), err.is_terminal());
-        let dumb = variables.term.as_deref() == Some("dumb");
+        let dumb = variable("TERM") == "dumb";
         let out_width = comfy_table::Table::new().width();
         let err_width = comfy_table::Table::new().use_stderr().width();
         Streams {
             out: Stream {
                 writer: Mutex::new(Box::new(out)),
-                color: wants_color(no_color, &variables, out_terminal),
+                color: wants_color(no_color, variable, out_terminal),
                 width: out_width.filter(|_| out_terminal),
             },
             err: Stream {
                 writer: Mutex::new(Box::new(err)),
-                color: wants_color(no_color, &variables, err_terminal),
+                color: wants_color(no_color, variable, err_terminal),
                 width: err_width.filter(|_| err_terminal),
             },
             input: Mutex::new(Box::new(io::BufReader::new(io::stdin()))),

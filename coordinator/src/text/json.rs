@@ -98,45 +98,28 @@ fn add_times(map: &mut Map<String, Value>) {
     }
 }
 
-pub fn distribution_name(distribution: Distribution) -> &'static str {
-    match distribution {
-        Distribution::Unspecified => "unknown",
-        Distribution::Kubeadm => "kubeadm",
-        Distribution::Etcd => "etcd",
+/// `DRILL_PART_CONTROL_PLANE` becomes `control-plane`.
+fn value_name(name: &str, prefix: &str) -> String {
+    match name.trim_start_matches(prefix) {
+        "UNSPECIFIED" => "unknown".to_owned(),
+        value => value.to_lowercase().replace('_', "-"),
     }
 }
 
-fn severity_name(severity: Severity) -> &'static str {
-    match severity {
-        Severity::Unspecified => "unknown",
-        Severity::Ok => "ok",
-        Severity::Warning => "warning",
-        Severity::Fatal => "fatal",
-        Severity::Ignored => "ignored",
-    }
+pub fn distribution_name(distribution: Distribution) -> String {
+    value_name(distribution.as_str_name(), "DISTRIBUTION_")
 }
 
-fn part_name(part: DrillPart) -> &'static str {
-    match part {
-        DrillPart::Unspecified => "unknown",
-        DrillPart::ControlPlane => "control-plane",
-        DrillPart::LoadBalancer => "load-balancer",
-        DrillPart::Node => "node",
-        DrillPart::Network => "network",
-        DrillPart::Pod => "pod",
-        DrillPart::Volume => "volume",
-    }
+fn severity_name(severity: Severity) -> String {
+    value_name(severity.as_str_name(), "SEVERITY_")
 }
 
-pub fn artifact_kind_name(kind: ArtifactKind) -> &'static str {
-    match kind {
-        ArtifactKind::Unspecified => "unknown",
-        ArtifactKind::Deb => "deb",
-        ArtifactKind::Binary => "binary",
-        ArtifactKind::Image => "image",
-        ArtifactKind::Manifest => "manifest",
-        ArtifactKind::Chart => "chart",
-    }
+fn part_name(part: DrillPart) -> String {
+    value_name(part.as_str_name(), "DRILL_PART_")
+}
+
+pub fn artifact_kind_name(kind: ArtifactKind) -> String {
+    value_name(kind.as_str_name(), "ARTIFACT_KIND_")
 }
 
 #[cfg(test)]

@@ -46,6 +46,16 @@ impl Style {
         self.paint(tone, symbol)
     }
 
+    /// Escapes and emphasizes a name.
+    pub fn strong(&self, name: &str) -> String {
+        self.paint(Tone::Strong, super::clean(name))
+    }
+
+    /// A time relative to now.
+    pub fn when(&self, unix_ms: i64) -> String {
+        super::units::relative(self.now_ms, unix_ms)
+    }
+
     /// Colors `text`, which the caller must have escaped.
     pub fn paint(&self, tone: Tone, text: impl Display) -> String {
         match (self.color, tone.sgr()) {
@@ -84,33 +94,10 @@ impl Tone {
 }
 
 /// Whether to use color. `NO_COLOR` and `CLICOLOR_FORCE` follow no-color.org and bixense.com/clicolors.
-pub fn wants_color(flag_off: bool, environment: &ColorVariables, terminal: bool) -> bool {
-    let set = |value: &Option<String>| value.as_ref().is_some_and(|v| !v.is_empty());
-    if flag_off || set(&environment.no_color) {
-        return false;
-    }
-    if set(&environment.clicolor_force) && environment.clicolor_force.as_deref() != Some("0") {
-        return true;
-    }
-    terminal && environment.term.as_deref() != Some("dumb")
-}
-
-#[derive(Clone, Debug, Default)]
-pub struct ColorVariables {
-    pub no_color: Option<String>,
-    pub clicolor_force: Option<String>,
-    pub term: Option<String>,
-}
-
-impl ColorVariables {
-    pub fn from_process() -> Self {
-        let get = |name| std::env::var(name).ok();
-        ColorVariables {
-            no_color: get("NO_COLOR"),
-            clicolor_force: get("CLICOLOR_FORCE"),
-            term: get("TERM"),
-        }
-    }
+pub fn wants_color(flag_off: bool, variable: impl Fn(&str) -> String, terminal: bool) -> bool {
+    let is_forced = !["", "0"].contains(&variable("CLICOLOR_FORCE").as_str());
+    let is_able = terminal && variable("TERM") != "dumb";
+    !flag_off && variable("NO_COLOR").is_empty() && (is_forced || is_able)
 }
 
 #[cfg(test)]
@@ -119,27 +106,22 @@ mod tests {
 
     #[test]
     fn color_rules() {
-        let text = |s: &str| (s != "-").then(|| s.to_owned());
         for (flag, no_color, force, term, terminal, want) in [
-            (false, "-", "-", "xterm", true, true),
-            (false, "-", "-", "xterm", false, false),
-            (false, "-", "-", "dumb", true, false),
-            (false, "-", "1", "dumb", false, true),
-            (false, "-", "0", "xterm", false, false),
+            (false, "", "", "xterm", true, true),
+            (false, "", "", "xterm", false, false),
+            (false, "", "", "dumb", true, false),
+            (false, "", "1", "dumb", false, true),
+            (false, "", "0", "xterm", false, false),
             (false, "1", "1", "xterm", true, false),
-            (false, "", "-", "xterm", true, true),
-            (true, "-", "1", "xterm", true, false),
+            (true, "", "1", "xterm", true, false),
         ] {
-            let variables = ColorVariables {
-                no_color: text(no_color),
-                clicolor_force: text(force),
-                term: text(term),
+            let variable = |name: &str| match name {
+                "NO_COLOR" => no_color.to_owned(),
+                "CLICOLOR_FORCE" => force.to_owned(),
+                _ => term.to_owned(),
             };
-            assert_eq!(
-                wants_color(flag, &variables, terminal),
-                want,
-                "{variables:?} {terminal}"
-            );
+            let case = (flag, no_color, force, term, terminal);
+            assert_eq!(wants_color(flag, variable, terminal), want, "{case:?}");
         }
     }
 }

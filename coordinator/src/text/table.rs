@@ -9,10 +9,10 @@ const MIN_WIDTH: u16 = 16;
 /// Spaces between columns.
 const GAP: usize = 2;
 
-#[derive(Clone, Copy, Debug)]
-pub struct Column {
+struct Column {
     title: &'static str,
     layout: Layout,
+    cells: Vec<Cell>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,32 +25,10 @@ enum Layout {
 }
 
 impl Column {
-    pub const fn new(title: &'static str) -> Self {
-        Column::of(title, Layout::Always)
-    }
-
-    /// Shown with `-o wide` only.
-    pub const fn wide(title: &'static str) -> Self {
-        Column::of(title, Layout::WideOnly)
-    }
-
-    /// Shown with `-o wide`, or if the terminal is wide enough.
-    pub const fn optional(title: &'static str) -> Self {
-        Column::of(title, Layout::Optional)
-    }
-
-    /// Free text, which wraps on a narrow terminal.
-    pub const fn text(title: &'static str) -> Self {
-        Column::of(title, Layout::Text)
-    }
-
-    /// A path, which is cut at the front on a narrow terminal. At most one per table.
-    pub const fn path(title: &'static str) -> Self {
-        Column::of(title, Layout::Path)
-    }
-
-    const fn of(title: &'static str, layout: Layout) -> Self {
-        Column { title, layout }
+    /// The width of the widest cell, including the title.
+    fn width(&self) -> usize {
+        let cells = self.cells.iter().map(|cell| cell.text.chars().count());
+        cells.fold(self.title.len(), usize::max)
     }
 
     fn wraps(&self) -> bool {
@@ -103,23 +81,51 @@ impl<T: AsRef<str>> From<T> for Cell {
     }
 }
 
-pub struct Table {
-    columns: &'static [Column],
-    rows: Vec<Vec<Cell>>,
+pub struct Table<'a, T> {
+    rows: Vec<&'a T>,
+    columns: Vec<Column>,
 }
 
-impl Table {
-    pub fn new(columns: &'static [Column]) -> Self {
+impl<'a, T> Table<'a, T> {
+    pub fn of(rows: impl IntoIterator<Item = &'a T>) -> Self {
         Table {
-            columns,
-            rows: Vec::new(),
+            rows: rows.into_iter().collect(),
+            columns: Vec::new(),
         }
     }
 
-    /// Adds a row with a cell for every column, including hidden ones.
-    pub fn row<const N: usize>(&mut self, items: [Cell; N]) {
-        debug_assert_eq!(N, self.columns.len());
-        self.rows.push(items.into());
+    pub fn column<C: Into<Cell>>(self, title: &'static str, cell: impl Fn(&'a T) -> C) -> Self {
+        self.with(Layout::Always, title, &|row| cell(row).into())
+    }
+
+    /// Shown with `-o wide` only.
+    pub fn wide<C: Into<Cell>>(self, title: &'static str, cell: impl Fn(&'a T) -> C) -> Self {
+        self.with(Layout::WideOnly, title, &|row| cell(row).into())
+    }
+
+    /// Shown with `-o wide`, or if the terminal is wide enough.
+    pub fn optional<C: Into<Cell>>(self, title: &'static str, cell: impl Fn(&'a T) -> C) -> Self {
+        self.with(Layout::Optional, title, &|row| cell(row).into())
+    }
+
+    /// Free text, which wraps on a narrow terminal.
+    pub fn text<C: Into<Cell>>(self, title: &'static str, cell: impl Fn(&'a T) -> C) -> Self {
+        self.with(Layout::Text, title, &|row| cell(row).into())
+    }
+
+    /// A path, which is cut at the front on a narrow terminal. At most one per table.
+    pub fn path<C: Into<Cell>>(self, title: &'static str, cell: impl Fn(&'a T) -> C) -> Self {
+        self.with(Layout::Path, title, &|row| cell(row).into())
+    }
+
+    fn with(mut self, layout: Layout, title: &'static str, cell: &dyn Fn(&'a T) -> Cell) -> Self {
+        let cells = self.rows.iter().copied().map(cell).collect();
+        self.columns.push(Column {
+            title,
+            layout,
+            cells,
+        });
+        self
     }
 
     /// Renders the table, or `message` if it has no rows.
@@ -142,8 +148,8 @@ impl Table {
         if style.color {
             table.enforce_styling();
         }
-        let title = |&index: &usize| {
-            let styled = comfy_table::Cell::new(self.columns[index].title);
+        let title = |column: &&Column| {
+            let styled = comfy_table::Cell::new(column.title);
             if style.color {
                 styled.add_attribute(Attribute::Dim)
             } else {
@@ -151,19 +157,17 @@ impl Table {
             }
         };
         table.set_header(visible.iter().map(title));
-        let room = self.path_width(&visible, style);
-        for row in &self.rows {
-            let cells = visible.iter().filter_map(|&index| {
-                let item = row.get(index)?;
-                let room = room.filter(|_| self.columns[index].layout == Layout::Path);
-                Some(match room {
-                    Some(room) => styled(&item.tail(room)),
-                    None => styled(item),
-                })
+        let room = path_width(&visible, style);
+        for row in 0..self.rows.len() {
+            let cells = visible.iter().map(|column| match room {
+                Some(room) if column.layout == Layout::Path => {
+                    styled(&column.cells[row].tail(room))
+                }
+                Some(_) | None => styled(&column.cells[row]),
             });
             table.add_row(cells);
         }
-        self.arrange(&mut table, &visible, style);
+        arrange(&mut table, &visible, style);
         let mut out = String::new();
         for line in table.lines() {
             out.push_str(line.trim_end());
@@ -172,82 +176,58 @@ impl Table {
         out
     }
 
-    fn visible(&self, style: &Style) -> Vec<usize> {
+    fn visible(&self, style: &Style) -> Vec<&Column> {
         let of = |optional: bool| {
-            let shown = |index: &usize| match self.columns[*index].layout {
+            let shown = |column: &&Column| match column.layout {
                 Layout::Always | Layout::Text | Layout::Path => true,
                 Layout::WideOnly => style.wide,
                 Layout::Optional => optional,
             };
-            (0..self.columns.len()).filter(shown).collect::<Vec<_>>()
+            self.columns.iter().filter(shown).collect::<Vec<_>>()
         };
         let all = of(true);
         let fits = style
             .width
-            .is_none_or(|width| self.min_width(&all) <= usize::from(width));
+            .is_none_or(|width| min_width(&all) <= usize::from(width));
         if style.wide || fits { all } else { of(false) }
     }
+}
 
-    /// The width that these columns need when text and paths shrink to their minimum.
-    fn min_width(&self, visible: &[usize]) -> usize {
-        let min_width = |&index: &usize| match self.columns[index].layout {
-            Layout::Always | Layout::WideOnly | Layout::Optional => self.content_width(index),
-            Layout::Text | Layout::Path => self.content_width(index).min(MIN_WIDTH.into()),
-        };
-        let widths: usize = visible.iter().map(|index| min_width(index) + GAP).sum();
-        widths.saturating_sub(GAP)
-    }
+/// The width that these columns need when text and paths shrink to their minimum.
+fn min_width(visible: &[&Column]) -> usize {
+    let least = |column: &Column| match column.layout {
+        Layout::Always | Layout::WideOnly | Layout::Optional => column.width(),
+        Layout::Text | Layout::Path => column.width().min(MIN_WIDTH.into()),
+    };
+    let widths: usize = visible.iter().map(|column| least(column) + GAP).sum();
+    widths.saturating_sub(GAP)
+}
 
-    /// The width of the widest cell, including the title.
-    fn content_width(&self, index: usize) -> usize {
-        let cells = self.rows.iter().filter_map(|row| row.get(index));
-        let widest = cells.map(|item| item.text.chars().count()).max();
-        widest
-            .unwrap_or_default()
-            .max(self.columns[index].title.len())
-    }
+/// The width to which paths are cut, if any.
+fn path_width(visible: &[&Column], style: &Style) -> Option<usize> {
+    let width = style.width.filter(|_| !style.wide)?;
+    let path = visible.iter().find(|one| one.layout == Layout::Path)?;
+    let others = min_width(visible).saturating_sub(path.width().min(MIN_WIDTH.into()));
+    let room = usize::from(width).saturating_sub(others);
+    (room >= MIN_WIDTH.into()).then_some(room)
+}
 
-    /// The width to which paths are cut, if any.
-    fn path_width(&self, visible: &[usize], style: &Style) -> Option<usize> {
-        let width = style.width.filter(|_| !style.wide)?;
-        let path = |index: &&usize| self.columns[**index].layout == Layout::Path;
-        let own = self.content_width(*visible.iter().find(path)?);
-        let others = self
-            .min_width(visible)
-            .saturating_sub(own.min(MIN_WIDTH.into()));
-        let room = usize::from(width).saturating_sub(others);
-        (room >= MIN_WIDTH.into()).then_some(room)
-    }
-
-    fn arrange(&self, table: &mut comfy_table::Table, visible: &[usize], style: &Style) {
-        let widths = table.column_max_content_widths();
-        let fixed: u16 = visible
-            .iter()
-            .zip(&widths)
-            .filter(|(index, _)| !self.columns[**index].wraps())
-            .map(|(_, width)| width.saturating_add(2))
-            .fold(0, u16::saturating_add);
-        for (at, &index) in visible.iter().enumerate() {
-            let Some(column) = table.column_mut(at) else {
-                continue;
-            };
-            column.set_padding((0, 2));
-            if !self.columns[index].wraps() {
-                column.set_constraint(ColumnConstraint::ContentWidth);
-            }
+fn arrange(table: &mut comfy_table::Table, visible: &[&Column], style: &Style) {
+    let (widths, mut fixed) = (table.column_max_content_widths(), 0_u16);
+    for ((drawn, column), width) in table.column_iter_mut().zip(visible).zip(widths) {
+        drawn.set_padding((0, 2));
+        if !column.wraps() {
+            drawn.set_constraint(ColumnConstraint::ContentWidth);
+            fixed = fixed.saturating_add(width).saturating_add(2);
         }
-        let room = style.width.map(|width| width.saturating_sub(fixed));
-        let wraps = visible.iter().any(|&index| self.columns[index].wraps());
-        match (style.width, room) {
-            (Some(width), Some(room)) if wraps && room >= MIN_WIDTH => {
-                // The padding of the last column may overflow, because it is trimmed.
-                table.set_content_arrangement(ContentArrangement::Dynamic);
-                table.set_width(width.saturating_add(2));
-            }
-            (Some(_), Some(_)) | (None, _) | (_, None) => {
-                table.set_content_arrangement(ContentArrangement::Disabled);
-            }
-        }
+    }
+    if let Some(width) = style.width
+        && width.saturating_sub(fixed) >= MIN_WIDTH
+        && visible.iter().any(|column| column.wraps())
+    {
+        // The padding of the last column may overflow, because it is trimmed.
+        table.set_content_arrangement(ContentArrangement::Dynamic);
+        table.set_width(width.saturating_add(2));
     }
 }
 
@@ -267,21 +247,20 @@ fn styled(item: &Cell) -> comfy_table::Cell {
 mod tests {
     use super::*;
 
-    const COLUMNS: &[Column] = &[
-        Column::new("NAME"),
-        Column::wide("ID"),
-        Column::text("DETAIL"),
-    ];
+    type Row = [&'static str; 3];
 
-    fn sample() -> Table {
-        let mut table = Table::new(COLUMNS);
-        table.row([
-            "cp1".into(),
-            "77".into(),
-            "waits for the lock of cp2".into(),
-        ]);
-        table.row(["worker-2".into(), "".into(), "".into()]);
-        table
+    fn table(rows: &[Row]) -> Table<'_, Row> {
+        Table::of(rows)
+            .column("NAME", |row| row[0])
+            .wide("ID", |row| row[1])
+            .text("DETAIL", |row| Cell::state(row[2]))
+    }
+
+    fn sample() -> Table<'static, Row> {
+        table(&[
+            ["cp1", "77", "waits for the lock of cp2"],
+            ["worker-2", "", ""],
+        ])
     }
 
     fn style(width: Option<u16>, wide: bool) -> Style {
@@ -325,17 +304,10 @@ mod tests {
 
     #[test]
     fn cuts_paths_and_drops_optional_columns() {
-        const COLUMNS: &[Column] = &[
-            Column::new("NODE"),
-            Column::path("PLACE"),
-            Column::optional("ISSUER"),
-        ];
-        let mut table = Table::new(COLUMNS);
-        table.row([
-            "cp1".into(),
-            "/etc/kubernetes/pki/ca.crt".into(),
-            "us".into(),
-        ]);
+        let table = Table::of(&["cp1"])
+            .column("NODE", |name| name)
+            .path("PLACE", |_| "/etc/kubernetes/pki/ca.crt")
+            .optional("ISSUER", |_| "us");
         let whole = "NODE  PLACE                       ISSUER\n\
                      cp1   /etc/kubernetes/pki/ca.crt  us\n";
         assert_eq!(table.render(&style(None, false)), whole);
@@ -359,8 +331,7 @@ mod tests {
 
     #[test]
     fn cells_are_cleaned_and_colored() {
-        let mut table = Table::new(COLUMNS);
-        table.row(["\x1b[2J".into(), "".into(), Cell::state("failed")]);
+        let table = table(&[["\x1b[2J", "", "failed"]]);
         let plain = table.render(&style(None, false));
         assert!(
             plain.contains("\\u{1b}[2J") && !plain.contains('\x1b'),
@@ -377,6 +348,6 @@ mod tests {
 
     #[test]
     fn empty_table_renders_nothing() {
-        assert_eq!(Table::new(COLUMNS).render(&style(None, false)), "");
+        assert_eq!(table(&[]).render(&style(None, false)), "");
     }
 }

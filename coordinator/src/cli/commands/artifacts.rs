@@ -3,7 +3,6 @@
 pub mod pull;
 
 use super::{Session, list_artifacts, upload};
-use crate::artifacts::describe;
 use crate::cli::args::ArtifactsCommand;
 use crate::cli::bundle::{self, LocalArtifact};
 use crate::cli::connect::Client;
@@ -79,11 +78,7 @@ pub async fn read(streams: &Streams, paths: &[PathBuf]) -> Outcome<(Vec<LocalArt
             continue;
         }
         match inspect(&path).await {
-            Ok(artifact) => all.push(LocalArtifact {
-                artifact,
-                path,
-                offset: 0,
-            }),
+            Ok(local) => all.push(local),
             Err(problem) if !named => {
                 streams.note(format!(
                     "skipped {}: {}",
@@ -127,9 +122,9 @@ fn candidates(paths: &[PathBuf]) -> Result<Vec<Candidate>, Problem> {
     Ok(found)
 }
 
-async fn inspect(path: &Path) -> Result<ArtifactRef, Problem> {
+async fn inspect(path: &Path) -> Result<LocalArtifact, Problem> {
     let path = path.to_owned();
-    tokio::task::spawn_blocking(move || describe(&path))
+    tokio::task::spawn_blocking(move || LocalArtifact::of_file(path))
         .await
         .unwrap_or_else(|error| Err(Problem::new(Code::ArtifactUnreadable, error.to_string())))
 }

@@ -9,6 +9,7 @@ use crate::cli::failure::Outcome;
 use crate::cli::paging;
 use crate::cli::render::MAX_ROWS;
 use crate::text::clean;
+use quorate_proto::v1::MaintenanceAction::{Drain, Patch, Reboot, Uncordon, UpgradeAgent};
 use quorate_proto::v1::{ListNodesRequest, ListNodesResponse, NodeInfo, RevokeNodeRequest};
 
 pub async fn list(session: &Session<'_>, args: NodesArgs) -> Outcome<Exit> {
@@ -50,11 +51,29 @@ pub async fn run(session: &Session<'_>, command: NodeCommand) -> Outcome<Exit> {
     match command {
         NodeCommand::Remove(args) => removal::remove(session, args).await,
         NodeCommand::Replace(args) => removal::replace(session, args).await,
-        NodeCommand::Patch(args) => maintenance::patch(session, args).await,
-        NodeCommand::Reboot(args) => maintenance::reboot(session, args).await,
-        NodeCommand::Drain(args) => maintenance::drain(session, args).await,
-        NodeCommand::Uncordon(args) => maintenance::uncordon(session, args).await,
-        NodeCommand::UpgradeAgent(args) => maintenance::upgrade_agent(session, args).await,
+        NodeCommand::Patch(args) => {
+            let request = maintenance::with_outage(Patch, args.names, &args.outage);
+            maintenance::run(session, request, &args.outage.plan).await
+        }
+        NodeCommand::Reboot(args) => {
+            let mut request = maintenance::with_outage(Reboot, args.names, &args.outage);
+            request.only_required = args.required;
+            maintenance::run(session, request, &args.outage.plan).await
+        }
+        NodeCommand::Drain(args) => {
+            let mut request = maintenance::of(Drain, args.names);
+            request.without_storage = args.without_storage_check;
+            maintenance::run(session, request, &args.plan).await
+        }
+        NodeCommand::Uncordon(args) => {
+            maintenance::run(session, maintenance::of(Uncordon, args.names), &args.plan).await
+        }
+        NodeCommand::UpgradeAgent(args) => {
+            let mut request = maintenance::of(UpgradeAgent, args.names);
+            request.cluster = args.cluster.cluster.unwrap_or_default();
+            request.batch_size = args.batch_size;
+            maintenance::run(session, request, &args.plan).await
+        }
         NodeCommand::Revoke { name, yes } => revoke(session, name, yes).await,
     }
 }

@@ -144,20 +144,19 @@ const NEW_CONTEXT: &str =
 
 pub fn problem(cause: &Cause, server: &str) -> Problem {
     let server = clean(server);
-    let unreachable =
-        |what: String| Problem::new(Code::CoordinatorUnreachable, what).at(server.to_string());
+    let unreachable = |what: &str| Problem::new(Code::CoordinatorUnreachable, what).at(&*server);
     let untrusted = |what: &str| Problem::new(Code::CoordinatorUntrusted, what).at(&*server);
     match cause {
-        Cause::Refused => unreachable("the connection to the coordinator was refused".into())
+        Cause::Refused => unreachable("the connection to the coordinator was refused")
             .because("the coordinator is not running, or listens on another address")
             .next(CHECK_SERVICE),
-        Cause::TimedOut => unreachable("the connection to the coordinator timed out".into())
+        Cause::TimedOut => unreachable("the connection to the coordinator timed out")
             .because("the host is down, or a firewall drops the packets")
             .next(CHECK_SERVICE),
-        Cause::NoSuchHost(text) => unreachable("cannot resolve the coordinator's host name".into())
+        Cause::NoSuchHost(text) => unreachable("cannot resolve the coordinator's host name")
             .because(text.clone())
             .next("check DNS and the `server` field in the context file"),
-        Cause::Network(text) => unreachable(format!("cannot connect to the coordinator: {text}"))
+        Cause::Network(text) => unreachable(&format!("cannot connect to the coordinator: {text}"))
             .next("check the network and the `server` field in the context file"),
         Cause::UnknownCa => untrusted("the coordinator's certificate is signed by an unknown CA")
             .because(
@@ -184,10 +183,10 @@ pub fn problem(cause: &Cause, server: &str) -> Problem {
         .at(server.as_ref())
         .because(reason.clone())
         .next(NEW_CONTEXT),
-        Cause::Closed => unreachable("the coordinator closed the connection".into())
+        Cause::Closed => unreachable("the coordinator closed the connection")
             .because("the coordinator is shutting down, or your certificate is expired or revoked")
             .next(format!("try again; then {CHECK_SERVICE}")),
-        Cause::Other(text) => unreachable(format!(
+        Cause::Other(text) => unreachable(&format!(
             "cannot connect to the coordinator: {}",
             clean(text)
         ))

@@ -13,6 +13,7 @@ use quorate_proto::v1::{AptSource, HostFacts, Problem};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use tokio::process::Command;
 
 /// Where the packages come from.
@@ -66,7 +67,7 @@ pub async fn download(
                 .parse()
                 .ok()
         };
-        let output = tool::run(&mut command, |line| {
+        let output = tool::run_with(&mut command, Stdio::null(), |line| {
             percent(line)
                 .into_iter()
                 .for_each(|it| bar.set_position(it))
@@ -181,20 +182,11 @@ pub async fn kubeadm_images(
     version: &str,
 ) -> Result<Vec<String>, Problem> {
     let root = cache.scratch_file("kubeadm")?;
-    tool::run(
-        Command::new("dpkg-deb")
-            .arg("--extract")
-            .arg(package)
-            .arg(&root),
-        |_| (),
-    )
-    .await?;
+    let mut dpkg = Command::new("dpkg-deb");
+    tool::run(dpkg.arg("--extract").arg(package).arg(&root)).await?;
     let mut kubeadm = Command::new(root.join("usr/bin/kubeadm"));
-    let listed = tool::run(
-        kubeadm.args(["config", "images", "list", "--kubernetes-version", version]),
-        |_| (),
-    )
-    .await?;
+    kubeadm.args(["config", "images", "list", "--kubernetes-version", version]);
+    let listed = tool::run(&mut kubeadm).await?;
     Ok(listed.lines().map(str::to_owned).collect())
 }
 

@@ -52,7 +52,7 @@ async fn template(
     let archive = BASE64.decode(chart.archive.as_bytes()).unwrap_or_default();
     command.args(["--namespace", &chart.namespace, name]);
     command.arg(cache.write_scratch("chart.tgz", &archive)?);
-    tool::run(&mut command, |_| ()).await.map_err(|it| {
+    tool::run(&mut command).await.map_err(|it| {
         it.at(format!("the chart {name}")).next(
             "correct the chart's values in the cluster file\n\
              if it fails because it looks something up in the cluster, pull with a copy of the file whose values provide that",

@@ -10,11 +10,12 @@ use tokio::process::Command;
 const TIMEOUT: Duration = Duration::from_secs(3_600);
 const QUOTED_LINES: usize = 8;
 
-/// Returns the standard output, and passes each line of it to `on_line` as it arrives.
-pub async fn run(command: &mut Command, on_line: impl Fn(&str)) -> Result<String, Problem> {
-    run_with(command, Stdio::null(), on_line).await
+/// Returns the standard output.
+pub async fn run(command: &mut Command) -> Result<String, Problem> {
+    run_with(command, Stdio::null(), |_| ()).await
 }
 
+/// Also passes each line of the output to `on_line` as it arrives.
 pub async fn run_with(
     command: &mut Command,
     input: Stdio,

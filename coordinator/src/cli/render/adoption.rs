@@ -4,23 +4,12 @@ use super::plan::Outline;
 use super::{Show, section, short_list};
 use crate::cli::failure::problem_lines;
 use crate::spec::address::host_port;
-use crate::text::{Cell, Column, Style, Table, Tone, clean, clean_lines, group_by};
-use quorate_proto::v1::{AdoptedNode, EtcdMember, PlanAdoptionResponse};
-
-const COLUMNS: &[Column] = &[
-    Column::new("NODE"),
-    Column::new("ADDRESS"),
-    Column::new("ROLES"),
-    Column::new("KUBELET"),
-    Column::new("AGENT"),
-];
+use crate::text::{Cell, Style, Table, Tone, clean, clean_lines, group_by};
+use quorate_proto::v1::{AdoptedNode, EtcdMember, NodeConfig, PlanAdoptionResponse};
 
 impl Show for PlanAdoptionResponse {
     fn table(&self, style: &Style) -> String {
-        let mut heading = format!(
-            "Plan to adopt {}\n",
-            style.paint(Tone::Strong, clean(&self.cluster))
-        );
+        let mut heading = format!("Plan to adopt {}\n", style.strong(&self.cluster));
         if let Some(it) = &self.config {
             let members = Vec::from_iter(self.members.iter().map(member));
             for (label, value) in [
@@ -92,26 +81,27 @@ fn member(member: &EtcdMember) -> String {
 }
 
 fn nodes(nodes: &[AdoptedNode], style: &Style) -> String {
-    let mut table = Table::new(COLUMNS);
-    for (adopted, node) in nodes.iter().filter_map(|it| Some((it, it.node.as_ref()?))) {
+    let roles = |node: &NodeConfig| {
         let roles = [
             (node.member, "control-plane"),
             (node.worker, "worker"),
             (node.load_balancer, "load-balancer"),
         ];
-        let roles = Vec::from_iter(roles.iter().filter(|it| it.0).map(|it| it.1));
-        table.row([
-            (&node.name).into(),
-            (&node.address).into(),
-            roles.join(",").into(),
-            (&adopted.version).into(),
-            match adopted.has_agent {
-                true => Cell::state("connected"),
-                false => Cell::new(Tone::Warn, "none"),
-            },
-        ]);
-    }
-    table.render(style)
+        Vec::from_iter(roles.iter().filter(|role| role.0).map(|role| role.1)).join(",")
+    };
+    let rows = nodes
+        .iter()
+        .filter_map(|adopted| Some((adopted, adopted.node.as_ref()?)));
+    Table::of(&Vec::from_iter(rows))
+        .column("NODE", |(_, node)| &node.name)
+        .column("ADDRESS", |(_, node)| &node.address)
+        .column("ROLES", |(_, node)| roles(node))
+        .column("KUBELET", |(adopted, _)| &adopted.version)
+        .column("AGENT", |(adopted, _)| match adopted.has_agent {
+            true => Cell::state("connected"),
+            false => Cell::new(Tone::Warn, "none"),
+        })
+        .render(style)
 }
 
 /// Nodes with the same edits are listed together.

@@ -1,26 +1,12 @@
 //! `quorate certificates`: the certificates on all nodes, with next steps for those that need attention.
 
 use super::{MAX_ROWS, Show, count};
-use crate::text::units::{ms, relative, rfc3339};
-use crate::text::{Cell, Column, Style, Table, Tone, clean, one_line};
+use crate::text::units::{ms, rfc3339};
+use crate::text::{Cell, Style, Table, Tone, clean, one_line};
 use quorate_proto::v1::{CertificateState, NodeCertificate, ShowCertificatesResponse};
 
 /// The number of warnings to print below the table.
 const WARNINGS_SHOWN: usize = 20;
-
-const COLUMNS: &[Column] = &[
-    Column::new("CLUSTER"),
-    Column::new("NODE"),
-    Column::new("KIND"),
-    Column::path("LOCATION"),
-    Column::new("EXPIRES"),
-    Column::optional("ISSUER"),
-    Column::new("STATE"),
-    Column::wide("EXPIRES AT"),
-    Column::wide("SUBJECT"),
-    Column::wide("SANS"),
-    Column::wide("SERIAL"),
-];
 
 impl Show for ShowCertificatesResponse {
     fn table(&self, style: &Style) -> String {
@@ -47,16 +33,31 @@ impl Show for ShowCertificatesResponse {
 
 /// If there are more than `rows` certificates, shows those that are not ok or expire first.
 pub fn table(response: &ShowCertificatesResponse, style: &Style, rows: usize) -> String {
-    let mut table = Table::new(COLUMNS);
     let mut visible: Vec<&NodeCertificate> = response.certificates.iter().collect();
     let hidden = visible.len().saturating_sub(rows);
     if hidden > 0 {
         visible.sort_by_key(|one| (is_ok(one), expiry(one)));
         visible.truncate(rows);
     }
-    for one in visible {
-        table.row(row(one, style));
-    }
+    let expires = |one: &NodeCertificate| match expiry(one) {
+        // An unreadable certificate has no known expiry.
+        0 => Cell::from(""),
+        end if is_ok(one) => style.when(ms(end)).into(),
+        end => Cell::new(tone(one), style.when(ms(end))),
+    };
+    let info = |one: &NodeCertificate| one.certificate.clone().unwrap_or_default();
+    let table = Table::of(visible)
+        .column("CLUSTER", |one| &one.cluster)
+        .column("NODE", |one| &one.node)
+        .column("KIND", |one| info(one).kind)
+        .path("LOCATION", |one| info(one).location)
+        .column("EXPIRES", expires)
+        .optional("ISSUER", |one| Cell::from(common_name(&info(one).issuer)))
+        .column("STATE", |one| Cell::new(tone(one), &one.state))
+        .wide("EXPIRES AT", |one| rfc3339(ms(expiry(one))))
+        .wide("SUBJECT", |one| info(one).subject)
+        .wide("SANS", |one| info(one).names.join(", "))
+        .wide("SERIAL", |one| info(one).serial);
     let mut out = table.render_or("No certificates have been reported by any node.", style);
     if hidden > 0 {
         out.push_str(&format!(
@@ -92,30 +93,6 @@ fn tone(one: &NodeCertificate) -> Tone {
     }
 }
 
-fn row(one: &NodeCertificate, style: &Style) -> [Cell; 11] {
-    let info = one.certificate.clone().unwrap_or_default();
-    let end = ms(info.not_after_unix);
-    let expiry_tone = if is_ok(one) { Tone::Plain } else { tone(one) };
-    // An unreadable certificate has no known expiry.
-    let expires = match info.not_after_unix {
-        0 => String::new(),
-        _ => relative(style.now_ms, end),
-    };
-    [
-        (&one.cluster).into(),
-        (&one.node).into(),
-        (&info.kind).into(),
-        (&info.location).into(),
-        Cell::new(expiry_tone, expires),
-        common_name(&info.issuer).into(),
-        Cell::new(tone(one), &one.state),
-        rfc3339(end).into(),
-        (&info.subject).into(),
-        info.names.join(", ").into(),
-        (&info.serial).into(),
-    ]
-}
-
 /// Returns `kubernetes` for `CN=kubernetes`, and the whole name if it has no CN.
 fn common_name(name: &str) -> &str {
     let parts = name.split(',').map(str::trim);
@@ -144,9 +121,9 @@ fn warning(one: &NodeCertificate, style: &Style) -> String {
     let end = ms(info.not_after_unix);
     let what = match (&info.problem, one.state()) {
         (Some(problem), _) => one_line(&problem.what),
-        (None, Some(CertificateState::Ended)) => format!("expired {}", relative(style.now_ms, end)),
+        (None, Some(CertificateState::Ended)) => format!("expired {}", style.when(end)),
         (None, Some(CertificateState::EndsSoon)) => {
-            format!("expires {}", relative(style.now_ms, end))
+            format!("expires {}", style.when(end))
         }
         (None, _) => clean(&one.state).into_owned(),
     };
@@ -170,12 +147,7 @@ fn warning(one: &NodeCertificate, style: &Style) -> String {
 fn summary(all: &[NodeCertificate], style: &Style) -> String {
     let bad = all.iter().filter(|one| !is_ok(one)).count();
     let total = count(all.len(), "certificate", "certificates");
-    let first = all
-        .iter()
-        .filter_map(|one| one.certificate.as_ref())
-        .filter(|info| info.not_after_unix != 0)
-        .map(|info| info.not_after_unix)
-        .min();
+    let first = all.iter().map(expiry).filter(|end| *end != 0).min();
     let first = match first {
         Some(end) => format!("; earliest expiry: {}", rfc3339(ms(end))),
         None => String::new(),

@@ -21,7 +21,7 @@ impl Show for CheckResponse {
             .iter()
             .filter(|line| line.holds() && line.caused_by.is_empty());
         for (category, lines) in group_by(others, |&line| &line.category) {
-            out.push_str(&style.paint(Tone::Strong, clean(category)));
+            out.push_str(&style.strong(category));
             out.push('\n');
             out.push_str(&section(&lines, style));
             out.push('\n');
@@ -206,6 +206,7 @@ fn summary(lines: &[CheckLine]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::fixtures::node_line;
     use quorate_proto::check::{ok, warning};
     use quorate_proto::v1::{CheckName, Finding, Problem};
 
@@ -225,12 +226,8 @@ mod tests {
             ("n3", "no service"),
         ];
         let lines = nodes.into_iter().flat_map(|(node, what)| {
-            [ok(CheckName::Agent, "up"), unsynchronized(node, what)].map(|it| CheckLine {
-                caused_by: String::new(),
-                category: "node".into(),
-                node: node.into(),
-                finding: Some(it),
-            })
+            [ok(CheckName::Agent, "up"), unsynchronized(node, what)]
+                .map(|finding| node_line(node, finding))
         });
         let lines = lines.collect();
         let table = CheckResponse { lines }.table(&Style::default());
@@ -255,19 +252,13 @@ mod tests {
 
     #[test]
     fn terminal_shows_only_failures_of_many_nodes() {
-        let line = |number| CheckLine {
-            caused_by: String::new(),
-            category: "node".into(),
-            node: format!("w{number}"),
-            finding: Some(Finding {
-                name: "Agent".into(),
-                severity: match number {
-                    7 => Severity::Fatal.into(),
-                    _ => Severity::Ok.into(),
-                },
-                problem: None,
-                cure: String::new(),
-            }),
+        let line = |number| {
+            let severity = match number {
+                7 => Severity::Fatal,
+                _ => Severity::Ok,
+            };
+            let finding = Finding::new(CheckName::Agent, severity, None);
+            node_line(&format!("w{number}"), finding)
         };
         let response = CheckResponse {
             lines: (0..100).map(line).collect(),

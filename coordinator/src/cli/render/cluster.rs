@@ -2,12 +2,12 @@
 
 use super::Show;
 use super::plan::{Outline, nodes};
-use crate::text::{Style, Tone, clean};
+use crate::text::Style;
 use quorate_proto::v1::PlanPowerResponse;
 
 impl Show for PlanPowerResponse {
     fn table(&self, style: &Style) -> String {
-        let cluster = style.paint(Tone::Strong, clean(&self.cluster));
+        let cluster = style.strong(&self.cluster);
         if self.nothing_to_do {
             let state = if self.on { "running" } else { "stopped" };
             return format!("{cluster} is already {state}.\n");
@@ -19,10 +19,7 @@ impl Show for PlanPowerResponse {
         };
         Outline {
             heading: format!("Plan to {verb} {cluster} (revision {})\n", self.revision),
-            stages: &self.stages,
-            warnings: &self.warnings,
-            refusals: &self.refusals,
-            ..Outline::default()
+            ..Outline::of(&self.stages, &self.warnings, &self.refusals)
         }
         .text(style)
     }

@@ -7,7 +7,7 @@ use quorate_proto::v1::{DrillPart, Measured, PlanDrillResponse};
 
 impl Show for PlanDrillResponse {
     fn table(&self, style: &Style) -> String {
-        let cluster = style.paint(Tone::Strong, clean(&self.cluster));
+        let cluster = style.strong(&self.cluster);
         let what = match self.part() {
             DrillPart::ControlPlane => "the control plane of ",
             DrillPart::LoadBalancer => "the load balancer of ",
@@ -20,10 +20,7 @@ impl Show for PlanDrillResponse {
         let subject = clean(&self.subject);
         Outline {
             heading: format!("Drill on {what}{subject} in {cluster}\n"),
-            stages: &self.stages,
-            warnings: &self.warnings,
-            refusals: &self.refusals,
-            ..Outline::default()
+            ..Outline::of(&self.stages, &self.warnings, &self.refusals)
         }
         .text(style)
     }

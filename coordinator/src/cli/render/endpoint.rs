@@ -2,8 +2,8 @@
 
 use super::endpoint_rotation::{address, from_to};
 use super::{Show, collapse, count, section, short_list};
-use crate::text::units::{relative, rfc3339};
-use crate::text::{Cell, Column, Style, Table, Tone, clean, group_by, one_line};
+use crate::text::units::rfc3339;
+use crate::text::{Cell, Style, Table, Tone, clean, group_by, one_line};
 use quorate_proto::v1::{
     EndpointRefStatus, MemberNames, ReferenceState, RotationInfo, ShowEndpointResponse,
 };
@@ -15,7 +15,7 @@ impl Show for ShowEndpointResponse {
     fn table(&self, style: &Style) -> String {
         let mut out = format!(
             "{}  {}{}\n",
-            style.paint(Tone::Strong, clean(&self.cluster)),
+            style.strong(&self.cluster),
             address(self.endpoint.as_ref()),
             served_by(&self.served_by),
         );
@@ -110,7 +110,7 @@ fn rotation_lines(rotation: &RotationInfo, style: &Style) -> String {
     let mut out = format!(
         "  rotation: {}, stage {}{direction}\n",
         from_to(rotation.from.as_ref(), rotation.to.as_ref()),
-        style.paint(Tone::Strong, clean(&rotation.stage)),
+        style.strong(&rotation.stage),
     );
     for reason in &rotation.waiting_on {
         out.push_str(&format!("  waiting for: {}\n", one_line(reason)));
@@ -122,7 +122,7 @@ fn rotation_lines(rotation: &RotationInfo, style: &Style) -> String {
     }
     let end = rotation.soak_ends_unix_ms;
     if end != 0 {
-        let when = relative(style.now_ms, end);
+        let when = style.when(end);
         out.push_str(&format!("  soak ends: {when} ({})\n", rfc3339(end)));
     }
     if !rotation.operation.is_empty() {
@@ -133,24 +133,13 @@ fn rotation_lines(rotation: &RotationInfo, style: &Style) -> String {
 }
 
 fn reference_table(all: &[EndpointRefStatus], style: &Style) -> String {
-    const COLUMNS: &[Column] = &[
-        Column::new("NODE"),
-        Column::path("LOCATION"),
-        Column::new("VALUE"),
-        Column::new("STATE"),
-        Column::wide("NEXT"),
-    ];
-    let mut table = Table::new(COLUMNS);
-    for (nodes, one) in grouped(all, style) {
-        table.row([
-            nodes.into(),
-            (&one.location).into(),
-            (&one.value).into(),
-            Cell::state(&one.state),
-            (&one.next).into(),
-        ]);
-    }
-    table.render(&style.indented())
+    Table::of(&grouped(all, style))
+        .column("NODE", |(nodes, _)| nodes)
+        .path("LOCATION", |(_, one)| &one.location)
+        .column("VALUE", |(_, one)| &one.value)
+        .column("STATE", |(_, one)| Cell::state(&one.state))
+        .wide("NEXT", |(_, one)| &one.next)
+        .render(&style.indented())
 }
 
 /// The rows of the table: the node names, and the reference that they share.
@@ -171,30 +160,19 @@ fn grouped<'a>(
 }
 
 fn members(all: &[MemberNames], style: &Style) -> String {
-    const COLUMNS: &[Column] = &[
-        Column::new("NODE"),
-        Column::new("COUNT"),
-        Column::text("MISSING"),
-        Column::wide("SANS"),
-    ];
-    let mut table = Table::new(COLUMNS);
-    for member in all {
-        let (number, missing) = match (member.known, member.missing.is_empty()) {
-            (false, _) => (String::new(), Cell::state("unknown")),
-            (true, true) => (member.names.len().to_string(), "".into()),
-            (true, false) => (
-                member.names.len().to_string(),
-                Cell::new(Tone::Bad, member.missing.join(", ")),
-            ),
-        };
-        table.row([
-            (&member.node).into(),
-            number.into(),
-            missing,
-            member.names.join(", ").into(),
-        ]);
-    }
-    table.render(&style.indented())
+    Table::of(all)
+        .column("NODE", |member| &member.node)
+        .column("COUNT", |member| match member.known {
+            true => member.names.len().to_string(),
+            false => String::new(),
+        })
+        .text("MISSING", |member| match member.missing.join(", ") {
+            _ if !member.known => Cell::state("unknown"),
+            none if none.is_empty() => Cell::from(none),
+            names => Cell::new(Tone::Bad, names),
+        })
+        .wide("SANS", |member| member.names.join(", "))
+        .render(&style.indented())
 }
 
 /// The manual steps, which are too long for a table column.

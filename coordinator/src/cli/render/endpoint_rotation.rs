@@ -3,18 +3,15 @@
 use super::Show;
 use super::plan::{Outline, nodes};
 use crate::spec::address::host_port;
-use crate::text::{Style, Tone, clean};
+use crate::text::{Style, clean};
 use quorate_proto::v1::{Endpoint, PlanRotationResponse};
 
 impl Show for PlanRotationResponse {
     fn table(&self, style: &Style) -> String {
         Outline {
             heading: heading(self, style),
-            stages: &self.stages,
-            warnings: &self.warnings,
-            refusals: &self.refusals,
             nothing_to_do: self.nothing_to_do,
-            ..Outline::default()
+            ..Outline::of(&self.stages, &self.warnings, &self.refusals)
         }
         .text(style)
     }
@@ -31,7 +28,7 @@ fn heading(plan: &PlanRotationResponse, style: &Style) -> String {
     }
     format!(
         "Plan to rotate the endpoint of {} (revision {})\n  {}\n",
-        style.paint(Tone::Strong, clean(&plan.cluster)),
+        style.strong(&plan.cluster),
         plan.revision,
         from_to(plan.from.as_ref(), plan.to.as_ref()),
     )

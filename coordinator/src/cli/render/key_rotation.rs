@@ -2,12 +2,12 @@
 
 use super::Show;
 use super::plan::Outline;
-use crate::text::{Style, Tone, clean};
+use crate::text::{Style, clean};
 use quorate_proto::v1::PlanKeyRotationResponse;
 
 impl Show for PlanKeyRotationResponse {
     fn table(&self, style: &Style) -> String {
-        let cluster = style.paint(Tone::Strong, clean(&self.cluster));
+        let cluster = style.strong(&self.cluster);
         let plan = Outline {
             heading: match self.cluster.is_empty() {
                 true => String::new(),
@@ -17,11 +17,8 @@ impl Show for PlanKeyRotationResponse {
                     clean(&self.keys.join(", "))
                 ),
             },
-            stages: &self.stages,
-            warnings: &self.warnings,
-            refusals: &self.refusals,
             nothing_to_do: self.nothing_to_do,
-            ..Outline::default()
+            ..Outline::of(&self.stages, &self.warnings, &self.refusals)
         };
         match next_steps(self) {
             steps if steps.is_empty() || !self.refusals.is_empty() => plan.text(style),

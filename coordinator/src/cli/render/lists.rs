@@ -1,49 +1,35 @@
 //! Simple lists: tokens, snapshots, issued certificates, the audit log and artifacts.
 
 use super::Show;
-use crate::text::units::{bytes, ms, relative, rfc3339};
-use crate::text::{Cell, Column, Style, Table, clean, json};
+use crate::text::units::{bytes, ms, rfc3339};
+use crate::text::{Cell, Style, Table, clean, json};
 use quorate_proto::v1::{
     CredentialState, ListArtifactsResponse, ListAuditResponse, ListCertificatesResponse,
-    ListCoordinatorsResponse, ListSnapshotsResponse, ListTokensResponse, VerifySnapshotResponse,
+    ListCoordinatorsResponse, ListSnapshotsResponse, ListTokensResponse, SnapshotLine,
+    VerifySnapshotResponse,
 };
 
 impl Show for ListTokensResponse {
     fn table(&self, style: &Style) -> String {
-        const COLUMNS: &[Column] = &[
-            Column::new("ID"),
-            Column::new("STATE"),
-            Column::new("NODE"),
-            Column::new("EXPIRES"),
-            Column::new("USED BY"),
-            Column::wide("CREATED"),
-            Column::wide("EXPIRES AT"),
-            Column::wide("JOINS"),
-            Column::new("CREATED BY"),
-        ];
-        let mut table = Table::new(COLUMNS);
-        for token in &self.tokens {
-            let node = match (token.node.as_str(), token.count) {
+        Table::of(&self.tokens)
+            .column("ID", |token| &token.id)
+            .column("STATE", |token| Cell::state(&token.state))
+            .column("NODE", |token| match (token.node.as_str(), token.count) {
                 _ if !token.push.is_empty() => format!("none (pushes {})", token.push),
                 ("", 0 | 1) => "any".to_owned(),
                 ("", count) => format!("any {count}"),
                 (node, _) => node.to_owned(),
-            };
-            let joins = (!token.cluster.is_empty())
-                .then(|| format!("{} as {}", token.cluster, token.roles.join(",")));
-            table.row([
-                (&token.id).into(),
-                Cell::state(&token.state),
-                node.into(),
-                relative(style.now_ms, ms(token.expires_unix)).into(),
-                (&token.used_by).into(),
-                rfc3339(ms(token.created_unix)).into(),
-                rfc3339(ms(token.expires_unix)).into(),
-                joins.unwrap_or_default().into(),
-                (&token.created_by).into(),
-            ]);
-        }
-        table.render_or("No tokens. Create one: quorate token create", style)
+            })
+            .column("EXPIRES", |token| style.when(ms(token.expires_unix)))
+            .column("USED BY", |token| &token.used_by)
+            .wide("CREATED", |token| rfc3339(ms(token.created_unix)))
+            .wide("EXPIRES AT", |token| rfc3339(ms(token.expires_unix)))
+            .wide("JOINS", |token| match token.cluster.as_str() {
+                "" => String::new(),
+                cluster => format!("{cluster} as {}", token.roles.join(",")),
+            })
+            .column("CREATED BY", |token| &token.created_by)
+            .render_or("No tokens. Create one: quorate token create", style)
     }
 
     fn names(&self) -> Vec<String> {
@@ -53,23 +39,12 @@ impl Show for ListTokensResponse {
 
 impl Show for ListCoordinatorsResponse {
     fn table(&self, style: &Style) -> String {
-        const COLUMNS: &[Column] = &[
-            Column::new("NODE"),
-            Column::new("STATE"),
-            Column::new("ADDRESS"),
-            Column::new("VERSION"),
-            Column::text("DETAIL"),
-        ];
-        let mut table = Table::new(COLUMNS);
-        for it in &self.coordinators {
-            table.row([
-                (&it.node).into(),
-                Cell::state(&it.state),
-                (&it.address).into(),
-                (&it.version).into(),
-                (&it.detail).into(),
-            ]);
-        }
+        let table = Table::of(&self.coordinators)
+            .column("NODE", |one| &one.node)
+            .column("STATE", |one| Cell::state(&one.state))
+            .column("ADDRESS", |one| &one.address)
+            .column("VERSION", |one| &one.version)
+            .text("DETAIL", |one| &one.detail);
         let store = match self.store.as_str() {
             "local" => "on the coordinator's disk",
             "etcd" => "in the coordinators' own etcd",
@@ -98,11 +73,10 @@ impl Show for ListCoordinatorsResponse {
 
 impl Show for VerifySnapshotResponse {
     fn table(&self, style: &Style) -> String {
-        const COLUMNS: &[Column] = &[Column::new("RESOURCE"), Column::new("OBJECTS")];
-        let mut table = Table::new(COLUMNS);
-        for (resource, count) in &self.objects {
-            table.row([resource.into(), count.to_string().into()]);
-        }
+        let objects = Vec::from_iter(&self.objects);
+        let table = Table::of(&objects)
+            .column("RESOURCE", |(resource, _)| resource)
+            .column("OBJECTS", |(_, count)| count.to_string());
         let total = self
             .objects
             .values()
@@ -152,39 +126,22 @@ impl Show for VerifySnapshotResponse {
 
 impl Show for ListSnapshotsResponse {
     fn table(&self, style: &Style) -> String {
-        const COLUMNS: &[Column] = &[
-            Column::new("CLUSTER"),
-            Column::new("ID"),
-            Column::new("CREATED"),
-            Column::new("NODE"),
-            Column::new("SIZE"),
-            Column::new("REVISION"),
-            Column::path("FILE"),
-            Column::wide("ETCD"),
-            Column::wide("CREATED AT"),
-            Column::wide("SHA-256"),
-        ];
-        let mut table = Table::new(COLUMNS);
-        for line in &self.snapshots {
-            let info = line.snapshot.clone().unwrap_or_default();
-            let node = match line.connected {
+        let info = |line: &SnapshotLine| line.snapshot.clone().unwrap_or_default();
+        Table::of(&self.snapshots)
+            .column("CLUSTER", |line| &line.cluster)
+            .column("ID", |line| info(line).id)
+            .column("CREATED", |line| style.when(info(line).taken_unix_ms))
+            .column("NODE", |line| match line.connected {
                 true => line.node.clone(),
                 false => format!("{} (disconnected)", line.node),
-            };
-            table.row([
-                (&line.cluster).into(),
-                (&info.id).into(),
-                relative(style.now_ms, info.taken_unix_ms).into(),
-                node.into(),
-                bytes(info.bytes).into(),
-                info.revision.to_string().into(),
-                (&info.location).into(),
-                (&info.etcd_version).into(),
-                rfc3339(info.taken_unix_ms).into(),
-                (&info.sha256).into(),
-            ]);
-        }
-        table.render_or("No snapshots. Create one: quorate snapshot create", style)
+            })
+            .column("SIZE", |line| bytes(info(line).bytes))
+            .column("REVISION", |line| info(line).revision.to_string())
+            .path("FILE", |line| info(line).location)
+            .wide("ETCD", |line| info(line).etcd_version)
+            .wide("CREATED AT", |line| rfc3339(info(line).taken_unix_ms))
+            .wide("SHA-256", |line| info(line).sha256)
+            .render_or("No snapshots. Create one: quorate snapshot create", style)
     }
 
     fn names(&self) -> Vec<String> {
@@ -197,27 +154,17 @@ impl Show for ListSnapshotsResponse {
 
 impl Show for ListCertificatesResponse {
     fn table(&self, style: &Style) -> String {
-        const COLUMNS: &[Column] = &[
-            Column::new("IDENTITY"),
-            Column::new("STATE"),
-            Column::new("EXPIRES"),
-            Column::new("SERIAL"),
-            Column::wide("ISSUED AT"),
-            Column::wide("EXPIRES AT"),
-        ];
-        let mut table = Table::new(COLUMNS);
-        for one in &self.certificates {
-            let state = CredentialState::of(one.revoked, ms(one.expires_unix) <= style.now_ms);
-            table.row([
-                (&one.identity).into(),
-                Cell::state(state.to_string()),
-                relative(style.now_ms, ms(one.expires_unix)).into(),
-                (&one.serial).into(),
-                rfc3339(ms(one.issued_unix)).into(),
-                rfc3339(ms(one.expires_unix)).into(),
-            ]);
-        }
-        table.render_or("No certificates have been issued.", style)
+        Table::of(&self.certificates)
+            .column("IDENTITY", |one| &one.identity)
+            .column("STATE", |one| {
+                let has_expired = ms(one.expires_unix) <= style.now_ms;
+                Cell::state(CredentialState::of(one.revoked, has_expired).to_string())
+            })
+            .column("EXPIRES", |one| style.when(ms(one.expires_unix)))
+            .column("SERIAL", |one| &one.serial)
+            .wide("ISSUED AT", |one| rfc3339(ms(one.issued_unix)))
+            .wide("EXPIRES AT", |one| rfc3339(ms(one.expires_unix)))
+            .render_or("No certificates have been issued.", style)
     }
 
     fn names(&self) -> Vec<String> {
@@ -228,24 +175,13 @@ impl Show for ListCertificatesResponse {
 
 impl Show for ListAuditResponse {
     fn table(&self, style: &Style) -> String {
-        const COLUMNS: &[Column] = &[
-            Column::new("TIME"),
-            Column::new("USER"),
-            Column::new("ACTION"),
-            Column::text("DETAIL"),
-            Column::wide("SEQUENCE"),
-        ];
-        let mut table = Table::new(COLUMNS);
-        for entry in &self.entries {
-            table.row([
-                rfc3339(entry.unix_ms).into(),
-                (&entry.who).into(),
-                (&entry.what).into(),
-                (&entry.detail).into(),
-                entry.sequence.to_string().into(),
-            ]);
-        }
-        table.render_or("The audit log is empty.", style)
+        Table::of(&self.entries)
+            .column("TIME", |entry| rfc3339(entry.unix_ms))
+            .column("USER", |entry| &entry.who)
+            .column("ACTION", |entry| &entry.what)
+            .text("DETAIL", |entry| &entry.detail)
+            .wide("SEQUENCE", |entry| entry.sequence.to_string())
+            .render_or("The audit log is empty.", style)
     }
 
     fn names(&self) -> Vec<String> {
@@ -256,35 +192,19 @@ impl Show for ListAuditResponse {
 
 impl Show for ListArtifactsResponse {
     fn table(&self, style: &Style) -> String {
-        const COLUMNS: &[Column] = &[
-            Column::new("NAME"),
-            Column::new("KIND"),
-            Column::new("SIZE"),
-            Column::text("PACKAGE OR IMAGES"),
-            Column::new("VERSION"),
-            Column::wide("ARCHITECTURE"),
-            Column::wide("DIGEST"),
-            Column::wide("RELEASES"),
-        ];
-        let mut table = Table::new(COLUMNS);
-        for one in &self.artifacts {
-            let content = if one.images.is_empty() || one.pushed.is_some() {
-                one.package.clone()
-            } else {
-                one.images.join(", ")
-            };
-            table.row([
-                (&one.name).into(),
-                json::artifact_kind_name(one.kind()).into(),
-                bytes(one.size).into(),
-                content.into(),
-                (&one.version).into(),
-                (&one.architecture).into(),
-                (&one.digest).into(),
-                one.releases.join(", ").into(),
-            ]);
-        }
-        table.render_or("No artifacts. Add some: quorate artifacts add PATH", style)
+        Table::of(&self.artifacts)
+            .column("NAME", |one| &one.name)
+            .column("KIND", |one| json::artifact_kind_name(one.kind()))
+            .column("SIZE", |one| bytes(one.size))
+            .text("PACKAGE OR IMAGES", |one| match one.pushed {
+                None if !one.images.is_empty() => one.images.join(", "),
+                Some(_) | None => one.package.clone(),
+            })
+            .column("VERSION", |one| &one.version)
+            .wide("ARCHITECTURE", |one| &one.architecture)
+            .wide("DIGEST", |one| &one.digest)
+            .wide("RELEASES", |one| one.releases.join(", "))
+            .render_or("No artifacts. Add some: quorate artifacts add PATH", style)
     }
 
     fn names(&self) -> Vec<String> {

@@ -1,23 +1,16 @@
 //! The plans of `quorate node reboot`, `node drain`, `node uncordon` and `node upgrade-agent`.
 
 use super::Show;
-use super::plan::Outline;
-use crate::text::{Style, Tone, clean};
+use super::plan::{Outline, heading};
+use crate::text::Style;
 use quorate_proto::v1::PlanMaintenanceResponse;
 
 impl Show for PlanMaintenanceResponse {
     fn table(&self, style: &Style) -> String {
-        let cluster = style.paint(Tone::Strong, clean(&self.cluster));
         Outline {
-            heading: match self.cluster.is_empty() {
-                true => String::new(),
-                false => format!("Plan for {cluster} (revision {})\n", self.revision),
-            },
-            stages: &self.stages,
-            warnings: &self.warnings,
-            refusals: &self.refusals,
+            heading: heading(&self.cluster, self.revision, style),
             nothing_to_do: self.nodes.is_empty(),
-            ..Outline::default()
+            ..Outline::of(&self.stages, &self.warnings, &self.refusals)
         }
         .text(style)
     }

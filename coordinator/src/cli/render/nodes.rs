@@ -1,44 +1,58 @@
 //! `quorate nodes`.
 
 use super::{Show, counts, roles};
-use crate::text::units::{bytes, duration, ms, relative, rfc3339};
-use crate::text::{Cell, Column, Style, Table, Tone};
-use quorate_proto::v1::{ListNodesResponse, NodeInfo};
+use crate::text::units::{bytes, duration, ms, rfc3339};
+use crate::text::{Cell, Style, Table, Tone};
+use quorate_proto::v1::{HostFacts, ListNodesResponse, NodeInfo};
 use std::time::Duration;
 
 /// The clock offset from which etcd and certificate checks can be affected.
 const OFFSET_MS: u64 = 1_000;
 
-const COLUMNS: &[Column] = &[
-    Column::new("NAME"),
-    Column::new("AGENT"),
-    Column::new("SEEN"),
-    Column::new("CLUSTER"),
-    Column::new("ROLES"),
-    Column::new("ZONE"),
-    Column::new("ADDRESS"),
-    Column::new("CPUS"),
-    Column::new("MEMORY"),
-    Column::new("DISK FREE"),
-    Column::wide("SEEN AT"),
-    Column::wide("VERSION"),
-    Column::wide("KUBELET"),
-    Column::wide("CONTAINERD"),
-    Column::wide("ETCD"),
-    Column::wide("HAPROXY"),
-    Column::wide("CLOCK"),
-    Column::wide("OS"),
-    Column::wide("KERNEL"),
-    Column::wide("CERTIFICATE EXPIRES"),
-    Column::wide("ID"),
-];
-
 impl Show for ListNodesResponse {
     fn table(&self, style: &Style) -> String {
-        let mut table = Table::new(COLUMNS);
-        for node in &self.nodes {
-            table.row(row(node, style));
-        }
+        let unknown = HostFacts::default();
+        let hosts = self
+            .nodes
+            .iter()
+            .map(|node| (node, node.host.as_ref().unwrap_or(&unknown)));
+        let rows = Vec::from_iter(hosts);
+        // A node that never reported shows no value instead of 0.
+        let known = |total: u64, text: String| if total > 0 { text } else { String::new() };
+        let version =
+            |host: &HostFacts, of: &str| host.versions.get(of).cloned().unwrap_or_default();
+        let table = Table::of(&rows)
+            .column("NAME", |(node, _)| &node.name)
+            .column("AGENT", |(node, _)| agent(node))
+            .column("SEEN", |(node, _)| style.when(node.last_seen_unix_ms))
+            .column("CLUSTER", |(node, _)| &node.cluster)
+            .column("ROLES", |(node, _)| roles(&node.roles, node.distribution()))
+            .column("ZONE", |(node, _)| &node.zone)
+            .column("ADDRESS", |(node, host)| {
+                host.addresses.first().unwrap_or(&node.peer_address)
+            })
+            .column("CPUS", |(_, host)| {
+                known(host.cpus.into(), host.cpus.to_string())
+            })
+            .column("MEMORY", |(_, host)| {
+                known(host.memory_bytes, bytes(host.memory_bytes))
+            })
+            .column("DISK FREE", |(_, host)| {
+                known(host.disk_bytes, bytes(host.disk_free_bytes))
+            })
+            .wide("SEEN AT", |(node, _)| rfc3339(node.last_seen_unix_ms))
+            .wide("VERSION", |(node, _)| &node.agent_version)
+            .wide("KUBELET", |(_, host)| version(host, "kubelet"))
+            .wide("CONTAINERD", |(_, host)| version(host, "containerd"))
+            .wide("ETCD", |(_, host)| version(host, "etcd"))
+            .wide("HAPROXY", |(_, host)| version(host, "haproxy"))
+            .wide("CLOCK", |(node, _)| clock(node))
+            .wide("OS", |(_, host)| &host.os)
+            .wide("KERNEL", |(_, host)| &host.kernel)
+            .wide("CERTIFICATE EXPIRES", |(node, _)| {
+                rfc3339(ms(node.certificate_expires_unix))
+            })
+            .wide("ID", |(node, _)| &node.id);
         let counted = self.counts.unwrap_or_default();
         let states = [
             (counted.lost, "lost"),
@@ -61,37 +75,6 @@ impl Show for ListNodesResponse {
     fn names(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.name.clone()).collect()
     }
-}
-
-fn row(node: &NodeInfo, style: &Style) -> [Cell; 21] {
-    let host = node.host.clone().unwrap_or_default();
-    // A node that never reported shows no value instead of 0.
-    let known = |known: bool, text: String| if known { text } else { String::new() };
-    let address = host.addresses.first().unwrap_or(&node.peer_address);
-    let version = |of: &str| Cell::from(host.versions.get(of).cloned().unwrap_or_default());
-    [
-        (&node.name).into(),
-        agent(node),
-        relative(style.now_ms, node.last_seen_unix_ms).into(),
-        (&node.cluster).into(),
-        roles(&node.roles, node.distribution()).into(),
-        (&node.zone).into(),
-        address.into(),
-        known(host.cpus > 0, host.cpus.to_string()).into(),
-        known(host.memory_bytes > 0, bytes(host.memory_bytes)).into(),
-        known(host.disk_bytes > 0, bytes(host.disk_free_bytes)).into(),
-        rfc3339(node.last_seen_unix_ms).into(),
-        (&node.agent_version).into(),
-        version("kubelet"),
-        version("containerd"),
-        version("etcd"),
-        version("haproxy"),
-        clock(node),
-        (&host.os).into(),
-        (&host.kernel).into(),
-        rfc3339(ms(node.certificate_expires_unix)).into(),
-        (&node.id).into(),
-    ]
 }
 
 fn agent(node: &NodeInfo) -> Cell {

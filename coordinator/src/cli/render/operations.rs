@@ -2,45 +2,32 @@
 
 use super::Show;
 use crate::cli::failure::problem_lines;
-use crate::text::units::{self, duration, relative, rfc3339};
-use crate::text::{Cell, Column, Style, Table, Tone, clean};
+use crate::text::units::{self, duration, rfc3339};
+use crate::text::{Cell, Style, Table, Tone, clean};
 use quorate_proto::v1::{ListOperationsResponse, OperationInfo, OperationState};
 use std::time::Duration;
 
-const COLUMNS: &[Column] = &[
-    Column::new("ID"),
-    Column::new("CLUSTER"),
-    Column::new("KIND"),
-    Column::new("STATE"),
-    Column::new("STARTED"),
-    Column::new("DURATION"),
-    Column::new("USER"),
-    Column::text("PROBLEM"),
-    Column::wide("STARTED AT"),
-    Column::wide("MEMBERSHIP HELD"),
-    Column::wide("REJECTED BY ETCD"),
-];
-
 impl Show for ListOperationsResponse {
     fn table(&self, style: &Style) -> String {
-        let mut table = Table::new(COLUMNS);
-        for one in &self.operations {
-            let problem = one.problem.as_ref().map(|problem| problem.what.as_str());
-            table.row([
-                (&one.id).into(),
-                (&one.cluster).into(),
-                (&one.kind).into(),
-                Cell::state(&one.state),
-                relative(style.now_ms, one.started_unix_ms).into(),
-                duration_of(one, style.now_ms).into(),
-                (&one.ordered_by).into(),
-                problem.unwrap_or_default().into(),
-                rfc3339(one.started_unix_ms).into(),
-                duration(Duration::from_millis(one.membership_held_ms)).into(),
-                one.rejected_etcd_calls.to_string().into(),
-            ]);
-        }
-        table.render_or("No operations. Start one: quorate apply -f FILE", style)
+        Table::of(&self.operations)
+            .column("ID", |one| &one.id)
+            .column("CLUSTER", |one| &one.cluster)
+            .column("KIND", |one| &one.kind)
+            .column("STATE", |one| Cell::state(&one.state))
+            .column("STARTED", |one| style.when(one.started_unix_ms))
+            .column("DURATION", |one| duration_of(one, style.now_ms))
+            .column("USER", |one| &one.ordered_by)
+            .text("PROBLEM", |one| {
+                one.problem.clone().unwrap_or_default().what
+            })
+            .wide("STARTED AT", |one| rfc3339(one.started_unix_ms))
+            .wide("MEMBERSHIP HELD", |one| {
+                duration(Duration::from_millis(one.membership_held_ms))
+            })
+            .wide("REJECTED BY ETCD", |one| {
+                one.rejected_etcd_calls.to_string()
+            })
+            .render_or("No operations. Start one: quorate apply -f FILE", style)
     }
 
     fn names(&self) -> Vec<String> {

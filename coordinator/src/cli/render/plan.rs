@@ -4,7 +4,7 @@ pub(super) mod availability;
 
 use super::{Show, collapse, count, section, short_list};
 use crate::cli::failure::problem_lines;
-use crate::text::{Column, Style, Table, Tone, clean, clean_lines, group_by};
+use crate::text::{Style, Table, Tone, clean, clean_lines, group_by};
 use quorate_proto::v1::{Availability, PlanResponse, PlanStage, PlanStep, Problem, QuorumEffect};
 
 impl Show for PlanResponse {
@@ -16,21 +16,19 @@ impl Show for PlanResponse {
         let steps = self.stages.iter().flat_map(|stage| &stage.steps);
         let changes = steps.filter(|step| step.membership_change).count();
         let changes = count(changes, "membership change", "membership changes");
+        let mut heading = heading(&self.cluster, self.revision, style);
         if self.only_pending_settings && self.refusals.is_empty() {
             let symbol = style.symbol(Tone::Warn);
             let name = clean(&self.cluster);
             let end = format!(
                 "\n{symbol} {name} differs from its file in the settings above, which apply does not roll out.\n"
             );
-            return [
-                heading(self, style),
-                remarks(&self.warnings, &[], style),
-                end,
-            ]
-            .concat();
+            return [heading, remarks(&self.warnings, &[], style), end].concat();
         }
+        let changed = clean_lines(&self.changes);
+        section(&mut heading, "", "Changes", "", &changed, style);
         Outline {
-            heading: heading(self, style) + &changes_section(&self.changes, style),
+            heading,
             stages: &self.stages,
             effects,
             warnings: &self.warnings,
@@ -44,13 +42,6 @@ impl Show for PlanResponse {
     fn names(&self) -> Vec<String> {
         nodes(&self.stages)
     }
-}
-
-fn changes_section(changes: &[String], style: &Style) -> String {
-    let lines = clean_lines(changes);
-    let mut out = String::new();
-    section(&mut out, "", "Changes", "", &lines, style);
-    out
 }
 
 /// The parts of every plan: steps, effects, warnings, refusals and a summary line.
@@ -67,7 +58,16 @@ pub(super) struct Outline<'a> {
     pub suffix: String,
 }
 
-impl Outline<'_> {
+impl<'a> Outline<'a> {
+    pub fn of(stages: &'a [PlanStage], warnings: &'a [String], refusals: &'a [Problem]) -> Self {
+        Outline {
+            stages,
+            warnings,
+            refusals,
+            ..Outline::default()
+        }
+    }
+
     pub fn text(self, style: &Style) -> String {
         let stages = stages(self.stages, style);
         let remarks = remarks(self.warnings, self.refusals, style);
@@ -99,14 +99,12 @@ pub(super) fn nodes(stages: &[PlanStage]) -> Vec<String> {
     groups.into_iter().map(|(node, _)| node).collect()
 }
 
-fn heading(plan: &PlanResponse, style: &Style) -> String {
-    if plan.cluster.is_empty() {
-        return String::new();
-    }
-    let name = style.paint(Tone::Strong, clean(&plan.cluster));
-    match plan.revision {
-        0 => format!("Plan for {name} (new cluster)\n"),
-        revision => format!("Plan for {name} (revision {revision})\n"),
+/// Empty for an unknown cluster, which the refusal explains.
+pub(super) fn heading(cluster: &str, revision: u64, style: &Style) -> String {
+    match (style.strong(cluster), revision) {
+        _ if cluster.is_empty() => String::new(),
+        (name, 0) => format!("Plan for {name} (new cluster)\n"),
+        (name, _) => format!("Plan for {name} (revision {revision})\n"),
     }
 }
 
@@ -192,21 +190,11 @@ fn lines(stage: &PlanStage, style: &Style) -> Vec<Line> {
 
 /// The Quorum section.
 pub(super) fn quorum(effects: &[QuorumEffect], style: &Style) -> String {
-    const COLUMNS: &[Column] = &[
-        Column::new("CHANGE"),
-        Column::new("VOTERS"),
-        Column::new("QUORUM"),
-        Column::new("TOLERATES"),
-    ];
-    let mut table = Table::new(COLUMNS);
-    for effect in effects {
-        table.row([
-            (&effect.change).into(),
-            effect.voters.to_string().into(),
-            effect.quorum.to_string().into(),
-            failures(effect.tolerance).into(),
-        ]);
-    }
+    let table = Table::of(effects)
+        .column("CHANGE", |effect| &effect.change)
+        .column("VOTERS", |effect| effect.voters.to_string())
+        .column("QUORUM", |effect| effect.quorum.to_string())
+        .column("TOLERATES", |effect| failures(effect.tolerance));
     let mut out = String::new();
     section(&mut out, "", "Quorum", "", &table.render(style), style);
     out

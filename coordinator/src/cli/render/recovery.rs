@@ -3,12 +3,12 @@
 use super::Show;
 use super::plan::Outline;
 use crate::text::units::rfc3339;
-use crate::text::{Style, Tone, clean};
+use crate::text::{Style, clean};
 use quorate_proto::v1::PlanRecoveryResponse;
 
 impl Show for PlanRecoveryResponse {
     fn table(&self, style: &Style) -> String {
-        let cluster = style.paint(Tone::Strong, clean(&self.cluster));
+        let cluster = style.strong(&self.cluster);
         let mut heading = format!("Plan to recover {cluster} (revision {})\n", self.revision);
         let mut line = |what: &str, names: &[String]| {
             if !names.is_empty() {

@@ -2,7 +2,7 @@
 
 use super::Show;
 use super::plan::{Outline, nodes, quorum};
-use crate::text::{Style, Tone, clean};
+use crate::text::{Style, clean};
 use quorate_proto::v1::PlanRemovalResponse;
 
 impl Show for PlanRemovalResponse {
@@ -15,12 +15,9 @@ impl Show for PlanRemovalResponse {
         };
         Outline {
             heading: heading(self, style),
-            stages: &self.stages,
             effects: quorum(&self.quorum, style),
-            warnings: &self.warnings,
-            refusals: &self.refusals,
             suffix: suffix.to_owned(),
-            ..Outline::default()
+            ..Outline::of(&self.stages, &self.warnings, &self.refusals)
         }
         .text(style)
     }
@@ -35,7 +32,7 @@ fn heading(plan: &PlanRemovalResponse, style: &Style) -> String {
     if plan.cluster.is_empty() {
         return String::new();
     }
-    let node = style.paint(Tone::Strong, clean(&plan.node));
+    let node = style.strong(&plan.node);
     let what = match plan.successor.as_str() {
         "" => format!("Plan to remove {node}"),
         same if same == plan.node => {

@@ -1,23 +1,16 @@
 //! The plan of `quorate repair`.
 
-use super::plan::Outline;
+use super::plan::{Outline, heading};
 use super::{Show, check};
-use crate::text::{Style, Tone, clean};
+use crate::text::Style;
 use quorate_proto::v1::{PlanRepairResponse, Problem};
 
 impl Show for PlanRepairResponse {
     fn table(&self, style: &Style) -> String {
-        let cluster = style.paint(Tone::Strong, clean(&self.cluster));
         let plan = Outline {
-            heading: match self.cluster.is_empty() {
-                true => String::new(),
-                false => format!("Plan for {cluster} (revision {})\n", self.revision),
-            },
-            stages: &self.stages,
-            warnings: &self.warnings,
-            refusals: &self.refusals,
+            heading: heading(&self.cluster, self.revision, style),
             nothing_to_do: self.cures.is_empty(),
-            ..Outline::default()
+            ..Outline::of(&self.stages, &self.warnings, &self.refusals)
         }
         .text(style);
         // Many are consequences of those that have a cure, so their causes and next steps would hide the plan.

@@ -7,8 +7,8 @@ mod nodes;
 use super::plan::{availability, failures, tolerates};
 use super::{Show, section};
 use crate::spec::address::host_port;
-use crate::text::units::{bytes, ms, relative, rfc3339};
-use crate::text::{Cell, Column, Style, Table, Tone, clean, json, one_line};
+use crate::text::units::{bytes, ms, rfc3339};
+use crate::text::{Cell, Style, Table, Tone, clean, json, one_line};
 use quorate_proto::v1::{
     Availability, BackendState, BackupStatus, CertificateStatus, ClusterStatus, EtcdRow,
     EtcdStatus, LoadBalancerStatus, Problem, StatusResponse,
@@ -104,7 +104,7 @@ fn heading(status: &ClusterStatus, etcd: &EtcdStatus, style: &Style) -> String {
     let endpoint = status.endpoint.as_ref().map(host_port).unwrap_or_default();
     let mut out = format!(
         "{}  {kind} {}  {}  {}, {}\n",
-        style.paint(Tone::Strong, clean(&status.name)),
+        style.strong(&status.name),
         clean(&status.version),
         clean(&endpoint),
         style.paint(Tone::of_state(&status.health), clean(&status.health)),
@@ -152,7 +152,7 @@ fn backups(status: &BackupStatus, style: &Style) -> String {
     let newest = status
         .newest
         .as_ref()
-        .map(|it| format!("newest {}", relative(style.now_ms, it.taken_unix_ms)));
+        .map(|it| format!("newest {}", style.when(it.taken_unix_ms)));
     let mut line = format!(
         "  backups: {}, {}",
         clean(&status.location),
@@ -193,7 +193,7 @@ fn own_certificates(status: &ClusterStatus, style: &Style) -> String {
     };
     for (at, one) in summary.first.iter().enumerate() {
         let before = if at == 0 { "; next to expire: " } else { ", " };
-        let end = relative(style.now_ms, ms(one.expires_unix));
+        let end = style.when(ms(one.expires_unix));
         line.push_str(&format!("{before}{} {end}", clean(&one.name)));
     }
     format!("  certificates: {line}\n")
@@ -206,7 +206,7 @@ fn with_next_steps(problems: &[Problem]) -> String {
 
 /// When the cluster was stopped.
 fn stopped_since(then_ms: i64, style: &Style) -> String {
-    let ago = relative(style.now_ms, then_ms);
+    let ago = style.when(then_ms);
     format!("since {} ({ago})", rfc3339(then_ms))
 }
 
@@ -242,48 +242,27 @@ fn etcd_line(etcd: &EtcdStatus) -> String {
 }
 
 fn etcd_table(members: &[EtcdRow], style: &Style) -> String {
-    const COLUMNS: &[Column] = &[
-        Column::new("NAME"),
-        Column::new("ROLE"),
-        Column::new("HEALTH"),
-        Column::new("TERM"),
-        Column::new("LAG"),
-        Column::new("DB SIZE"),
-        Column::new("ALARMS"),
-        Column::new("VERSION"),
-        Column::text("DETAIL"),
-        Column::wide("APPLIED"),
-        Column::wide("ID"),
-        Column::wide("PEER URL"),
-    ];
-    let mut table = Table::new(COLUMNS);
-    for member in members {
-        let role = match (member.learner, member.leader) {
+    Table::of(members)
+        .column("NAME", |member| &member.name)
+        .column("ROLE", |member| match (member.learner, member.leader) {
             (true, _) => "learner",
             (false, true) => "leader",
             (false, false) => "voter",
-        };
-        let alarms = if member.alarms.is_empty() {
-            Tone::Plain
-        } else {
-            Tone::Bad
-        };
-        table.row([
-            (&member.name).into(),
-            role.into(),
-            Cell::state(member_health(member)),
-            member.term.to_string().into(),
-            member.lag.to_string().into(),
-            bytes(member.db_size).into(),
-            Cell::new(alarms, &member.alarms),
-            (&member.version).into(),
-            (&member.detail).into(),
-            member.applied_index.to_string().into(),
-            format!("{:x}", member.id).into(),
-            (&member.peer_url).into(),
-        ]);
-    }
-    table.render(&style.indented())
+        })
+        .column("HEALTH", |member| Cell::state(member_health(member)))
+        .column("TERM", |member| member.term.to_string())
+        .column("LAG", |member| member.lag.to_string())
+        .column("DB SIZE", |member| bytes(member.db_size))
+        .column("ALARMS", |member| match member.alarms.as_str() {
+            "" => Cell::from(""),
+            alarms => Cell::new(Tone::Bad, alarms),
+        })
+        .column("VERSION", |member| &member.version)
+        .text("DETAIL", |member| &member.detail)
+        .wide("APPLIED", |member| member.applied_index.to_string())
+        .wide("ID", |member| format!("{:x}", member.id))
+        .wide("PEER URL", |member| &member.peer_url)
+        .render(&style.indented())
 }
 
 /// Only voters have a health status. A learner is still syncing.
@@ -313,14 +292,7 @@ fn virtual_ip(status: &ClusterStatus) -> String {
 }
 
 fn load_balancers(balancers: &[LoadBalancerStatus], style: &Style) -> String {
-    const COLUMNS: &[Column] = &[
-        Column::new("NODE"),
-        Column::new("STATE"),
-        Column::new("FRONTEND"),
-        Column::new("BACKENDS UP"),
-        Column::text("DETAIL"),
-    ];
-    let mut table = Table::new(COLUMNS);
+    let mut rows = Vec::new();
     for balancer in balancers {
         let state = if balancer.running { "up" } else { "down" };
         let mut names: Vec<&str> = balancer
@@ -344,8 +316,8 @@ fn load_balancers(balancers: &[LoadBalancerStatus], style: &Style) -> String {
                 _ if up < all => Tone::Warn,
                 _ => Tone::Good,
             };
-            table.row([
-                (&balancer.node).into(),
+            rows.push([
+                Cell::from(&balancer.node),
                 Cell::state(state),
                 name.into(),
                 Cell::new(tone, format!("{up}/{all}")),
@@ -353,7 +325,13 @@ fn load_balancers(balancers: &[LoadBalancerStatus], style: &Style) -> String {
             ]);
         }
     }
-    table.render(&style.indented())
+    Table::of(&rows)
+        .column("NODE", |row| row[0].clone())
+        .column("STATE", |row| row[1].clone())
+        .column("FRONTEND", |row| row[2].clone())
+        .column("BACKENDS UP", |row| row[3].clone())
+        .text("DETAIL", |row| row[4].clone())
+        .render(&style.indented())
 }
 
 fn down<'a>(backends: impl Iterator<Item = &'a BackendState>) -> String {
@@ -367,12 +345,6 @@ fn down<'a>(backends: impl Iterator<Item = &'a BackendState>) -> String {
 
 /// The certificates that expire first.
 fn certificates(all: &[CertificateStatus], style: &Style) -> (String, String) {
-    const COLUMNS: &[Column] = &[
-        Column::new("OWNER"),
-        Column::new("NAME"),
-        Column::new("EXPIRES"),
-        Column::wide("EXPIRES AT"),
-    ];
     let mut sorted: Vec<&CertificateStatus> = all.iter().collect();
     sorted.sort_by_key(|one| one.expires_unix);
     let limit = if style.wide {
@@ -380,21 +352,16 @@ fn certificates(all: &[CertificateStatus], style: &Style) -> (String, String) {
     } else {
         MAX_CERTIFICATES
     };
-    let mut table = Table::new(COLUMNS);
-    for one in sorted.iter().take(limit) {
-        let left = ms(one.expires_unix).saturating_sub(style.now_ms);
-        let tone = match left {
-            ..=0 => Tone::Bad,
-            1..=SOON_MS => Tone::Warn,
-            _ => Tone::Plain,
-        };
-        table.row([
-            (&one.owner).into(),
-            (&one.name).into(),
-            Cell::new(tone, relative(style.now_ms, ms(one.expires_unix))),
-            rfc3339(ms(one.expires_unix)).into(),
-        ]);
-    }
+    let expires = |end: i64| match end.saturating_sub(style.now_ms) {
+        ..=0 => Cell::new(Tone::Bad, style.when(end)),
+        1..=SOON_MS => Cell::new(Tone::Warn, style.when(end)),
+        _ => style.when(end).into(),
+    };
+    let table = Table::of(sorted.iter().take(limit).copied())
+        .column("OWNER", |one| &one.owner)
+        .column("NAME", |one| &one.name)
+        .column("EXPIRES", |one| expires(ms(one.expires_unix)))
+        .wide("EXPIRES AT", |one| rfc3339(ms(one.expires_unix)));
     let line = match sorted.len() > limit {
         true => "next to expire".to_owned(),
         false => String::new(),

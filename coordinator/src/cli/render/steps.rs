@@ -4,20 +4,8 @@ use super::operations::duration_of;
 use super::{Show, count};
 use crate::cli::failure::problem_lines;
 use crate::text::units::{rfc3339, took};
-use crate::text::{Cell, Column, Style, Table, Tone, clean};
+use crate::text::{Cell, Style, Table, Tone, clean};
 use quorate_proto::v1::{OperationStep, ShowOperationResponse};
-
-const COLUMNS: &[Column] = &[
-    Column::new("STARTED"),
-    Column::new("DURATION"),
-    Column::new("NODE"),
-    Column::new("OUTCOME"),
-    Column::new("ATTEMPT"),
-    Column::text("STEP"),
-    Column::wide("ACTION"),
-    Column::wide("RAN ON"),
-    Column::wide("ORDER"),
-];
 
 impl Show for ShowOperationResponse {
     fn table(&self, style: &Style) -> String {
@@ -51,29 +39,21 @@ impl Show for ShowOperationResponse {
 }
 
 fn steps(steps: &[OperationStep], style: &Style) -> String {
-    let mut table = Table::new(COLUMNS);
-    for step in steps {
-        // Earlier releases did not record times.
-        let (started, duration) = match step.started_unix_ms {
-            0 => (String::new(), String::new()),
-            start => (
-                rfc3339(start),
-                took(start, step.finished_unix_ms, style.now_ms),
-            ),
-        };
-        table.row([
-            started.into(),
-            duration.into(),
-            (&step.node).into(),
-            Cell::state(&step.outcome),
-            step.attempt.to_string().into(),
-            (&step.description).into(),
-            (&step.action).into(),
-            (&step.ran_on).into(),
-            (&step.order).into(),
-        ]);
-    }
-    table.render_or("No steps are recorded.", style)
+    Table::of(steps)
+        .column("STARTED", |step| rfc3339(step.started_unix_ms))
+        .column("DURATION", |step| match step.started_unix_ms {
+            // Earlier releases did not record times.
+            0 => String::new(),
+            start => took(start, step.finished_unix_ms, style.now_ms),
+        })
+        .column("NODE", |step| &step.node)
+        .column("OUTCOME", |step| Cell::state(&step.outcome))
+        .column("ATTEMPT", |step| step.attempt.to_string())
+        .text("STEP", |step| &step.description)
+        .wide("ACTION", |step| &step.action)
+        .wide("RAN ON", |step| &step.ran_on)
+        .wide("ORDER", |step| &step.order)
+        .render_or("No steps are recorded.", style)
 }
 
 fn failures(steps: &[OperationStep], style: &Style) -> String {

@@ -51,6 +51,7 @@ impl ActivityLines {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::fixtures::progress;
     use quorate_proto::v1::Activity;
 
     fn node(name: &str, task: &str, unit: &str, item: &str, seconds: u64) -> TrackedNode {
@@ -64,10 +65,8 @@ mod tests {
         };
         TrackedNode {
             node: NodeProgress {
-                node: name.into(),
-                phase: "install".into(),
                 activity: Some(activity),
-                ..NodeProgress::default()
+                ..progress(name, "install", "")
             },
             since_ms: 0,
         }

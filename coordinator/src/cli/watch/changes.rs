@@ -64,14 +64,7 @@ pub fn without_numbers(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn node(name: &str, phase: &str) -> NodeProgress {
-        NodeProgress {
-            node: name.into(),
-            phase: phase.into(),
-            ..NodeProgress::default()
-        }
-    }
+    use crate::cli::fixtures::progress;
 
     fn event(nodes: &[NodeProgress]) -> OperationEvent {
         OperationEvent {
@@ -83,20 +76,20 @@ mod tests {
     #[test]
     fn reports_only_changed_nodes() {
         let mut changes = Changes::default();
-        let (a, b) = (node("a", "install"), node("b", "waiting"));
+        let (a, b) = (progress("a", "install", ""), progress("b", "waiting", ""));
         assert_eq!(
             changes.take(&event(&[a.clone(), b.clone()]), 5),
             [a.clone(), b.clone()]
         );
         assert_eq!(changes.take(&event(&[a.clone(), b]), 5), []);
-        let joins = node("b", "join");
+        let joins = progress("b", "join", "");
         assert_eq!(
             changes.take(&event(&[a.clone(), joins.clone()]), 5),
             vec![joins.clone()]
         );
         let waits = |seconds: u32| NodeProgress {
             detail: format!("tried again in {seconds} s after: no"),
-            ..node("c", "waiting")
+            ..progress("c", "waiting", "")
         };
         assert_eq!(changes.take(&event(&[waits(10)]), 5), [waits(10)]);
         assert_eq!(changes.take(&event(&[waits(9)]), 5), [], "a countdown");

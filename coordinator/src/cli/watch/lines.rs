@@ -55,18 +55,16 @@ impl Lines {
 mod tests {
     use super::super::changes::Changes;
     use super::*;
+    use crate::cli::fixtures::progress;
     use quorate_proto::v1::OperationEvent;
 
     /// Each event lists nodes as name, phase and detail.
     fn printed(events: &[&[(&str, &str, &str)]]) -> Vec<String> {
         let (mut changes, mut lines) = (Changes::default(), Lines::default());
         let of_event = |nodes: &&[(&str, &str, &str)]| {
-            let nodes = nodes.iter().map(|&(node, phase, detail)| NodeProgress {
-                node: node.into(),
-                phase: phase.into(),
-                detail: detail.into(),
-                ..NodeProgress::default()
-            });
+            let nodes = nodes
+                .iter()
+                .map(|&(node, phase, detail)| progress(node, phase, detail));
             let event = OperationEvent {
                 nodes: nodes.collect(),
                 ..OperationEvent::default()

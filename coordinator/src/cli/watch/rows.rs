@@ -115,16 +115,12 @@ pub fn current(node: &NodeProgress) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::fixtures::progress;
     use quorate_proto::v1::Problem;
 
     fn node(name: &str, phase: &str, detail: &str) -> TrackedNode {
         TrackedNode {
-            node: NodeProgress {
-                node: name.into(),
-                phase: phase.into(),
-                detail: detail.into(),
-                ..NodeProgress::default()
-            },
+            node: progress(name, phase, detail),
             since_ms: 0,
         }
     }

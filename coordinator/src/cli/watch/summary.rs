@@ -62,16 +62,11 @@ fn node_line(seen: &TrackedNode, slow: bool, now_ms: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_proto::v1::NodeProgress;
+    use crate::cli::fixtures::progress;
 
     fn seen(name: usize, phase: &str, since_ms: i64) -> TrackedNode {
         TrackedNode {
-            node: NodeProgress {
-                node: format!("w{name:04}"),
-                phase: phase.into(),
-                detail: "unpacks".into(),
-                ..NodeProgress::default()
-            },
+            node: progress(&format!("w{name:04}"), phase, "unpacks"),
             since_ms,
         }
     }

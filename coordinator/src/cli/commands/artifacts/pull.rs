@@ -124,14 +124,10 @@ pub struct Found(pub Vec<LocalArtifact>);
 impl Found {
     /// Returns the file's size.
     async fn add(&mut self, path: PathBuf, release: Option<&str>) -> Result<u64, Problem> {
-        let mut artifact = inspect(&path).await?;
-        artifact.releases.extend(release.map(str::to_owned));
-        let size = artifact.size;
-        self.push(LocalArtifact {
-            artifact,
-            path,
-            offset: 0,
-        });
+        let mut local = inspect(&path).await?;
+        local.artifact.releases.extend(release.map(str::to_owned));
+        let size = local.artifact.size;
+        self.push(local);
         Ok(size)
     }
 

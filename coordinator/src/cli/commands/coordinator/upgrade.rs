@@ -7,7 +7,7 @@ mod packages;
 use super::{POLL, is_settled};
 use crate::cli::args::{ChangeArgs, UpgradeQuorateArgs};
 use crate::cli::commands::change::Change;
-use crate::cli::commands::{Session, list_artifacts};
+use crate::cli::commands::{Session, list_artifacts, maintenance};
 use crate::cli::commands::{list_coordinators, list_nodes, upload};
 use crate::cli::connect::{Api, Client};
 use crate::cli::exit::Exit;
@@ -247,14 +247,8 @@ impl Upgrade<'_> {
     }
 
     async fn upgrade_agents(&self, cluster: String, nodes: Vec<String>) -> Outcome<()> {
-        let action = MaintenanceAction::UpgradeAgent.into();
-        let request = MaintenanceRequest {
-            action,
-            cluster,
-            nodes,
-            batch_size: BATCH_SIZE,
-            ..MaintenanceRequest::default()
-        };
+        let mut request = maintenance::of(MaintenanceAction::UpgradeAgent, nodes);
+        (request.cluster, request.batch_size) = (cluster, BATCH_SIZE);
 
         let run = self.change().run_when_idle(Client::maintain_nodes, request);
         succeeded(run.await?)

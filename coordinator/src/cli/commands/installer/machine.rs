@@ -172,7 +172,7 @@ impl Machine<'_> {
             .arg(found.copy_into(folder.path())?);
         let begun = Instant::now();
         loop {
-            match tool::run(&mut dpkg, |_| ()).await {
+            match tool::run(&mut dpkg).await {
                 Err(problem)
                     if problem.cause.contains("locked by") && begun.elapsed() < DPKG_LOCK_WAIT =>
                 {

@@ -1,7 +1,7 @@
 //! The section of `plan` and `status` that says what the loss of a machine or a zone takes down.
 
 use crate::cli::render::{section, short_list};
-use crate::text::{Cell, Column, Style, Table, Tone, group_by, one_line};
+use crate::text::{Cell, Style, Table, Tone, group_by, one_line};
 use quorate_proto::v1::{Availability, Loss};
 
 /// Appends the section at `indent`, with `note` after its title.
@@ -34,13 +34,12 @@ pub fn parts(keys: &[String]) -> String {
 
 /// Machines with the same effect share a row, and so do zones.
 fn losses(of: &Availability, style: &Style) -> String {
-    const COLUMNS: &[Column] = &[Column::new("LOSS OF"), Column::text("TAKES DOWN")];
     let nothing = match (of.unknown.is_empty(), of.down.is_empty()) {
         (true, true) => "nothing".to_owned(),
         (true, false) => "nothing more".to_owned(),
         (false, _) => format!("unknown: {}", parts(&of.unknown)),
     };
-    let mut table = Table::new(COLUMNS);
+    let mut lines = Vec::new();
     for (is_zone, others) in [(false, of.other_machines), (true, of.other_zones)] {
         let losses = of
             .losses
@@ -57,14 +56,17 @@ fn losses(of: &Availability, style: &Style) -> String {
                 .iter()
                 .map(|it| if is_zone { &*it.zone } else { &*it.machine });
             let names = format!("{prefix}{}", short_list(&Vec::from_iter(names)));
-            table.row([names.into(), Cell::new(Tone::Bad, effect)]);
+            lines.push((names, Cell::new(Tone::Bad, effect)));
         }
         if others > 0 {
             let any = if rows.is_empty() { "any" } else { "any other" };
-            table.row([format!("{any} {kind}").into(), (&nothing).into()]);
+            lines.push((format!("{any} {kind}"), Cell::from(&nothing)));
         }
     }
-    table.render(&style.indented())
+    Table::of(&lines)
+        .column("LOSS OF", |(lost, _)| lost)
+        .text("TAKES DOWN", |(_, effect)| effect.clone())
+        .render(&style.indented())
 }
 
 fn effect(loss: &Loss) -> String {

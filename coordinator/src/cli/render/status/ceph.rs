@@ -1,24 +1,14 @@
 //! Ceph's health, and its daemons by node.
 
-use crate::text::{Cell, Column, Style, Table, Tone, ceph, one_line};
+use crate::text::{Cell, Style, Table, Tone, ceph, one_line};
 use quorate_proto::v1::CephView;
 
 pub fn summary_and_table(view: &CephView, style: &Style) -> (String, String) {
-    const COLUMNS: &[Column] = &[
-        Column::new("NODE"),
-        Column::new("STATE"),
-        Column::new("MONITORS"),
-        Column::text("OSDS"),
-    ];
-    let mut table = Table::new(COLUMNS);
-    for node in &view.nodes {
-        table.row([
-            (&node.name).into(),
-            Cell::state(ceph::state(node)),
-            ceph::daemons(&node.monitors).into(),
-            ceph::daemons(&node.osds).into(),
-        ]);
-    }
+    let table = Table::of(&view.nodes)
+        .column("NODE", |node| &node.name)
+        .column("STATE", |node| Cell::state(ceph::state(node)))
+        .column("MONITORS", |node| ceph::daemons(&node.monitors))
+        .text("OSDS", |node| ceph::daemons(&node.osds));
     let mut body = table.render(&style.indented());
     body.extend(
         view.warnings

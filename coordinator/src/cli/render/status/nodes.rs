@@ -1,8 +1,7 @@
 //! The Nodes section of `quorate status`.
 
 use crate::cli::render::{MAX_ROWS, counts, roles};
-use crate::text::units::relative;
-use crate::text::{Cell, Column, Style, Table, Tone, clean};
+use crate::text::{Cell, Style, Table, Tone, clean};
 use quorate_planner::model::Phase;
 use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus};
 use std::cmp::Reverse;
@@ -53,39 +52,24 @@ fn urgency(node: &ClusterNodeStatus) -> u8 {
 }
 
 fn node_table(status: &ClusterStatus, nodes: &[ClusterNodeStatus], style: &Style) -> String {
-    const COLUMNS: &[Column] = &[
-        Column::new("NAME"),
-        Column::new("ROLES"),
-        Column::new("ADDRESS"),
-        Column::new("ZONE"),
-        Column::new("AGENT"),
-        Column::new("READY"),
-        Column::new("PHASE"),
-        Column::new("VERSION"),
-        Column::text("DETAIL"),
-    ];
-    let mut table = Table::new(COLUMNS);
-    for node in nodes {
-        table.row([
-            (&node.name).into(),
-            roles(&node.roles, status.distribution()).into(),
-            (&node.address).into(),
-            (&node.zone).into(),
-            agent(node, style),
-            Cell::state(ready(node)),
-            Cell::state(&node.phase),
-            (&node.version).into(),
-            (&node.detail).into(),
-        ]);
-    }
-    table.render(&style.indented())
+    Table::of(nodes)
+        .column("NAME", |node| &node.name)
+        .column("ROLES", |node| roles(&node.roles, status.distribution()))
+        .column("ADDRESS", |node| &node.address)
+        .column("ZONE", |node| &node.zone)
+        .column("AGENT", |node| agent(node, style))
+        .column("READY", |node| Cell::state(ready(node)))
+        .column("PHASE", |node| Cell::state(&node.phase))
+        .column("VERSION", |node| &node.version)
+        .text("DETAIL", |node| &node.detail)
+        .render(&style.indented())
 }
 
 fn agent(node: &ClusterNodeStatus, style: &Style) -> Cell {
     match (node.connected, node.last_seen_unix_ms) {
         (true, _) => Cell::state("connected"),
         (false, 0) => Cell::state("lost"),
-        (false, seen) => Cell::new(Tone::Bad, format!("lost {}", relative(style.now_ms, seen))),
+        (false, seen) => Cell::new(Tone::Bad, format!("lost {}", style.when(seen))),
     }
 }
 

@@ -1,6 +1,6 @@
 //! The packages that an upgrade of quorate installs.
 
-use crate::artifacts::{compare_versions, describe};
+use crate::artifacts::compare_versions;
 use crate::cli::bundle::LocalArtifact;
 use crate::cli::failure::{Failure, Outcome};
 use crate::files;
@@ -21,17 +21,10 @@ pub fn is_bridge(artifact: &ArtifactRef) -> bool {
     artifact.package == AGENT_PACKAGE && artifact.version.ends_with(BRIDGE)
 }
 
-fn local(path: PathBuf) -> Result<LocalArtifact, Problem> {
-    Ok(LocalArtifact {
-        artifact: describe(&path)?,
-        path,
-        offset: 0,
-    })
-}
-
 impl Packages {
     pub fn read(paths: &[PathBuf]) -> Outcome<Self> {
-        let files: Vec<_> = paths.iter().cloned().map(local).collect::<Result<_, _>>()?;
+        let files = paths.iter().cloned().map(LocalArtifact::of_file);
+        let files = files.collect::<Result<Vec<_>, _>>()?;
         let versions = |package: &str| {
             let own = files.iter().filter(|file| file.artifact.package == package);
             BTreeSet::from_iter(own.map(|file| file.artifact.version.clone()))
@@ -103,7 +96,7 @@ impl Packages {
                 &tree,
                 &bridge,
             )?;
-            bridges.push(local(bridge)?);
+            bridges.push(LocalArtifact::of_file(bridge)?);
         }
         Ok((folder, bridges))
     }
