@@ -106,6 +106,7 @@ async fn run(command: Command, streams: &Streams, paths: &ContextPaths) -> Outco
         Command::SupportBundle(args) => support_bundle::run(session, args).await,
         Command::Console { off } => console::run(session, off).await,
         Command::Snapshot(command) => snapshot::run(session, command).await,
+        Command::Backups(command) => snapshot::run(session, command.into()).await,
         Command::Recover(args) => recover::run(session, args).await,
         Command::Cluster(command) => cluster::run(session, command).await,
         Command::Drill(command) => drill::run(session, command).await,

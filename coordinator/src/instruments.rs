@@ -115,7 +115,7 @@ impl Instruments {
         );
         registry.register(
             "quorate_cures",
-            "Cures that were started, once for each node",
+            "Repairs that were started, once for each node",
             self.cures.clone(),
         );
     }

@@ -46,7 +46,7 @@ pub async fn run(context: &Context, order: &Repair) -> Done {
             | Cure::Reboot,
         )
         | Err(_) => Err(malformed(format!(
-            "this agent has no cure {:?}",
+            "this agent does not know the repair {:?}",
             order.cure
         ))),
     }?;

@@ -9,6 +9,7 @@ mod common;
 mod coordinator;
 mod drill;
 mod endpoint;
+mod groups;
 mod installer;
 mod logs;
 mod node;
@@ -29,7 +30,8 @@ pub use {drill::*, endpoint::*, installer::*, logs::*, node::*, recovery::*, rep
     name = "quorate",
     version,
     about = "Create and operate highly available Kubernetes and etcd clusters on Debian machines",
-    after_help = exit::HELP, mut_subcommands = show_description,
+    after_help = exit::HELP,
+    help_template = groups::template::<Command>(), mut_subcommands = show_description,
     arg_required_else_help = true,
     propagate_version = true,
     disable_help_flag = true,
@@ -87,46 +89,23 @@ pub enum Command {
     Init(InitArgs),
     /// Run the coordinator in the foreground (used by the systemd unit)
     Serve(ServeArgs),
-    /// Back up the coordinator to a file
-    ///
-    /// The backup contains the state, the configuration and the unencrypted CA
-    /// private key. It does not contain artifacts or etcd snapshots.
-    ///
-    /// Examples:
-    ///   quorate backup coordinator.backup
-    #[command(verbatim_doc_comment)]
+    /// Short for `coordinator backup`
     Backup(BackupArgs),
-    /// Restore a coordinator from a backup on this machine
-    ///
-    /// Examples:
-    ///   # Restore under a new address
-    ///   sudo quorate restore coordinator.backup --advertise 10.0.0.6:7443
-    ///
-    ///   # Restore the newest backup in a bucket, with the artifacts
-    ///   sudo -E quorate restore --from s3://backups/site-a --identity key.txt
-    #[command(verbatim_doc_comment)]
+    /// Short for `coordinator restore`
     Restore(RestoreArgs),
-    /// Manage standby coordinators, rotate their CA, and upgrade quorate
-    #[command(subcommand)]
+    /// List, add, remove, upgrade, back up, restore or recover coordinators; rotate their CA
+    #[command(subcommand, alias = "coordinators")]
     Coordinator(CoordinatorCommand),
-    /// Manage join tokens
-    #[command(subcommand)]
+    /// Create, list or revoke the tokens that enroll machines or push images
+    #[command(subcommand, alias = "tokens")]
     Token(TokenCommand),
-    /// List enrolled nodes
-    ///
-    /// Examples:
-    ///   # List the nodes of prod whose agent is disconnected
-    ///   quorate nodes --cluster prod --state lost
-    ///
-    ///   # List the nodes whose name starts with w, with all columns
-    ///   quorate nodes 'w*' -o wide
-    #[command(verbatim_doc_comment)]
+    /// Short for `node list`
     Nodes(NodesArgs),
-    /// Remove, replace, reboot or revoke nodes, or upgrade their agents
+    /// List, reboot, patch, drain, uncordon, remove, replace or revoke nodes; upgrade agents
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Manage etcd members
-    #[command(subcommand)]
+    /// Remove an etcd member that belongs to no node
+    #[command(subcommand, alias = "members")]
     Member(MemberCommand),
     /// Take over a running kubeadm cluster, and write its cluster file
     ///
@@ -181,8 +160,8 @@ pub enum Command {
     ///   quorate apply -f prod.yaml --yes --no-wait
     #[command(verbatim_doc_comment)]
     Apply(ApplyArgs),
-    /// List, inspect, watch or cancel operations
-    #[command(subcommand)]
+    /// List, show, watch or cancel operations
+    #[command(subcommand, alias = "operations")]
     Operation(OperationCommand),
     /// Show the status of clusters
     ///
@@ -199,9 +178,9 @@ pub enum Command {
     /// Exits with 3 if a check fails or reports a warning.
     #[command(verbatim_doc_comment)]
     Check(CheckArgs),
-    /// Cure what `quorate check` finds
+    /// Repair what `quorate check` finds
     ///
-    /// Shows a plan, and runs the cures node by node. See quorate-repair(7).
+    /// Shows a plan, and repairs one node after the other. See quorate-repair(7).
     ///
     /// Examples:
     ///   # Show what would be done
@@ -244,21 +223,20 @@ pub enum Command {
         #[arg(long)]
         off: bool,
     },
-    /// Manage etcd snapshots
-    #[command(subcommand)]
+    /// Create, list, verify or export the etcd snapshots on the nodes
+    #[command(subcommand, alias = "snapshots")]
     Snapshot(SnapshotCommand),
-    /// Recover a cluster that has permanently lost etcd quorum
+    /// List or verify the backups that are kept off site
     ///
-    /// Rebuilds etcd from the most up-to-date surviving member or from a snapshot.
-    /// Writes that are missing from that source are lost. See quorate-recovery(7).
-    ///
-    /// Examples:
-    ///   # Preview a recovery without the lost nodes cp2 and cp3
-    ///   quorate recover --cluster prod --without cp2,cp3 --dry-run
-    #[command(verbatim_doc_comment)]
+    /// If the cluster file has a `backups` section, each snapshot is uploaded as a backup, so
+    /// `quorate snapshot create` starts one. `quorate coordinator restore` and
+    /// `quorate cluster restore` read them. See quorate-backups(7).
+    #[command(subcommand, verbatim_doc_comment)]
+    Backups(BackupsCommand),
+    /// Short for `cluster recover`
     Recover(RecoverArgs),
-    /// Write a cluster file, or stop, start or forget a cluster
-    #[command(subcommand)]
+    /// Write or export a cluster file; stop, start, recover, restore or forget a cluster
+    #[command(subcommand, alias = "clusters")]
     Cluster(ClusterCommand),
     /// Simulate a failure in a running cluster and measure its impact on clients
     #[command(subcommand)]
@@ -275,22 +253,22 @@ pub enum Command {
     ///   quorate kubeconfig prod --ttl 7d -f prod.kubeconfig
     #[command(verbatim_doc_comment)]
     Kubeconfig(KubeconfigArgs),
-    /// Manage the packages, binaries, images and charts that nodes install
+    /// Pull, add, list or remove the packages, images and charts that nodes install
     #[command(subcommand, alias = "artifact")]
     Artifacts(ArtifactsCommand),
-    /// Ship an application with its cluster as one signed file
+    /// Build or verify an installer; create its key and its licences
     #[command(subcommand)]
     Installer(InstallerCommand),
-    /// Manage the application that an installer has brought
+    /// Show or change the installed application, or make it highly available
     #[command(subcommand, alias = "app")]
     Application(ApplicationCommand),
-    /// Manage users of the coordinator
-    #[command(subcommand)]
+    /// Create, list or revoke users
+    #[command(subcommand, alias = "users")]
     User(UserCommand),
-    /// Show, rotate or repair the endpoint of a cluster
+    /// Show, repair or rotate the endpoint; roll a rotation back, or drop the old address
     #[command(subcommand)]
     Endpoint(EndpointCommand),
-    /// List and renew certificates, or change their SANs
+    /// List or renew certificates, change their SANs, or rotate the CAs and keys
     ///
     /// Without a subcommand, lists the certificates on all nodes and exits with 3 if
     /// any is not ok.
@@ -356,6 +334,16 @@ mod tests {
         check_help(&Cli::command());
     }
 
+    #[test]
+    fn each_command_is_in_one_group() {
+        let help = Cli::command().render_help().to_string();
+        for command in Cli::command().get_subcommands() {
+            let (name, is_shown) = (command.get_name(), !command.is_hide_set());
+            let lines = help.matches(&format!("\n  {name} ")).count();
+            assert_eq!(lines, usize::from(is_shown), "{name}: {help}");
+        }
+    }
+
     /// Every argument has help, and every example parses.
     fn check_help(command: &clap::Command) {
         for argument in command.get_arguments() {
@@ -380,7 +368,14 @@ mod tests {
             ("snapshot create", true),
             ("snapshot export 01K9 a --force", true),
             ("snapshot export 01K9", false),
-            ("snapshot create prod", false),
+            ("snapshot create prod", true),
+            ("backups list", false),
+            ("backups list prod --from /mnt", true),
+            ("backups verify --from /mnt --identity k", true),
+            ("cluster restore prod", false),
+            ("cluster stop --cluster prod", true),
+            ("status --cluster prod", true),
+            ("kubeconfig --cluster prod --write a", true),
             ("init", false),
             ("init --advertise a:1 --advertise b:2", true),
             ("backup", false),
@@ -429,7 +424,7 @@ mod tests {
             ("endpoint rotate api.example -o json", false),
             ("endpoint rotate api.example --dry-run -o json", true),
             ("endpoint drop --cluster prod --without-absent", true),
-            ("endpoint rollback prod", false),
+            ("endpoint rollback prod", true),
             ("certificates", true),
             ("certificates prod -o wide", true),
             ("certificates list --cluster prod", true),

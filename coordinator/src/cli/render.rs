@@ -22,6 +22,7 @@ pub mod status;
 mod steps;
 #[cfg(test)]
 mod tests;
+pub mod users;
 
 use crate::text::{Style, Tone, clean, group_by};
 use quorate_proto::v1::Distribution;

@@ -1,6 +1,6 @@
 //! Arguments of `token`, `user`, `kubeconfig` and `audit`.
 
-use super::{LimitArgs, OutputArgs};
+use super::{ClusterChoice, LimitArgs, OutputArgs};
 use crate::text::units::parse_duration;
 use clap::{Args, Subcommand, ValueEnum};
 use std::path::PathBuf;
@@ -97,12 +97,14 @@ pub enum UserCommand {
         #[arg(long, value_name = "TIME", default_value = "30d", value_parser = parse_duration)]
         ttl: Duration,
         /// Context file to write
-        #[arg(short, long, value_name = "FILE")]
+        #[arg(short, long, visible_alias = "write", value_name = "FILE")]
         output: PathBuf,
         /// Overwrite the file if it exists
         #[arg(long)]
         force: bool,
     },
+    /// List the users that have a valid certificate
+    List(OutputArgs),
     /// Revoke all certificates and join tokens of a user
     Revoke {
         /// User name
@@ -125,8 +127,8 @@ pub enum UserRole {
 
 #[derive(Debug, Args)]
 pub struct KubeconfigArgs {
-    /// Cluster name; optional if there is only one
-    pub cluster: Option<String>,
+    #[command(flatten)]
+    pub cluster: ClusterChoice,
     /// User name in the certificate [default: your user name]
     #[arg(long, value_name = "NAME")]
     pub user: Option<String>,
@@ -135,7 +137,13 @@ pub struct KubeconfigArgs {
     pub ttl: Duration,
     /// Write to this file (for etcd, this directory), or - for standard output [default: merge into ~/.kube/config;
     /// for etcd, ./CLUSTER-etcd]
-    #[arg(short, long, value_name = "OUT", conflicts_with = "merge")]
+    #[arg(
+        short,
+        long,
+        visible_alias = "write",
+        value_name = "OUT",
+        conflicts_with = "merge"
+    )]
     pub file: Option<PathBuf>,
     /// Merge into $KUBECONFIG or ~/.kube/config
     #[arg(long)]

@@ -49,7 +49,7 @@ pub struct PullArgs {
     #[command(flatten)]
     pub file: FileArgs,
     /// Write a bundle for `quorate artifacts add` [default: upload to the coordinator]
-    #[arg(short, long, value_name = "BUNDLE")]
+    #[arg(short, long, visible_alias = "write", value_name = "BUNDLE")]
     pub output: Option<PathBuf>,
     /// Platforms of the nodes, such as ubuntu-24.04/arm64 [default: those that the nodes report]
     #[arg(long, value_name = "RELEASE/ARCH", value_delimiter = ',', value_parser = parse_platform)]

@@ -1,6 +1,8 @@
 //! Arguments of `certificates`.
 
-use super::{ChangeArgs, ClusterArgs, DryRunArgs, Format, IntentArgs, LimitArgs, OutputArgs};
+use super::{
+    ChangeArgs, ClusterChoice, ClusterFilter, DryRunArgs, Format, IntentArgs, LimitArgs, OutputArgs,
+};
 use crate::spec::address::parse_host;
 use clap::builder::PossibleValuesParser;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
@@ -50,12 +52,8 @@ pub enum CertificatesCommand {
 
 #[derive(Debug, Args)]
 pub struct CertificatesListArgs {
-    /// Filter by cluster
-    #[arg(value_name = "CLUSTER", conflicts_with = "cluster")]
-    pub name: Option<String>,
-    /// Filter by cluster
-    #[arg(long, value_name = "CLUSTER")]
-    pub cluster: Option<String>,
+    #[command(flatten)]
+    pub cluster: ClusterFilter,
     /// Filter by node name; * is a wildcard
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
@@ -101,8 +99,7 @@ pub enum IssuedState {
 impl CertificatesListArgs {
     /// Whether none of the list arguments is set.
     pub fn is_empty(&self) -> bool {
-        self.name.is_none()
-            && self.cluster.is_none()
+        self.cluster.name().is_none()
             && self.node.is_none()
             && self.state.is_none()
             && self.limit.limit.is_none()
@@ -113,9 +110,9 @@ impl CertificatesListArgs {
 #[derive(Debug, Args)]
 pub struct RenewArgs {
     #[command(flatten)]
-    pub cluster: ClusterArgs,
+    pub cluster: ClusterChoice,
     /// Renew only on this node; can be repeated
-    #[arg(long = "node", value_name = "NODE")]
+    #[arg(long = "node", value_name = "NODE", value_delimiter = ',')]
     pub nodes: Vec<String>,
     #[command(flatten)]
     pub change: ChangeArgs,
@@ -125,7 +122,7 @@ pub struct RenewArgs {
 #[command(group = ArgGroup::new("names").args(["add", "drop"]).required(true).multiple(true))]
 pub struct SetNamesArgs {
     #[command(flatten)]
-    pub cluster: ClusterArgs,
+    pub cluster: ClusterChoice,
     /// DNS name or IP address to add; can be repeated
     #[arg(long, value_name = "NAME", value_parser = parse_host)]
     pub add: Vec<String>,
@@ -139,7 +136,7 @@ pub struct SetNamesArgs {
 #[derive(Debug, Args)]
 pub struct RotateKeysArgs {
     #[command(flatten)]
-    pub cluster: ClusterArgs,
+    pub cluster: ClusterChoice,
     /// Rotate only this key; can be repeated [default: all that the cluster has]
     #[arg(long = "key", value_name = "KEY", value_delimiter = ',', value_parser = PossibleValuesParser::new(ClusterKey::VARIANTS))]
     pub keys: Vec<String>,

@@ -1,6 +1,8 @@
 //! Arguments of `cluster`, `status` and `check`.
 
-use super::{DryRunArgs, OutputArgs, SourceArgs};
+use super::{
+    ClusterChoice, ClusterFilter, ClusterName, DryRunArgs, OutputArgs, RecoverArgs, SourceArgs,
+};
 use clap::{Args, Subcommand};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -21,10 +23,7 @@ pub enum ClusterCommand {
     /// Examples:
     ///   quorate cluster export prod
     #[command(verbatim_doc_comment)]
-    Export {
-        /// Cluster name; optional if there is only one
-        cluster: Option<String>,
-    },
+    Export(ClusterChoice),
     /// Shut down a cluster gracefully
     ///
     /// Takes an etcd snapshot, then stops the workers, the load balancers and the
@@ -36,6 +35,16 @@ pub enum ClusterCommand {
     Start(StartArgs),
     /// Stop managing a cluster, so that its name and nodes can be reused
     Forget(ForgetArgs),
+    /// Recover a cluster that has permanently lost etcd quorum
+    ///
+    /// Rebuilds etcd from the most up-to-date surviving member or from a snapshot.
+    /// Writes that are missing from that source are lost. See quorate-recovery(7).
+    ///
+    /// Examples:
+    ///   # Preview a recovery without the lost nodes cp2 and cp3
+    ///   quorate cluster recover prod --without cp2,cp3 --dry-run
+    #[command(verbatim_doc_comment)]
+    Recover(RecoverArgs),
     /// Rebuild a lost cluster on new machines from its backup
     ///
     /// Enroll the new machines under the names of the lost ones first. The cluster
@@ -48,10 +57,10 @@ pub enum ClusterCommand {
 }
 
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("location").arg("from").required(true))]
 pub struct RestoreClusterArgs {
-    /// Cluster name
-    #[arg(requires = "from")]
-    pub cluster: String,
+    #[command(flatten)]
+    pub cluster: ClusterName,
     #[command(flatten)]
     pub source: SourceArgs,
     /// ID of the backup [default: the newest]
@@ -73,7 +82,13 @@ pub struct StarterArgs {
     #[arg(default_value = "default")]
     pub name: String,
     /// File to write
-    #[arg(short, long, value_name = "FILE", default_value = "cluster.yaml")]
+    #[arg(
+        short,
+        long,
+        visible_alias = "write",
+        value_name = "FILE",
+        default_value = "cluster.yaml"
+    )]
     pub output: PathBuf,
     /// Overwrite the file if it exists
     #[arg(long)]
@@ -97,8 +112,8 @@ pub struct StarterArgs {
 
 #[derive(Debug, Args)]
 pub struct ForgetArgs {
-    /// Cluster name
-    pub cluster: String,
+    #[command(flatten)]
+    pub cluster: ClusterName,
     /// Reset the nodes first, which deletes all cluster data on them
     #[arg(long)]
     pub reset: bool,
@@ -108,10 +123,10 @@ pub struct ForgetArgs {
 
 #[derive(Debug, Args)]
 pub struct StopArgs {
-    /// Cluster name
-    pub cluster: String,
+    #[command(flatten)]
+    pub cluster: ClusterName,
     /// Skip the etcd snapshot
-    #[arg(long)]
+    #[arg(long, visible_alias = "without-snapshot")]
     pub no_snapshot: bool,
     #[command(flatten)]
     pub plan: DryRunArgs,
@@ -119,16 +134,16 @@ pub struct StopArgs {
 
 #[derive(Debug, Args)]
 pub struct StartArgs {
-    /// Cluster name
-    pub cluster: String,
+    #[command(flatten)]
+    pub cluster: ClusterName,
     #[command(flatten)]
     pub plan: DryRunArgs,
 }
 
 #[derive(Debug, Args)]
 pub struct StatusArgs {
-    /// Cluster name [default: all clusters]
-    pub cluster: Option<String>,
+    #[command(flatten)]
+    pub cluster: ClusterFilter,
     /// Watch for changes; with -o json, print the full state and then one object per change
     #[arg(short, long)]
     pub watch: bool,
@@ -138,8 +153,8 @@ pub struct StatusArgs {
 
 #[derive(Debug, Args)]
 pub struct CheckArgs {
-    /// Cluster name [default: all clusters]
-    pub cluster: Option<String>,
+    #[command(flatten)]
+    pub cluster: ClusterFilter,
     #[command(flatten)]
     pub output: OutputArgs,
 }

@@ -83,11 +83,64 @@ impl DryRunArgs {
     }
 }
 
+/// For commands whose arguments name something else. All others also take the cluster as their argument.
 #[derive(Clone, Debug, Args)]
 pub struct ClusterArgs {
     /// Cluster name; optional if there is only one
     #[arg(long, value_name = "CLUSTER")]
     pub cluster: Option<String>,
+}
+
+#[derive(Debug, Args)]
+#[group(multiple = false)]
+pub struct ClusterChoice {
+    /// Cluster name; optional if there is only one
+    #[arg(value_name = "CLUSTER")]
+    name: Option<String>,
+    /// The same as the argument CLUSTER
+    #[arg(long)]
+    cluster: Option<String>,
+}
+
+impl ClusterChoice {
+    pub fn name(&self) -> Option<String> {
+        self.name.clone().or(self.cluster.clone())
+    }
+}
+
+#[derive(Debug, Args)]
+#[group(multiple = false)]
+pub struct ClusterFilter {
+    /// Only this cluster [default: all]
+    #[arg(value_name = "CLUSTER")]
+    name: Option<String>,
+    /// The same as the argument CLUSTER
+    #[arg(long)]
+    cluster: Option<String>,
+}
+
+impl ClusterFilter {
+    pub fn name(&self) -> Option<String> {
+        self.name.clone().or(self.cluster.clone())
+    }
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub struct ClusterName {
+    /// Cluster name
+    #[arg(value_name = "CLUSTER")]
+    name: Option<String>,
+    /// The same as the argument CLUSTER
+    #[arg(long)]
+    cluster: Option<String>,
+}
+
+impl ClusterName {
+    pub fn name(&self) -> String {
+        let name = self.name.clone().or(self.cluster.clone());
+        name.unwrap_or_default()
+    }
 }
 
 /// For lists that grow with the number of nodes.

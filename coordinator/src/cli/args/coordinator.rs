@@ -1,6 +1,6 @@
 //! Arguments of `init`, `serve`, `backup`, `restore` and `coordinator`.
 
-use super::{IntentArgs, OutputArgs, SourceArgs};
+use super::{ClusterFilter, IntentArgs, OutputArgs, SourceArgs};
 use crate::text::units::parse_duration;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -68,14 +68,13 @@ pub struct BackupArgs {
 
 #[derive(Debug, Args)]
 pub struct SupportBundleArgs {
-    /// Only this cluster [default: all clusters, and the machines that are in none]
-    #[arg(long, value_name = "NAME")]
-    pub cluster: Option<String>,
+    #[command(flatten)]
+    pub cluster: ClusterFilter,
     /// Only these nodes' logs and files [default: up to 100 nodes]
     #[arg(long = "node", value_name = "NAME", value_delimiter = ',')]
     pub nodes: Vec<String>,
     /// Archive to write [default: support-bundle-TIME.tar.gz]
-    #[arg(short, long)]
+    #[arg(short, long, visible_alias = "write")]
     pub file: Option<PathBuf>,
     /// Overwrite the file if it exists
     #[arg(long)]
@@ -84,7 +83,7 @@ pub struct SupportBundleArgs {
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// Backup file written by `quorate backup`
+    /// Backup file written by `quorate coordinator backup`
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     pub file: Option<PathBuf>,
     #[command(flatten)]
@@ -123,6 +122,26 @@ pub enum CoordinatorCommand {
     List(OutputArgs),
     /// Remove coordinators; the last one that remains keeps the state on its own disk
     Remove(CoordinatorChangeArgs),
+    /// Back up the coordinator to a file
+    ///
+    /// The backup contains the state, the configuration and the unencrypted CA
+    /// private key. It does not contain artifacts or etcd snapshots. For backups
+    /// that do, see `quorate backups --help`.
+    ///
+    /// Examples:
+    ///   quorate coordinator backup coordinator.backup
+    #[command(verbatim_doc_comment)]
+    Backup(BackupArgs),
+    /// Restore a coordinator from a backup on this machine
+    ///
+    /// Examples:
+    ///   # Restore under a new address
+    ///   sudo quorate coordinator restore coordinator.backup --advertise 10.0.0.6:7443
+    ///
+    ///   # Restore the newest backup in a bucket, with the artifacts
+    ///   sudo -E quorate coordinator restore --from s3://backups/site-a --identity key.txt
+    #[command(verbatim_doc_comment)]
+    Restore(RestoreArgs),
     /// Make this machine the only coordinator, after most of them were lost for good
     ///
     /// Run it as root on one survivor. Running operations are abandoned.

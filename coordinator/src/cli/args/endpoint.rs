@@ -1,6 +1,6 @@
 //! Arguments of `endpoint`.
 
-use super::{ChangeArgs, ClusterArgs, DryRunArgs, OutputArgs};
+use super::{ChangeArgs, ClusterArgs, ClusterChoice, DryRunArgs, OutputArgs};
 use crate::spec::address::parse_new_endpoint;
 use crate::text::units::parse_duration_or_zero;
 use clap::{Args, Subcommand};
@@ -35,11 +35,8 @@ pub enum EndpointCommand {
 
 #[derive(Debug, Args)]
 pub struct EndpointShowArgs {
-    /// Cluster name; optional if there is only one
-    #[arg(value_name = "CLUSTER", conflicts_with = "cluster")]
-    pub name: Option<String>,
     #[command(flatten)]
-    pub cluster: ClusterArgs,
+    pub cluster: ClusterChoice,
     #[command(flatten)]
     pub output: OutputArgs,
 }
@@ -64,7 +61,7 @@ pub struct RotateArgs {
 #[derive(Debug, Args)]
 pub struct EndpointChangeArgs {
     #[command(flatten)]
-    pub cluster: ClusterArgs,
+    pub cluster: ClusterChoice,
     #[command(flatten)]
     pub change: ChangeArgs,
 }
@@ -72,7 +69,7 @@ pub struct EndpointChangeArgs {
 #[derive(Debug, Args)]
 pub struct DropArgs {
     #[command(flatten)]
-    pub cluster: ClusterArgs,
+    pub cluster: ClusterChoice,
     /// Do not wait for unreachable nodes; they are updated when they reconnect
     #[arg(long)]
     pub without_absent: bool,

@@ -11,7 +11,7 @@ pub enum InstallerCommand {
     /// Create the key that signs installers and licences, and print its public key
     Key {
         /// File for the private key; it is never overwritten
-        #[arg(short, long, value_name = "FILE")]
+        #[arg(short, long, visible_alias = "write", value_name = "FILE")]
         output: PathBuf,
     },
     /// Pack an application, its cluster and quorate into one signed executable
@@ -48,7 +48,7 @@ pub struct BuildArgs {
     #[arg(long, value_name = "FILE")]
     pub key: PathBuf,
     /// Installer to write
-    #[arg(short, long, value_name = "FILE")]
+    #[arg(short, long, visible_alias = "write", value_name = "FILE")]
     pub output: PathBuf,
     /// Both of quorate's packages, and further artifacts, bundles or directories
     #[arg(required = true, value_name = "PATH")]
@@ -81,7 +81,7 @@ pub struct LicenceArgs {
     #[arg(long, value_name = "NAME=VALUE")]
     pub field: Vec<String>,
     /// File to write [default: standard output]
-    #[arg(short, long, value_name = "FILE")]
+    #[arg(short, long, visible_alias = "write", value_name = "FILE")]
     pub output: Option<PathBuf>,
 }
 

@@ -42,6 +42,16 @@ pub enum NodeState {
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
+    /// List enrolled nodes
+    ///
+    /// Examples:
+    ///   # List the nodes of prod whose agent is disconnected
+    ///   quorate node list --cluster prod --state lost
+    ///
+    ///   # List the nodes whose name starts with w, with all columns
+    ///   quorate node list 'w*' -o wide
+    #[command(verbatim_doc_comment)]
+    List(NodesArgs),
     /// Remove a node from its cluster
     ///
     /// Takes the node out of the load balancers, drains it, removes its etcd member,

@@ -1,14 +1,15 @@
-//! Arguments of `recover` and `snapshot`.
+//! Arguments of `cluster recover`, `snapshot` and `backups`.
 
-use super::{ClusterArgs, DryRunArgs, OutputArgs, SourceArgs};
+use super::{
+    ClusterArgs, ClusterChoice, ClusterFilter, ClusterName, DryRunArgs, OutputArgs, SourceArgs,
+};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// Cluster to recover
-    #[arg(long, value_name = "NAME")]
-    pub cluster: String,
+    #[command(flatten)]
+    pub cluster: ClusterName,
     /// Restore this snapshot, from `quorate snapshot list`; all later writes are lost
     #[arg(long, value_name = "ID")]
     pub snapshot: Option<String>,
@@ -25,16 +26,7 @@ pub struct RecoverArgs {
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
     /// List snapshots and the nodes that store them
-    List {
-        /// Filter by cluster
-        #[arg(long, value_name = "CLUSTER")]
-        cluster: Option<String>,
-        /// List the backups at this location instead: s3://BUCKET/PREFIX or a directory; needs no coordinator
-        #[arg(long, value_name = "LOCATION")]
-        from: Option<String>,
-        #[command(flatten)]
-        output: OutputArgs,
-    },
+    List(SnapshotListArgs),
     /// Download a snapshot
     ///
     /// The file contains every secret of the cluster, so store it securely.
@@ -48,25 +40,60 @@ pub enum SnapshotCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Take an etcd snapshot on two members
-    Create(ClusterArgs),
+    /// Take an etcd snapshot on two members; with `backups` in the cluster file, it is then uploaded
+    Create(ClusterChoice),
     /// Restore a snapshot into a scratch etcd on a member, and count its objects
     ///
-    /// The cluster is not changed. With --from, this reads a whole backup with its artifacts, decrypts
-    /// its Secrets with its own keys, and names what a rebuilt site would need from elsewhere.
+    /// The cluster is not changed. With --from, this is `quorate backups verify`.
+    #[command(verbatim_doc_comment)]
+    Verify(VerifyArgs),
+}
+
+#[derive(Debug, Subcommand)]
+pub enum BackupsCommand {
+    /// List the backups at a location; needs no coordinator
+    #[command(group = clap::ArgGroup::new("location").arg("from").required(true))]
+    List(SnapshotListArgs),
+    /// Check that a backup can rebuild its cluster
+    ///
+    /// Reads the whole backup with its artifacts, decrypts its Secrets with its own keys, and names
+    /// what a rebuilt site would need from elsewhere. The cluster is not changed.
     ///
     /// Examples:
-    ///   quorate snapshot verify
-    ///   quorate snapshot verify --from s3://backups/site-a --identity key.txt
+    ///   quorate backups verify --from s3://backups/site-a --identity key.txt
     #[command(verbatim_doc_comment)]
-    Verify {
-        /// Snapshot ID, from `quorate snapshot list` [default: the newest]
-        id: Option<String>,
-        #[command(flatten)]
-        cluster: ClusterArgs,
-        #[command(flatten)]
-        source: SourceArgs,
-        #[command(flatten)]
-        output: OutputArgs,
-    },
+    #[command(group = clap::ArgGroup::new("location").arg("from").required(true))]
+    Verify(VerifyArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct SnapshotListArgs {
+    #[command(flatten)]
+    pub cluster: ClusterFilter,
+    /// List the backups at this location: s3://BUCKET/PREFIX or a directory
+    #[arg(long, value_name = "LOCATION")]
+    pub from: Option<String>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct VerifyArgs {
+    /// ID of the snapshot or the backup [default: the newest]
+    pub id: Option<String>,
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+    #[command(flatten)]
+    pub source: SourceArgs,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+impl From<BackupsCommand> for SnapshotCommand {
+    fn from(command: BackupsCommand) -> Self {
+        match command {
+            BackupsCommand::List(args) => SnapshotCommand::List(args),
+            BackupsCommand::Verify(args) => SnapshotCommand::Verify(args),
+        }
+    }
 }

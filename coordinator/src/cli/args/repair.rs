@@ -5,11 +5,11 @@ use clap::Args;
 
 #[derive(Debug, Args)]
 pub struct RepairArgs {
-    /// Checks to cure, as `quorate check` names them [default: all that fail]
+    /// Checks whose findings to repair, as `quorate check` names them [default: all that fail]
     #[arg(value_name = "CHECK")]
     pub checks: Vec<String>,
     /// Repair only this node; repeat for several
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub node: Vec<String>,
     /// Rebuild this node's etcd member from the others, whatever the checks find
     #[arg(long, value_name = "NODE", conflicts_with_all = ["checks", "node"])]

@@ -1,4 +1,4 @@
-//! `quorate backup` and `quorate restore`.
+//! `quorate coordinator backup` and `quorate coordinator restore`.
 
 use super::local::{start, suggest_root};
 use super::{Session, archives, download};
@@ -61,7 +61,7 @@ fn backup_summary(verified: &Backup, path: &Path) -> String {
     format!(
         "Wrote and verified {} (revision {}, {}).\n\
          Warning: it contains the unencrypted PRIVATE KEY of the CA. Anyone who can read it can act as any node or admin.\n\
-         Store it on another machine. Artifacts are not included. To restore it, run: quorate restore FILE",
+         Store it on another machine. Artifacts are not included. To restore it, run: quorate coordinator restore FILE",
         clean_path(path),
         verified.records.revision().0,
         count(verified.records.len(), "record", "records"),

@@ -38,7 +38,7 @@ pub async fn run(session: &Session<'_>, args: CertificatesArgs) -> Outcome<Exit>
 async fn list(session: &Session<'_>, args: CertificatesListArgs) -> Outcome<Exit> {
     let api = &session.open().await?;
     let request = ShowCertificatesRequest {
-        cluster: args.name.or(args.cluster).unwrap_or_default(),
+        cluster: args.cluster.name().unwrap_or_default(),
         node: args.node.clone().unwrap_or_default(),
         state: word(args.state),
         ..ShowCertificatesRequest::default()
@@ -84,7 +84,7 @@ async fn issued(session: &Session<'_>, args: IssuedArgs) -> Outcome<Exit> {
 
 async fn renew(session: &Session<'_>, args: RenewArgs) -> Outcome<Exit> {
     let api = &session.open().await?;
-    let cluster = resolve_cluster(api, args.cluster.cluster).await?;
+    let cluster = resolve_cluster(api, args.cluster.name()).await?;
     let nodes = match args.nodes.as_slice() {
         [] => "every node".to_owned(),
         nodes => nodes.join(", "),
@@ -109,7 +109,7 @@ async fn renew(session: &Session<'_>, args: RenewArgs) -> Outcome<Exit> {
 
 async fn rotate(session: &Session<'_>, args: RotateKeysArgs) -> Outcome<Exit> {
     let (api, intent) = (&session.open().await?, args.intent.intent());
-    let cluster = resolve_cluster(api, args.cluster.cluster).await?;
+    let cluster = resolve_cluster(api, args.cluster.name()).await?;
     let mut request = RotateKeysRequest {
         cluster,
         keys: args.keys,
@@ -157,7 +157,7 @@ async fn set_names(session: &Session<'_>, args: SetNamesArgs) -> Outcome<Exit> {
     }
 
     let api = &session.open().await?;
-    let cluster = resolve_cluster(api, args.cluster.cluster).await?;
+    let cluster = resolve_cluster(api, args.cluster.name()).await?;
     let mut summary = format!(
         "This reissues the serving certificates of {}, one node at a time:\n",
         clean(&cluster)

@@ -5,7 +5,7 @@ mod restore;
 
 use super::change::Change;
 use super::snapshot::SNAPSHOT_TIMEOUT;
-use super::{Session, explain_version, resolve_cluster};
+use super::{Session, explain_version, recover, resolve_cluster};
 use crate::cli::args::{ClusterCommand, DryRunArgs};
 use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
@@ -19,10 +19,11 @@ pub async fn run(session: &Session<'_>, command: ClusterCommand) -> Outcome<Exit
     match command {
         ClusterCommand::Init(args) => init::run(session, &args).await,
         ClusterCommand::Restore(args) => restore::run(session, args).await,
-        ClusterCommand::Export { cluster } => export(session, cluster).await,
+        ClusterCommand::Recover(args) => recover::run(session, args).await,
+        ClusterCommand::Export(cluster) => export(session, cluster.name()).await,
         ClusterCommand::Stop(args) => {
             let request = PowerRequest {
-                cluster: args.cluster,
+                cluster: args.cluster.name(),
                 without_snapshot: args.no_snapshot,
                 ..PowerRequest::default()
             };
@@ -30,7 +31,7 @@ pub async fn run(session: &Session<'_>, command: ClusterCommand) -> Outcome<Exit
         }
         ClusterCommand::Start(args) => {
             let request = PowerRequest {
-                cluster: args.cluster,
+                cluster: args.cluster.name(),
                 on: true,
                 ..PowerRequest::default()
             };
@@ -38,7 +39,7 @@ pub async fn run(session: &Session<'_>, command: ClusterCommand) -> Outcome<Exit
         }
         ClusterCommand::Forget(args) => {
             let request = PowerRequest {
-                forget: args.cluster,
+                forget: args.cluster.name(),
                 reset: args.reset,
                 ..PowerRequest::default()
             };

@@ -4,7 +4,7 @@ mod machine;
 mod rotate_ca;
 mod upgrade;
 
-use super::{Session, explain_version, list_coordinators};
+use super::{Session, backup, explain_version, list_coordinators};
 use crate::cli::args::{CoordinatorChangeArgs, CoordinatorCommand, ExternalEtcdArgs, Format};
 use crate::cli::connect::{Api, Client};
 use crate::cli::exit::Exit;
@@ -45,6 +45,8 @@ pub async fn run(session: &Session<'_>, command: CoordinatorCommand) -> Outcome<
             output::show(session.streams, args.output, &listed)?;
             Ok(Exit::of_health(is_settled(&listed)))
         }
+        CoordinatorCommand::Backup(args) => backup::backup(session, &args).await,
+        CoordinatorCommand::Restore(args) => backup::restore(session.streams, &args).await,
         CoordinatorCommand::Recover { yes } => machine::recover(session.streams, yes).await,
         CoordinatorCommand::RotateCa(args) => rotate_ca::run(session, &args).await,
         CoordinatorCommand::Upgrade(args) => Box::pin(upgrade::run(session, &args)).await,

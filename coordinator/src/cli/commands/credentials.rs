@@ -28,7 +28,7 @@ enum Target {
 
 pub async fn run(session: &Session<'_>, args: KubeconfigArgs) -> Outcome<Exit> {
     let api = &session.open().await?;
-    let cluster = resolve_cluster(api, args.cluster.clone()).await?;
+    let cluster = resolve_cluster(api, args.cluster.name()).await?;
     let distribution = distribution(api, &cluster).await?;
     let target = target(&args, &cluster, distribution, merge_target())?;
     let credentials = sign(api, &cluster, &args).await?;

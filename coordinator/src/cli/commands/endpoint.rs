@@ -30,8 +30,7 @@ pub async fn run(session: &Session<'_>, command: EndpointCommand) -> Outcome<Exi
 }
 
 async fn show_endpoint(api: &Api<'_>, args: EndpointShowArgs) -> Outcome<Exit> {
-    let named = args.name.or(args.cluster.cluster);
-    let response = fetch(api, named).await?;
+    let response = fetch(api, args.cluster.name()).await?;
     show(api.streams, args.output.output, &response)?;
     Ok(Exit::of_health(endpoint::is_in_sync(&response)))
 }
@@ -92,7 +91,7 @@ fn print_next_steps(streams: &Streams, plan: &PlanRotationResponse) {
 }
 
 async fn roll_back(api: &Api<'_>, args: EndpointChangeArgs) -> Outcome<Exit> {
-    let response = fetch(api, args.cluster.cluster).await?;
+    let response = fetch(api, args.cluster.name()).await?;
     let mut summary = describe_rotation(&response);
     if let Some(rotation) = &response.rotation {
         // During a rollback, `to` is already the old address.
@@ -114,7 +113,7 @@ async fn roll_back(api: &Api<'_>, args: EndpointChangeArgs) -> Outcome<Exit> {
 }
 
 async fn drop_old(api: &Api<'_>, args: DropArgs) -> Outcome<Exit> {
-    let response = fetch(api, args.cluster.cluster).await?;
+    let response = fetch(api, args.cluster.name()).await?;
     let mut summary = describe_rotation(&response);
     if let Some(rotation) = &response.rotation {
         summary.push_str(&format!(
@@ -141,7 +140,7 @@ async fn drop_old(api: &Api<'_>, args: DropArgs) -> Outcome<Exit> {
 }
 
 async fn repair(api: &Api<'_>, args: EndpointChangeArgs) -> Outcome<Exit> {
-    let response = fetch(api, args.cluster.cluster).await?;
+    let response = fetch(api, args.cluster.name()).await?;
     let change = Change::new(api, args.change);
     change.present(&endpoint::drift(&response, &api.streams.err_style()));
     change.confirm("Repair the references?")?;

@@ -49,6 +49,7 @@ fn prioritize(urgent: ListNodesResponse, mut all: ListNodesResponse) -> ListNode
 
 pub async fn run(session: &Session<'_>, command: NodeCommand) -> Outcome<Exit> {
     match command {
+        NodeCommand::List(args) => list(session, args).await,
         NodeCommand::Remove(args) => removal::remove(session, args).await,
         NodeCommand::Replace(args) => removal::replace(session, args).await,
         NodeCommand::Patch(args) => {

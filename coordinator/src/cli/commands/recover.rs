@@ -13,7 +13,7 @@ use quorate_proto::v1::RecoveryRequest;
 pub async fn run(session: &Session<'_>, args: RecoverArgs) -> Outcome<Exit> {
     let streams = session.streams;
     let mut request = RecoveryRequest {
-        cluster: args.cluster,
+        cluster: args.cluster.name(),
         from_member: args.from_member.unwrap_or_default(),
         without: args.without,
         snapshot: args.snapshot.unwrap_or_default(),

@@ -53,9 +53,9 @@ pub async fn run(session: &Session<'_>, args: RepairArgs) -> Outcome<Exit> {
             return Ok(exit);
         }
         if exit != Exit::Ok || args.plan.change.no_wait {
-            session
-                .streams
-                .note("More cures remain. When the operation has ended, run quorate repair again.");
+            session.streams.note(
+                "More repairs remain. When the operation has ended, run quorate repair again.",
+            );
             return Ok(exit);
         }
         request.confirmed = started.remaining;

@@ -1,4 +1,4 @@
-//! `quorate snapshot`.
+//! `quorate snapshot` and `quorate backups`.
 
 mod examine;
 
@@ -32,40 +32,32 @@ pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exi
         SnapshotCommand::Export { id, file, force } => {
             export(&session.open().await?, &id, &file, force).await
         }
-        SnapshotCommand::Verify {
-            id,
-            cluster,
-            source,
-            output,
-        } => {
-            let response = verify(session, cluster.cluster, id, &source).await?;
-            show(session.streams, output.output, &response)?;
+        SnapshotCommand::Verify(args) => {
+            let response = verify(session, args.cluster.cluster, args.id, &args.source).await?;
+            show(session.streams, args.output.output, &response)?;
             let problems = response.backup.unwrap_or_default().problems;
             match problems.is_empty() {
                 true => Ok(Exit::Ok),
                 false => Err(Failure::all(Exit::Failure, problems)),
             }
         }
-        SnapshotCommand::List {
-            cluster,
-            from,
-            output,
-        } => {
+        SnapshotCommand::List(args) => {
+            let (cluster, from) = (args.cluster.name(), args.from);
             let list = match &from {
                 Some(from) => archives::list(session.streams, from, cluster).await?,
                 None => list(&session.open().await?, cluster.unwrap_or_default()).await?,
             };
-            let is_table = matches!(output.output, Format::Table | Format::Wide);
+            let is_table = matches!(args.output.output, Format::Table | Format::Wide);
             if from.is_some() && list.snapshots.is_empty() && is_table {
                 let text =
                     "No backups at this location. It must be the same as in the cluster file.\n";
                 return session.streams.print(text).map(|()| Exit::Ok);
             }
-            show(session.streams, output.output, &list)
+            show(session.streams, args.output.output, &list)
         }
         SnapshotCommand::Create(args) => {
             let api = &session.open().await?;
-            let cluster = resolve_cluster(api, args.cluster).await?;
+            let cluster = resolve_cluster(api, args.name()).await?;
             let request = CreateSnapshotRequest { cluster };
             let response = api
                 .within(SNAPSHOT_TIMEOUT, Client::create_snapshot, request)

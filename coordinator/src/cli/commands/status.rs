@@ -12,7 +12,7 @@ use quorate_proto::v1::{CheckRequest, StatusRequest, StatusResponse};
 
 pub async fn status(session: &Session<'_>, args: StatusArgs) -> Outcome<Exit> {
     let api = &session.open().await?;
-    let cluster = args.cluster.unwrap_or_default();
+    let cluster = args.cluster.name().unwrap_or_default();
     let format = args.output.output;
     if args.watch {
         return watch::status::follow(api, cluster, format).await;
@@ -35,7 +35,7 @@ pub async fn check(session: &Session<'_>, args: CheckArgs) -> Outcome<Exit> {
     let api = &session.open().await?;
     let request = CheckRequest {
         without_pods: false,
-        cluster: args.cluster.unwrap_or_default(),
+        cluster: args.cluster.name().unwrap_or_default(),
     };
     let response = api.long(Client::check, request).await?;
     output::show(session.streams, args.output.output, &response)?;

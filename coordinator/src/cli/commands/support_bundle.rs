@@ -28,7 +28,7 @@ pub async fn run(session: &Session<'_>, args: SupportBundleArgs) -> Outcome<Exit
     let api = &session.open().await?;
     session.streams.note("Gathering from the nodes...");
     let request = SupportBundleRequest {
-        cluster: args.cluster.unwrap_or_default(),
+        cluster: args.cluster.name().unwrap_or_default(),
         nodes: args.nodes,
     };
     let chunks = api.within(TIMEOUT, Client::support_bundle, request).await;

@@ -6,11 +6,15 @@ use crate::cli::connect::Client;
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
 use crate::cli::output::show;
-use crate::cli::{confirm, files};
+use crate::cli::render::users::Users;
+use crate::cli::{confirm, files, paging};
+use crate::clock;
 use crate::context_file::ContextFile;
 use crate::text::{clean, clean_path, units};
 use quorate_pki::KeyRequest;
-use quorate_proto::v1::{Code, CreateUserRequest, ListAuditRequest, Problem, RevokeUserRequest};
+use quorate_proto::v1::{
+    Code, CreateUserRequest, ListAuditRequest, ListCertificatesRequest, Problem, RevokeUserRequest,
+};
 use std::path::Path;
 use std::time::Duration;
 
@@ -28,6 +32,12 @@ pub async fn run(session: &Session<'_>, command: UserCommand) -> Outcome<Exit> {
                 return Err(files::exists(&output).into());
             }
             create(session, &name, role, ttl, &output, force).await
+        }
+        UserCommand::List(args) => {
+            let (api, all) = (&session.open().await?, ListCertificatesRequest::default());
+            let issued = paging::all(api, Client::list_certificates, &all, None, false).await?;
+            let users = Users::of(&issued.certificates, clock::unix());
+            show(api.streams, args.output, &users)
         }
         UserCommand::Revoke { name, yes } => revoke(session, name, yes).await,
     }

@@ -27,7 +27,7 @@ impl Show for PlanRepairResponse {
         match uncured.is_empty() {
             true => plan,
             false => format!(
-                "{plan}\nFindings without a cure, which `quorate check` explains:\n{}",
+                "{plan}\nquorate cannot repair these findings, which `quorate check` explains:\n{}",
                 check::section(&Vec::from_iter(&uncured), style)
             ),
         }

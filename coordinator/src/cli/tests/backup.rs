@@ -22,7 +22,9 @@ async fn initialized(cli: &Harness) {
 #[tokio::test]
 async fn backup_is_verified_before_it_gets_its_name() {
     let cli = Harness::new().await;
-    cli.run(0, "backup @b").await.err_has("PRIVATE KEY");
+    cli.run(0, "coordinator backup @b")
+        .await
+        .err_has("PRIVATE KEY");
     let bytes = cli.read("b");
     assert_eq!(cli.mode("b"), 0o600);
     cli.run(1, "backup @b").await;
@@ -41,7 +43,7 @@ async fn backup_is_verified_before_it_gets_its_name() {
 async fn restores_under_new_addresses() {
     let cli = Harness::new().await;
     initialized(&cli).await;
-    let line = "restore @b --advertise 10.0.0.2:7443 --advertise q.example:7443 \
+    let line = "coordinator restore @b --advertise 10.0.0.2:7443 --advertise q.example:7443 \
                 --state-dir @two/state --config-dir @two/etc --no-start";
     let output = cli.run(0, line).await;
     output.err_has("quorate-agent coordinator 10.0.0.2:7443 q.example:7443");

@@ -36,14 +36,17 @@ async fn a_new_user_has_their_role_until_they_are_revoked() {
     cli.run(0, create).await;
     let context: ContextFile = serde_saphyr::from_slice(&cli.read("bob.yaml")).unwrap();
     assert_eq!(context.user(), "bob");
-    cli.run(0, "--context @bob.yaml nodes").await;
+    cli.run(0, "--context @bob.yaml node list").await;
     let denied = cli.run(1, "--context @bob.yaml token create").await;
     assert_eq!(denied.err_has("error: ").out, "");
     // Nothing is issued if the file exists.
     cli.run(1, create).await;
     let issued = cli.run(0, "certificates issued").await.out;
     assert_eq!(issued.matches("viewer/bob").count(), 1, "{issued}");
+    cli.env.node("cp1").await;
+    assert_eq!(cli.run(0, "user list -o name").await.out, "bob\nroot\n");
     cli.run(0, "user revoke bob --yes").await;
+    assert_eq!(cli.run(0, "user list -o name").await.out, "root\n");
     let output = cli.run(4, "--context @bob.yaml nodes").await;
     output.err_has("cause: the certificate was revoked");
     assert_eq!(

@@ -26,7 +26,7 @@ async fn with_snapshot() -> Harness {
 #[tokio::test]
 async fn shows_the_loss_and_needs_the_typed_cluster_name() {
     let cli = Harness::formed(file(3, false)).await;
-    let line = "recover --cluster c --without n2,n3";
+    let line = "cluster recover c --without n2,n3";
     cli.assert_refused(5, line, "refused-quorum").await;
     power_off(&cli.world, &["n2", "n3"]).await;
     for (input, code) in [("", 2), ("y\n", 1), ("n1\n", 1)] {

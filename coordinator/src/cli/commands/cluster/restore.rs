@@ -24,13 +24,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exit> {
-    let streams = session.streams;
-    let source = archives::open(
-        &args.source,
-        Some(args.cluster.clone()),
-        args.backup.clone(),
-    )
-    .await?;
+    let (streams, name) = (session.streams, args.cluster.name());
+    let source = archives::open(&args.source, Some(name.clone()), args.backup.clone()).await?;
     let source = source.ok_or(
         Problem::new(Code::MissingBackup, "there is no backup to restore")
             .next("add --from and --identity"),
@@ -119,13 +114,13 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
     change.present_plan(&plan, &plan.refusals)?;
     let state = format!(
         "{} to its state at {} (backup {})",
-        clean(&args.cluster),
+        clean(&name),
         rfc3339(snapshot.taken_unix_ms),
         clean(&snapshot.id)
     );
     change.confirm_typed(
         &format!("This restores {state}. All later writes are lost."),
-        &args.cluster,
+        &name,
     )?;
     streams.note(format!("Restoring {state}."));
     // With external etcd, the first etcd node bootstraps etcd, and the first control plane bootstraps Kubernetes.

@@ -76,7 +76,7 @@ pub async fn recover(streams: &Streams, yes: bool) -> Outcome<Exit> {
     };
     let report = backup::restore(options).await.map_err(|it| {
         it.next(format!(
-            "correct that, then: quorate restore --force {INTERIM_BACKUP}"
+            "correct that, then: quorate coordinator restore --force {INTERIM_BACKUP}"
         ))
     })?;
     systemctl(&["start"], UNIT)?;
@@ -85,7 +85,7 @@ pub async fn recover(streams: &Streams, yes: bool) -> Outcome<Exit> {
         "{} is the only coordinator. Abandoned operations: {}. Revoked join tokens: {}.\n\
          Next steps:\n\
          \x20 See what the clusters have lost:      quorate status\n\
-         \x20 If a cluster has lost its quorum:     quorate recover --without NODE,NODE\n\
+         \x20 If a cluster has lost its quorum:     quorate cluster recover NAME --without NODE,NODE\n\
          \x20 Have three coordinators again:        quorate coordinator add NODE NODE",
         crate::text::clean(&local.node),
         report.invalidated.operations,

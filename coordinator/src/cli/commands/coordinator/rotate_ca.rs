@@ -76,7 +76,8 @@ impl Rotation<'_> {
         }
         self.advance().await?;
         let after = self.wait_for_agents().await?;
-        let done = "The old CA is refused from now on. Take a new backup: quorate backup FILE";
+        let done =
+            "The old CA is refused from now on. Take a new backup: quorate coordinator backup FILE";
         self.api.streams.note(done);
         let listed = list_coordinators(&self.api).await.unwrap_or_default();
         for warning in listed.warnings {
