@@ -10,6 +10,8 @@ use crate::{etcd_servers, health};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The only detail of a ready node that is not a wait of the whole operation.
+pub const IMPORTING: &str = "importing images";
 const NO_ENDPOINT: &str = "waiting for the cluster's endpoint";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -60,7 +62,7 @@ fn of_node(
         |kind| kind == StepKind::Install && !facts.verify_balancer && health::joined(facts, node);
     if let Some(run) = running {
         if imports(run.kind) && known.connected {
-            return Progress::new(Phase::Ready, "importing images");
+            return Progress::new(Phase::Ready, IMPORTING);
         }
         let step = run.kind.properties();
         return Progress::new(step.phase, step.description);
@@ -114,7 +116,16 @@ fn of_node(
     if node.holds_etcd() {
         return of_control_plane(facts, node, membership);
     }
-    Progress::waiting(NO_ENDPOINT)
+    Progress::waiting(own_wait(facts, node).unwrap_or(NO_ENDPOINT))
+}
+
+/// Why a node does not count as joined, although it may have joined long ago.
+fn own_wait(facts: &Facts, node: &DesiredNode) -> Option<&'static str> {
+    let Some(markers) = facts.node(&node.name).markers.known() else {
+        return Some("waiting for its next report");
+    };
+    let has_joined = markers.finished || markers.worker || !(node.is_server() || node.worker);
+    (node.balancer && has_joined).then_some("waiting for its load balancer to be configured")
 }
 
 fn of_control_plane(
@@ -133,22 +144,16 @@ fn of_control_plane(
         let detail = reasons.unwrap_or_else(|| between_steps(change.kind).to_owned());
         return Progress::idle(Phase::Join, detail);
     }
-    Progress::waiting(
-        if let MembershipDecision::Running(kind, other) = membership {
-            match *kind == StepKind::RemoveMember {
-                true => format!("waiting for the removal of {other}"),
-                false => format!("waiting for {other} to join"),
-            }
-        } else {
-            let has_joined = facts.node(&node.name).is_marked(|it| it.finished) && node.balancer;
-            let awaited = if has_joined {
-                "its load balancer to be configured"
-            } else {
-                "the membership lock"
-            };
-            reasons.unwrap_or_else(|| format!("waiting for {awaited}"))
-        },
-    )
+    if let MembershipDecision::Running(kind, other) = membership
+        && !facts.node(&node.name).is_marked(|markers| markers.finished)
+    {
+        return Progress::waiting(match *kind == StepKind::RemoveMember {
+            true => format!("waiting for the removal of {other}"),
+            false => format!("waiting for {other} to join"),
+        });
+    }
+    let own = own_wait(facts, node).unwrap_or("waiting for its turn to join etcd");
+    Progress::waiting(reasons.unwrap_or(own.to_owned()))
 }
 
 /// The status of the node that holds the membership lock, while no step is running.
@@ -163,10 +168,11 @@ fn between_steps(kind: ChangeKind) -> &'static str {
     }
 }
 
-/// The reasons for waiting, on one line.
+/// The reasons for waiting, on one line. A running step is left out, because its node's own line names it.
 pub fn join(reasons: &[WaitReason]) -> String {
     let mut seen = BTreeSet::new();
-    let texts = reasons.iter().map(ToString::to_string);
+    let is_news = |reason: &&WaitReason| !matches!(reason, WaitReason::StepRunning(_));
+    let texts = reasons.iter().filter(is_news).map(ToString::to_string);
     Vec::from_iter(texts.filter(|it| seen.insert(it.clone()))).join("; ")
 }
 

@@ -1,13 +1,13 @@
 //! What must be true of each node, and what each part of a cluster needs in order to work. No step depends on this, so a false condition
 //! never blocks the operation that mends it.
 
-use crate::model::{DesiredNode, DesiredState, Facts, Phase};
+use crate::model::{DesiredNode, DesiredState, Facts, Phase, StepKind};
 
 /// What the facts show about a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeCondition {
     AgentConnected,
-    /// It has joined, and only background steps run on it.
+    /// It has joined, and the steps that run on it only maintain it. The other conditions show what they take down.
     Settled,
     KubeletHealthy,
     EtcdRuns,
@@ -35,7 +35,15 @@ pub fn of_node(
         ),
     );
     let is_upkeep = !kinds.is_empty() && kinds.iter().all(|kind| kind.properties().background);
+    // A rollout reconfigures every load balancer and proxy for each server that it takes out.
+    let follows = [StepKind::ConfigureBalancer, StepKind::ConfigureLocalProxy];
+    let is_following = follows
+        .iter()
+        .any(|kind| facts.is_running(*kind, &node.name));
+    let is_maintained = matches!(phase, Some(Phase::Update | Phase::Renew | Phase::Endpoint))
+        || (is_following && (desired.operation.is_some() || desired.update.active));
     let is_settled = phase == Some(Phase::Ready)
+        || (has_joined && is_maintained)
         || (is_upkeep && phase != Some(Phase::Failed) && super::joined(facts, node));
     let all = [
         (AgentConnected, true, known.connected),

@@ -198,7 +198,7 @@ pub enum WaitReason {
     StoppedOnReturn(NodeName),
     #[error("the Node {0} is not Ready")]
     NodeNotReady(NodeName),
-    #[error("{0} was told to reboot, and has not reported from a new boot yet")]
+    #[error("{0} was told to reboot, and no current report shows that it is back")]
     Rebooting(NodeName),
     #[error("the agent on {0} has not reported its new version yet")]
     AgentRestarting(NodeName),
@@ -218,7 +218,7 @@ pub enum WaitReason {
     KeyRotationInProgress,
     #[error("the pods that were not restarted get another {:.0} s to read their new tokens", seconds(*.remaining_ms))]
     TokensSpreading { remaining_ms: u64 },
-    #[error("a step is running on {0}")]
+    #[error("{0} has not finished its current step")]
     StepRunning(NodeName),
     #[error("the agent on {node} ({version}) is older than this coordinator and cannot {}: upgrade the package quorate-agent there", .skill.ability())]
     AgentTooOld {

@@ -146,14 +146,18 @@ impl Rollout for NodeMaintenance {
     }
 
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
-        let name = node.name.clone();
+        let (name, known) = (node.name.clone(), cx.facts.node(&node.name));
         match self.node(&name) {
             None => NodeState::Done,
             Some(it) if next_step(self, cx, it).is_none() => NodeState::Done,
+            // Also after the reboot, a node is unknown between each step and its next report.
+            Some(_) if known.connected && known.boot_id.known().is_none() => {
+                NodeState::Blocked(WaitReason::StateUnknown(name))
+            }
             Some(it) if it.stage == Rebooting || cx.facts.is_running(StepKind::Reboot, &name) => {
                 NodeState::Blocked(WaitReason::Rebooting(name))
             }
-            Some(_) if cx.facts.node(&name).boot_id.known().is_none() => {
+            Some(_) if known.boot_id.known().is_none() => {
                 NodeState::Blocked(WaitReason::StateUnknown(name))
             }
             Some(_) if cx.facts.is_running(StepKind::InstallPatches, &name) => {

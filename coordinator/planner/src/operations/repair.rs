@@ -43,11 +43,20 @@ impl Operation for Repair {
 
     fn report(
         &self,
-        _: Inputs<'_>,
+        cx: Inputs<'_>,
         planned: Planned<'_>,
         progress: &mut BTreeMap<NodeName, Progress>,
     ) {
         planned.report_as_update(progress);
+        let is_repaired = |name: &NodeName| cx.facts.is_running(StepKind::Repair, name);
+        for (name, line) in progress.iter_mut().filter(|(name, _)| is_repaired(name)) {
+            let checks = self.parts.first().and_then(|part| part.nodes.get(name));
+            if self.due_put_back().is_some() {
+                line.detail = "putting back deleted objects".to_owned();
+            } else if let Some(checks) = checks.filter(|checks| !checks.is_empty()) {
+                line.detail = format!("repairing {}", checks.join(", "));
+            }
+        }
     }
 }
 

@@ -142,7 +142,7 @@ async fn rotate(session: &Session<'_>, args: RotateKeysArgs) -> Outcome<Exit> {
     let exit = change.run(Client::rotate_cluster_keys, request).await?;
     if exit == Exit::Ok && plan.pauses && !args.plan.change.no_wait {
         session.streams.note(format!(
-            "\nOld and new keys are both trusted.\n{}",
+            "\nThe rotation is paused. Old and new keys are both trusted.\n{}",
             key_rotation::next_steps(&plan).trim_end()
         ));
     }

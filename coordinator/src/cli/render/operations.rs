@@ -3,7 +3,7 @@
 use super::Show;
 use crate::cli::failure::problem_lines;
 use crate::text::units::{self, duration, rfc3339};
-use crate::text::{Cell, Style, Table, Tone, clean};
+use crate::text::{Cell, Style, Table, Tone, clean, clean_lines};
 use quorate_proto::v1::{ListOperationsResponse, OperationInfo, OperationState};
 use std::time::Duration;
 
@@ -57,25 +57,22 @@ pub fn result_line(operation: &OperationInfo, style: &Style) -> String {
     let cluster = clean(&operation.cluster);
     let took = duration_of(operation, style.now_ms);
     if succeeded(operation) {
-        let symbol = style.symbol(Tone::Good);
-        if operation.kind != "apply" {
-            let kind = clean(&operation.kind);
-            return format!("{symbol} {cluster}: {kind} completed in {took}\n");
+        let ended = match operation.kind.as_str() {
+            // The rotation itself may only have paused.
+            "certificates-rotate" | "coordinator-rotate-ca" => "finished the requested stages",
+            _ => "completed",
+        };
+        let mut line = format!("{cluster}: {} {ended} in {took}", clean(&operation.kind));
+        if operation.kind == "apply" && operation.membership_held_ms > 0 {
+            let held = duration(Duration::from_millis(operation.membership_held_ms));
+            line += &format!(" (membership changes: {held})");
         }
-        let held = duration(Duration::from_millis(operation.membership_held_ms));
-        if !operation.pending_settings.is_empty() {
-            let symbol = style.symbol(Tone::Warn);
-            let pending = operation.pending_settings.iter();
-            let lines: String = pending
-                .map(|it| format!("  {}\n", clean(&it.message)))
-                .collect();
-            return format!(
-                "{symbol} {cluster}: apply completed in {took} (membership changes: {held}), but the cluster still differs from its file:\n{lines}"
-            );
+        if operation.pending_settings.is_empty() {
+            return format!("{} {line}\n", style.symbol(Tone::Good));
         }
-        return format!(
-            "{symbol} {cluster}: apply completed in {took} (membership changes: {held})\n"
-        );
+        let (symbol, pending) = (style.symbol(Tone::Warn), &operation.pending_settings);
+        let lines = clean_lines(pending.iter().map(|one| format!("  {}", one.message)));
+        return format!("{symbol} {line}, but the cluster still differs from its file:\n{lines}");
     }
     let symbol = style.symbol(Tone::Bad);
     let mut out = format!(

@@ -9,6 +9,7 @@ use super::{Show, section};
 use crate::spec::address::host_port;
 use crate::text::units::{bytes, ms, rfc3339};
 use crate::text::{Cell, Style, Table, Tone, clean, json, one_line};
+use quorate_proto::coordinators::CLUSTER;
 use quorate_proto::v1::{
     Availability, BackendState, BackupStatus, CertificateStatus, ClusterStatus, EtcdRow,
     EtcdStatus, LoadBalancerStatus, Problem, StatusResponse,
@@ -37,11 +38,17 @@ impl Show for StatusResponse {
         if self.clusters.is_empty() {
             out.push_str("No clusters. Create one: quorate apply -f FILE\n");
         }
-        let clusters: Vec<String> = self
-            .clusters
-            .iter()
-            .map(|one| cluster(one, style))
-            .collect();
+        let text = |one: &ClusterStatus| {
+            let is_calm = one.name == CLUSTER && one.is_as_desired() && one.operation.is_empty();
+            match one.etcd.as_ref().filter(|_| is_calm && !style.wide) {
+                Some(etcd) if self.clusters.len() > 1 => format!(
+                    "The coordinators' etcd: {} (quorate status {CLUSTER})\n",
+                    etcd_line(etcd)
+                ),
+                Some(_) | None => cluster(one, style),
+            }
+        };
+        let clusters = Vec::from_iter(self.clusters.iter().map(text));
         out.push_str(&clusters.join("\n"));
         out
     }

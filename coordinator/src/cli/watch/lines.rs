@@ -1,54 +1,70 @@
-//! Plain progress lines for a few nodes. Nodes that wait for the same thing share a line.
+//! Plain progress lines for a few nodes. Nodes that do the same thing share a line.
 
 use super::changes::without_numbers;
 use super::rows::{State, detail, state};
 use crate::text::clean;
+use quorate_planner::model::Phase;
+use quorate_planner::progress::IMPORTING;
 use quorate_proto::v1::NodeProgress;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 pub struct Lines {
-    /// The nodes that were last printed as ready.
+    /// The last line of each node, without its countdown. The empty name stands for the whole operation.
+    printed: BTreeMap<String, String>,
+    /// The nodes that have had a line, and are ready now. A rollout may return to them, so only the last line says so.
     ready: BTreeSet<String>,
-    /// The last operation-wide wait that was printed, without its countdown.
-    wait: String,
 }
 
 impl Lines {
     /// The lines for the nodes that changed in one event.
-    pub fn of(&mut self, cluster: &str, changed: &[NodeProgress]) -> Vec<String> {
+    pub fn of(&mut self, cluster: &str, changed: &[NodeProgress], last: bool) -> Vec<String> {
         // The names of the nodes, and the rest of their line.
         let mut lines: Vec<(String, String)> = Vec::new();
         let mut wait = None;
         for node in changed {
-            let mut detail = detail(node);
+            let (name, detail) = (clean(&node.node).into_owned(), detail(node));
             if state(node) == State::Ready {
                 // The coordinator attaches what the whole operation waits for to every ready node.
-                if !detail.is_empty() {
-                    wait = Some(std::mem::take(&mut detail));
+                if !["", IMPORTING].contains(&detail.as_str()) {
+                    wait = Some(text(Phase::Waiting.as_str(), &detail));
                 }
-                if !self.ready.insert(node.node.clone()) {
-                    continue;
-                }
-            } else {
-                self.ready.remove(&node.node);
+                self.ready
+                    .extend(self.printed.contains_key(&name).then_some(name));
+                continue;
             }
-            let name = clean(&node.node);
-            let rest = format!("{}  {detail}", clean(&node.phase));
+            self.ready.remove(&name);
+            let rest = text(&clean(&node.phase), &detail);
+            let is_between_steps = detail.is_empty() && node.phase == Phase::Removal.as_str();
+            if is_between_steps || !self.is_new(&name, &rest) {
+                continue;
+            }
             match lines.iter_mut().find(|(_, other)| *other == rest) {
-                Some((names, _)) if state(node) == State::Waiting => {
-                    *names = format!("{names}, {name}");
-                }
-                Some(_) | None => lines.push((name.into_owned(), rest)),
+                Some((names, _)) => *names = format!("{names}, {name}"),
+                None => lines.push((name, rest)),
             }
         }
-        if let Some(wait) = wait.filter(|wait| without_numbers(wait) != self.wait) {
-            self.wait = without_numbers(&wait);
-            lines.push((clean(cluster).into_owned(), format!("waiting  {wait}")));
+        if let Some(wait) = wait.filter(|wait| self.is_new("", wait)) {
+            lines.push((clean(cluster).into_owned(), wait));
+        }
+        if last && !self.ready.is_empty() {
+            let names = Vec::from_iter(std::mem::take(&mut self.ready));
+            lines.push((names.join(", "), "ready".to_owned()));
         }
         let line = |(names, rest): (String, String)| format!("{names}  {}", rest.trim_end());
         lines.into_iter().map(line).collect()
     }
+
+    fn is_new(&mut self, name: &str, line: &str) -> bool {
+        let line = without_numbers(line);
+        self.printed.insert(name.to_owned(), line.clone()) != Some(line)
+    }
+}
+
+/// The detail does not repeat the phase, as "waiting for cp1" would.
+fn text(phase: &str, detail: &str) -> String {
+    let detail = detail.trim_start_matches(&format!("{phase} "));
+    format!("{phase}  {detail}")
 }
 
 #[cfg(test)]
@@ -58,7 +74,7 @@ mod tests {
     use crate::cli::fixtures::progress;
     use quorate_proto::v1::OperationEvent;
 
-    /// Each event lists nodes as name, phase and detail.
+    /// Each event lists nodes as name, phase and detail. An empty one ends the operation.
     fn printed(events: &[&[(&str, &str, &str)]]) -> Vec<String> {
         let (mut changes, mut lines) = (Changes::default(), Lines::default());
         let of_event = |nodes: &&[(&str, &str, &str)]| {
@@ -69,7 +85,7 @@ mod tests {
                 nodes: nodes.collect(),
                 ..OperationEvent::default()
             };
-            lines.of("prod", &changes.take(&event, 0))
+            lines.of("prod", &changes.take(&event, 0), event.nodes.is_empty())
         };
         events.iter().flat_map(of_event).collect()
     }
@@ -85,12 +101,30 @@ mod tests {
         ]);
         let expected = [
             "cp1  endpoint  probing",
-            "w1  ready",
             "prod  waiting  soaking for 60 s",
-            "cp1  ready",
             "prod  waiting  dialed",
         ];
         assert_eq!(lines, expected);
+    }
+
+    #[test]
+    fn nothing_is_said_between_steps_or_twice() {
+        let lines = printed(&[
+            &[("cp1", "update", "draining"), ("w1", "ready", IMPORTING)],
+            &[("cp1", "ready", ""), ("w2", "leave", "")],
+            &[("cp1", "update", "draining")],
+            &[("cp1", "waiting", "waiting for w1")],
+            &[("cp1", "ready", "")],
+            &[],
+        ]);
+        assert_eq!(
+            lines,
+            [
+                "cp1  update  draining",
+                "cp1  waiting  for w1",
+                "cp1  ready"
+            ]
+        );
     }
 
     #[test]

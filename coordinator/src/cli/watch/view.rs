@@ -110,9 +110,10 @@ impl<'a> View<'a> {
             Mode::Plain(plain, lines, activities) => {
                 let nodes = self.changes.nodes();
                 let operation = event.operation.as_ref();
+                let last = operation.is_some_and(is_finished);
                 let lines = match nodes.len() > ROWS {
-                    true => plain.lines(nodes, operation.is_some_and(is_finished), now),
-                    false => lines.of(operation.map_or("", |it| &it.cluster), &changed),
+                    true => plain.lines(nodes, last, now),
+                    false => lines.of(operation.map_or("", |it| &it.cluster), &changed, last),
                 };
                 let activities = activities.due(self.changes.nodes(), now);
                 for line in lines.into_iter().chain(activities) {

@@ -24,8 +24,8 @@ use crate::store::{Key, Kind, Prefix};
 use cache::{CachedStatus, StatusCache};
 
 use quorate_planner::model::{
-    DesiredState, Facts, Member, MemberList, MembershipDecision, Observed, Time, VirtualIpState,
-    WaitReason,
+    DesiredState, Facts, Formation, Member, MemberList, MembershipDecision, Observed, Time,
+    VirtualIpState, WaitReason,
 };
 use quorate_planner::operations::renewal;
 use quorate_planner::safety::availability::faults::{self, Fault};
@@ -300,8 +300,8 @@ fn membership_line(facts: &Facts, membership: &MembershipDecision, in_shutdown: 
 
 /// The health of a cluster that is not expected to work, such as one that is forming or stopped.
 fn stage(record: &ClusterRecord, etcd: &EtcdStatus) -> Option<Health> {
-    let is_forming =
-        record.bootstrap_node.is_none() || (record.operation.is_some() && etcd.voters == 0);
+    let is_first = record.operation.is_some() && record.formation == Formation::New;
+    let is_forming = record.bootstrap_node.is_none() || (is_first && etcd.voters == 0);
     let of_operation = operations::current(record).and_then(|operation| operation.health(record));
     of_operation.or(is_forming.then_some(Health::Forming))
 }

@@ -60,9 +60,8 @@ impl ProgressReporter {
         let Some(reported) = self.nodes.get(name) else {
             return observed;
         };
-        // A ready node's detail is what the whole operation waits for.
-        let waits =
-            observed.idle || (observed.phase == Phase::Ready && !observed.detail.is_empty());
+        // A node that has joined is ready between two steps. An operation's last event does not pass through here.
+        let waits = observed.idle || observed.phase == Phase::Ready;
         if !waits || observed == reported {
             self.idle.remove(name);
             return observed;
@@ -147,13 +146,13 @@ mod tests {
     }
 
     #[test]
-    fn final_states_are_reported_at_once() {
+    fn a_failure_is_reported_at_once_and_a_moment_of_readiness_never() {
         let work = progress(Phase::Finish, "finishing", false);
         let ready = progress(Phase::Ready, "", false);
         let failed = progress(Phase::Failed, "failed", false);
         assert_eq!(
             reported(&[(0, &work), (1, &ready), (2, &failed)]),
-            ["finishing", "", "failed"]
+            ["finishing", "failed"]
         );
     }
 }

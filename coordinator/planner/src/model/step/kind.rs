@@ -398,7 +398,7 @@ impl StepKind {
             },
             // The timeout allows for defragmenting the largest database, 8 GiB, at 20 MiB/s, or for restarting static pods twice.
             StepKind::Repair => Properties {
-                description: "running the cure of its finding",
+                description: "repairing what the checks have found",
                 lost_when: LostWhen::SilentForLong,
                 occupies_node: true,
                 disrupts_control_plane: true,

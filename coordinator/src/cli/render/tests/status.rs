@@ -155,3 +155,17 @@ fn no_clusters_and_notices() {
         "‼ restored from an export\n\nNo clusters. Create one: quorate apply -f FILE\n"
     );
 }
+
+#[test]
+fn the_coordinators_etcd_takes_one_line_while_it_is_healthy() {
+    for (health, tables) in [("healthy", 1), ("degraded", 2)] {
+        let mut status = fixtures::status();
+        status.clusters.push(ClusterStatus {
+            name: quorate_proto::coordinators::CLUSTER.into(),
+            health: health.into(),
+            operation: String::new(),
+            ..status.clusters[0].clone()
+        });
+        assert_eq!(status.table(&STYLE).matches("DB SIZE").count(), tables);
+    }
+}
