@@ -20,7 +20,7 @@ use crate::runner::unit::{self, UnitLauncher};
 use crate::runner::{Launcher, Runner, Settings};
 use crate::state::identity::{AgentIdentity, not_enrolled};
 use crate::traffic::{api_proxies, watcher};
-use quorate_pki::Reloadable;
+use arc_swap::ArcSwap;
 use quorate_proto::v1::{Code, Problem, Welcome};
 use sd_notify::NotifyState;
 use status::LinkStatus;
@@ -46,7 +46,7 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
     let isolation = Arc::new(Isolation::new(paths.clone()));
     let settings = settings(&paths, &identity, &outbox, announced, isolation);
     let runner = Runner::start(settings, outbox.clone()).await?;
-    let material = Arc::new(Reloadable::new(identity.material.clone()));
+    let material = Arc::new(ArcSwap::from_pointee(identity.material.clone()));
     let link = Link {
         dialer: Dialer::new(material.clone()),
         endpoints: identity.endpoints.clone(),

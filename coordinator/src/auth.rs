@@ -31,10 +31,11 @@ pub use users::MAX_USER_VALIDITY;
 
 use crate::clock;
 use crate::store::{Entry, Key, Kind, Store, StoreError};
+use arc_swap::ArcSwap;
 use authority::Authority;
 use quorate_pki::{
-    CertificateInfo as Inspected, Identity, Issued, Leaf, Name, PkiError, Reloadable, Role,
-    TlsMaterial, Usage, enroll_server_config, inspect_pem,
+    CertificateInfo as Inspected, Identity, Issued, Leaf, Name, PkiError, Role, TlsMaterial, Usage,
+    enroll_server_config, inspect_pem,
 };
 use quorate_proto::v1::{CertificateInfo, Code, Problem};
 use rate_limit::FailureLimit;
@@ -49,7 +50,7 @@ use zeroize::Zeroizing;
 const MAX_CONFLICTS: usize = 5;
 
 pub struct Auth {
-    authority: Reloadable<Authority>,
+    authority: ArcSwap<Authority>,
     /// Read from the signing of a certificate until its commit, so that a rotation knows every certificate when it changes the CAs.
     issuing: tokio::sync::RwLock<()>,
     files: Files,
@@ -61,8 +62,8 @@ pub struct Auth {
     /// of a user, which rewrites the records of all their tokens.
     shared_tokens: tokio::sync::Mutex<()>,
     material: Mutex<TlsMaterial>,
-    mutual: Reloadable<ServerConfig>,
-    enroll: Reloadable<ServerConfig>,
+    mutual: ArcSwap<ServerConfig>,
+    enroll: ArcSwap<ServerConfig>,
 }
 
 impl Auth {
@@ -76,7 +77,7 @@ impl Auth {
         let mutual = denied.mutual_config(&authority, &material)?;
         let enroll = enroll_server_config(&material).map_err(problem)?;
         Ok(Auth {
-            authority: Reloadable::new(authority),
+            authority: ArcSwap::from_pointee(authority),
             issuing: tokio::sync::RwLock::default(),
             files,
             names: Mutex::new(names),
@@ -85,19 +86,19 @@ impl Auth {
             failures: Mutex::default(),
             shared_tokens: tokio::sync::Mutex::default(),
             material: Mutex::new(material),
-            mutual: Reloadable::new(mutual),
-            enroll: Reloadable::new(enroll),
+            mutual: ArcSwap::from_pointee(mutual),
+            enroll: ArcSwap::from_pointee(enroll),
         })
     }
 
     /// The TLS configuration for agents and operators, which requires a client certificate.
     pub fn mutual_config(&self) -> Arc<ServerConfig> {
-        self.mutual.load()
+        self.mutual.load_full()
     }
 
     /// The TLS configuration of the enrollment listener.
     pub fn enroll_config(&self) -> Arc<ServerConfig> {
-        self.enroll.load()
+        self.enroll.load_full()
     }
 
     /// The serving certificate and its key.
@@ -108,26 +109,26 @@ impl Auth {
 
     /// The CAs that clients are to trust.
     pub fn ca_pem(&self) -> String {
-        self.authority.load().bundle()
+        self.authority.load_full().bundle()
     }
 
     /// The certificate and the key of the CA in the state directory.
     pub fn ca_pair(&self) -> (String, Zeroizing<String>) {
-        let ca = &self.authority.load().ca;
+        let ca = &self.authority.load_full().ca;
         (ca.cert_pem().to_owned(), ca.key_pem().clone())
     }
 
     pub fn pin(&self) -> String {
-        self.authority.load().ca.spki_pin()
+        self.authority.load_full().ca.spki_pin()
     }
 
     /// Creates a proof that any holder of the same CA can verify; see [`quorate_pki::Ca::seal`].
     pub fn seal(&self, purpose: &str, data: &[u8]) -> Vec<u8> {
-        self.authority.load().ca.seal(purpose, data)
+        self.authority.load_full().ca.seal(purpose, data)
     }
 
     pub fn is_sealed(&self, purpose: &str, data: &[u8], seal: &[u8]) -> bool {
-        self.authority.load().ca.is_sealed(purpose, data, seal)
+        self.authority.load_full().ca.is_sealed(purpose, data, seal)
     }
 
     /// The node's record, unless the node is revoked.
@@ -148,7 +149,11 @@ impl Auth {
     pub fn own_certificates(&self) -> Result<Vec<CertificateInfo>, Problem> {
         let serving = lock(&self.material).cert_chain_pem.clone();
         let serving = inspect_pem(&serving).map_err(problem)?;
-        let ca = certificate_info("ca", &self.files.ca_cert(), self.authority.load().ca.info());
+        let ca = certificate_info(
+            "ca",
+            &self.files.ca_cert(),
+            self.authority.load_full().ca.info(),
+        );
         let serving = serving.first();
         let serving =
             serving.map(|info| certificate_info("server", &self.files.server_cert(), info));
@@ -171,7 +176,7 @@ impl Auth {
         validity: Duration,
     ) -> Result<(Issued, CertificateRecord), Problem> {
         let leaf = leaf(identity, common_name, validity);
-        let authority = self.authority.load();
+        let authority = self.authority.load_full();
         let next = authority.next_signer();
         let issued = next
             .unwrap_or(&authority.ca)
@@ -228,15 +233,7 @@ pub(crate) fn agent_identity(id: &str) -> Result<Identity, Problem> {
 
 /// Reports errors caused by the caller's input as `invalid-request`, and all others as internal.
 pub(crate) fn problem(error: PkiError) -> Problem {
-    let of_caller = matches!(
-        error,
-        PkiError::Request { .. }
-            | PkiError::Leaf { .. }
-            | PkiError::Identity { .. }
-            | PkiError::Name { .. }
-            | PkiError::Time { .. }
-    );
-    let code = match of_caller {
+    let code = match matches!(error, PkiError::Refused(_)) {
         true => Code::InvalidRequest,
         false => Code::Authority,
     };

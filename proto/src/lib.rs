@@ -43,6 +43,7 @@ pub mod kubeadm;
 pub mod limits;
 mod log_component;
 pub mod mask;
+mod messages;
 mod node;
 mod outcome;
 pub mod ports;
@@ -53,6 +54,7 @@ mod reference;
 pub mod releases;
 mod state;
 mod state_fields;
+pub mod sync;
 pub mod token;
 pub mod withheld;
 

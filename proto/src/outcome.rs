@@ -1,4 +1,4 @@
-//! Formats the result of an order for the logs of the agent and the coordinator.
+//! Builds the result of an order, and formats it for the logs of the agent and the coordinator.
 
 use crate::v1::{OrderResult, OrderStatus, Problem};
 
@@ -6,6 +6,15 @@ use crate::v1::{OrderResult, OrderStatus, Problem};
 const MAX_REASON: usize = 600;
 
 impl OrderResult {
+    pub fn unsuccessful(id: &str, status: OrderStatus, problem: Problem) -> Self {
+        OrderResult {
+            id: id.to_owned(),
+            status: status.into(),
+            problem: Some(problem),
+            ..OrderResult::default()
+        }
+    }
+
     pub fn outcome(&self) -> &'static str {
         match self.status() {
             OrderStatus::Unspecified => "unknown",

@@ -2,8 +2,9 @@
 
 use super::failure::LinkFailure;
 use crate::state::identity::AgentIdentity;
+use arc_swap::ArcSwap;
 use hyper_util::rt::TokioIo;
-use quorate_pki::{PkiError, Reloadable, TlsMaterial};
+use quorate_pki::{PkiError, TlsMaterial};
 use quorate_proto::failover::first_to_answer;
 use quorate_proto::limits::{
     ARTIFACT_CHUNK_BYTES, KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS,
@@ -35,7 +36,7 @@ pub fn local_address() -> Option<IpAddr> {
 /// Dials with the current certificate, so a renewed one is used from the next connection on.
 #[derive(Clone)]
 pub struct Dialer {
-    material: Arc<Reloadable<TlsMaterial>>,
+    material: Arc<ArcSwap<TlsMaterial>>,
     last: Arc<Mutex<Option<CachedConfig>>>,
 }
 
@@ -43,13 +44,18 @@ pub struct Dialer {
 type CachedConfig = (Arc<TlsMaterial>, ClientConfig);
 
 impl Dialer {
-    pub fn new(material: Arc<Reloadable<TlsMaterial>>) -> Self {
+    pub fn new(material: Arc<ArcSwap<TlsMaterial>>) -> Self {
         let last = Arc::default();
         Dialer { material, last }
     }
 
+    /// For a certificate that is never replaced.
+    pub fn fixed(material: TlsMaterial) -> Self {
+        Dialer::new(Arc::new(ArcSwap::from_pointee(material)))
+    }
+
     fn config(&self) -> Result<ClientConfig, PkiError> {
-        let material = self.material.load();
+        let material = self.material.load_full();
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let config = match last.take() {
             Some((of, config)) if Arc::ptr_eq(&of, &material) => config,
@@ -145,7 +151,7 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Li
 
 /// Opens a channel outside the session, for bulk transfers and renewals, to the first endpoint that responds.
 pub async fn side_channel(identity: &AgentIdentity) -> Result<(String, Channel), LinkFailure> {
-    let dialer = Dialer::new(Arc::new(Reloadable::new(identity.material.clone())));
+    let dialer = Dialer::fixed(identity.material.clone());
     dialer.any_channel(&identity.endpoints).await
 }
 
@@ -160,12 +166,12 @@ mod tests {
         let coordinator = Coordinator::start(Arc::clone(&ours), Answers::default()).await;
         let endpoint = &coordinator.endpoint;
         let own = agent_identity(&ours, "n1", &[endpoint]).material;
-        let material = Arc::new(Reloadable::new(own));
+        let material = Arc::new(ArcSwap::from_pointee(own));
         let dialer = Dialer::new(Arc::clone(&material));
         dialer.channel(endpoint).await.expect("let in");
         let mut foreign = agent_identity(&ca(), "n1", &[endpoint]).material;
         foreign.ca_bundle_pem = ours.cert_pem().to_owned();
-        material.swap(foreign);
+        material.store(foreign.into());
         dialer.channel(endpoint).await.expect_err("refused");
     }
 

@@ -5,7 +5,8 @@ use super::dial;
 use super::failure::LinkFailure;
 use crate::paths::Paths;
 use crate::state::identity::{AgentIdentity, IssuedCertificate, merge_endpoints};
-use quorate_pki::{KeyRequest, Reloadable, TlsMaterial};
+use arc_swap::ArcSwap;
+use quorate_pki::{KeyRequest, TlsMaterial};
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::{Code, Problem, RenewRequest, Welcome};
 use std::sync::Arc;
@@ -24,7 +25,7 @@ pub struct Renewal {
     pub paths: Paths,
     pub identity: AgentIdentity,
     /// The key and certificate that the link connects with.
-    pub material: Arc<Reloadable<TlsMaterial>>,
+    pub material: Arc<ArcSwap<TlsMaterial>>,
     pub redial: watch::Sender<()>,
     pub announced: watch::Receiver<Welcome>,
 }
@@ -113,7 +114,7 @@ impl Renewal {
             })??;
         let renewed = self.identity.renewed(request, granted)?;
         renewed.save(&self.paths)?;
-        self.material.swap(renewed.material.clone());
+        self.material.store(renewed.material.clone().into());
         self.identity = renewed;
         self.redial.send_replace(());
         Ok(())

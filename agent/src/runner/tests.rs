@@ -15,7 +15,7 @@ use crate::link::dial::Dialer;
 use crate::state::journal;
 use crate::testing::context::FakeArtifacts;
 use crate::testing::fake_coordinator::{self, Answers, Coordinator, Session, soon};
-use quorate_pki::{Ca, Reloadable};
+use quorate_pki::Ca;
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::order::Action;
@@ -158,7 +158,7 @@ impl Node {
             .expect("started");
         let (redial, redial_here) = watch::channel(());
         let link = Link {
-            dialer: Dialer::new(Arc::new(Reloadable::new(identity.material))),
+            dialer: Dialer::fixed(identity.material),
             endpoints: identity.endpoints,
             handler: runner.clone(),
             outbox,

@@ -63,7 +63,7 @@ impl Auth {
         let names = lock(&self.names);
         self.serve(
             self.files
-                .renew_server(&self.authority.load().ca, &names, now)?,
+                .renew_server(&self.authority.load_full().ca, &names, now)?,
         )?;
         tracing::info!("renewed the serving certificate");
         Ok(())
@@ -71,7 +71,7 @@ impl Auth {
 
     pub(super) fn serve(&self, material: TlsMaterial) -> Result<(), Problem> {
         self.enroll
-            .swap(enroll_server_config(&material).map_err(problem)?);
+            .store(enroll_server_config(&material).map_err(problem)?.into());
         *lock(&self.material) = material;
         self.swap_mutual()
     }

@@ -86,8 +86,8 @@ impl Auth {
             &node.name,
             AGENT_VALIDITY,
         )?;
-        node.next_ca =
-            (self.authority.load().course()).and_then(|it| it.after_renewal(node.next_ca.take()));
+        node.next_ca = (self.authority.load_full().course())
+            .and_then(|it| it.after_renewal(node.next_ca.take()));
         node.serial = certificate.serial.clone();
         node.certificate_expires_unix = certificate.expires_unix;
         let transaction = transaction

@@ -169,8 +169,8 @@ impl Auth {
         // Hold the lock across the swap, so that the newer of two concurrent configurations wins.
         let material = lock(&self.material);
         let denied = self.denied.read().unwrap_or_else(PoisonError::into_inner);
-        let config = denied.mutual_config(&self.authority.load(), &material)?;
-        self.mutual.swap(config);
+        let config = denied.mutual_config(&self.authority.load_full(), &material)?;
+        self.mutual.store(config.into());
         Ok(())
     }
 }

@@ -30,7 +30,7 @@ pub fn agents_locked_out(nodes: &[&str]) -> Problem {
 
 impl Auth {
     pub fn rotation_stage(&self) -> CaRotationStage {
-        match self.authority.load().course().map(|it| it.direction) {
+        match self.authority.load_full().course().map(|it| it.direction) {
             None => CaRotationStage::Unspecified,
             Some(Direction::Forward) => CaRotationStage::Paused,
             Some(Direction::Back) => CaRotationStage::RollingBack,
@@ -39,26 +39,26 @@ impl Auth {
 
     /// Whether certificates of this issuer are still accepted. Checked on every call.
     pub fn accepts_issuer(&self, issuer: &str) -> bool {
-        let authority = self.authority.load();
+        let authority = self.authority.load_full();
         authority.accepted().any(|it| it.info().subject == issuer)
     }
 
     /// The key of the next CA, while the rotation goes forward.
     pub fn next_ca_key(&self) -> Option<zeroize::Zeroizing<String>> {
         self.authority
-            .load()
+            .load_full()
             .next_signer()
             .map(|ca| ca.key_pem().clone())
     }
 
     /// Cancelled at the next stage of a rotation.
     pub fn next_stage(&self) -> CancellationToken {
-        self.authority.load().replaced.child_token()
+        self.authority.load_full().replaced.child_token()
     }
 
     /// Without a rotation, these are the dependents of one that would begin.
     pub fn dependents(&self, intent: RotationIntent) -> Result<Dependents, Problem> {
-        let authority = self.authority.load();
+        let authority = self.authority.load_full();
         let next = authority.course().map(|it| it.next);
         let direction = match (intent, next) {
             (RotationIntent::Complete | RotationIntent::RollBack, None) => {
@@ -92,7 +92,7 @@ impl Auth {
         let _alone = self.issuing.write().await;
         // An earlier call may have failed after its commit.
         self.reload_authority()?;
-        let (authority, intent) = (self.authority.load(), request.intent());
+        let (authority, intent) = (self.authority.load_full(), request.intent());
         let put = |ca, to| Some(NextCa::new(ca, to));
         let (record, detail) = match (intent, &authority.next) {
             (Complete | RollBack, None) | (Begin, Some((_, Forward))) => return Ok(()),
@@ -149,7 +149,7 @@ impl Auth {
         let names = lock(&self.names);
         let (loaded, current) = (
             Authority::load(&self.files, &self.store)?,
-            self.authority.load(),
+            self.authority.load_full(),
         );
         let state = |it: &Authority| (it.bundle(), it.accepted().count());
         if state(&loaded) == state(&current) {
@@ -158,7 +158,7 @@ impl Auth {
         let material = self
             .files
             .server_material(&loaded.ca, &names, clock::now())?;
-        self.authority.swap(loaded);
+        self.authority.store(loaded.into());
         let served = self.serve(material);
         current.replaced.cancel();
         served
@@ -171,7 +171,7 @@ impl Auth {
         issuer: &str,
         serial: &str,
     ) -> Result<bool, Problem> {
-        let authority = self.authority.load();
+        let authority = self.authority.load_full();
         let Some(course) = authority.course() else {
             // A certificate from a rotation came with both CAs, and the agent must stop trusting the old one.
             let record: Option<CertificateRecord> = self.store.read(&Key::certificate(serial))?;

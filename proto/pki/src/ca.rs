@@ -70,7 +70,7 @@ impl Ca {
         let key = key::generate()?;
         let cert = params
             .self_signed(&key)
-            .map_err(|e| PkiError::crypto("signing the CA certificate", e))?;
+            .map_err(|e| PkiError::unusable("signing the CA certificate", e))?;
         let key_pem = key::to_pem(&key);
         Self::assemble(cert.pem(), cert.der().clone(), key_pem, key)
     }
@@ -87,15 +87,15 @@ impl Ca {
                 continue;
             }
             let text = pem::certificate_text(cert_pem, index)
-                .ok_or_else(|| PkiError::pem("CA certificate", "damaged PEM"))?;
+                .ok_or_else(|| PkiError::unusable("CA certificate", "damaged PEM"))?;
             let ca = Self::assemble(text, cert, Zeroizing::new(key_pem.to_owned()), key)?;
             ca.check_signs()?;
             return Ok(ca);
         }
         let first = crate::inspect_pem(cert_pem)?.into_iter().next();
-        Err(PkiError::KeyMismatch {
-            what: first.map(|info| info.subject).unwrap_or_default(),
-        })
+        let subject = first.map(|info| info.subject).unwrap_or_default();
+        let what = format!("the private key does not belong to certificate {subject}");
+        Err(PkiError::Unusable(what))
     }
 
     fn assemble(
@@ -143,7 +143,7 @@ impl Ca {
         params.serial_number = Some(random_serial()?);
         let signed = params
             .signed_by(&key, &self.issuer)
-            .map_err(|e| PkiError::crypto("signing with the CA key", e))?;
+            .map_err(|e| PkiError::unusable("signing with the CA key", e))?;
         if crate::inspect::is_signed_by(signed.der(), &self.cert)? {
             Ok(())
         } else {
@@ -234,7 +234,7 @@ impl Ca {
         params.not_after = der::calendar_time("end of validity", end)?;
         let cert = params
             .signed_by(key, &self.issuer)
-            .map_err(|e| PkiError::crypto("signing a certificate", e))?;
+            .map_err(|e| PkiError::unusable("signing a certificate", e))?;
         let info = inspect_der(cert.der())?;
         Ok(Issued {
             cert_pem: cert.pem(),
@@ -248,15 +248,12 @@ impl Ca {
 
 fn later(now: SystemTime, validity: Duration) -> Result<SystemTime> {
     if validity < Duration::from_secs(1) {
-        return Err(PkiError::Time {
-            what: "validity",
-            reason: "shorter than a second",
-        });
+        return Err(PkiError::refused("validity", "shorter than a second"));
     }
-    now.checked_add(validity).ok_or(PkiError::Time {
-        what: "validity",
-        reason: "out of the range a certificate can express",
-    })
+    now.checked_add(validity).ok_or(PkiError::refused(
+        "validity",
+        "out of the range a certificate can express",
+    ))
 }
 
 /// 126 random bits. The library's default is a hash of the key, which would repeat when the same
@@ -266,7 +263,7 @@ fn random_serial() -> Result<SerialNumber> {
     tls::provider()
         .secure_random
         .fill(&mut serial)
-        .map_err(|_| PkiError::crypto("generating a serial number", "no randomness"))?;
+        .map_err(|_| PkiError::unusable("generating a serial number", "no randomness"))?;
     // Positive and without a leading zero, so that its hex form has a fixed length.
     serial[0] = (serial[0] & 0x7f) | 0x40;
     Ok(SerialNumber::from_slice(&serial))
@@ -282,7 +279,7 @@ pub fn spki_pin_of_cert_der(cert: &[u8]) -> Result<String> {
 pub fn spki_pin_of_cert_pem(cert_pem: &str) -> Result<String> {
     match pem::certificates("certificate to pin", cert_pem)?.as_slice() {
         [cert] => spki_pin_of_cert_der(cert),
-        several => Err(PkiError::pem(
+        several => Err(PkiError::unusable(
             "certificate to pin",
             format!("has {} certificates, expected one", several.len()),
         )),

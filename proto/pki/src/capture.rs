@@ -9,7 +9,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use crate::{PkiError, Result, tls};
+use crate::{Result, tls};
 
 /// What a server presented in a handshake that used [`capture_config`].
 #[derive(Clone, Debug, Default)]
@@ -33,9 +33,7 @@ pub fn capture_config() -> Result<(ClientConfig, CapturedCertificate)> {
         presented: presented.clone(),
         provider: tls::provider(),
     };
-    let mut config = ClientConfig::builder_with_provider(tls::provider())
-        .with_protocol_versions(&[&TLS13, &TLS12])
-        .map_err(|e| PkiError::tls("versions", e))?
+    let mut config = tls::client(&[&TLS13, &TLS12])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();

@@ -36,13 +36,13 @@ pub(crate) fn subject_names<'a>(cert: &'a X509Certificate<'a>) -> Result<&'a [Ge
         }
         let ParsedExtension::SubjectAlternativeName(names) = extension.parsed_extension() else {
             return Err(PkiError::certificate(
-                cert.subject().to_string(),
+                cert.subject(),
                 "its subject alternative names are unreadable",
             ));
         };
         if found.replace(&names.general_names).is_some() {
             return Err(PkiError::certificate(
-                cert.subject().to_string(),
+                cert.subject(),
                 "has subject alternative names twice",
             ));
         }
@@ -79,8 +79,12 @@ pub(crate) fn parse_pin(pin: &str) -> Result<[u8; 32]> {
     let mut hash = [0; 32];
     pin.strip_prefix("sha256:")
         .and_then(|digits| hex::decode_to_slice(digits, &mut hash).ok())
-        .ok_or_else(|| PkiError::Pin {
-            value: pin.chars().take(100).collect(),
+        .ok_or_else(|| {
+            let start = String::from_iter(pin.chars().take(100));
+            PkiError::unusable(
+                format!("CA pin {start:?}"),
+                "expected \"sha256:\" and 64 hex digits",
+            )
         })?;
     Ok(hash)
 }
@@ -120,10 +124,7 @@ pub(crate) fn system_time(time: ASN1Time) -> SystemTime {
 
 /// Whole seconds, rounded down: certificates have no fractions.
 pub(crate) fn calendar_time(what: &'static str, at: SystemTime) -> Result<OffsetDateTime> {
-    let error = || PkiError::Time {
-        what,
-        reason: "out of the range a certificate can express",
-    };
+    let error = || PkiError::refused(what, "out of the range a certificate can express");
     let since = at.duration_since(UNIX_EPOCH).map_err(|_| error())?;
     let seconds = i64::try_from(since.as_secs()).map_err(|_| error())?;
     OffsetDateTime::from_unix_timestamp(seconds).map_err(|_| error())

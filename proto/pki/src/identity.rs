@@ -141,11 +141,8 @@ impl fmt::Display for Identity {
     }
 }
 
-fn refuse(value: &str, reason: impl Into<String>) -> PkiError {
-    PkiError::Identity {
-        value: value.chars().take(300).collect(),
-        reason: reason.into(),
-    }
+fn refuse(value: &str, reason: impl fmt::Display) -> PkiError {
+    PkiError::value("identity", value, reason)
 }
 
 #[cfg(test)]

@@ -98,7 +98,7 @@ fn text<'a>(
 fn address(cert: &X509Certificate<'_>, octets: &[u8]) -> Result<IpAddr> {
     der::ip_address(octets).ok_or_else(|| {
         let reason = format!("has an address of {} bytes", octets.len());
-        PkiError::certificate(cert.subject().to_string(), reason)
+        PkiError::certificate(cert.subject(), reason)
     })
 }
 
@@ -141,7 +141,7 @@ pub(crate) fn is_signed_by(cert: &[u8], ca: &[u8]) -> Result<bool> {
         Ok(()) => Ok(true),
         // Returning false would reject a signature that was never checked.
         Err(X509Error::SignatureUnsupportedAlgorithm) => Err(PkiError::certificate(
-            cert.subject().to_string(),
+            cert.subject(),
             "is signed with an algorithm that cannot be checked here",
         )),
         Err(_) => Ok(false),

@@ -25,7 +25,7 @@ const VERSION_0: &[u8] = &[0x02, 0x01, 0x00];
 
 /// A new P-256 key.
 pub(crate) fn generate() -> Result<KeyPair> {
-    KeyPair::generate().map_err(|e| PkiError::crypto("generating a key", e))
+    KeyPair::generate().map_err(|e| PkiError::unusable("generating a key", e))
 }
 
 pub(crate) fn to_pem(key: &KeyPair) -> Zeroizing<String> {
@@ -35,10 +35,8 @@ pub(crate) fn to_pem(key: &KeyPair) -> Zeroizing<String> {
 /// The DER of the first private key in a PEM text.
 pub(crate) fn read(what: &str, pem: &str) -> Result<PrivateKeyDer<'static>> {
     // An encrypted key has a different PEM label, so it gets this error too.
-    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| PkiError::Key {
-        what: what.to_owned(),
-        reason: "has no unencrypted private key in PEM form",
-    })
+    PrivateKeyDer::from_pem_slice(pem.as_bytes())
+        .map_err(|_| PkiError::unusable(what, "has no unencrypted private key in PEM form"))
 }
 
 /// A key that can sign: RSA from 2048 bits, P-256, P-384 or Ed25519.
@@ -56,9 +54,11 @@ pub(crate) fn load(what: &str, pem: &str) -> Result<KeyPair> {
     candidates
         .iter()
         .find_map(|der| KeyPair::try_from(&PrivatePkcs8KeyDer::from(der.as_slice())).ok())
-        .ok_or_else(|| PkiError::Key {
-            what: what.to_owned(),
-            reason: "unsupported private key: RSA from 2048 bits, P-256, P-384 or Ed25519 expected",
+        .ok_or_else(|| {
+            PkiError::unusable(
+                what,
+                "unsupported private key: RSA from 2048 bits, P-256, P-384 or Ed25519 expected",
+            )
         })
 }
 

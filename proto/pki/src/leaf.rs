@@ -73,11 +73,8 @@ impl Leaf {
         }
     }
 
-    fn refuse(&self, reason: impl Into<String>) -> PkiError {
-        PkiError::Leaf {
-            name: self.common_name.chars().take(300).collect(),
-            reason: reason.into(),
-        }
+    fn refuse(&self, reason: impl fmt::Display) -> PkiError {
+        PkiError::value("certificate for", &self.common_name, reason)
     }
 
     /// All parameters except the validity and the serial, which the CA sets.

@@ -17,7 +17,6 @@ mod name;
 mod openpgp;
 mod pem;
 mod pinned;
-mod reloadable;
 mod renewal;
 mod request;
 mod revoked;
@@ -35,7 +34,6 @@ pub use inspect::{
 pub use leaf::{Issued, IssuedWithKey, Leaf, Usage};
 pub use name::Name;
 pub use openpgp::Keyring;
-pub use reloadable::Reloadable;
 pub use renewal::{is_due, renew_at};
 pub use request::KeyRequest;
 pub use tls::{

@@ -43,11 +43,8 @@ impl Name {
     }
 }
 
-fn refuse(value: &str, reason: &'static str) -> PkiError {
-    PkiError::Name {
-        value: value.chars().take(300).collect(),
-        reason,
-    }
+fn refuse(value: &str, reason: &str) -> PkiError {
+    PkiError::value("name", value, reason)
 }
 
 fn check_dns(name: &str) -> Result<()> {

@@ -23,9 +23,12 @@ fn sections<T: PemObject>(what: &str, kind: &str, pem: &str) -> Result<Vec<T>> {
     let found = T::pem_slice_iter(pem.as_bytes())
         .collect::<std::result::Result<Vec<T>, _>>()
         // The parser's error may quote a line, and the text may hold a key as well.
-        .map_err(|_| PkiError::pem(what, "damaged PEM"))?;
+        .map_err(|_| PkiError::unusable(what, "damaged PEM"))?;
     if found.is_empty() {
-        return Err(PkiError::pem(what, format!("has no {kind} in PEM form")));
+        return Err(PkiError::unusable(
+            what,
+            format!("has no {kind} in PEM form"),
+        ));
     }
     Ok(found)
 }

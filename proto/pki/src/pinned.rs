@@ -40,9 +40,11 @@ impl PinnedVerifier {
         let hash = |cert: &[u8]| -> Result<[u8; 32]> {
             Ok(der::sha256(der::certificate(cert)?.public_key().raw))
         };
-        let unusable = |reason| PkiError::PinUnusable {
-            pin: der::format_pin(&self.pin),
-            reason,
+        let pin = der::format_pin(&self.pin);
+        let unusable = |reason: &str| {
+            PkiError::Unusable(format!(
+                "the certificate with the pinned key {pin} {reason}"
+            ))
         };
         let leaf_hash = hash(leaf)?;
         if leaf_hash == self.pin {
@@ -69,10 +71,8 @@ impl PinnedVerifier {
             }
             return Ok(cert);
         }
-        Err(PkiError::PinMismatch {
-            pin: der::format_pin(&self.pin),
-            seen: seen.join(" "),
-        })
+        let seen = seen.join(" ");
+        Err(PkiError::PinMismatch { pin, seen })
     }
 }
 

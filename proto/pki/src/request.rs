@@ -22,7 +22,7 @@ impl KeyRequest {
         let csr_pem = params
             .serialize_request(&key)
             .and_then(|request| request.pem())
-            .map_err(|e| PkiError::crypto("creating a certificate request", e))?;
+            .map_err(|e| PkiError::unusable("creating a certificate request", e))?;
         Ok(Self {
             key_pem: key::to_pem(&key),
             csr_pem,

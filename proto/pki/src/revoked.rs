@@ -35,7 +35,7 @@ impl RevocationVerifier {
         lists: &[CertificateRevocationListDer<'_>],
         cas: &[CertificateDer<'_>],
     ) -> crate::Result<Self> {
-        let wrong = |reason| PkiError::RevocationList { reason };
+        let wrong = |reason| PkiError::unusable("revocation list", reason);
         let mut parsed = Vec::new();
         for list in lists {
             let Ok(([], list)) = CertificateRevocationList::from_der(list) else {

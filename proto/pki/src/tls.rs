@@ -1,5 +1,7 @@
 //! Every TLS configuration quorate uses.
 
+use crate::leaf::IssuedWithKey;
+use rustls::server::danger::ClientCertVerifier;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -7,7 +9,9 @@ use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::version::{TLS12, TLS13};
-use rustls::{CipherSuite, ClientConfig, RootCertStore, ServerConfig};
+use rustls::{
+    CipherSuite, ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier,
+};
 use rustls_pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
@@ -54,6 +58,16 @@ impl fmt::Debug for TlsMaterial {
     }
 }
 
+impl IssuedWithKey {
+    pub fn trusting(self, ca_bundle_pem: impl Into<String>) -> TlsMaterial {
+        TlsMaterial {
+            cert_chain_pem: self.issued.cert_pem,
+            key_pem: self.key_pem,
+            ca_bundle_pem: ca_bundle_pem.into(),
+        }
+    }
+}
+
 /// A server that talks only to holders of a certificate from the bundle.
 ///
 /// `crl_pem` holds one list for every CA of the bundle. A CA without one is refused here, since
@@ -74,12 +88,7 @@ pub fn mutual_server_config(material: &TlsMaterial, crl_pem: Option<&str>) -> Re
         verifier = Arc::new(RevocationVerifier::new(verifier, &lists, &cas)?);
     }
     let chain = pem::certificates("server certificate", &material.cert_chain_pem)?;
-    let config = ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])
-        .map_err(|e| PkiError::tls("versions", e))?
-        .with_client_cert_verifier(verifier)
-        .with_single_cert(chain, key::read("server key", &material.key_pem)?)
-        .map_err(|e| PkiError::tls("server certificate", e))?;
+    let config = server(chain, &material.key_pem, verifier)?;
     Ok(harden_server(config))
 }
 
@@ -90,12 +99,11 @@ pub fn mutual_server_config(material: &TlsMaterial, crl_pem: Option<&str>) -> Re
 pub fn enroll_server_config(material: &TlsMaterial) -> Result<ServerConfig> {
     let mut chain = pem::certificates("server certificate", &material.cert_chain_pem)?;
     append_ca(&mut chain, &material.ca_bundle_pem)?;
-    let config = ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])
-        .map_err(|e| PkiError::tls("versions", e))?
-        .with_no_client_auth()
-        .with_single_cert(chain, key::read("server key", &material.key_pem)?)
-        .map_err(|e| PkiError::tls("server certificate", e))?;
+    let config = server(
+        chain,
+        &material.key_pem,
+        WebPkiClientVerifier::no_client_auth(),
+    )?;
     let mut config = harden_server(config);
     // Agents offer only HTTP/2. The registry's clients offer both.
     config.alpn_protocols.insert(0, b"http/1.1".to_vec());
@@ -105,12 +113,7 @@ pub fn enroll_server_config(material: &TlsMaterial) -> Result<ServerConfig> {
 /// A server for browsers, which speaks HTTP/1.1 and asks for no client certificate.
 pub fn https_server_config(chain_pem: &str, key_pem: &str) -> Result<ServerConfig> {
     let chain = pem::certificates("server certificate", chain_pem)?;
-    let mut config = ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])
-        .map_err(|e| PkiError::tls("versions", e))?
-        .with_no_client_auth()
-        .with_single_cert(chain, key::read("server key", key_pem)?)
-        .map_err(|e| PkiError::tls("server certificate", e))?;
+    let mut config = server(chain, key_pem, WebPkiClientVerifier::no_client_auth())?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)
 }
@@ -120,9 +123,7 @@ pub fn client_config(material: &TlsMaterial) -> Result<ClientConfig> {
     let cas = pem::certificates("CA bundle", &material.ca_bundle_pem)?;
     let chain = pem::certificates("client certificate", &material.cert_chain_pem)?;
     let identity = chain.first().map(|leaf| Identity::from_cert_der(leaf));
-    let config = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])
-        .map_err(|e| PkiError::tls("versions", e))?
+    let config = client(&[&TLS13])?
         .with_root_certificates(root_store(&cas)?)
         .with_client_auth_cert(chain, key::read("client key", &material.key_pem)?)
         .map_err(|e| PkiError::tls("client certificate", e))?;
@@ -140,9 +141,7 @@ pub fn client_config(material: &TlsMaterial) -> Result<ClientConfig> {
 /// checked as always.
 pub fn pinned_client_config(pin: &str) -> Result<ClientConfig> {
     let verifier = PinnedVerifier::new(pin, provider())?;
-    let config = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])
-        .map_err(|e| PkiError::tls("versions", e))?
+    let config = client(&[&TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
@@ -152,9 +151,7 @@ pub fn pinned_client_config(pin: &str) -> Result<ClientConfig> {
 /// A client without a certificate, for servers of the bundle's CAs.
 pub fn anonymous_client_config(ca_bundle_pem: &str) -> Result<ClientConfig> {
     let cas = pem::certificates("CA bundle", ca_bundle_pem)?;
-    let config = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])
-        .map_err(|e| PkiError::tls("versions", e))?
+    let config = client(&[&TLS13])?
         .with_root_certificates(root_store(&cas)?)
         .with_no_client_auth();
     Ok(harden_client(config))
@@ -167,10 +164,7 @@ pub fn plain_https_client_config(
     pair: Option<(&str, &str)>,
 ) -> Result<ClientConfig> {
     let cas = pem::certificates("CA bundle", ca_bundle_pem)?;
-    let builder = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13, &TLS12])
-        .map_err(|e| PkiError::tls("versions", e))?
-        .with_root_certificates(root_store(&cas)?);
+    let builder = client(&[&TLS13, &TLS12])?.with_root_certificates(root_store(&cas)?);
     let mut config = match pair {
         Some((cert_pem, key_pem)) => builder
             .with_client_auth_cert(
@@ -183,6 +177,27 @@ pub fn plain_https_client_config(
     // A probe must test a full handshake.
     config.resumption = Resumption::disabled();
     Ok(config)
+}
+
+fn server(
+    chain: Vec<CertificateDer<'static>>,
+    key_pem: &str,
+    clients: Arc<dyn ClientCertVerifier>,
+) -> Result<ServerConfig> {
+    ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&TLS13])
+        .map_err(|e| PkiError::tls("versions", e))?
+        .with_client_cert_verifier(clients)
+        .with_single_cert(chain, key::read("server key", key_pem)?)
+        .map_err(|e| PkiError::tls("server certificate", e))
+}
+
+type Versions<'a> = &'a [&'static rustls::SupportedProtocolVersion];
+
+pub(crate) fn client(versions: Versions<'_>) -> Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
+    ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(versions)
+        .map_err(|e| PkiError::tls("versions", e))
 }
 
 fn harden_server(mut config: ServerConfig) -> ServerConfig {

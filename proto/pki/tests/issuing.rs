@@ -44,9 +44,9 @@ fn requested_names_and_extensions_are_ignored() {
     assert_eq!(info.names, []);
     assert_eq!(info.uris, ["spiffe://quorate/agent/node-1"]);
     assert!(pair_matches(&issued.cert_pem, &key.serialize_pem()));
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("c.crt"), &issued.cert_pem).unwrap();
-    let text = openssl(dir.path(), "x509 -in c.crt -noout -text");
+    let ssl = openssl();
+    ssl.write("c.crt", &issued.cert_pem);
+    let text = ssl.run("x509 -in c.crt -noout -text");
     assert_contains(&text, "CA:FALSE");
     assert!(!text.contains("CA:TRUE"), "{text}");
     assert!(!text.contains("Certificate Sign"), "{text}");
@@ -85,7 +85,7 @@ fn the_requester_must_hold_the_key() {
 #[test]
 fn weak_and_unsupported_keys_are_refused() {
     let ca = new_ca("ca 1");
-    let dir = tempfile::tempdir().unwrap();
+    let ssl = openssl();
     for (arguments, accepted) in [
         ("-newkey rsa:2048", true),
         ("-newkey rsa:1024", false),
@@ -96,12 +96,11 @@ fn weak_and_unsupported_keys_are_refused() {
         ("-newkey ec -pkeyopt ec_paramgen_curve:secp256k1", false),
         ("-newkey ed25519", false),
     ] {
-        openssl(
-            dir.path(),
-            &format!("req -new -nodes -subj /CN=x -keyout k.pem -out r.pem {arguments}"),
-        );
-        let csr = std::fs::read_to_string(dir.path().join("r.pem")).unwrap();
-        let key = std::fs::read_to_string(dir.path().join("k.pem")).unwrap();
+        ssl.run(&format!(
+            "req -new -nodes -subj /CN=x -keyout k.pem -out r.pem {arguments}"
+        ));
+        let csr = ssl.read("r.pem");
+        let key = ssl.read("k.pem");
         let result = ca.sign_request(&csr, &agent_leaf(), now());
         assert_eq!(result.is_ok(), accepted, "{arguments}: {result:?}");
         if let Ok(issued) = result {
@@ -150,17 +149,17 @@ fn a_kubernetes_leaf_reads_back() {
 #[test]
 fn a_clusters_certificates_are_valid_elsewhere_at_once() {
     let ahead = now() + Duration::from_secs(2 * 3600);
-    let dir = tempfile::tempdir().unwrap();
+    let ssl = openssl();
     for of_cluster in [true, false] {
         let mut ca = Ca::create("c", DAY * 100, now() - DAY * 50).unwrap();
         if of_cluster {
             ca = ca.of_cluster();
         }
         let made = ca.issue(&common::server_leaf(), ahead).unwrap();
-        std::fs::write(dir.path().join("ca"), ca.cert_pem()).unwrap();
-        std::fs::write(dir.path().join("leaf"), &made.issued.cert_pem).unwrap();
+        ssl.write("ca", ca.cert_pem());
+        ssl.write("leaf", &made.issued.cert_pem);
         let verify = std::process::Command::new("openssl")
-            .current_dir(&dir)
+            .current_dir(&ssl.0)
             .args(["verify", "-CAfile", "ca", "leaf"])
             .output()
             .unwrap();

@@ -206,23 +206,12 @@ fn the_probe_can_present_a_client_certificate() {
 fn invalid_material_is_refused_when_configured() {
     let ca = new_ca("ca 1");
     let good = issued(&ca, &server_leaf());
-    let other_key = TlsMaterial {
-        key_pem: issued(&ca, &server_leaf()).key_pem,
-        ..good.clone()
-    };
-    let no_ca = TlsMaterial {
-        ca_bundle_pem: String::new(),
-        ..good.clone()
-    };
-    let no_cert = TlsMaterial {
-        cert_chain_pem: "nothing".to_owned(),
-        ..good.clone()
-    };
-    let cut = TlsMaterial {
-        cert_chain_pem: good.cert_chain_pem[..200].to_owned(),
-        ..good.clone()
-    };
-    for bad in [&other_key, &no_ca, &no_cert, &cut] {
+    let mut damaged = vec![good; 4];
+    damaged[0].key_pem = issued(&ca, &server_leaf()).key_pem;
+    damaged[1].ca_bundle_pem.clear();
+    damaged[2].cert_chain_pem = "nothing".to_owned();
+    damaged[3].cert_chain_pem.truncate(200);
+    for bad in &damaged {
         for error in [
             mutual_server_config(bad, None).err(),
             client_config(bad).err(),

@@ -74,6 +74,5 @@ fn debug_output_hides_keys() {
 fn cas_can_be_shared_between_threads() {
     fn shared<T: Send + Sync + 'static>() {}
     shared::<Ca>();
-    shared::<quorate_pki::Reloadable<Ca>>();
     shared::<quorate_pki::PkiError>();
 }

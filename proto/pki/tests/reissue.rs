@@ -5,7 +5,6 @@ mod common;
 
 use common::{DAY, assert_contains, names, new_ca, now, openssl};
 use quorate_pki::{Ca, Leaf, Usage, inspect_pem, pair_matches, signed_by};
-use std::fs;
 
 #[test]
 fn keeps_subject_usages_and_key() {
@@ -38,9 +37,9 @@ fn keeps_subject_usages_and_key() {
             assert!(*fresh.key_pem != *old.key_pem && *fresh.key_pem != *lost);
         }
         assert!(signed_by(&new.issued.cert_pem, ca.cert_pem()).unwrap());
-        let dir = tempfile::tempdir().unwrap();
-        fs::write(dir.path().join("c"), &new.issued.cert_pem).unwrap();
-        let text = openssl(dir.path(), "x509 -in c -noout -ext extendedKeyUsage");
+        let ssl = openssl();
+        ssl.write("c", &new.issued.cert_pem);
+        let text = ssl.run("x509 -in c -noout -ext extendedKeyUsage");
         let sides = (text.contains("Server Auth"), text.contains("Client Auth"));
         let expected = match usage {
             Usage::Server => (true, false),
@@ -54,12 +53,11 @@ fn keeps_subject_usages_and_key() {
 /// kubeadm uses RSA keys by default.
 #[test]
 fn keeps_an_rsa_key_and_its_usages() {
-    let dir = tempfile::tempdir().unwrap();
-    let path = dir.path();
+    let ssl = openssl();
     let extensions = "basicConstraints=critical,CA:true\nkeyUsage=critical,digitalSignature,keyEncipherment,keyCertSign\n";
-    fs::write(path.join("ca.ext"), extensions).unwrap();
+    ssl.write("ca.ext", extensions);
     let extensions = "keyUsage=critical,digitalSignature,keyEncipherment\nextendedKeyUsage=serverAuth\nbasicConstraints=critical,CA:false\nsubjectAltName=DNS:kubernetes\n";
-    fs::write(path.join("leaf.ext"), extensions).unwrap();
+    ssl.write("leaf.ext", extensions);
     for command in [
         "genrsa -traditional -out ca.key 2048",
         "req -new -key ca.key -subj /CN=kubernetes -out ca.csr",
@@ -68,23 +66,25 @@ fn keeps_an_rsa_key_and_its_usages() {
         "req -new -key leaf.key -subj /CN=kube-apiserver -out leaf.csr",
         "x509 -req -in leaf.csr -CA ca.crt -CAkey ca.key -CAcreateserial -days 9 -extfile leaf.ext -out leaf.crt",
     ] {
-        openssl(path, command);
+        ssl.run(command);
     }
-    let read = |name: &str| fs::read_to_string(path.join(name)).unwrap();
-    assert!(read("ca.key").contains("BEGIN RSA PRIVATE KEY"));
-    let ca = Ca::load(&read("ca.crt"), &read("ca.key")).unwrap();
+    assert!(ssl.read("ca.key").contains("BEGIN RSA PRIVATE KEY"));
+    let ca = Ca::load(&ssl.read("ca.crt"), &ssl.read("ca.key")).unwrap();
     let wanted = names(&["kubernetes", "lb.example"]);
     let new = ca
-        .reissue(&read("leaf.crt"), &read("leaf.key"), &wanted, DAY, now())
+        .reissue(
+            &ssl.read("leaf.crt"),
+            &ssl.read("leaf.key"),
+            &wanted,
+            DAY,
+            now(),
+        )
         .unwrap();
-    assert_eq!(*new.key_pem, read("leaf.key"));
-    fs::write(path.join("new.crt"), &new.issued.cert_pem).unwrap();
-    let text = openssl(path, "x509 -in new.crt -noout -ext keyUsage");
+    assert_eq!(*new.key_pem, ssl.read("leaf.key"));
+    ssl.write("new.crt", &new.issued.cert_pem);
+    let text = ssl.run("x509 -in new.crt -noout -ext keyUsage");
     assert_contains(&text, "Digital Signature, Key Encipherment");
-    openssl(
-        path,
-        "verify -purpose sslserver -verify_hostname lb.example -CAfile ca.crt new.crt",
-    );
+    ssl.run("verify -purpose sslserver -verify_hostname lb.example -CAfile ca.crt new.crt");
 }
 
 #[test]

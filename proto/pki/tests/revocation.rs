@@ -77,14 +77,14 @@ fn serials_are_checked_and_repeated_ones_are_fine() {
 
 #[test]
 fn openssl_agrees() {
-    let dir = tempfile::tempdir().unwrap();
+    let ssl = openssl();
     let ca = new_ca("ca 1");
     let agent = ca.issue(&agent_leaf(), now()).unwrap();
     let serials = [(agent.issued.serial.clone(), now())];
     let list = ca.revocation_list(&serials, now(), now() + DAY).unwrap();
-    std::fs::write(dir.path().join("ca.crt"), ca.cert_pem()).unwrap();
-    std::fs::write(dir.path().join("crl.pem"), list).unwrap();
-    let text = openssl(dir.path(), "crl -in crl.pem -CAfile ca.crt -noout -text");
+    ssl.write("ca.crt", ca.cert_pem());
+    ssl.write("crl.pem", &list);
+    let text = ssl.run("crl -in crl.pem -CAfile ca.crt -noout -text");
     assert_contains(&text, "verify OK");
     assert_contains(&text, &agent.issued.serial.to_uppercase());
 }

@@ -81,10 +81,7 @@ fn cluster_config(cluster: &ClusterConfig) -> Value {
 fn endpoint(cluster: &ClusterConfig) -> String {
     match node_endpoint(cluster) {
         Some(endpoint) if endpoint.port > u16::MAX.into() => String::new(),
-        Some(endpoint) if endpoint.host.contains(':') => {
-            format!("[{}]:{}", endpoint.host, endpoint.port)
-        }
-        Some(endpoint) => format!("{}:{}", endpoint.host, endpoint.port),
+        Some(endpoint) => endpoint.to_string(),
         None => String::new(),
     }
 }

@@ -11,7 +11,6 @@ use quorate_agent::runner::admission::{self, Decision};
 use quorate_agent::state::fence::Fence;
 use quorate_agent::state::identity::AgentIdentity;
 use quorate_agent::state::journal::{Entry, State};
-use quorate_pki::Reloadable;
 use quorate_proto::v1::{
     Delivery, Hello, JoinMaterial, NodeReport, Order, OrderDone, OrderResult, OrderStatus, Pace,
     Problem, Welcome,
@@ -62,7 +61,7 @@ impl Agent {
             journal: Mutex::default(),
         });
         Link {
-            dialer: Dialer::new(Arc::new(Reloadable::new(identity.material))),
+            dialer: Dialer::fixed(identity.material),
             endpoints: identity.endpoints,
             handler,
             outbox,

@@ -4,7 +4,7 @@ use super::cluster;
 use super::coordinator::Coordinator;
 use anyhow::{Context, Result, anyhow, ensure};
 use quorate_agent::link::dial::Dialer;
-use quorate_pki::{KeyRequest, Reloadable};
+use quorate_pki::KeyRequest;
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::token::JoinToken;
 use quorate_proto::v1::operator_client::OperatorClient;
@@ -12,7 +12,6 @@ use quorate_proto::v1::{
     ApplyRequest, CreateTokenRequest, PlanRequest, RevokeNodeRequest, SignUserRequest,
     WatchOperationRequest,
 };
-use std::sync::Arc;
 use tonic::transport::Channel;
 
 /// The CLI's limit, which allows ten thousand nodes in one answer.
@@ -23,7 +22,7 @@ pub struct Operator(OperatorClient<Channel>);
 
 impl Operator {
     pub async fn connect(coordinator: &Coordinator) -> Result<Self> {
-        let dialer = Dialer::new(Arc::new(Reloadable::new(coordinator.access()?)));
+        let dialer = Dialer::fixed(coordinator.access()?);
         let channel = dialer.channel(&coordinator.address).await;
         let channel = channel.map_err(|failure| anyhow!("{}", failure.problem))?;
         Ok(Operator(

@@ -11,7 +11,7 @@ use proxy::{Proxy, Recorder};
 use quorate_agent::link::dial::Dialer;
 use quorate_agent::paths::Paths;
 use quorate_agent::state::identity::AgentIdentity;
-use quorate_pki::{Ca, Leaf, Name, Reloadable, TlsMaterial, Usage};
+use quorate_pki::{Ca, Leaf, Name, TlsMaterial, Usage};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::agent_server::AgentServer;
 use rustls::ServerConfig;
@@ -52,7 +52,7 @@ impl Relay {
             let identity = identity.map_err(|problem| anyhow::anyhow!("{node}: {problem}"))?;
             let material = identity.context("the node has no identity")?.material;
             let proxy = Proxy {
-                dialer: Dialer::new(Arc::new(Reloadable::new(material))),
+                dialer: Dialer::fixed(material),
                 upstream: upstream.clone(),
                 recorder: Arc::clone(&recorder),
             };

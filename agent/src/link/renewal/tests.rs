@@ -38,7 +38,7 @@ async fn renewal_uses_a_new_key_and_triggers_a_reconnect() {
         Duration::from_secs(30),
     );
     old.save(&paths).expect("saved");
-    let material = Arc::new(Reloadable::new(old.material.clone()));
+    let material = Arc::new(ArcSwap::from_pointee(old.material.clone()));
     let (redial, mut redialled) = watch::channel(());
     let (announce, announced) = watch::channel(Welcome::default());
     let renewal = Renewal {
@@ -60,7 +60,7 @@ async fn renewal_uses_a_new_key_and_triggers_a_reconnect() {
     assert_ne!(*stored.material.key_pem, *old.material.key_pem);
     assert!(stored.not_after > old.not_after);
     assert_eq!(
-        material.load().cert_chain_pem,
+        material.load_full().cert_chain_pem,
         stored.material.cert_chain_pem
     );
     // Announced endpoints are stored with the new certificate.

@@ -16,7 +16,7 @@ impl Ca {
         now: SystemTime,
         next_update: SystemTime,
     ) -> Result<String> {
-        let refuse = |reason: String| PkiError::RevocationList { reason };
+        let refuse = |reason: String| PkiError::unusable("revocation list", reason);
         let mut revoked: Vec<RevokedCertParams> = Vec::with_capacity(serials.len());
         let mut seen = std::collections::BTreeSet::new();
         for (text, at) in serials {

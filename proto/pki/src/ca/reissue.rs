@@ -24,7 +24,7 @@ impl Ca {
     ) -> Result<IssuedWithKey> {
         let certificates = pem::certificates("current certificate", current_cert_pem)?;
         let Some(bytes) = certificates.first() else {
-            return Err(PkiError::pem("current certificate", "is empty"));
+            return Err(PkiError::unusable("current certificate", "is empty"));
         };
         let info = inspect_der(bytes)?;
         let current = der::certificate(bytes)?;
@@ -69,7 +69,7 @@ fn usage(certificate: &X509Certificate<'_>) -> Result<Usage> {
         Some((true, false)) => Ok(Usage::Server),
         Some((false, true)) => Ok(Usage::Client),
         Some((false, false)) | None => Err(PkiError::certificate(
-            certificate.subject().to_string(),
+            certificate.subject(),
             "has neither the serverAuth nor the clientAuth extended key usage",
         )),
     }

@@ -6,7 +6,6 @@
 )]
 
 use std::io::{Read, Write};
-use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -50,11 +49,8 @@ pub fn agent_leaf() -> Leaf {
 }
 
 pub fn material(pair: &IssuedWithKey, cas: &[&Ca]) -> TlsMaterial {
-    TlsMaterial {
-        cert_chain_pem: pair.issued.cert_pem.clone(),
-        key_pem: pair.key_pem.clone(),
-        ca_bundle_pem: cas.iter().map(|ca| ca.cert_pem()).collect(),
-    }
+    let bundle = String::from_iter(cas.iter().map(|ca| ca.cert_pem()));
+    pair.clone().trusting(bundle)
 }
 
 pub fn issued(ca: &Ca, leaf: &Leaf) -> TlsMaterial {
@@ -167,15 +163,32 @@ fn feed(mut wire: &[u8], mut read: impl FnMut(&mut dyn Read) -> std::io::Result<
     }
 }
 
-/// Runs the openssl binary in `dir` and returns its output, which must be a success.
-pub fn openssl(dir: &Path, arguments: &str) -> String {
-    let output = Command::new("openssl")
-        .args(arguments.split_whitespace())
-        .current_dir(dir)
-        .output()
-        .unwrap();
-    let text = String::from_utf8_lossy(&output.stdout).into_owned()
-        + &String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "openssl {arguments}: {text}");
-    text
+/// A temporary directory in which the openssl binary runs.
+pub struct Openssl(pub tempfile::TempDir);
+
+pub fn openssl() -> Openssl {
+    Openssl(tempfile::tempdir().unwrap())
+}
+
+impl Openssl {
+    /// Returns the output of a command, which must succeed.
+    pub fn run(&self, arguments: &str) -> String {
+        let output = Command::new("openssl")
+            .args(arguments.split_whitespace())
+            .current_dir(&self.0)
+            .output()
+            .unwrap();
+        let text = String::from_utf8_lossy(&output.stdout).into_owned()
+            + &String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "openssl {arguments}: {text}");
+        text
+    }
+
+    pub fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.0.path().join(name)).unwrap()
+    }
+
+    pub fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.0.path().join(name), text).unwrap();
+    }
 }
