@@ -8,7 +8,6 @@ use quorate_proto::v1::{
 };
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,11 +21,9 @@ pub trait Progress: Send + Sync {
 
 /// Fetches artifacts from the coordinator over mTLS, or from a directory in tests. Returns the path of the verified file in the local
 /// cache.
+#[tonic::async_trait]
 pub trait Artifacts: Send + Sync {
-    fn fetch<'a>(
-        &'a self,
-        artifact: &'a ArtifactRef,
-    ) -> Pin<Box<dyn Future<Output = Result<PathBuf, Problem>> + Send + 'a>>;
+    async fn fetch(&self, artifact: &ArtifactRef) -> Result<PathBuf, Problem>;
 
     /// How many bytes of the artifact have arrived.
     fn received(&self, _artifact: &ArtifactRef) -> u64 {

@@ -67,27 +67,23 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
         redial,
         announced: announced_here,
     };
-    let traffic = tokio::spawn(watcher::run(
+    let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn(watcher::run(
         paths.clone(),
         renewal.identity.node_name.clone(),
     ));
-    let api_proxies = tokio::spawn(api_proxies::run(paths.clone()));
-    let image_keeper = tokio::spawn(keeper::run(paths.clone()));
-    let image_fallback = tokio::spawn(fallback::run(paths.clone()));
-    let releaser = tokio::spawn(early_connections::run(paths.clone()));
-    let flannel = tokio::spawn(flannel::node::run(paths.clone()));
+    tasks.spawn(api_proxies::run(paths.clone()));
+    tasks.spawn(keeper::run(paths.clone()));
+    tasks.spawn(fallback::run(paths.clone()));
+    tasks.spawn(early_connections::run(paths.clone()));
+    tasks.spawn(flannel::node::run(paths.clone()));
     notify(&[NotifyState::Ready]);
     tokio::join!(
         link.run(stop.clone()),
         renewal.run(stop.clone()),
         feed_watchdog(stop),
     );
-    traffic.abort();
-    api_proxies.abort();
-    image_keeper.abort();
-    image_fallback.abort();
-    releaser.abort();
-    flannel.abort();
+    tasks.abort_all();
     notify(&[NotifyState::Stopping]);
     if tokio::time::timeout(STOP_GRACE, runner.short_orders_done())
         .await

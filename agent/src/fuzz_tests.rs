@@ -19,7 +19,7 @@ use crate::orders::install::packages::installed::Installed;
 use crate::runner::admission::{Decision, decide};
 use crate::state::fence::Fence;
 use crate::state::journal::{Entry, State};
-use crate::testing::fixtures::node_at;
+use crate::testing::fixtures::{balancer_with, frontend_to, node_at};
 use proptest::prelude::*;
 use prost::Message;
 use quorate_proto::v1::order::Action;
@@ -63,22 +63,9 @@ fn node(name: &str) -> NodeConfig {
 
 /// An order with a sample of everything that an agent writes to disk.
 fn order() -> Order {
-    let frontend = Frontend {
-        name: "api".into(),
-        port: 6443,
-        backends: vec![Backend {
-            name: "n1".into(),
-            address: "10.0.0.1".into(),
-            port: 6443,
-        }],
-        check: HealthCheck::Readyz as i32,
-    };
-    let action = ConfigureLoadBalancer {
-        digest: "sha256:0a".into(),
-        frontends: vec![frontend],
-        stats_port: 8080,
-        virtual_ip: None,
-    };
+    let backends = [("n1", "10.0.0.1", 6443)];
+    let api = frontend_to("api", 6443, HealthCheck::Readyz, &backends);
+    let action = balancer_with(vec![api]);
     Order {
         id: "01JD0000000000000000000001".into(),
         generation: 1,
@@ -251,12 +238,7 @@ proptest! {
 
     #[test]
     fn fuzz_load_balancers(name in fuzz::text(), server in fuzz::text(), address in fuzz::text(), digest in fuzz::text()) {
-        let frontend = |name: &str, server: &str, address: &str| Frontend {
-            name: name.into(),
-            port: 6443,
-            backends: vec![Backend { name: server.into(), address: address.into(), port: 6443 }],
-            check: HealthCheck::Tcp as i32,
-        };
+        let frontend = |name: &str, server: &str, address: &str| frontend_to(name, 6443, HealthCheck::Tcp, &[(server, address, 6443)]);
         let mut texts = Vec::new();
         for (digest, frontend) in [
             (digest.as_str(), frontend("api", "n1", "10.0.0.1")),

@@ -165,10 +165,7 @@ impl Runner {
                 Ok(())
             }
             Decision::ReturnRecorded(result) => {
-                self.outbox.done(OrderDone {
-                    result: Some(*result),
-                    ..OrderDone::default()
-                });
+                self.outbox.done(OrderDone::from(*result));
                 Ok(())
             }
             Decision::Refuse(problem) => Err(problem),
@@ -220,15 +217,8 @@ impl Runner {
     fn refuse(&self, id: String, kind: &str, problem: Problem) {
         let reason = problem.reason();
         tracing::warn!(order = %id, %kind, outcome = %"refused", reason, "order refused");
-        self.outbox.done(OrderDone {
-            result: Some(OrderResult {
-                id,
-                status: OrderStatus::Refused as i32,
-                problem: Some(problem),
-                ..OrderResult::default()
-            }),
-            ..OrderDone::default()
-        });
+        let result = OrderResult::unsuccessful(&id, OrderStatus::Refused, problem);
+        self.outbox.done(result.into());
     }
 
     fn finish(&self, result: OrderResult, material: Option<JoinMaterial>) {

@@ -4,9 +4,8 @@
 use super::grace::GracePeriods;
 use super::{CONTROL_PLANE, live_tasks};
 use crate::context::Context;
-use crate::json::array;
+use crate::json::{from_bytes, lenient_structs};
 use quorate_proto::v1::{Code, Problem};
-use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -140,10 +139,14 @@ pub async fn ids(component: &str) -> Result<BTreeSet<String>, Problem> {
 
 /// The command line with which a container was started.
 pub async fn arguments(id: &str) -> Result<Vec<String>, Problem> {
-    let info: Value =
-        serde_json::from_str(&ctr(&["containers", "info", id]).await?).unwrap_or_default();
-    let words = array(&info["Spec"]["process"]["args"]).iter();
-    Ok(words.filter_map(Value::as_str).map(str::to_owned).collect())
+    let info: Info = from_bytes(ctr(&["containers", "info", id]).await?.as_bytes());
+    Ok(info.spec.process.args)
+}
+
+lenient_structs! {
+    struct Info { #[serde(rename = "Spec")] spec: Spec }
+    struct Spec { process: Process }
+    struct Process { args: Vec<String> }
 }
 
 /// Waits for the stage's containers to exit, and returns those that are still running after the last of their timeouts.

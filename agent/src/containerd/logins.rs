@@ -183,8 +183,7 @@ fn resolved(file: &Path) -> PathBuf {
 }
 
 fn recorded(paths: &Paths) -> Result<Option<Digests>, Problem> {
-    let bytes = files::read_optional(&record_file(paths))?;
-    Ok(bytes.and_then(|it| serde_json::from_slice(&it).ok()))
+    files::read_valid_json(&record_file(paths))
 }
 
 fn record_file(paths: &Paths) -> PathBuf {

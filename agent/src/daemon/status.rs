@@ -56,10 +56,7 @@ impl LinkStatus {
     }
 
     fn load(paths: &Paths) -> Result<Option<Self>, Problem> {
-        let Some(bytes) = files::read_optional(&file(paths))? else {
-            return Ok(None);
-        };
-        let status: Option<Self> = serde_json::from_slice(&bytes).ok();
+        let status: Option<Self> = files::read_valid_json(&file(paths))?;
         // A daemon that was killed leaves the file behind.
         Ok(status.filter(|status| is_agent(status.pid)))
     }

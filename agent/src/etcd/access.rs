@@ -192,22 +192,15 @@ mod tests {
         let ca = quorate_pki::Ca::create("ca", year, SystemTime::now()).unwrap();
         let leaf = leaf("client", &[], quorate_pki::Usage::Client, year);
         let pair = ca.issue(&leaf, SystemTime::now()).unwrap();
-        for (ca_file, stem) in [
-            (
-                "/etc/quorate/etcd/pki/ca.crt",
-                "/etc/quorate/etcd/pki/client",
-            ),
-            (
-                "/etc/kubernetes/pki/etcd/ca.crt",
-                "/etc/kubernetes/pki/apiserver-etcd-client",
-            ),
-            (
-                "/etc/kubernetes/pki/etcd/ca.crt",
-                "/etc/kubernetes/pki/etcd/healthcheck-client",
-            ),
+        for (folder, ca_file, stem) in [
+            ("/etc/quorate/etcd", "ca.crt", "client"),
+            ("/etc/kubernetes", "etcd/ca.crt", "apiserver-etcd-client"),
+            ("/etc/kubernetes", "etcd/ca.crt", "etcd/healthcheck-client"),
         ] {
             let (_root, paths) = temp_paths();
-            let write = |name: String, text: &str| write_private(&paths, &name, text);
+            let write = |name: String, text: &str| {
+                write_private(&paths, &format!("{folder}/pki/{name}"), text)
+            };
             assert!(EtcdAccess::locate(&paths).unwrap().is_none());
             write(ca_file.to_owned(), ca.cert_pem());
             write(format!("{stem}.crt"), &pair.issued.cert_pem);

@@ -89,54 +89,45 @@ mod tests {
         use EtcdRefusal as R;
         for (text, expected) in [
             (
-                "etcdserver: re-configuration failed due to not enough started members",
-                Some(R::NotEnoughStarted),
+                "re-configuration failed due to not enough started members",
+                R::NotEnoughStarted,
             ),
-            ("etcdserver: unhealthy cluster", Some(R::Unhealthy)),
+            ("unhealthy cluster", R::Unhealthy),
+            ("too many learner members in cluster", R::TooManyLearners),
             (
-                "etcdserver: too many learner members in cluster",
-                Some(R::TooManyLearners),
+                "can only promote a learner member which is in sync with leader",
+                R::LearnerNotReady,
             ),
+            ("can only promote a learner member", R::NotALearner),
+            ("rpc not supported for learner", R::LearnerCannotServe),
+            ("Peer URLs already exists", R::PeerUrlExists),
+            ("member ID already exist", R::MemberExists),
+            ("member not found", R::MemberNotFound),
+            ("not leader", R::NotLeader),
+            ("bad leader transferee", R::NotLeader),
+            ("no leader", R::NoLeader),
+            ("leader changed", R::OutcomeUnknown),
+            ("request timed out", R::OutcomeUnknown),
             (
-                "etcdserver: can only promote a learner member which is in sync with leader",
-                Some(R::LearnerNotReady),
+                "request timed out, possibly due to previous leader failure",
+                R::OutcomeUnknown,
             ),
-            (
-                "etcdserver: can only promote a learner member",
-                Some(R::NotALearner),
-            ),
-            (
-                "etcdserver: rpc not supported for learner",
-                Some(R::LearnerCannotServe),
-            ),
-            (
-                "etcdserver: Peer URLs already exists",
-                Some(R::PeerUrlExists),
-            ),
-            ("etcdserver: member ID already exist", Some(R::MemberExists)),
-            ("etcdserver: member not found", Some(R::MemberNotFound)),
-            ("etcdserver: not leader", Some(R::NotLeader)),
-            ("etcdserver: bad leader transferee", Some(R::NotLeader)),
-            ("etcdserver: no leader", Some(R::NoLeader)),
-            ("etcdserver: leader changed", Some(R::OutcomeUnknown)),
-            ("etcdserver: request timed out", Some(R::OutcomeUnknown)),
-            (
-                "etcdserver: request timed out, possibly due to previous leader failure",
-                Some(R::OutcomeUnknown),
-            ),
-            ("etcdserver: server stopped", Some(R::OutcomeUnknown)),
-            (
-                "etcdserver: mvcc: database space exceeded",
-                Some(R::NoSpace),
-            ),
-            ("etcdserver: corrupt cluster", Some(R::Corrupt)),
-            ("etcdserver: something new", Some(R::Other)),
-            ("membership: peerURL exists", Some(R::PeerUrlExists)),
-            ("transport error", None),
-            ("tcp connect error: no leader in sight", None),
-            ("", None),
+            ("server stopped", R::OutcomeUnknown),
+            ("mvcc: database space exceeded", R::NoSpace),
+            ("corrupt cluster", R::Corrupt),
+            ("something new", R::Other),
         ] {
-            assert_eq!(R::classify(text), expected, "{text:?}");
+            let found = R::classify(&format!("etcdserver: {text}"));
+            assert_eq!(found, Some(expected), "{text:?}");
+        }
+        let of_membership = R::classify("membership: peerURL exists");
+        assert_eq!(of_membership, Some(R::PeerUrlExists));
+        for text in [
+            "transport error",
+            "tcp connect error: no leader in sight",
+            "",
+        ] {
+            assert_eq!(R::classify(text), None, "{text:?}");
         }
     }
 }

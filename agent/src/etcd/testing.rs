@@ -92,10 +92,7 @@ impl TestCluster {
         let certificate = file("both.crt", &pair.issued.cert_pem);
         let key = file("both.key", &pair.key_pem);
         let state = if initial.len() > 1 { "existing" } else { "new" };
-        let initial: Vec<String> = initial
-            .iter()
-            .map(|member| format!("{}={}", member.name, member.peer_url))
-            .collect();
+        let initial = MemberAddress::initial_cluster(initial);
         let client_url = format!("https://{address}:2379");
         let log = File::create(home.join("log")).unwrap();
         let process = Command::new(ETCD)
@@ -113,7 +110,7 @@ impl TestCluster {
             .args(["--initial-advertise-peer-urls", &peer_url])
             .args(["--listen-client-urls", &client_url])
             .args(["--advertise-client-urls", &client_url])
-            .args(["--initial-cluster", &initial.join(",")])
+            .args(["--initial-cluster", &initial])
             .args(["--initial-cluster-state", state])
             .args(["--client-cert-auth", "--peer-client-cert-auth"])
             .args(["--trusted-ca-file", &ca, "--peer-trusted-ca-file", &ca])

@@ -17,8 +17,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// False during a first installation, which nothing should slow down.
 pub fn is_needed(paths: &Paths) -> bool {
-    let manifest = paths.kubernetes().join("manifests/etcd.yaml");
-    manifest.exists() || standalone::environment_file(paths).exists()
+    paths.etcd_manifest().exists() || standalone::environment_file(paths).exists()
 }
 
 /// Awaits an import or a pull. containerd cannot be made to wait while it unpacks, so its writes are flushed as they come, and the next

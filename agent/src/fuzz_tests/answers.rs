@@ -9,6 +9,7 @@ use crate::kube::objects::serving_csrs;
 use crate::kube::types::Csr;
 use crate::net::listeners;
 use crate::orders::preflight::environment;
+use crate::testing::fixtures::containerd_settings;
 use proptest::prelude::*;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -87,12 +88,7 @@ proptest! {
         version in fuzz::text(),
     ) {
         let _ = Generation::parse(&version);
-        let settings = Settings {
-            generation: Generation::One,
-            systemd_cgroup: true,
-            sandbox_image: "registry.k8s.io/pause:3.10".into(),
-            restrict_oom_score_adj: true, fallback: Some(""),
-        };
+        let settings = Settings { restrict_oom_score_adj: true, fallback: Some(""), ..containerd_settings(Generation::One) };
         let drop_ins = BTreeMap::from([("10.toml".to_owned(), one), ("20.toml".to_owned(), other)]);
         if let Ok(text) = render(&settings, &HostConfig::default(), &drop_ins) {
             let read = text.parse::<DocumentMut>();

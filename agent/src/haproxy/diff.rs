@@ -58,21 +58,12 @@ fn desired_servers(order: &ConfigureLoadBalancer) -> BTreeSet<Server<'_>> {
 mod tests {
     use super::*;
     use crate::haproxy::stats::parse;
-    use quorate_proto::v1::{Backend, Frontend};
+    use crate::testing::fixtures::{balancer_with, frontend_to};
+    use quorate_proto::v1::HealthCheck;
 
     fn order(backends: &[&str]) -> ConfigureLoadBalancer {
-        let backend = |name: &&str| Backend {
-            name: (*name).into(),
-            ..Backend::default()
-        };
-        ConfigureLoadBalancer {
-            frontends: vec![Frontend {
-                name: "api".into(),
-                backends: backends.iter().map(backend).collect(),
-                ..Frontend::default()
-            }],
-            ..ConfigureLoadBalancer::default()
-        }
+        let backends = Vec::from_iter(backends.iter().map(|name| (*name, "", 0)));
+        balancer_with(vec![frontend_to("api", 0, HealthCheck::Tcp, &backends)])
     }
 
     fn rows(servers: &[(&str, &str)]) -> Vec<Row> {

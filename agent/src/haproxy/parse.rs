@@ -40,29 +40,18 @@ mod tests {
     use super::*;
     use crate::haproxy::Instance;
     use crate::haproxy::config::{IpFamily, render};
+    use crate::testing::fixtures::{balancer_with, frontend_to};
     use quorate_proto::v1::HealthCheck;
 
     #[test]
     fn a_rendered_configuration_is_read_back() {
-        let frontend = |name: &str, port, address: &str| Frontend {
-            name: name.into(),
-            port,
-            backends: vec![Backend {
-                name: "n1".into(),
-                address: address.into(),
-                port: 6443,
-            }],
-            check: HealthCheck::Tcp as i32,
+        let frontend = |name, port, address| {
+            frontend_to(name, port, HealthCheck::Tcp, &[("n1", address, 6443)])
         };
-        let mut order = ConfigureLoadBalancer {
-            digest: "d".into(),
-            frontends: vec![
-                frontend("api", 8443, "fd00::1"),
-                frontend("web", 80, "10.0.0.1"),
-            ],
-            stats_port: 8080,
-            virtual_ip: None,
-        };
+        let mut order = balancer_with(vec![
+            frontend("api", 8443, "fd00::1"),
+            frontend("web", 80, "10.0.0.1"),
+        ]);
         let text = render(Instance::Balancer, &order, IpFamily::Both).unwrap();
         order.digest.clear();
         order.frontends.iter_mut().for_each(|it| it.check = 0);

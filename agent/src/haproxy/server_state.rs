@@ -97,7 +97,7 @@ fn with_new_servers_down(state: &str, order: &ConfigureLoadBalancer) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_proto::v1::Frontend;
+    use crate::testing::fixtures::{balancer_with, frontend_to};
 
     /// As HAProxy 2.6 prints it.
     const STATE: &str = "\
@@ -114,17 +114,8 @@ mod tests {
 
 ";
 
-    fn front(name: &str, backends: &[(&str, &str, u32)]) -> Frontend {
-        let backends = backends.iter().map(|(name, address, port)| Backend {
-            name: (*name).into(),
-            address: (*address).into(),
-            port: *port,
-        });
-        Frontend {
-            name: name.into(),
-            backends: backends.collect(),
-            ..Frontend::default()
-        }
+    fn front(name: &str, backends: &[(&str, &str, u32)]) -> quorate_proto::v1::Frontend {
+        frontend_to(name, 0, HealthCheck::Tcp, backends)
     }
 
     #[test]
@@ -140,10 +131,7 @@ mod tests {
                 ("n5", "10.0.0.55", 6443),
             ],
         );
-        let order = ConfigureLoadBalancer {
-            frontends: vec![api, front("web", &[("w1", "w1.test", 80)])],
-            ..ConfigureLoadBalancer::default()
-        };
+        let order = balancer_with(vec![api, front("web", &[("w1", "w1.test", 80)])]);
         let unchanged_state = unchanged_state(STATE, &order);
         let expected: Vec<&str> = STATE.lines().take(4).chain(STATE.lines().nth(8)).collect();
         assert_eq!(unchanged_state.lines().collect::<Vec<_>>(), expected);
@@ -151,14 +139,9 @@ mod tests {
 
     #[test]
     fn a_node_that_returns_to_a_frontend_is_down_until_it_passes_its_checks() {
-        let frontends = ["web", "new"].map(|name| Frontend {
-            check: HealthCheck::Tcp.into(),
-            ..front(name, &[("w1", "w1.test", 80), ("w2", "10.0.0.8", 80)])
-        });
-        let order = ConfigureLoadBalancer {
-            frontends: frontends.into(),
-            ..ConfigureLoadBalancer::default()
-        };
+        let frontends = ["web", "new"]
+            .map(|name| front(name, &[("w1", "w1.test", 80), ("w2", "10.0.0.8", 80)]));
+        let order = balancer_with(frontends.into());
         let added = with_new_servers_down(STATE, &order).replace(STATE, "");
         assert!(
             added.starts_with("0 web 0 w2 - 0 ") && added.lines().count() == 1,

@@ -12,6 +12,7 @@ use crate::context::Context;
 use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::v1::{Code, Problem};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 use std::fs::{self, DirEntry, File, Metadata};
 use std::io::{BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -311,6 +312,24 @@ pub fn write_config(context: &Context, path: &str, text: &str) -> Result<bool, P
         context.say(format!("wrote {path}"));
     }
     Ok(wrote)
+}
+
+/// Reads one of the agent's own records. `None` if it does not exist. `invalid` describes the parser's error.
+pub fn read_json<T: DeserializeOwned>(
+    path: &Path,
+    invalid: impl FnOnce(serde_json::Error) -> Problem,
+) -> Result<Option<T>, Problem> {
+    let bytes = read_optional(path)?.map(Zeroizing::new);
+    let parsed = bytes.map(|bytes| serde_json::from_slice(&bytes));
+    parsed
+        .transpose()
+        .map_err(|error| invalid(error).at(path.display().to_string()))
+}
+
+/// Like [`read_json`], for a record that counts as missing if it is damaged.
+pub fn read_valid_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Problem> {
+    let bytes = read_optional(path)?.map(Zeroizing::new);
+    Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
 }
 
 /// Writes one of the agent's own records, readable by its owner only.

@@ -12,6 +12,7 @@ pub use journal::{Unit, read as journal};
 pub use pods::{Attempt, Container, read as container};
 pub use redact::{redact, redact_flag, redact_value};
 
+pub use quorate_proto::v1::LogLine as Line;
 use std::collections::VecDeque;
 
 /// The most lines in one page.
@@ -28,13 +29,6 @@ pub enum Range<'a> {
     Last(usize),
     /// The lines that follow the cursor of an earlier page.
     After(&'a str),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Line {
-    /// 0 if the log does not record the time.
-    pub unix_ms: i64,
-    pub text: String,
 }
 
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use super::kubeconfig::{self, Kubeconfig};
 use super::types::Metadata;
-use crate::net::http::{Call, Connection, ContentType, Response, Target};
+use crate::net::http::{Call, Connection, Response, Target};
 use crate::paths::Paths;
 use hyper::Method;
 use quorate_proto::v1::{Code, Problem};
@@ -245,17 +245,13 @@ impl Api {
 
     /// Returns `None` if an object with that name already exists.
     pub async fn create(&mut self, path: &str, body: &Value) -> Result<Option<Value>, Problem> {
-        let answer = self
-            .send(Method::POST, path, ContentType::Json, body)
-            .await?;
+        let answer = self.send(Method::POST, path, body).await?;
         object_unless(&[409], path, answer)
     }
 
     /// Returns `None` on a conflict. The caller must then read the object again.
     pub async fn merge(&mut self, path: &str, patch: &Value) -> Result<Option<Value>, Problem> {
-        let answer = self
-            .send(Method::PATCH, path, ContentType::MergePatch, patch)
-            .await?;
+        let answer = self.send(Method::PATCH, path, patch).await?;
         object_unless(&[409], path, answer)
     }
 
@@ -265,9 +261,7 @@ impl Api {
         path: &str,
         body: &Value,
     ) -> Result<Result<Value, String>, Problem> {
-        let answer = self
-            .send(Method::POST, path, ContentType::Json, body)
-            .await?;
+        let answer = self.send(Method::POST, path, body).await?;
         let is_refusal = (400..500).contains(&answer.status);
         match object_unless(&[409], path, answer) {
             Err(problem) if is_refusal => Ok(Err(problem.what)),
@@ -282,9 +276,7 @@ impl Api {
         patch: &Value,
     ) -> Result<Vec<String>, Problem> {
         let path = with_parameter(path, "dryRun=All");
-        let mut answer = self
-            .send(Method::PATCH, &path, ContentType::MergePatch, patch)
-            .await?;
+        let mut answer = self.send(Method::PATCH, &path, patch).await?;
         let warnings = std::mem::take(&mut answer.warnings);
         object_unless(&[404], &path, answer).map(|_| warnings)
     }
@@ -318,9 +310,7 @@ impl Api {
         path: &str,
         options: &Value,
     ) -> Result<bool, Problem> {
-        let answer = self
-            .send(Method::DELETE, path, ContentType::Json, options)
-            .await?;
+        let answer = self.send(Method::DELETE, path, options).await?;
         Ok(object_unless(&[404, 409], path, answer)?.is_some())
     }
 
@@ -328,12 +318,11 @@ impl Api {
         &mut self,
         method: Method,
         path: &str,
-        content: ContentType,
         body: &Value,
     ) -> Result<Response, Problem> {
         let call = Call {
             method,
-            body: Some((content, body.to_string().into())),
+            body: Some(body.to_string().into()),
             ..Call::get(path)
         };
         self.call(call).await

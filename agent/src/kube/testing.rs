@@ -12,7 +12,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
-use quorate_pki::{Ca, TlsMaterial, Usage};
+use quorate_pki::{Ca, Usage};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -41,15 +41,8 @@ impl FakeApi {
             let leaf = leaf("test", names, usage, DAY);
             ca.issue(&leaf, SystemTime::now()).expect("issued")
         };
-        let (server, client) = (
-            issue(Usage::Server, &["127.0.0.1"]),
-            issue(Usage::Client, &[]),
-        );
-        let material = TlsMaterial {
-            cert_chain_pem: server.issued.cert_pem,
-            key_pem: server.key_pem,
-            ca_bundle_pem: ca.cert_pem().to_owned(),
-        };
+        let material = issue(Usage::Server, &["127.0.0.1"]).trusting(ca.cert_pem());
+        let client = issue(Usage::Client, &[]);
         let mut config = quorate_pki::mutual_server_config(&material, None).expect("tls");
         config.alpn_protocols.clear();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");

@@ -38,7 +38,7 @@ lenient_structs! {
     struct Requirement { key: String, operator: Operator, values: Vec<String> }
 
     struct Node { metadata: Metadata, spec: NodeSpec, status: NodeStatus }
-    struct NodeSpec { unschedulable: bool, taints: Vec<Verbatim<Taint>>, #[serde(rename = "providerID")] provider_id: String }
+    struct NodeSpec { unschedulable: bool, taints: Vec<Verbatim<Taint>>, #[serde(rename = "providerID")] provider_id: String, #[serde(rename = "podCIDR")] pod_cidr: Option<String> }
     struct Taint { key: String, value: String, effect: String }
     struct NodeStatus { allocatable: StringMap, conditions: Conditions, addresses: Vec<NodeAddress>, node_info: NodeInfo, images: Vec<NodeImage>, volumes_in_use: Vec<String> }
     struct NodeImage { names: Vec<String> }

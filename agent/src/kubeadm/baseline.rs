@@ -104,14 +104,11 @@ async fn kubelet_by(
 }
 
 pub fn load(paths: &Paths) -> Result<Files, Problem> {
-    let Some(bytes) = files::read_optional(&record_file(paths))? else {
-        return Ok(Files::new());
-    };
-    serde_json::from_slice(&bytes).map_err(|error| {
-        Problem::new(Code::BaselineUnreadable, format!("cannot parse the baseline of kubeadm's files: {error}"))
-            .at(record_file(paths).display().to_string())
-            .next("remove the file; the next update then overwrites manual edits of the static pods and the kubelet's settings")
-    })
+    let stored = files::read_json(&record_file(paths), |error| {
+        let what = format!("cannot parse the baseline of kubeadm's files: {error}");
+        Problem::new(Code::BaselineUnreadable, what).next("remove the file; the next update then overwrites manual edits of the static pods and the kubelet's settings")
+    })?;
+    Ok(stored.unwrap_or_default())
 }
 
 pub fn store(paths: &Paths, generated: Files) -> Result<(), Problem> {

@@ -106,12 +106,8 @@ impl Config {
 
     /// For the etcd manifest of a node that joins the given members.
     pub fn for_existing_etcd(&self, members: &[MemberAddress]) -> String {
-        let list: Vec<String> = members
-            .iter()
-            .map(|member| format!("{}={}", member.name, member.peer_url))
-            .collect();
         let arguments = json!({"etcd": {"local": {"extraArgs": [
-            {"name": "initial-cluster", "value": list.join(",")},
+            {"name": "initial-cluster", "value": MemberAddress::initial_cluster(members)},
             {"name": "initial-cluster-state", "value": "existing"},
         ]}}});
         let mut cluster = self.cluster.clone();

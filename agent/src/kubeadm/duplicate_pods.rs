@@ -4,20 +4,19 @@
 use super::layout::{Layout, STATIC_PODS};
 use crate::containerd::CONTROL_PLANE;
 use crate::host::files;
+use crate::json::from_yaml;
 use crate::kube::types::Pod;
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
-use serde_json::Value;
 use std::path::PathBuf;
 
 pub fn find(paths: &Paths) -> Vec<PathBuf> {
     let folder = Layout::of(paths).manifests();
     let mut names = files::entries(&folder).unwrap_or_default();
     names.retain(|it| !it.starts_with('.') && !STATIC_PODS.contains(&it.as_str()));
-    names.sort();
     let is_copy = |file: &PathBuf| {
         let text = files::read_text(file).unwrap_or_default();
-        let pod = Pod::from(serde_saphyr::from_str::<Value>(&text).unwrap_or_default()).metadata;
+        let pod = from_yaml::<Pod>(&text).metadata;
         pod.namespace == "kube-system" && CONTROL_PLANE.contains(&pod.name.as_str())
     };
     names

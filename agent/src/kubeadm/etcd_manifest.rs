@@ -17,12 +17,6 @@ pub enum StartMode {
     Normal,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-pub struct LocalMember {
-    pub name: String,
-    pub peer_url: String,
-}
-
 const FORCE: &str = "--force-new-cluster=true";
 /// The flags that determine the initial membership.
 const MEMBERSHIP_FLAGS: [&str; 3] = [
@@ -32,12 +26,12 @@ const MEMBERSHIP_FLAGS: [&str; 3] = [
 ];
 
 /// The name and peer URL of the manifest's member.
-pub fn local_member(manifest: &str) -> Result<LocalMember, Problem> {
+pub fn local_member(manifest: &str) -> Result<MemberAddress, Problem> {
     let pod = parse(manifest)?.into();
     let own = value(&pod, "--name=").zip(value(&pod, "--initial-advertise-peer-urls="));
     let (name, peer_url) =
         own.ok_or_else(|| malformed("--name or --initial-advertise-peer-urls is not set"))?;
-    Ok(LocalMember { name, peer_url })
+    Ok(MemberAddress { name, peer_url })
 }
 
 /// The member's data directory.
@@ -72,10 +66,6 @@ pub fn host_path(pod: &Pod, inside: &Path) -> Option<String> {
 /// Rewrites the manifest for a single-member cluster.
 pub fn with_start_mode(manifest: &str, start: StartMode) -> Result<String, Problem> {
     let own = local_member(manifest)?;
-    let own = MemberAddress {
-        name: own.name,
-        peer_url: own.peer_url,
-    };
     let mut pod = parse(&with_members(manifest, &[own])?)?;
     if start == StartMode::Forced {
         arguments_mut(&mut pod)?.push(json!(FORCE));
@@ -93,12 +83,8 @@ pub fn with_members(manifest: &str, members: &[MemberAddress]) -> Result<String,
             .iter()
             .any(|prefix| text.starts_with(prefix))
     });
-    let members = Vec::from_iter(
-        members
-            .iter()
-            .map(|it| format!("{}={}", it.name, it.peer_url)),
-    );
-    command.push(json!(format!("--initial-cluster={}", members.join(","))));
+    let members = MemberAddress::initial_cluster(members);
+    command.push(json!(format!("--initial-cluster={members}")));
     command.push(json!("--initial-cluster-state=existing"));
     to_yaml(&pod)
 }

@@ -237,8 +237,7 @@ pub fn remove(paths: &Paths) -> Result<(), Problem> {
 }
 
 fn written(paths: &Paths) -> Result<BTreeMap<String, String>, Problem> {
-    let bytes = files::read_optional(&record(paths))?.unwrap_or_default();
-    Ok(serde_json::from_slice(&bytes).unwrap_or_default())
+    Ok(files::read_valid_json(&record(paths))?.unwrap_or_default())
 }
 
 fn digest(content: &[u8]) -> String {

@@ -15,7 +15,6 @@ use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::{ArtifactRef, Code, FetchArtifactRequest, Problem};
 use std::error::Error;
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::time::Duration;
 use tonic::transport::Channel;
 
@@ -48,15 +47,6 @@ enum StreamError {
 impl ArtifactClient {
     pub fn new(paths: Paths) -> Self {
         ArtifactClient { paths }
-    }
-
-    async fn fetch_checked(&self, artifact: &ArtifactRef) -> Result<PathBuf, Problem> {
-        let digest = Digest::parse(&artifact.digest)?;
-        let entry = CacheEntry::open(&self.paths.artifacts(), &digest)?;
-        // Orders in this process and in units share the lock. The second order finds the file complete.
-        let _lock = entry.lock().await?;
-        self.download(artifact, &digest, &entry).await?;
-        entry.link_as(&artifact.name)
     }
 
     async fn download(
@@ -174,12 +164,15 @@ impl ArtifactClient {
     }
 }
 
+#[tonic::async_trait]
 impl Artifacts for ArtifactClient {
-    fn fetch<'a>(
-        &'a self,
-        artifact: &'a ArtifactRef,
-    ) -> Pin<Box<dyn Future<Output = Result<PathBuf, Problem>> + Send + 'a>> {
-        Box::pin(self.fetch_checked(artifact))
+    async fn fetch(&self, artifact: &ArtifactRef) -> Result<PathBuf, Problem> {
+        let digest = Digest::parse(&artifact.digest)?;
+        let entry = CacheEntry::open(&self.paths.artifacts(), &digest)?;
+        // Orders in this process and in units share the lock. The second order finds the file complete.
+        let _lock = entry.lock().await?;
+        self.download(artifact, &digest, &entry).await?;
+        entry.link_as(&artifact.name)
     }
 
     fn received(&self, artifact: &ArtifactRef) -> u64 {

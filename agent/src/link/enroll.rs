@@ -5,12 +5,12 @@ use super::failure::{LinkFailure, details};
 use crate::host::{files, service};
 use crate::paths::Paths;
 use crate::state::earlier_coordinator;
-use crate::state::identity::{AgentIdentity, IssuedCertificate, merge_endpoints, not_enrolled};
+use crate::state::identity::{AgentIdentity, merge_endpoints, not_enrolled};
 use quorate_pki::KeyRequest;
 use quorate_proto::limits::MAX_ENROLL_BYTES;
 use quorate_proto::token::{JoinToken, is_dns_name, parse_endpoint};
 use quorate_proto::v1::enrollment_client::EnrollmentClient;
-use quorate_proto::v1::{Code, EnrollRequest, EnrollResponse, Problem};
+use quorate_proto::v1::{Code, EnrollRequest, EnrollResponse, Problem, RenewResponse};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tonic::Status;
@@ -116,7 +116,7 @@ pub fn identity_of(
     request: KeyRequest,
     answer: EnrollResponse,
 ) -> Result<AgentIdentity, Problem> {
-    let granted = IssuedCertificate {
+    let granted = RenewResponse {
         certificate_pem: answer.certificate_pem,
         ca_bundle_pem: answer.ca_bundle_pem,
     };
@@ -241,8 +241,7 @@ fn node_name(paths: &Paths, token: &JoinToken, asked: Option<String>) -> Result<
 
 fn pending_key(paths: &Paths, token: &JoinToken) -> Result<KeyRequest, Problem> {
     let file = pending_file(paths);
-    if let Some(bytes) = files::read_optional(&file)?.map(Zeroizing::new)
-        && let Ok(pending) = serde_json::from_slice::<PendingKey>(&bytes)
+    if let Some(pending) = files::read_valid_json::<PendingKey>(&file)?
         && pending.token_id == token.id
     {
         return Ok(KeyRequest {

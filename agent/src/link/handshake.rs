@@ -28,7 +28,7 @@ pub(super) async fn exchange_hello<H: Handler>(
 ) -> Result<Established, LinkFailure> {
     let failed = |status: tonic::Status| LinkFailure::from_status(endpoint, &status);
     let (sender, receiver) = mpsc::channel(SEND_QUEUE);
-    let hello = wrap(FromAgent::Hello(link.handler.hello()));
+    let hello = AgentMessage::from(FromAgent::Hello(link.handler.hello()));
     sender.try_send(hello).map_err(|_| {
         Problem::new(
             Code::Link,
@@ -55,12 +55,6 @@ pub(super) async fn exchange_hello<H: Handler>(
         .at(endpoint)
         .next("install the same version of quorate on the coordinator and on this node")
         .into()),
-    }
-}
-
-pub fn wrap(message: FromAgent) -> AgentMessage {
-    AgentMessage {
-        message: Some(message),
     }
 }
 

@@ -6,7 +6,7 @@ use crate::host::service;
 use crate::keepalived;
 use crate::link::outbox::Outbox;
 use crate::paths::Paths;
-use quorate_proto::v1::{Code, LogComponent, LogLine, LogPage, LogQuery, LogReply, Problem};
+use quorate_proto::v1::{Code, LogComponent, LogPage, LogQuery, LogReply, Problem};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -133,12 +133,8 @@ fn absent(what: String) -> Problem {
 }
 
 fn to_proto(page: Page) -> LogPage {
-    let lines = page.lines.into_iter().map(|line| LogLine {
-        unix_ms: line.unix_ms,
-        text: line.text,
-    });
     LogPage {
-        lines: lines.collect(),
+        lines: page.lines.into(),
         cursor: page.cursor,
         truncated: page.truncated,
     }

@@ -4,11 +4,11 @@
 use super::dial;
 use super::failure::LinkFailure;
 use crate::paths::Paths;
-use crate::state::identity::{AgentIdentity, IssuedCertificate, merge_endpoints};
+use crate::state::identity::{AgentIdentity, merge_endpoints};
 use arc_swap::ArcSwap;
 use quorate_pki::{KeyRequest, TlsMaterial};
 use quorate_proto::v1::agent_client::AgentClient;
-use quorate_proto::v1::{Code, Problem, RenewRequest, Welcome};
+use quorate_proto::v1::{Code, Problem, RenewRequest, RenewResponse, Welcome};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::watch;
@@ -120,22 +120,17 @@ impl Renewal {
         Ok(())
     }
 
-    async fn request_certificate(&self, csr_pem: &str) -> Result<IssuedCertificate, Problem> {
+    async fn request_certificate(&self, csr_pem: &str) -> Result<RenewResponse, Problem> {
         let (endpoint, channel) = dial::side_channel(&self.identity)
             .await
             .map_err(|failure| failure.problem)?;
         let request = RenewRequest {
             csr_pem: csr_pem.to_owned(),
         };
-        let answer = AgentClient::new(channel)
-            .renew(request)
-            .await
-            .map_err(|status| LinkFailure::from_status(&endpoint, &status).problem)?
-            .into_inner();
-        Ok(IssuedCertificate {
-            certificate_pem: answer.certificate_pem,
-            ca_bundle_pem: answer.ca_bundle_pem,
-        })
+        match AgentClient::new(channel).renew(request).await {
+            Ok(answer) => Ok(answer.into_inner()),
+            Err(status) => Err(LinkFailure::from_status(&endpoint, &status).problem),
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Runs one session with the coordinator, from the hello until either side ends it.
 
 use super::failure::LinkFailure;
-use super::handshake::{Established, ended, exchange_hello, wrap};
+use super::handshake::{Established, ended, exchange_hello};
 use super::report_delta::SentCertificates;
 use super::{Handler, Link, LinkState, SessionEnd, logs, supersede};
 use crate::host::boot_clock;
@@ -10,8 +10,8 @@ use quorate_proto::limits::{HEARTBEAT_SECONDS, IDLE_REPORT_MS};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::{
-    AgentMessage, Code, CoordinatorMessage, Features, Goodbye, Heartbeat, NodeReport, OrderDone,
-    Pace, Problem, Pulse, Welcome,
+    AgentMessage, Code, CoordinatorMessage, Features, Goodbye, Heartbeat, NodeReport, Pace,
+    Problem, Pulse, Welcome,
 };
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -180,7 +180,7 @@ impl<H: Handler> Session<'_, H> {
                         return SessionEnd::Failed(ended(endpoint).into());
                     };
                     if let Some(message) = self.ready.pop_front() {
-                        permit.send(wrap(message));
+                        permit.send(AgentMessage::from(message));
                     }
                 }
                 () = sleep_until(self.pulse_due.unwrap_or_else(Instant::now)), if self.pulse_due.is_some() => {
@@ -307,10 +307,7 @@ impl<H: Handler> Session<'_, H> {
 
     fn resend_unacknowledged(&self) {
         for result in self.link.handler.unacknowledged() {
-            self.link.outbox.done(OrderDone {
-                result: Some(result),
-                ..OrderDone::default()
-            });
+            self.link.outbox.done(result.into());
         }
     }
 
@@ -336,13 +333,13 @@ impl<H: Handler> Session<'_, H> {
     }
 
     async fn send_goodbye(&mut self, reason: &str) {
-        let goodbye = wrap(FromAgent::Goodbye(Goodbye {
+        let goodbye = AgentMessage::from(FromAgent::Goodbye(Goodbye {
             reason: reason.to_owned(),
             return_within_ms: 0,
         }));
         let leave = async {
             for message in std::mem::take(&mut self.ready) {
-                self.sender.send(wrap(message)).await.ok()?;
+                self.sender.send(AgentMessage::from(message)).await.ok()?;
             }
             self.sender.send(goodbye).await.ok()?;
             // Close our half of the stream. When the coordinator closes its half, it has received everything.

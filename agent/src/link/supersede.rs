@@ -2,12 +2,11 @@
 //! there then steps down without waiting for an agent to dial it.
 
 use super::dial::Dialer;
-use super::handshake::wrap;
 use super::{Handler, Link};
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
-use quorate_proto::v1::Hello;
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::agent_message::Message as FromAgent;
+use quorate_proto::v1::{AgentMessage, Hello};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -56,7 +55,7 @@ async fn notify(dialer: &Dialer, endpoint: &str, hello: Hello) -> bool {
     let Ok(channel) = dialer.channel(endpoint).await else {
         return false;
     };
-    let greeting = tokio_stream::once(wrap(FromAgent::Hello(hello)));
+    let greeting = tokio_stream::once(AgentMessage::from(FromAgent::Hello(hello)));
     let answer = async {
         let mut client = AgentClient::new(channel);
         let mut incoming = client.session(greeting).await.ok()?.into_inner();

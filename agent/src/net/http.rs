@@ -5,7 +5,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Method, Request, header};
 use hyper_util::rt::TokioIo;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::{Code, Endpoint, Problem};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use std::sync::Arc;
@@ -32,27 +32,13 @@ impl Target {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ContentType {
-    Json,
-    MergePatch,
-}
-
-impl ContentType {
-    fn header(self) -> &'static str {
-        match self {
-            ContentType::Json => "application/json",
-            ContentType::MergePatch => "application/merge-patch+json",
-        }
-    }
-}
-
 #[derive(Clone)]
 pub struct Call<'a> {
     pub method: Method,
     pub path: &'a str,
     pub accept: &'a str,
-    pub body: Option<(ContentType, Bytes)>,
+    /// JSON, which for a PATCH is a merge patch.
+    pub body: Option<Bytes>,
 }
 
 impl<'a> Call<'a> {
@@ -72,6 +58,7 @@ pub struct Response {
     pub body: Bytes,
     /// The texts of the Warning headers.
     pub warnings: Vec<String>,
+    pub retry_after: Option<Duration>,
 }
 
 impl Response {
@@ -91,16 +78,16 @@ impl Connection {
         let url = target.url();
         let work = async {
             let name = ServerName::try_from(target.host.clone())
-                .map_err(|error| unreachable(&url, &error.to_string()))?;
+                .map_err(|error| unreachable(&url, error))?;
             let tcp = TcpStream::connect((target.host.as_str(), target.port))
                 .await
-                .map_err(|error| unreachable(&url, &error.to_string()))?;
+                .map_err(|error| unreachable(&url, error))?;
             // Otherwise Nagle's algorithm would delay the first request until the end of the handshake is acknowledged.
             let _ = tcp.set_nodelay(true);
             let tls = TlsConnector::from(target.tls.clone())
                 .connect(name, tcp)
                 .await
-                .map_err(|error| unreachable(&url, &error.to_string()))?;
+                .map_err(|error| unreachable(&url, error))?;
             Self::from_stream(tls, authority(&target.host, target.port)).await
         };
         with_timeout(&url, within, work).await
@@ -113,7 +100,7 @@ impl Connection {
     {
         let (sender, connection) = http1::handshake(TokioIo::new(stream))
             .await
-            .map_err(|error| unreachable(&authority, &error.to_string()))?;
+            .map_err(|error| unreachable(&authority, error))?;
         // The task ends when the sender is dropped or the stream closes. The caller sees a failure as an error of its call.
         tokio::spawn(connection);
         Ok(Connection { sender, authority })
@@ -125,9 +112,10 @@ impl Connection {
         let end = Instant::now() + within;
         let mut left = within;
         loop {
-            let (answer, retry_after) = self.call_once(call.clone(), left).await?;
+            let answer = self.call_once(call.clone(), left).await?;
             left = end.saturating_duration_since(Instant::now());
-            match retry_after.filter(|delay| answer.status == 429 && *delay < left) {
+            let is_awaited = |delay: &Duration| answer.status == 429 && *delay < left;
+            match answer.retry_after.filter(is_awaited) {
                 Some(delay) => {
                     sleep(delay).await;
                     left -= delay;
@@ -137,34 +125,30 @@ impl Connection {
         }
     }
 
-    async fn call_once(
-        &mut self,
-        call: Call<'_>,
-        within: Duration,
-    ) -> Result<(Response, Option<Duration>), Problem> {
+    async fn call_once(&mut self, call: Call<'_>, within: Duration) -> Result<Response, Problem> {
         let location = format!("{} {}{}", call.method, self.authority, call.path);
+        let content_type = match call.method == Method::PATCH {
+            true => "application/merge-patch+json",
+            false => "application/json",
+        };
         let mut request = Request::builder()
             .method(call.method)
             .uri(call.path)
             .header(header::HOST, &self.authority)
             .header(header::ACCEPT, call.accept)
             .header(header::USER_AGENT, "quorate-agent");
-        let body = match call.body {
-            Some((content, bytes)) => {
-                request = request.header(header::CONTENT_TYPE, content.header());
-                bytes
-            }
-            None => Bytes::new(),
-        };
+        if call.body.is_some() {
+            request = request.header(header::CONTENT_TYPE, content_type);
+        }
         let request = request
-            .body(Full::new(body))
-            .map_err(|error| unreachable(&location, &error.to_string()))?;
+            .body(Full::new(call.body.unwrap_or_default()))
+            .map_err(|error| unreachable(&location, error))?;
         let work = async {
             let sent = self.sender.send_request(request).await;
             let answer = sent.map_err(|error| match error.is_canceled() || error.is_closed() {
                 true => Problem::new(Code::ConnectionClosed, "the server closed the connection")
                     .at(&location),
-                false => unreachable(&location, &error.to_string()),
+                false => unreachable(&location, error),
             })?;
             let status = answer.status().as_u16();
             let retry_after = answer.headers().get(header::RETRY_AFTER);
@@ -189,17 +173,15 @@ impl Connection {
                 .map_err(|error| match error.is::<LengthLimitError>() {
                     true => Problem::new(Code::AnswerTooLarge, "the response is too large")
                         .at(&location),
-                    false => unreachable(&location, &error.to_string()),
+                    false => unreachable(&location, error),
                 })?
                 .to_bytes();
-            Ok((
-                Response {
-                    status,
-                    body,
-                    warnings,
-                },
+            Ok(Response {
+                status,
+                body,
+                warnings,
                 retry_after,
-            ))
+            })
         };
         with_timeout(&location, within, work).await
     }
@@ -224,7 +206,7 @@ pub async fn plain_get(
     let work = async {
         let tcp = TcpStream::connect((host, port))
             .await
-            .map_err(|error| unreachable(&location, &error.to_string()))?;
+            .map_err(|error| unreachable(&location, error))?;
         let mut connection = Connection::from_stream(tcp, authority(host, port)).await?;
         connection.call(Call::get(path), within).await
     };
@@ -240,22 +222,18 @@ async fn with_timeout<T>(
         Ok(result) => result,
         Err(_) => Err(unreachable(
             location,
-            &format!("timed out after {} ms", within.as_millis()),
+            format!("timed out after {} ms", within.as_millis()),
         )),
     }
 }
 
-fn unreachable(location: &str, cause: &str) -> Problem {
+fn unreachable(location: &str, cause: impl std::fmt::Display) -> Problem {
     Problem::new(Code::NoAnswer, format!("no response: {cause}")).at(location)
 }
 
 /// Formats `host:port`, with an IPv6 address in brackets.
 pub fn authority(host: &str, port: u16) -> String {
-    if host.contains(':') {
-        format!("[{host}]:{port}")
-    } else {
-        format!("{host}:{port}")
-    }
+    Endpoint::new(host, port.into()).to_string()
 }
 
 #[cfg(test)]
@@ -271,26 +249,27 @@ mod tests {
         assert_eq!(authority("api.example", 1), "api.example:1");
     }
 
-    async fn serve(reply: &'static str) -> u16 {
+    /// Sends one request to a server that gives these replies in turn.
+    async fn get(replies: &[&'static str], within: Duration) -> Result<Response, Problem> {
+        let replies = replies.to_vec();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
-            let mut buffer = [0; 4096];
-            let _ = stream.read(&mut buffer).await;
-            let _ = stream.write_all(reply.as_bytes()).await;
+            for reply in replies {
+                let _ = stream.read(&mut [0; 4096]).await;
+                let _ = stream.write_all(reply.as_bytes()).await;
+            }
             // Keep the connection open, to check that a silent server does not block the caller.
             std::future::pending::<()>().await;
         });
-        port
+        plain_get("127.0.0.1", port, "/x", within).await
     }
 
     #[tokio::test]
     async fn reads_status_and_body() {
-        let port = serve("HTTP/1.1 503 Nope\r\ncontent-length: 3\r\n\r\nbad").await;
-        let answer = plain_get("127.0.0.1", port, "/x", Duration::from_secs(5))
-            .await
-            .unwrap();
+        let reply = "HTTP/1.1 503 Nope\r\ncontent-length: 3\r\n\r\nbad";
+        let answer = get(&[reply], Duration::from_secs(5)).await.unwrap();
         assert_eq!((answer.status, &answer.body[..]), (503, &b"bad"[..]));
         assert!(!answer.success());
     }
@@ -317,10 +296,7 @@ mod tests {
 
     #[tokio::test]
     async fn gives_up_on_a_silent_server() {
-        let port = serve("").await;
-        let problem = plain_get("127.0.0.1", port, "/x", Duration::from_millis(50))
-            .await
-            .unwrap_err();
+        let problem = get(&[""], Duration::from_millis(50)).await.unwrap_err();
         assert_eq!(problem.code, "no-answer");
         assert!(problem.what.contains("timed out after 50 ms"), "{problem}");
     }
@@ -335,32 +311,17 @@ mod tests {
 
     #[tokio::test]
     async fn a_throttled_request_is_sent_again_after_the_delay() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
-        tokio::spawn(async move {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            for head in ["429 Busy\r\nretry-after: 1", "200 OK"] {
-                let _ = stream.read(&mut [0; 4096]).await;
-                let reply = format!("HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n");
-                stream.write_all(reply.as_bytes()).await.unwrap();
-            }
-        });
         let within = Duration::from_secs(20);
-        assert_eq!(
-            plain_get("127.0.0.1", port, "/", within)
-                .await
-                .unwrap()
-                .status,
-            200
-        );
+        let busy = "HTTP/1.1 429 Busy\r\nretry-after: 1\r\ncontent-length: 0\r\n\r\n";
+        let ok = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
+        assert_eq!(get(&[busy, ok], within).await.unwrap().status, 200);
 
         // A disruption budget refuses an eviction without the header. A delay beyond the limit is not waited for.
         for reply in [
             "HTTP/1.1 429 No\r\ncontent-length: 0\r\n\r\n",
             "HTTP/1.1 429 Busy\r\nretry-after: 60\r\ncontent-length: 0\r\n\r\n",
         ] {
-            let answer = plain_get("127.0.0.1", serve(reply).await, "/", within).await;
-            assert_eq!(answer.unwrap().status, 429);
+            assert_eq!(get(&[reply], within).await.unwrap().status, 429);
         }
     }
 }

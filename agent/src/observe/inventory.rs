@@ -7,7 +7,7 @@ use crate::kube::api::Api;
 use crate::kube::inventory::{self, copies::Copies};
 use crate::kubeadm::lost_manifests;
 use crate::paths::Paths;
-use quorate_proto::v1::{CheckName, Code, Inventory, KubeView, Markers, Problem};
+use quorate_proto::v1::{CheckName, Code, Inventory, KubeView, Markers, MissingObject, Problem};
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
@@ -43,14 +43,7 @@ impl InventoryCache {
             && files::remove(&file).is_ok()
         {
             // A reading that is under way began earlier.
-            (self.last, self.failures, self.task) = (
-                Inventory {
-                    missing,
-                    known: true,
-                },
-                0,
-                None,
-            );
+            (self.last, self.failures, self.task) = (known(missing), 0, None);
         }
         if let Some(task) = self.task.take_if(|task| task.is_finished()) {
             let mut rest = MIN_INTERVAL;
@@ -97,11 +90,12 @@ async fn read(paths: Paths, cluster_id: String) -> Option<(Inventory, Duration)>
     if let Err(problem) = copies.store(&paths) {
         tracing::warn!(%problem, "cannot store the copies of the cluster's objects");
     }
-    Some((
-        Inventory {
-            missing,
-            known: true,
-        },
-        took,
-    ))
+    Some((known(missing), took))
+}
+
+fn known(missing: Vec<MissingObject>) -> Inventory {
+    Inventory {
+        missing,
+        known: true,
+    }
 }

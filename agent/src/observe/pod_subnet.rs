@@ -3,13 +3,13 @@
 use crate::host::files;
 use crate::kube::api::{Api, cached};
 use crate::kube::objects::nodes::node_path;
+use crate::kube::types::Node;
 use crate::kubeadm::kubelet::{kubelet_target, node_name};
 use crate::kubeadm::layout::Layout;
 use crate::net::interfaces;
 use crate::paths::Paths;
 use ipnet::IpNet;
 use quorate_proto::v1::KubeView;
-use serde_json::Value;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 use tokio_util::task::AbortOnDropHandle;
@@ -47,14 +47,14 @@ impl PodSubnet {
 async fn read(paths: Paths) -> Option<String> {
     let layout = Layout::of(&paths);
     let (name, mut api) = (node_name(&layout)?, Api::at(kubelet_target(&layout)?));
-    let node: Value = api.get(&cached(&node_path(&name))).await.ok()??;
+    let node: Node = api.get(&cached(&node_path(&name))).await.ok()??;
     let own = Vec::from_iter(
         interfaces::all()
             .ok()?
             .into_iter()
             .filter_map(|(_, address)| address),
     );
-    stale(&paths, node["spec"]["podCIDR"].as_str()?, &own)
+    stale(&paths, &node.spec.pod_cidr?, &own)
 }
 
 /// The earlier subnet if an interface still has an address in it, and otherwise empty. Some pod networks ignore the Node's subnet.

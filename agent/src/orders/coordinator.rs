@@ -8,10 +8,10 @@ use crate::host::tool::{self, Tool};
 use crate::host::{files, service};
 use crate::instance::Instance;
 use crate::paths::Paths;
-use crate::state::identity::{AgentIdentity, IssuedCertificate, not_enrolled};
+use crate::state::identity::{AgentIdentity, not_enrolled};
 use quorate_proto::coordinators::*;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{ArtifactKind, Code, PrepareCoordinator, Problem};
+use quorate_proto::v1::{ArtifactKind, Code, PrepareCoordinator, Problem, RenewResponse};
 use zeroize::Zeroizing;
 
 const QUORATE: &str = "/usr/bin/quorate";
@@ -122,7 +122,7 @@ async fn copy_etcd(context: &Context, order: &PrepareCoordinator) -> Result<(), 
 async fn start_agent(context: &Context, order: &PrepareCoordinator) -> Result<(), Problem> {
     let paths = own_paths(context);
     let main = AgentIdentity::load(&context.paths)?.ok_or_else(not_enrolled)?;
-    let issued = IssuedCertificate {
+    let issued = RenewResponse {
         certificate_pem: sealed(context, SEALED_CERTIFICATE)?,
         ca_bundle_pem: sealed(context, SEALED_CA)?,
     };

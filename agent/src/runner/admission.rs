@@ -83,10 +83,9 @@ fn reused(id: &str) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::fixtures::cluster_with_id;
     use quorate_proto::v1::order::Action;
-    use quorate_proto::v1::{
-        Check, ClusterConfig, ExportJoinMaterial, Install, OrderStatus, PromoteMember,
-    };
+    use quorate_proto::v1::{Check, ExportJoinMaterial, Install, OrderStatus, PromoteMember};
     use std::collections::BTreeMap;
 
     const ID: &str = "01JD0000000000000000000001";
@@ -96,10 +95,7 @@ mod tests {
             id: ID.to_owned(),
             generation,
             epoch,
-            cluster: Some(ClusterConfig {
-                id: "c1".to_owned(),
-                ..ClusterConfig::default()
-            }),
+            cluster: Some(cluster_with_id("c1")),
             action: Some(action),
             ..Order::default()
         }
@@ -110,11 +106,7 @@ mod tests {
     }
 
     fn export(generation: u64, epoch: u64) -> Order {
-        let action = ExportJoinMaterial {
-            for_node: "n2".to_owned(),
-            backup: false,
-            member: true,
-        };
+        let action = ExportJoinMaterial::default();
         order(Action::ExportJoinMaterial(action), generation, epoch)
     }
 
@@ -158,10 +150,7 @@ mod tests {
         let mut bad_id = check(7, 5);
         bad_id.id = "../../etc/passwd".to_owned();
         let mut other_cluster = check(1, 5);
-        other_cluster.cluster = Some(ClusterConfig {
-            id: "c2".to_owned(),
-            ..ClusterConfig::default()
-        });
+        other_cluster.cluster = Some(cluster_with_id("c2"));
         let mut no_cluster = check(0, 5);
         no_cluster.cluster = None;
         let promote = order(Action::PromoteMember(PromoteMember::default()), 7, 5);

@@ -80,7 +80,7 @@ impl Executor {
         };
         let (mut result, sealed) = match done {
             Ok(outcome) => (outcome.result, outcome.sealed),
-            Err(problem) => (failed(problem), None),
+            Err(problem) => (failed(&id, problem), None),
         };
         if result.status == OrderStatus::Unspecified as i32 {
             result.status = OrderStatus::Succeeded as i32;
@@ -111,12 +111,8 @@ fn restore(order: &mut Order, material: Option<&JoinMaterial>) -> Result<(), Pro
     Ok(())
 }
 
-pub fn failed(problem: Problem) -> OrderResult {
-    OrderResult {
-        status: OrderStatus::Failed as i32,
-        problem: Some(problem),
-        ..OrderResult::default()
-    }
+pub fn failed(id: &str, problem: Problem) -> OrderResult {
+    OrderResult::unsuccessful(id, OrderStatus::Failed, problem)
 }
 
 /// Puts the node's name into advice such as `quorate logs NODE kubelet`, so that the command can be pasted.

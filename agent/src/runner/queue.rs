@@ -122,19 +122,10 @@ fn conclude(runner: &Runner, id: &str, ending: JobOutcome) {
     match ending {
         JobOutcome::Finished(result, material) => runner.finish(*result, material),
         JobOutcome::Lost(problem) => runner.finish(interrupted(id, problem), None),
-        JobOutcome::NotStarted(problem) => {
-            let mut result = failed(problem);
-            result.id = id.to_owned();
-            runner.finish(result, None);
-        }
+        JobOutcome::NotStarted(problem) => runner.finish(failed(id, problem), None),
     }
 }
 
 fn interrupted(id: &str, problem: Problem) -> OrderResult {
-    OrderResult {
-        id: id.to_owned(),
-        status: OrderStatus::Interrupted as i32,
-        problem: Some(problem),
-        ..OrderResult::default()
-    }
+    OrderResult::unsuccessful(id, OrderStatus::Interrupted, problem)
 }

@@ -48,8 +48,7 @@ fn file(paths: &Paths, id: &str) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::temp_root::temp_paths;
-    use std::os::unix::fs::PermissionsExt;
+    use crate::testing::temp_root::{mode, temp_paths};
 
     #[test]
     fn is_readable_once_and_by_its_owner_only() {
@@ -59,11 +58,7 @@ mod tests {
             ..JoinMaterial::default()
         };
         put(&paths, "x", &material.encode_to_vec()).expect("put");
-        let mode = std::fs::metadata(file(&paths, "x"))
-            .expect("there")
-            .permissions()
-            .mode();
-        assert_eq!(mode & 0o7777, 0o600);
+        assert_eq!(mode(&file(&paths, "x")), 0o600);
         assert_eq!(
             take(&paths, "x").expect("taken").map(|m| m.token),
             Some("t".to_owned())

@@ -15,13 +15,13 @@ use crate::link::dial::Dialer;
 use crate::state::journal;
 use crate::testing::context::FakeArtifacts;
 use crate::testing::fake_coordinator::{self, Answers, Coordinator, Session, soon};
+use crate::testing::fixtures::{cluster_with_id, order_id as id};
 use quorate_pki::Ca;
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    ClusterConfig, DeleteNode, DialCount, Endpoint, EndpointView, ExportJoinMaterial, Install,
-    JoinWorker, Pace,
+    DeleteNode, DialCount, Endpoint, EndpointView, ExportJoinMaterial, Install, JoinWorker, Pace,
 };
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -198,20 +198,13 @@ impl Agent {
     }
 }
 
-fn id(number: u32) -> String {
-    format!("01JD{number:022}")
-}
-
 fn order(number: u32, action: Action) -> Order {
     Order {
         id: id(number),
         generation: 1,
         epoch: 1,
         timeout_seconds: 60,
-        cluster: Some(ClusterConfig {
-            id: "c1".to_owned(),
-            ..ClusterConfig::default()
-        }),
+        cluster: Some(cluster_with_id("c1")),
         action: Some(action),
         ..Order::default()
     }

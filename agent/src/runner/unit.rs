@@ -139,11 +139,10 @@ pub async fn execute(executor: &Executor, id: &str) -> Result<(), Problem> {
         State::Finished { .. } => return Err(not_runnable(id, "the order has already finished")),
     }
     let lines = Arc::new(FileProgress::create(paths, id)?);
-    let mut result = match sealed::take(paths, id) {
+    let result = match sealed::take(paths, id) {
         Ok(material) => executor.run(entry.order.clone(), material, lines).await.0,
-        Err(problem) => failed(problem),
+        Err(problem) => failed(id, problem),
     };
-    result.id = id.to_owned();
     journal::write_result(paths, &entry, result)
 }
 

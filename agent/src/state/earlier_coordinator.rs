@@ -33,7 +33,7 @@ pub fn remember(paths: &Paths, new: &AgentIdentity) -> Result<(), Problem> {
 }
 
 pub fn load(paths: &Paths) -> Option<EarlierCoordinator> {
-    serde_json::from_slice(&files::read(&record_file(paths)).ok()?).ok()
+    files::read_valid_json(&record_file(paths)).ok()?
 }
 
 pub fn remove(paths: &Paths) -> Result<(), Problem> {

@@ -94,20 +94,15 @@ impl Fence {
 }
 
 pub fn load(paths: &Paths) -> Result<Fence, Problem> {
-    let Some(bytes) = files::read_optional(&fence_file(paths))? else {
-        return Ok(Fence::default());
-    };
-    serde_json::from_slice(&bytes).map_err(|error| {
-        Problem::new(
-            Code::FenceUnreadable,
-            format!("cannot parse the fence file: {error}"),
-        )
-        .at(fence_file(paths).display().to_string())
-        .because(
-            "the agent needs this file to distinguish a stale coordinator from the current one",
-        )
-        .next("remove the file only if no old copy of the coordinator can be running")
-    })
+    let stored = files::read_json(&fence_file(paths), |error| {
+        let what = format!("cannot parse the fence file: {error}");
+        Problem::new(Code::FenceUnreadable, what)
+            .because(
+                "the agent needs this file to distinguish a stale coordinator from the current one",
+            )
+            .next("remove the file only if no old copy of the coordinator can be running")
+    })?;
+    Ok(stored.unwrap_or_default())
 }
 
 pub fn store(paths: &Paths, fence: &Fence) -> Result<(), Problem> {

@@ -5,7 +5,7 @@ use crate::paths::Paths;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use quorate_pki::{KeyRequest, PkiError, TlsMaterial};
 use quorate_proto::token::parse_endpoint;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::{Code, Problem, RenewResponse};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,12 +33,6 @@ struct AgentFile {
     session_endpoints: Vec<String>,
 }
 
-/// The coordinator's response to a certificate signing request.
-pub struct IssuedCertificate {
-    pub certificate_pem: String,
-    pub ca_bundle_pem: String,
-}
-
 impl AgentIdentity {
     /// Builds an identity after checking that the key, the certificate and the CAs belong together.
     pub fn assemble(
@@ -46,7 +40,7 @@ impl AgentIdentity {
         node_name: String,
         endpoints: Vec<String>,
         key_pem: Zeroizing<String>,
-        granted: IssuedCertificate,
+        granted: RenewResponse,
     ) -> Result<Self, Problem> {
         if !quorate_pki::pair_matches(&granted.certificate_pem, &key_pem) {
             return Err(broken("the certificate does not match the private key"));
@@ -92,7 +86,7 @@ impl AgentIdentity {
         let agent_file: AgentFile = serde_json::from_slice(&agent_file)
             .map_err(|error| locate(broken(&format!("agent.json cannot be parsed: {error}"))))?;
         let key_pem = Zeroizing::new(files::read_text(&folder.join("key.pem"))?);
-        let granted = IssuedCertificate {
+        let granted = RenewResponse {
             certificate_pem: files::read_text(&folder.join("cert.pem"))?,
             ca_bundle_pem: files::read_text(&folder.join("ca.pem"))?,
         };
@@ -133,11 +127,7 @@ impl AgentIdentity {
     }
 
     /// Returns this identity with a new key and certificate.
-    pub fn renewed(
-        &self,
-        request: KeyRequest,
-        granted: IssuedCertificate,
-    ) -> Result<Self, Problem> {
+    pub fn renewed(&self, request: KeyRequest, granted: RenewResponse) -> Result<Self, Problem> {
         Self::assemble(
             self.node_id.clone(),
             self.node_name.clone(),
@@ -207,8 +197,7 @@ pub fn not_enrolled() -> Problem {
 mod tests {
     use super::*;
     use crate::testing::fake_coordinator;
-    use crate::testing::temp_root::temp_paths;
-    use std::os::unix::fs::PermissionsExt;
+    use crate::testing::temp_root::{mode, temp_paths};
 
     #[test]
     fn an_identity_is_replaced_atomically() {
@@ -227,11 +216,7 @@ mod tests {
             loaded.material.cert_chain_pem,
             second.material.cert_chain_pem
         );
-        let mode = fs::metadata(paths.identity().join("key.pem"))
-            .expect("key")
-            .permissions()
-            .mode();
-        assert_eq!(mode & 0o7777, 0o600);
+        assert_eq!(mode(&paths.identity().join("key.pem")), 0o600);
         assert!(!sibling(&paths.identity()).exists());
     }
 

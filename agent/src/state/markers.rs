@@ -6,18 +6,12 @@ use crate::paths::Paths;
 use quorate_proto::v1::{Code, Markers, Problem};
 
 pub fn load(paths: &Paths) -> Result<Markers, Problem> {
-    let file = paths.markers();
-    match files::read_optional(&file)? {
-        None => Ok(Markers::default()),
-        Some(bytes) => serde_json::from_slice(&bytes).map_err(|error| {
-            Problem::new(
-                Code::MarksUnreadable,
-                format!("cannot parse the node's completion markers: {error}"),
-            )
-            .at(file.display().to_string())
+    let stored = files::read_json(&paths.markers(), |error| {
+        let what = format!("cannot parse the node's completion markers: {error}");
+        Problem::new(Code::MarksUnreadable, what)
             .next("remove the file; finished steps are then run again, which is safe")
-        }),
-    }
+    })?;
+    Ok(stored.unwrap_or_default())
 }
 
 /// Updates the markers durably. It takes a lock, because orders in the daemon and in a unit write concurrently.

@@ -5,7 +5,7 @@ use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
-use zeroize::{Zeroize, Zeroizing};
+use zeroize::Zeroize;
 
 pub const FILE: &str = "quorate-next-keys.json";
 
@@ -25,16 +25,11 @@ impl Drop for NextKeys {
 
 impl NextKeys {
     pub fn load(folder: &Path) -> Result<Option<Self>, Problem> {
-        let file = folder.join(FILE);
         // The parser's error could quote a key.
-        let parse = |bytes| {
-            serde_json::from_slice(&Zeroizing::<Vec<u8>>::new(bytes)).map_err(|_| {
-                Problem::new(Code::File, "cannot parse the new keys of the rotation")
-                    .at(file.display().to_string())
-                    .next("copy the file from another server of the cluster")
-            })
-        };
-        files::read_optional(&file)?.map(parse).transpose()
+        files::read_json(&folder.join(FILE), |_| {
+            Problem::new(Code::File, "cannot parse the new keys of the rotation")
+                .next("copy the file from another server of the cluster")
+        })
     }
 
     /// `None` unless the stored keys belong to this rotation.

@@ -50,21 +50,15 @@ impl Rollback {
             Part::ControlPlane => "control-plane",
             Part::Node => "node",
         });
-        let file = folder.join(RECORD);
-        let record = match files::read_optional(&file)? {
-            Some(bytes) => serde_json::from_slice(&bytes).map_err(|error| {
-                Problem::new(
-                    Code::File,
-                    format!("cannot parse the record of an interrupted update: {error}"),
-                )
-                .at(file.display().to_string())
+        let stored = files::read_json(&folder.join(RECORD), |error| {
+            let what = format!("cannot parse the record of an interrupted update: {error}");
+            Problem::new(Code::File, what)
                 .next("remove the file; the interrupted update can then no longer be undone")
-            })?,
-            None => Record {
-                salt: hex::encode(rand::random::<[u8; 16]>()),
-                ..Record::default()
-            },
-        };
+        })?;
+        let record = stored.unwrap_or_else(|| Record {
+            salt: hex::encode(rand::random::<[u8; 16]>()),
+            ..Record::default()
+        });
         Ok(Rollback { folder, record })
     }
 

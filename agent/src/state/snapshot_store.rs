@@ -123,13 +123,10 @@ pub fn unknown(id: &str) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::fixtures::order_id as id;
     use crate::testing::temp_root::temp_paths;
 
     const CLUSTER: &str = "01jd0000000000000000000000";
-
-    fn id(number: u32) -> String {
-        format!("01JD{number:022}")
-    }
 
     fn put(store: &SnapshotStore, number: u32) {
         fs::write(store.part(), "content").unwrap();

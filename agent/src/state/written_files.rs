@@ -10,11 +10,8 @@ use std::path::PathBuf;
 pub type Written = BTreeMap<String, Option<u64>>;
 
 pub fn load(paths: &Paths) -> Result<Written, Problem> {
-    let Some(bytes) = files::read_optional(&paths.written_files())? else {
-        return Ok(Written::new());
-    };
     // Without the record, every file counts as the administrator's, and so gets a backup.
-    Ok(serde_json::from_slice(&bytes).unwrap_or_default())
+    Ok(files::read_valid_json(&paths.written_files())?.unwrap_or_default())
 }
 
 /// The copies have their original paths below this directory.

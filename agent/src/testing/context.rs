@@ -3,10 +3,10 @@
 use crate::context::{Artifacts, Context, Progress};
 use crate::kube::testing::FakeApi;
 use crate::paths::Paths;
-use quorate_proto::v1::{Activity, ArtifactRef, ClusterConfig, Order, Problem};
+use crate::testing::fixtures::cluster_with_id;
+use quorate_proto::v1::{Activity, ArtifactRef, Order, Problem};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -20,15 +20,11 @@ impl FakeArtifacts {
     }
 }
 
+#[tonic::async_trait]
 impl Artifacts for FakeArtifacts {
-    fn fetch<'a>(
-        &'a self,
-        artifact: &'a ArtifactRef,
-    ) -> Pin<Box<dyn Future<Output = Result<PathBuf, Problem>> + Send + 'a>> {
+    async fn fetch(&self, artifact: &ArtifactRef) -> Result<PathBuf, Problem> {
         let found = self.0.get(&artifact.digest).cloned();
-        Box::pin(
-            async move { found.ok_or_else(|| Problem::unlisted("absent", "not in the folder")) },
-        )
+        found.ok_or_else(|| Problem::unlisted("absent", "not in the folder"))
     }
 }
 
@@ -75,9 +71,6 @@ pub fn context_under(paths: Paths, folder: FakeArtifacts) -> (Context, RecordedP
 /// The context of an order for cluster `c` on the control plane whose API server is `api`.
 pub fn on_control_plane(api: &FakeApi) -> Context {
     let (mut context, _) = context_under(api.paths.clone(), FakeArtifacts::of(&[]));
-    Arc::make_mut(&mut context.order).cluster = Some(ClusterConfig {
-        id: "c".into(),
-        ..ClusterConfig::default()
-    });
+    Arc::make_mut(&mut context.order).cluster = Some(cluster_with_id("c"));
     context
 }

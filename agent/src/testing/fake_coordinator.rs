@@ -2,8 +2,8 @@
 
 mod tls;
 
-use crate::state::identity::{AgentIdentity, IssuedCertificate};
-use quorate_pki::{Ca, Identity, KeyRequest, Leaf, Name, Role, TlsMaterial, Usage};
+use crate::state::identity::AgentIdentity;
+use quorate_pki::{Ca, Identity, KeyRequest, Leaf, Name, Role, Usage};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::agent_server::{Agent, AgentServer};
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
@@ -42,12 +42,12 @@ fn leaf(usage: Usage, role: Role, id: &str, validity: Duration) -> Leaf {
     }
 }
 
-pub fn sign(ca: &Ca, csr_pem: &str, id: &str, validity: Duration) -> IssuedCertificate {
+pub fn sign(ca: &Ca, csr_pem: &str, id: &str, validity: Duration) -> RenewResponse {
     let leaf = leaf(Usage::Client, Role::Agent, id, validity);
     let issued = ca
         .sign_request(csr_pem, &leaf, SystemTime::now())
         .expect("issued");
-    IssuedCertificate {
+    RenewResponse {
         certificate_pem: issued.cert_pem,
         ca_bundle_pem: ca.cert_pem().to_owned(),
     }
@@ -118,11 +118,7 @@ impl Coordinator {
                 SystemTime::now(),
             )
             .expect("server certificate");
-        let material = TlsMaterial {
-            cert_chain_pem: issued.issued.cert_pem,
-            key_pem: issued.key_pem,
-            ca_bundle_pem: ca.cert_pem().to_owned(),
-        };
+        let material = issued.trusting(ca.cert_pem());
         let config = if answers.enrollment {
             quorate_pki::enroll_server_config(&material)
         } else {
@@ -168,13 +164,8 @@ impl Coordinator {
 
 impl Session {
     pub async fn send(&self, message: ToAgent) {
-        let message = CoordinatorMessage {
-            message: Some(message),
-        };
-        self.to_agent
-            .send(Ok(message))
-            .await
-            .expect("agent is there");
+        let sent = self.to_agent.send(Ok(message.into())).await;
+        sent.expect("agent is there");
     }
 
     pub async fn welcome(&self, epoch: u64) {
@@ -187,23 +178,12 @@ impl Session {
     }
 
     pub async fn deliver(&self, order: &Order, sealed: &[u8]) {
-        self.send(ToAgent::Delivery(Box::new(Delivery {
-            order: Some(order.clone()),
-            sealed: sealed.to_vec(),
-        })))
-        .await;
+        self.send(delivery(order, sealed)).await;
     }
 
     /// Delivers an order to an agent that may already have ended the session.
     pub async fn try_deliver(&self, order: &Order) {
-        let delivery = Delivery {
-            order: Some(order.clone()),
-            sealed: Vec::new(),
-        };
-        let message = CoordinatorMessage {
-            message: Some(ToAgent::Delivery(Box::new(delivery))),
-        };
-        let _ = self.to_agent.send(Ok(message)).await;
+        let _ = self.to_agent.send(Ok(delivery(order, &[]).into())).await;
     }
 
     pub async fn acknowledge(&self, id: &str) {
@@ -242,6 +222,13 @@ impl Session {
         .await
         .expect("a result")
     }
+}
+
+fn delivery(order: &Order, sealed: &[u8]) -> ToAgent {
+    ToAgent::Delivery(Box::new(Delivery {
+        order: Some(order.clone()),
+        sealed: sealed.to_vec(),
+    }))
 }
 
 struct Service {
@@ -324,11 +311,7 @@ impl Agent for Service {
     ) -> Result<Response<RenewResponse>, Status> {
         let csr = request.into_inner().csr_pem;
         self.renewals.lock().expect("lock").push(csr.clone());
-        let granted = sign(&self.ca, &csr, "n1", DAY);
-        Ok(Response::new(RenewResponse {
-            certificate_pem: granted.certificate_pem,
-            ca_bundle_pem: granted.ca_bundle_pem,
-        }))
+        Ok(Response::new(sign(&self.ca, &csr, "n1", DAY)))
     }
 }
 

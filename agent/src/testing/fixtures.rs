@@ -3,7 +3,9 @@
 use crate::containerd::config::{Generation, Settings};
 use crate::kubeadm::config::Config;
 use quorate_pki::{Leaf, Name, Usage};
-use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig};
+use quorate_proto::v1::{
+    Backend, ClusterConfig, ConfigureLoadBalancer, Frontend, HealthCheck, MemberAddress, NodeConfig,
+};
 use std::time::Duration;
 
 pub const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -57,4 +59,44 @@ pub fn containerd_settings(generation: Generation) -> Settings {
         restrict_oom_score_adj: false,
         fallback: None,
     }
+}
+
+/// Each backend has a name, an address and a port.
+pub fn frontend_to(
+    name: &str,
+    port: u32,
+    check: HealthCheck,
+    backends: &[(&str, &str, u32)],
+) -> Frontend {
+    let backends = backends.iter().map(|&(name, address, port)| Backend {
+        name: name.into(),
+        address: address.into(),
+        port,
+    });
+    Frontend {
+        name: name.into(),
+        port,
+        backends: backends.collect(),
+        check: check.into(),
+    }
+}
+
+pub fn balancer_with(frontends: Vec<Frontend>) -> ConfigureLoadBalancer {
+    ConfigureLoadBalancer {
+        digest: "sha256:0a".into(),
+        frontends,
+        stats_port: 8080,
+        virtual_ip: None,
+    }
+}
+
+pub fn cluster_with_id(id: &str) -> ClusterConfig {
+    ClusterConfig {
+        id: id.into(),
+        ..ClusterConfig::default()
+    }
+}
+
+pub fn order_id(number: u32) -> String {
+    format!("01JD{number:022}")
 }

@@ -27,5 +27,5 @@ pub fn write_private(paths: &Paths, path: &str, text: &str) {
 
 /// The permission bits of a file.
 pub fn mode(path: &Path) -> u32 {
-    path.metadata().unwrap().mode() & 0o777
+    path.metadata().unwrap().mode() & 0o7777
 }

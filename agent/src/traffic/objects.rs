@@ -7,7 +7,7 @@ use super::verdict::{Vote, Votes};
 use crate::cluster_dns::snapshot::{CONFIG_MAPS, record_path};
 use crate::kube::api::{Api, cached, conflict, percent_encode, target};
 use crate::kube::health::dns;
-use crate::kube::objects::nodes::node_path;
+use crate::kube::objects::nodes::{lease_path, node_path, pods_path};
 use crate::kube::types::{ConfigMap, EndpointSlice, Lease, Metadata, Node, Pod};
 use crate::paths::Paths;
 use jiff::Timestamp;
@@ -56,10 +56,7 @@ pub async fn cast(api: &mut Api, voter: &str, vote: &Vote) -> Result<(), Problem
 }
 
 pub async fn lease_renewal(api: &mut Api, node: &str) -> Result<Option<Timestamp>, Problem> {
-    let path = format!(
-        "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{}",
-        percent_encode(node)
-    );
+    let path = lease_path(&percent_encode(node));
     Ok(api
         .get_or_empty::<Lease>(&cached(&path))
         .await?
@@ -79,10 +76,7 @@ pub async fn slices(api: &mut Api, scope: Scope) -> Result<Vec<EndpointSlice>, P
 }
 
 async fn pods_on(api: &mut Api, node: &str) -> Result<Vec<Pod>, Problem> {
-    let path = format!(
-        "/api/v1/pods?fieldSelector=spec.nodeName%3D{}",
-        percent_encode(node)
-    );
+    let path = pods_path(&percent_encode(node));
     api.list(&cached(&path)).await
 }
 

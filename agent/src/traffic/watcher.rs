@@ -7,6 +7,7 @@ use super::{endpoints, objects};
 use crate::host::clock::now_ms;
 use crate::kube::api::{Api, cached};
 use crate::kube::local_api_server::is_control_plane;
+use crate::kube::objects::nodes::CONTROL_PLANE;
 use crate::kube::types::Node;
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
@@ -78,11 +79,7 @@ impl From<Value> for Machine {
         let node = Node::from(json);
         Machine {
             address: node.internal_ip().and_then(|address| address.parse().ok()),
-            is_control_plane: node
-                .metadata
-                .labels
-                .get("node-role.kubernetes.io/control-plane")
-                .is_some(),
+            is_control_plane: node.metadata.labels.get(CONTROL_PLANE).is_some(),
             name: node.metadata.name,
         }
     }

@@ -133,37 +133,23 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_conflict_names_the_field() {
+    fn all_conflicts_are_reported_by_their_fields() {
         let ours = json!({
             "controlPlaneEndpoint": "lb:6443",
             "kubernetesVersion": "v1.33.13",
             "certificatesDir": "/etc/kubernetes/pki",
         });
-        for (user, field) in [
-            (
-                json!({"controlPlaneEndpoint": "other:6443"}),
-                "controlPlaneEndpoint",
-            ),
-            (json!({"kubernetesVersion": "v1.34.0"}), "kubernetesVersion"),
-            (json!({"certificatesDir": "/srv/pki"}), "certificatesDir"),
-            (
-                json!({"etcd": {"external": {"endpoints": []}}}),
-                "etcd.external",
-            ),
-            (
-                json!({"etcd": {"local": {"extraArgs": [{"name": "initial-cluster", "value": "x"}]}}}),
-                "etcd.local.extraArgs.initial-cluster",
-            ),
-        ] {
-            let problems = check(Kind::Cluster, &ours, &user);
-            assert_eq!(problems.len(), 1, "{user}");
-            assert_eq!(problems[0].code, "kubeadm-guarded-field");
-            assert_eq!(
-                problems[0].r#where,
-                format!("ClusterConfiguration {field}"),
-                "{user}"
-            );
-        }
+        let etcd = json!({"external": {"endpoints": []}, "local": {"extraArgs": [{"name": "initial-cluster", "value": "x"}]}});
+        let user = json!({"controlPlaneEndpoint": "other:6443", "kubernetesVersion": "v1.34.0", "certificatesDir": "/srv/pki", "etcd": etcd});
+        let fields = [
+            "controlPlaneEndpoint",
+            "kubernetesVersion",
+            "certificatesDir",
+            "etcd.external",
+            "etcd.local.extraArgs.initial-cluster",
+        ];
+        let expected = fields.map(|field| format!("ClusterConfiguration {field}"));
+        assert_eq!(locations(Kind::Cluster, &ours, &user), expected);
     }
 
     #[test]
@@ -185,30 +171,22 @@ mod tests {
             "nodeRegistration": {"name": "cp1"},
             "localAPIEndpoint": {"advertiseAddress": "10.0.0.1", "bindPort": 6443},
         });
-        for (user, field) in [
-            (
-                json!({"nodeRegistration": {"name": "x"}}),
-                "nodeRegistration.name",
-            ),
-            (
-                json!({"localAPIEndpoint": {"advertiseAddress": "::1"}}),
-                "localAPIEndpoint.advertiseAddress",
-            ),
-            (
-                json!({"localAPIEndpoint": {"bindPort": 443}}),
-                "localAPIEndpoint.bindPort",
-            ),
-            (json!({"certificateKey": "0"}), "certificateKey"),
-            (
-                json!({"nodeRegistration": {"kubeletExtraArgs": [{"name": "node-ip", "value": "::1"}]}}),
-                "nodeRegistration.kubeletExtraArgs.node-ip",
-            ),
-        ] {
-            assert_eq!(
-                locations(Kind::Init, &ours, &user),
-                [format!("InitConfiguration {field}")]
-            );
-        }
+        let user = json!({
+            "nodeRegistration": {"name": "x", "kubeletExtraArgs": [{"name": "node-ip", "value": "::1"}]},
+            "localAPIEndpoint": {"advertiseAddress": "::1", "bindPort": 443},
+            "certificateKey": "0",
+            "dryRun": true,
+        });
+        let fields = [
+            "nodeRegistration.name",
+            "localAPIEndpoint.advertiseAddress",
+            "localAPIEndpoint.bindPort",
+            "certificateKey",
+            "dryRun",
+            "nodeRegistration.kubeletExtraArgs.node-ip",
+        ];
+        let expected = fields.map(|field| format!("InitConfiguration {field}"));
+        assert_eq!(locations(Kind::Init, &ours, &user), expected);
         let joins = locations(Kind::Join, &json!({}), &json!({"discovery": {}}));
         assert_eq!(joins, ["JoinConfiguration discovery"]);
     }
@@ -217,18 +195,9 @@ mod tests {
         let problems = check(kind, ours, user);
         problems
             .into_iter()
+            .inspect(|problem| assert_eq!(problem.code, "kubeadm-guarded-field"))
             .map(|problem| problem.r#where)
             .collect()
-    }
-
-    #[test]
-    fn all_conflicts_are_reported_at_once() {
-        let user =
-            json!({"certificateKey": "0", "dryRun": true, "localAPIEndpoint": {"bindPort": 1}});
-        let ours = json!({"localAPIEndpoint": {"bindPort": 6443}});
-        let fields = ["localAPIEndpoint.bindPort", "certificateKey", "dryRun"];
-        let expected = fields.map(|field| format!("InitConfiguration {field}"));
-        assert_eq!(locations(Kind::Init, &ours, &user), expected);
     }
 
     /// kubeadm writes this value into the kubelet's configuration file, which users often copy.

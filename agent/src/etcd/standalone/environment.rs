@@ -62,10 +62,7 @@ pub fn render(
             url(scheme, loopback, port)
         )
     };
-    let members: Vec<String> = initial
-        .iter()
-        .map(|member| format!("{}={}", member.name, member.peer_url))
-        .collect();
+    let members = MemberAddress::initial_cluster(initial);
     let state = match start {
         StartMode::New => "new",
         StartMode::Join(_) => "existing",
@@ -78,7 +75,7 @@ pub fn render(
         ("ETCD_LISTEN_CLIENT_URLS", both("https", ports().client)),
         ("ETCD_ADVERTISE_CLIENT_URLS", client_url),
         ("ETCD_LISTEN_METRICS_URLS", both("http", ports().metrics)),
-        ("ETCD_INITIAL_CLUSTER", members.join(",")),
+        ("ETCD_INITIAL_CLUSTER", members),
         ("ETCD_INITIAL_CLUSTER_STATE", state.to_owned()),
         ("ETCD_INITIAL_CLUSTER_TOKEN", cluster.id.clone()),
         ("ETCD_STRICT_RECONFIG_CHECK", "true".to_owned()),
@@ -217,13 +214,10 @@ fn validated<'a>(field: &str, value: &'a str) -> Result<&'a str, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::fixtures::{member_at, node_named};
+    use crate::testing::fixtures::{cluster_with_id, member_at, node_named};
 
     fn cluster() -> ClusterConfig {
-        ClusterConfig {
-            id: "01J0000000000000000000000".into(),
-            ..ClusterConfig::default()
-        }
+        cluster_with_id("01J0000000000000000000000")
     }
 
     /// Renders the environment of n2, which joins with the member ID `id`.
@@ -342,10 +336,7 @@ mod tests {
             if !hostile.is_empty() {
                 assert_refused(&cluster(), "n1", &[member_at(hostile, url)]);
             }
-            let cluster = ClusterConfig {
-                id: hostile.into(),
-                ..ClusterConfig::default()
-            };
+            let cluster = cluster_with_id(hostile);
             assert_refused(&cluster, "n1", &[]);
         }
     }

@@ -4,15 +4,12 @@ use super::*;
 use crate::paths::Paths;
 use crate::runner::sealed;
 use crate::state::journal::{Entry, State};
+use crate::testing::temp_root::mode;
 use quorate_proto::v1::{Order, OrderResult};
 use std::process::Command;
 
 const UMASK_VARIABLE: &str = "QUORATE_TEST_UMASK";
 const ID: &str = "01JD0000000000000000000001";
-
-fn mode(path: &Path) -> u32 {
-    fs::symlink_metadata(path).expect("it is there").mode() & 0o777
-}
 
 /// Runs as a child process of [`modes_are_exact_under_any_umask`].
 #[test]
@@ -40,7 +37,8 @@ fn under_another_umask() {
     crate::state::journal::write_result(&paths, &entry, OrderResult::default()).expect("written");
     sealed::put(&paths, ID, b"secret").expect("written");
     let mut seen = 0;
-    for_each_file(root.path(), &mut |path| {
+    let all = walk(root.path()).expect("listed");
+    for path in all.iter().filter(|path| path.is_file()) {
         let name = path
             .file_name()
             .expect("a name")
@@ -56,7 +54,7 @@ fn under_another_umask() {
             let folder = path.parent().expect("a folder");
             assert_eq!(mode(folder), 0o700, "{}", folder.display());
         }
-    });
+    }
     assert!(seen >= 3, "{seen}: a key, a record and a sealed part");
 
     let public = root.path().join("public/deep/file");
@@ -66,17 +64,6 @@ fn under_another_umask() {
     assert!(!write_if_changed(&public, b"x", 0o644).expect("read"));
     assert!(write_if_changed(&public, b"x", 0o600).expect("written"));
     assert_eq!(mode(&public), 0o600);
-}
-
-fn for_each_file(folder: &Path, each: &mut dyn FnMut(&Path)) {
-    for entry in fs::read_dir(folder).expect("listed") {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            for_each_file(&path, each);
-        } else {
-            each(&path);
-        }
-    }
 }
 
 #[test]

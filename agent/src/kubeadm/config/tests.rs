@@ -1,7 +1,7 @@
 //! Golden and table tests of kubeadm's configuration.
 
 use super::*;
-use crate::testing::fixtures::member_at;
+use crate::testing::fixtures::{member_at, node_at};
 use quorate_proto::kubeadm::CRI_SOCKET;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::Endpoint;
@@ -23,10 +23,8 @@ fn cluster() -> ClusterConfig {
 
 fn node() -> NodeConfig {
     NodeConfig {
-        name: "cp1".to_owned(),
-        address: "10.0.0.11".to_owned(),
         member: true,
-        ..NodeConfig::default()
+        ..node_at("cp1", "10.0.0.11")
     }
 }
 
@@ -240,10 +238,8 @@ fn a_worker_joins_through_the_endpoint() {
         ..cluster()
     };
     let worker = NodeConfig {
-        name: "w1".to_owned(),
-        address: "10.0.0.21".to_owned(),
         worker: true,
-        ..NodeConfig::default()
+        ..node_at("w1", "10.0.0.21")
     };
     let config = Config::build(&cluster, &worker).unwrap();
     let text = config.for_join("abcdef.0123456789abcdef", &["sha256:00".to_owned()]);

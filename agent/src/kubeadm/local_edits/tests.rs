@@ -21,6 +21,10 @@ fn with(text: &str, changes: &[(&str, &str)]) -> String {
     })
 }
 
+fn upgrade(current: &str, next: &str) -> Merged {
+    merge(POD, BASELINE, current, next, &BTreeSet::new()).unwrap()
+}
+
 fn value(text: &str) -> Value {
     parse(POD, text).unwrap()
 }
@@ -39,7 +43,7 @@ fn edits_outlast_an_upgrade() {
         ("/certs}}]", "/certs}}, {name: scratch, emptyDir: {}}]"),
     ];
     let (current, next) = (with(BASELINE, &edits), with(BASELINE, &UPGRADE));
-    let merged = merge(POD, BASELINE, &current, &next, &BTreeSet::new()).unwrap();
+    let merged = upgrade(&current, &next);
     assert_eq!(merged.conflicts, [""; 0]);
     assert_eq!(value(&merged.text), value(&with(&next, &edits)));
     let expected = [
@@ -71,12 +75,7 @@ fn what_quorate_changes_is_no_edit_and_leaves_the_generated_text_as_it_is() {
     ];
     let (current, next) = (with(BASELINE, &ours), with(BASELINE, &UPGRADE));
     assert_eq!(find(POD, BASELINE, &current).unwrap(), [""; 0]);
-    assert_eq!(
-        merge(POD, BASELINE, &current, &next, &BTreeSet::new())
-            .unwrap()
-            .text,
-        next
-    );
+    assert_eq!(upgrade(&current, &next).text, next);
 }
 
 #[test]
@@ -87,7 +86,7 @@ fn a_field_that_both_have_changed_conflicts_unless_they_agree() {
         BASELINE,
         &[("=true", "=false"), ("k8s/", "mirror/"), (probe, "")],
     );
-    let merged = merge(POD, BASELINE, &current, &next, &BTreeSet::new()).unwrap();
+    let merged = upgrade(&current, &next);
     assert_eq!(
         merged.conflicts,
         [

@@ -16,6 +16,18 @@ struct Fixture {
     token: JoinToken,
 }
 
+fn token(node: &str) -> JoinToken {
+    JoinToken {
+        id: "01jd".to_owned(),
+        secret: Zeroizing::new(SECRET.to_owned()),
+        pin: String::new(),
+        enroll: String::new(),
+        session: "127.0.0.1:7443".to_owned(),
+        further: Vec::new(),
+        node: node.to_owned(),
+    }
+}
+
 async fn fixture(answers: Answers) -> Fixture {
     let folder = tempfile::tempdir().expect("folder");
     let ca = Arc::new(fake_coordinator::ca());
@@ -25,13 +37,9 @@ async fn fixture(answers: Answers) -> Fixture {
     };
     let coordinator = Coordinator::start(ca.clone(), answers).await;
     let token = JoinToken {
-        id: "01jd".to_owned(),
-        secret: Zeroizing::new(SECRET.to_owned()),
         pin: ca.spki_pin(),
         enroll: coordinator.endpoint.clone(),
-        session: "127.0.0.1:7443".to_owned(),
-        further: Vec::new(),
-        node: "node-1".to_owned(),
+        ..token("node-1")
     };
     Fixture {
         paths: Paths::under(folder.path()),
@@ -202,15 +210,6 @@ async fn added_endpoints_are_validated_and_dialed_first() {
 fn the_node_name_comes_from_the_token_the_flag_or_the_hostname() {
     let (_folder, paths) = temp_paths();
     files::write_atomic(&paths.at("/proc/sys/kernel/hostname"), b"Host-1\n", 0o644).expect("name");
-    let token = |node: &str| JoinToken {
-        id: "x".to_owned(),
-        secret: Zeroizing::new(SECRET.to_owned()),
-        pin: String::new(),
-        enroll: String::new(),
-        session: String::new(),
-        further: Vec::new(),
-        node: node.to_owned(),
-    };
     let name = |node: &str, asked: Option<&str>| {
         node_name(&paths, &token(node), asked.map(str::to_owned)).map_err(|problem| problem.code)
     };

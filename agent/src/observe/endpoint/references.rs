@@ -33,10 +33,7 @@ pub fn find(
         }
     }
     let mut wanted: Vec<HostPort> = watched.to_vec();
-    let follows = found
-        .iter()
-        .filter(|it| it.kind() == EndpointRefKind::Follows);
-    wanted.extend(follows.filter_map(|it| split_url(&format!("https://{}", it.value))));
+    wanted.extend(found.iter().filter_map(super::followed));
     // The node's own addresses are expected in its manifests.
     wanted.retain(|location| Some(location) != own && !is_local_proxy(location));
     wanted.sort_unstable();

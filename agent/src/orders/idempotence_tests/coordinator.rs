@@ -1,7 +1,7 @@
 //! The orders that make a machine one of several coordinators, and undo that.
 
 use super::harness::{Case, TestEnv, case};
-use crate::state::identity::{AgentIdentity, IssuedCertificate};
+use crate::state::identity::AgentIdentity;
 use quorate_pki::{Ca, Leaf, Usage};
 use quorate_proto::coordinators::*;
 use quorate_proto::v1::order::Action;
@@ -13,7 +13,7 @@ static IDENTITY: LazyLock<AgentIdentity> = LazyLock::new(|| {
     let (day, now) = (Duration::from_secs(86_400), SystemTime::now());
     let ca = Ca::create("coordinator", day, now).unwrap();
     let pair = ca.issue(&Leaf::new("n1", Usage::Client, day), now).unwrap();
-    let issued = IssuedCertificate {
+    let issued = RenewResponse {
         certificate_pem: pair.issued.cert_pem,
         ca_bundle_pem: ca.cert_pem().to_owned(),
     };

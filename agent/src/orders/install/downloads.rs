@@ -103,13 +103,10 @@ mod tests {
     #[tokio::test]
     async fn a_wait_reports_the_bytes_of_all_downloads() {
         struct Stalled;
+        #[tonic::async_trait]
         impl crate::context::Artifacts for Stalled {
-            fn fetch<'a>(
-                &'a self,
-                _: &'a ArtifactRef,
-            ) -> std::pin::Pin<Box<dyn Future<Output = Result<PathBuf, Problem>> + Send + 'a>>
-            {
-                Box::pin(std::future::pending())
+            async fn fetch(&self, _: &ArtifactRef) -> Result<PathBuf, Problem> {
+                std::future::pending().await
             }
 
             fn received(&self, artifact: &ArtifactRef) -> u64 {

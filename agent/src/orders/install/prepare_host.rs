@@ -10,7 +10,6 @@ use crate::state::markers;
 use quorate_proto::v1::{ArtifactRef, Code, Problem};
 use serde_json::Value;
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -110,17 +109,13 @@ impl Progress for Standalone {
     fn activity(&self, _: quorate_proto::v1::Activity) {}
 }
 
+#[tonic::async_trait]
 impl Artifacts for Standalone {
-    fn fetch<'a>(
-        &'a self,
-        _: &'a ArtifactRef,
-    ) -> Pin<Box<dyn Future<Output = Result<PathBuf, Problem>> + Send + 'a>> {
-        Box::pin(async {
-            Err(Problem::new(
-                Code::ArtifactFetch,
-                "only orders fetch artifacts",
-            ))
-        })
+    async fn fetch(&self, _: &ArtifactRef) -> Result<PathBuf, Problem> {
+        Err(Problem::new(
+            Code::ArtifactFetch,
+            "only orders fetch artifacts",
+        ))
     }
 }
 

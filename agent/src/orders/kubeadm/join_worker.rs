@@ -10,7 +10,7 @@ use crate::kubeadm::config::Config;
 use crate::kubeadm::kubelet::{self, kubelet_target};
 use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_SETTINGS, Layout};
 use crate::kubeadm::{baseline, crash_loop, ownership, security, wait};
-use crate::net::http::{Call, Connection, ContentType, Response};
+use crate::net::http::{Call, Connection, Response};
 use crate::state::markers;
 use hyper::Method;
 use quorate_proto::kubeadm::CRI_SOCKET;
@@ -75,7 +75,7 @@ async fn already_joined(context: &Context) -> Result<bool, Problem> {
     let patch = json!({"metadata": {"annotations": {"kubeadm.alpha.kubernetes.io/cri-socket": CRI_SOCKET}}});
     let call = Call {
         method: Method::PATCH,
-        body: Some((ContentType::MergePatch, patch.to_string().into())),
+        body: Some(patch.to_string().into()),
         ..Call::get(&path)
     };
     let answer = Connection::open(&target, CALL_TIMEOUT)

@@ -46,7 +46,7 @@ async fn logs_are_read_while_an_order_runs_and_are_not_journaled() {
 #[test]
 fn advice_names_the_node() {
     let problem = Problem::unlisted("failed", "it failed").next("quorate logs NODE etcd");
-    let mut result = executor::failed(problem);
+    let mut result = executor::failed("", problem);
     executor::insert_node_name(&mut result, "cp1");
     assert_eq!(result.problem.unwrap().next, "quorate logs cp1 etcd");
 }

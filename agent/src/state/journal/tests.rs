@@ -1,6 +1,7 @@
 //! Tests recovery from a crash at each point, and that the journal's size is bounded.
 
 use super::*;
+use crate::testing::fixtures::order_id as id;
 use crate::testing::temp_root::temp_paths;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Check, ExportJoinMaterial, OrderStatus};
@@ -18,10 +19,6 @@ fn fixture() -> Fixture {
         _folder: folder,
         paths,
     }
-}
-
-fn id(number: u32) -> String {
-    format!("01JD{number:022}")
 }
 
 fn order(number: u32) -> Order {
