@@ -28,13 +28,14 @@ use admission::Decision;
 use prost::Message;
 use queue::Work;
 use quorate_proto::limits::PROTOCOL;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{
     self, Code, Delivery, Hello, JoinMaterial, NodeReport, Order, OrderDone, OrderResult,
     OrderStatus, Pace, Problem, Welcome,
 };
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::task::TaskTracker;
 
@@ -148,7 +149,7 @@ impl Runner {
     }
 
     fn records(&self) -> MutexGuard<'_, Records> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.records)
     }
 
     fn receive(&self, order: Order, sealed: &[u8]) -> Result<(), Problem> {

@@ -37,12 +37,13 @@ use quorate_pki::{
     CertificateInfo as Inspected, Identity, Issued, Leaf, Name, PkiError, Role, TlsMaterial, Usage,
     enroll_server_config, inspect_pem,
 };
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{CertificateInfo, Code, Problem};
 use rate_limit::FailureLimit;
 use revoke::Denied;
 use rustls::ServerConfig;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -238,10 +239,6 @@ pub(crate) fn problem(error: PkiError) -> Problem {
         false => Code::Authority,
     };
     Problem::new(code, error.to_string())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn seconds(duration: Duration) -> i64 {

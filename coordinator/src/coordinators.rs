@@ -23,11 +23,12 @@ use crate::sessions::Sessions;
 use crate::store::{Kind, Store};
 use quorate_pki::Name;
 use quorate_planner::coordinators::{Etcd, Facts, Machine};
+use quorate_proto::sync::lock;
 use quorate_proto::token::Address;
 use quorate_proto::v1::{Problem, StandbyReport};
 use record::{Member, Record};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -220,8 +221,4 @@ pub fn names(config: &Config, store: &Store) -> Result<Vec<Name>, Problem> {
     }
     hosts.extend(Record::dns_names(store)?);
     server_names(&hosts, &hostname())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

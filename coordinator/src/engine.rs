@@ -25,7 +25,6 @@ mod clock;
 mod controllers;
 mod events;
 mod execute;
-mod mutex;
 mod names;
 pub mod observe;
 mod operations;

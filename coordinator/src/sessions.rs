@@ -15,6 +15,7 @@ pub use view::NodeView;
 use progress_dedup::SeenLines;
 use prost::Message as _;
 use quorate_proto::limits::{IDLE_REPORT_MS, WATCHED_IDLE_REPORT_MS};
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{
     CoordinatorMessage, Goodbye, Hello, LogReply, NodeReport, OrderDone, OrderProgress, Pace,
     coordinator_message,
@@ -23,7 +24,7 @@ use quota::Quota;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -359,7 +360,7 @@ impl Sessions {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, NodeEntry>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.nodes)
     }
 }
 
@@ -384,9 +385,7 @@ fn goodbye_within(reason: &str, return_within_ms: u32) -> CoordinatorMessage {
         reason: reason.to_owned(),
         return_within_ms,
     };
-    CoordinatorMessage {
-        message: Some(coordinator_message::Message::Goodbye(goodbye)),
-    }
+    CoordinatorMessage::from(coordinator_message::Message::Goodbye(goodbye))
 }
 
 #[cfg(test)]

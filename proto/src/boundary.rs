@@ -77,9 +77,7 @@ fn done() -> AgentMessage {
         sealed: SECRET.into(),
         ..OrderDone::default()
     };
-    AgentMessage {
-        message: Some(agent_message::Message::Done(Box::new(done))),
-    }
+    AgentMessage::from(agent_message::Message::Done(Box::new(done)))
 }
 
 fn delivery() -> CoordinatorMessage {
@@ -87,9 +85,7 @@ fn delivery() -> CoordinatorMessage {
         order: Some(Order::default()),
         sealed: SECRET.into(),
     };
-    CoordinatorMessage {
-        message: Some(coordinator_message::Message::Delivery(Box::new(delivery))),
-    }
+    CoordinatorMessage::from(coordinator_message::Message::Delivery(Box::new(delivery)))
 }
 
 #[test]

@@ -26,10 +26,7 @@ pub const LOCAL_PROXY: (&str, u16) = ("127.0.0.1", 6444);
 /// The address at which nodes reach the API servers.
 pub fn node_endpoint(cluster: &ClusterConfig) -> Option<Endpoint> {
     match cluster.node_local {
-        true => Some(Endpoint {
-            host: LOCAL_PROXY.0.to_owned(),
-            port: LOCAL_PROXY.1.into(),
-        }),
+        true => Some(Endpoint::new(LOCAL_PROXY.0, LOCAL_PROXY.1.into())),
         false => cluster.endpoint.clone(),
     }
 }

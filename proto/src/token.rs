@@ -149,10 +149,10 @@ pub fn parse_endpoint(text: &str) -> Result<Endpoint, Problem> {
     if port == 0 || !valid {
         return Err(wrong());
     }
-    Ok(Endpoint {
-        host: bracketed.unwrap_or(host).to_owned(),
-        port: u32::from(port),
-    })
+    Ok(Endpoint::new(
+        bracketed.unwrap_or(host).to_owned(),
+        u32::from(port),
+    ))
 }
 
 /// "sha256:" and 64 lower-case hex digits.

@@ -11,13 +11,14 @@ use quorate::engine::state::artifacts::ArtifactChooser;
 use quorate::engine::state::{ClusterRecord, desired, updates};
 use quorate::sessions::Share;
 use quorate::store::{SimulatedDisk, Store, Transaction};
+use quorate_proto::sync::lock;
 use quorate_proto::v1::coordinator_message::Message;
 use quorate_proto::v1::{
     ConfigureLoadBalancer, CoordinatorMessage, NodeReport, PlanRequest, PlanResponse, Problem,
 };
 use serde_json::{Value, from_value, json, to_value};
 use std::fs;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -35,7 +36,7 @@ struct Recorded {
 
 impl Recorded {
     fn ordered(&self) -> MutexGuard<'_, Vec<String>> {
-        self.ordered.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.ordered)
     }
 }
 

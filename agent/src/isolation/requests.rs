@@ -144,10 +144,7 @@ mod tests {
         let path = nodes::lease_path("w1");
         fake.put(&path, json!({"metadata": {}, "spec": {"renewTime": "old"}}));
         let working = crate::kube::api::target(&fake.paths).unwrap();
-        let others = [Endpoint {
-            host: working.host.clone(),
-            port: working.port.into(),
-        }];
+        let others = [Endpoint::new(working.host.clone(), working.port.into())];
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let kubelet = Target {
             port: silent.local_addr().unwrap().port(),

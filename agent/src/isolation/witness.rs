@@ -186,10 +186,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let needing = |witnesses| {
-            let server = |host: &str| Endpoint {
-                host: host.to_owned(),
-                port: 6443,
-            };
+            let server = |host: &str| Endpoint::new(host, 6443);
             let api_servers = vec![server("127.0.0.1"), server("127.0.0.2")];
             let sent = Isolation {
                 fence_ms: 12_000,
@@ -202,11 +199,7 @@ mod tests {
         };
         let answers = async |name, policy: &Policy| {
             let client = issue(name, Usage::Client);
-            let tls = quorate_pki::client_config(&TlsMaterial {
-                cert_chain_pem: client.issued.cert_pem,
-                key_pem: client.key_pem,
-                ca_bundle_pem: ca.cert_pem().to_owned(),
-            });
+            let tls = quorate_pki::client_config(&client.trusting(ca.cert_pem()));
             call(policy, &Arc::new(tls.unwrap()), port).await.is_ok()
         };
         let (one, served) = (needing(1), paths.clone());

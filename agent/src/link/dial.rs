@@ -9,13 +9,14 @@ use quorate_proto::failover::first_to_answer;
 use quorate_proto::limits::{
     ARTIFACT_CHUNK_BYTES, KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS,
 };
+use quorate_proto::sync::lock;
 use quorate_proto::token::parse_endpoint;
 use quorate_proto::v1::{Code, Problem};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::AsyncBufReadExt;
 use tokio::net::TcpStream;
@@ -30,7 +31,7 @@ static LOCAL_ADDRESS: Mutex<Option<IpAddr>> = Mutex::new(None);
 
 /// The address from which a coordinator was last reached.
 pub fn local_address() -> Option<IpAddr> {
-    *LOCAL_ADDRESS.lock().unwrap_or_else(PoisonError::into_inner)
+    *lock(&LOCAL_ADDRESS)
 }
 
 /// Dials with the current certificate, so a renewed one is used from the next connection on.
@@ -56,7 +57,7 @@ impl Dialer {
 
     fn config(&self) -> Result<ClientConfig, PkiError> {
         let material = self.material.load_full();
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.last);
         let config = match last.take() {
             Some((of, config)) if Arc::ptr_eq(&of, &material) => config,
             Some(_) | None => quorate_pki::client_config(&material)?,
@@ -115,7 +116,7 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Li
             let tcp = TcpStream::connect((host.as_str(), *port)).await?;
             tcp.set_nodelay(true)?;
             let local = tcp.local_addr()?.ip().to_canonical();
-            *LOCAL_ADDRESS.lock().unwrap_or_else(PoisonError::into_inner) = Some(local);
+            *lock(&LOCAL_ADDRESS) = Some(local);
             let mut stream = tls.connect(name.clone(), tcp).await?;
             // In TLS 1.3 a rejected client certificate shows only on the first read. Read here, because HTTP/2 keeps only the error text.
             if has_client_cert {

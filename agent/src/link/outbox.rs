@@ -3,10 +3,11 @@
 //! It need not be durable, because results are in the journal and are sent again after each welcome.
 
 use quorate_proto::limits::{LOG_READERS, PROGRESS_QUEUE};
+use quorate_proto::sync::lock;
 use quorate_proto::v1::agent_message::Message;
 use quorate_proto::v1::{LogReply, OrderAccepted, OrderDone, OrderProgress};
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use tokio::sync::Notify;
 
 /// The most responses that may wait for a slow link. A dropped result is sent again from the journal.
@@ -38,7 +39,7 @@ impl Outbox {
     /// Replies are large, so only a few are queued. The coordinator gives up on a query that gets no reply.
     pub fn logs(&self, reply: LogReply) {
         let is_reply = |message: &&Message| matches!(message, Message::LogReply(_));
-        let waiting = self.lock().messages.iter().filter(is_reply).count();
+        let waiting = lock(&self.state).messages.iter().filter(is_reply).count();
         if waiting < LOG_READERS {
             self.push_response(Message::LogReply(Box::new(reply)));
         }
@@ -47,7 +48,7 @@ impl Outbox {
     /// Queues a line even without a session. A full queue drops its oldest line, which leaves a gap in the sequence numbers.
     /// An activity replaces the one that its order has queued, so activities do not push the lines out.
     pub fn progress(&self, line: OrderProgress) {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.state);
         if line.activity.is_some() {
             waiting.drop_progress(|it| it.id == line.id && it.activity.is_some());
         }
@@ -62,19 +63,19 @@ impl Outbox {
 
     /// Requests an immediate report, because the coordinator is waiting for something that has changed.
     pub fn report_now(&self) {
-        self.lock().report = true;
+        lock(&self.state).report = true;
         self.wake.notify_one();
     }
 
     /// Starts a session. Responses from an earlier session are dropped, because the journal supplies them again.
     pub fn open(&self) {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.state);
         waiting.open = true;
         waiting.drop_responses();
     }
 
     pub fn close(&self) {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.state);
         waiting.open = false;
         waiting.drop_responses();
     }
@@ -86,7 +87,7 @@ impl Outbox {
 
     /// Returns up to `room` messages in order, and whether a report was requested.
     pub fn take(&self, room: usize) -> (Vec<Message>, bool) {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.state);
         let count = room.min(waiting.messages.len());
         let taken: Vec<Message> = waiting.messages.drain(..count).collect();
         waiting.progress -= taken.iter().filter(|m| is_progress(m)).count();
@@ -98,16 +99,12 @@ impl Outbox {
     }
 
     fn push_response(&self, message: Message) {
-        let mut waiting = self.lock();
+        let mut waiting = lock(&self.state);
         if waiting.open && waiting.messages.len() - waiting.progress < MAX_RESPONSES {
             waiting.messages.push_back(message);
             drop(waiting);
             self.wake.notify_one();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

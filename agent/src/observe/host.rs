@@ -10,13 +10,14 @@ use crate::paths::Paths;
 use nix::sys::statvfs::statvfs;
 use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::releases::version_in;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::HostFacts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// The most addresses reported. Any further ones come from the pod network.
@@ -243,7 +244,7 @@ async fn version(paths: &Paths, name: &str, arguments: &[&str]) -> Option<String
         Some((program, meta))
     })?;
     let stamp = (meta.ino(), meta.mtime(), meta.mtime_nsec());
-    let known = version_cache().get(&program).cloned();
+    let known = lock(&VERSION_CACHE).get(&program).cloned();
     if let Some(known) = known
         && known.stamp == stamp
         && (known.version.is_some() || known.at.elapsed() < RETRY_AFTER)
@@ -258,7 +259,7 @@ async fn version(paths: &Paths, name: &str, arguments: &[&str]) -> Option<String
         .ok();
     let version =
         output.and_then(|it| Some(version_in(&it.stdout)?.chars().take(MAX_VERSION).collect()));
-    version_cache().insert(
+    lock(&VERSION_CACHE).insert(
         program,
         CachedVersion {
             stamp,
@@ -267,10 +268,6 @@ async fn version(paths: &Paths, name: &str, arguments: &[&str]) -> Option<String
         },
     );
     version
-}
-
-fn version_cache() -> std::sync::MutexGuard<'static, BTreeMap<PathBuf, CachedVersion>> {
-    VERSION_CACHE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -126,10 +126,7 @@ pub async fn api_in_cluster() -> FakeApi {
 }
 
 pub fn endpoint_at(host: &str) -> Option<Endpoint> {
-    Some(Endpoint {
-        host: host.into(),
-        port: 6443,
-    })
+    Some(Endpoint::new(host, 6443))
 }
 
 pub fn deb(package: &str, version: &str) -> ArtifactRef {

@@ -4,13 +4,14 @@ use crate::context::Progress;
 use crate::host::files;
 use crate::link::outbox::Outbox;
 use crate::paths::Paths;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{Activity, Code, OrderProgress, Problem};
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The size limit of one order's progress file, which is in memory (tmpfs).
 const MAX_FILE: u64 = 1024 * 1024;
@@ -107,7 +108,7 @@ impl FileProgress {
     /// Writes nothing that would make the file larger than `limit`.
     fn append(&self, entry: String, limit: u64) {
         let line = entry + "\n";
-        let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = lock(&self.inner);
         let (file, size) = &mut *inner;
         if *size + line.len() as u64 > limit {
             return;

@@ -329,10 +329,7 @@ async fn wait_for_result(session: &mut Session, number: u32) {
 
 /// Asks for frequent reports on one endpoint, and returns that endpoint.
 async fn watch_endpoint(session: &Session, host: &str) -> Endpoint {
-    let endpoint = Endpoint {
-        host: host.to_owned(),
-        port: 6443,
-    };
+    let endpoint = Endpoint::new(host, 6443);
     let pace = Pace {
         report_ms: 100,
         watch: vec![endpoint.clone()],

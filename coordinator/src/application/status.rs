@@ -9,8 +9,8 @@ use crate::engine::state::ClusterRecord;
 use crate::spec::address::bracketed;
 use data_encoding::BASE64;
 use quorate_proto::coordinators::NODE_SUFFIX;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::*;
-use std::sync::PoisonError;
 
 impl Application {
     pub fn show(&self, who: &str) -> Result<ApplicationStatus, Problem> {
@@ -105,7 +105,7 @@ impl Application {
     }
 
     fn forms(&self, drafted: &Deployment) -> Result<Vec<ApplicationForm>, Problem> {
-        let mut last = self.forms.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.forms);
         if last.0 != *drafted {
             let charts = drafted.release.charts.iter();
             let forms = charts.map(|chart| Ok(drafted.form(chart)?.1));

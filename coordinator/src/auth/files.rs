@@ -115,11 +115,7 @@ impl Files {
         files::make_folder(&self.state.join("tls"), 0o700)?;
         files::write_atomic(&self.server_key(), made.key_pem.as_bytes(), 0o600)?;
         files::write_atomic(&self.server_cert(), made.issued.cert_pem.as_bytes(), 0o644)?;
-        Ok(TlsMaterial {
-            cert_chain_pem: made.issued.cert_pem,
-            key_pem: made.key_pem,
-            ca_bundle_pem: ca.cert_pem().to_owned(),
-        })
+        Ok(made.trusting(ca.cert_pem()))
     }
 }
 

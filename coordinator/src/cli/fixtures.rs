@@ -140,10 +140,7 @@ pub fn status() -> StatusResponse {
             name: "prod".into(),
             distribution: Distribution::Kubeadm as i32,
             version: "v1.33.13".into(),
-            endpoint: Some(Endpoint {
-                host: "10.0.0.10".into(),
-                port: 6443,
-            }),
+            endpoint: Some(Endpoint::new("10.0.0.10", 6443)),
             health: "degraded".into(),
             nodes: vec![
                 node("cp1", "10.0.0.11", "ready", ""),

@@ -5,9 +5,10 @@ use super::failure::{self, Failure, Outcome};
 use crate::clock;
 use crate::text::style::wants_color;
 use crate::text::{Style, clean};
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{Code, Problem};
 use std::io::{self, BufRead, ErrorKind, IsTerminal, Read, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 /// The longest accepted answer to a prompt. Any node name fits.
 const MAX_ANSWER: u64 = 1024;
@@ -155,10 +156,6 @@ impl Stream {
             now_ms: clock::unix_ms(),
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -118,10 +118,8 @@ impl Coordinators {
 
 fn pulse(is_shared: bool, endpoints: Vec<String>) -> CoordinatorMessage {
     let timeout_ms = if is_shared { PULSE_TIMEOUT_MS } else { 0 };
-    CoordinatorMessage {
-        message: Some(Message::Pulse(Pulse {
-            timeout_ms,
-            endpoints,
-        })),
-    }
+    CoordinatorMessage::from(Message::Pulse(Pulse {
+        timeout_ms,
+        endpoints,
+    }))
 }

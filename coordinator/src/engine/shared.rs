@@ -10,7 +10,6 @@ use crate::auth::{JoinRecord, NodeRecord, Placement};
 use crate::engine::agents::{AgentState, Agents};
 use crate::engine::events::operation::OperationEvents;
 use crate::engine::events::status::StatusEvents;
-use crate::engine::mutex::lock;
 use crate::engine::state::artifacts::ArtifactChoice;
 use crate::engine::state::cache::{CachedCluster, ClusterCache};
 use crate::engine::state::node_index::{NodeIndex, NodePlacements};
@@ -27,6 +26,7 @@ use quorate_planner::model::{
 use quorate_planner::round;
 use quorate_planner::round::Round;
 use quorate_planner::unattended::{self, Agenda, Backlog};
+use quorate_proto::sync::lock;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     BackupStatus, Code, CoordinatorMessage, Delivery, Order, OrderDone, Problem,

@@ -120,9 +120,5 @@ fn material(address: Ipv4Addr) -> Result<TlsMaterial, PkiError> {
     );
     leaf.names = vec![Name::Ip(address.into())];
     let pair = ca.issue(&leaf, now)?;
-    Ok(TlsMaterial {
-        cert_chain_pem: pair.issued.cert_pem,
-        key_pem: pair.key_pem,
-        ca_bundle_pem: ca.cert_pem().to_owned(),
-    })
+    Ok(pair.trusting(ca.cert_pem()))
 }

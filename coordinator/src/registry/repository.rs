@@ -7,13 +7,14 @@ use crate::auth::TokenRecord;
 use crate::coordinators::Coordinators;
 use crate::spec::{charts, images::full_name, items};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
+use quorate_proto::sync::lock;
 use quorate_proto::token::is_pin;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef, Problem, Pushed};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
@@ -135,11 +136,7 @@ impl Repository<'_> {
     /// Returns once the standbys have the artifact too. `tag` is empty for a push by digest.
     pub fn publish(&self, tag: &str, manifest: Document) -> Result<(), Refusal> {
         let (artifacts, runtime) = (&self.coordinators.artifacts, Handle::current());
-        let turn = self
-            .staging
-            .publishing
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let turn = lock(&self.staging.publishing);
         if artifacts
             .list()
             .map_err(Problem::from)?

@@ -6,10 +6,11 @@ use crate::artifacts::{Artifacts, MAX_ARTIFACT_BYTES, STALL_TIMEOUT};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use quorate_proto::sync::lock;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tempfile::NamedTempFile;
 use tokio::runtime::Handle;
@@ -85,10 +86,6 @@ impl Staging {
         }
     }
 
-    fn uploads(&self) -> MutexGuard<'_, Uploads> {
-        self.uploads.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// `size` is what is known to follow.
     pub fn begin(&self, size: u64) -> Result<Upload, Refusal> {
         self.check_room(0, size)?;
@@ -120,8 +117,7 @@ impl Staging {
             self.check_room(upload.size, chunk.len() as u64)?;
             upload.write_all(&chunk)?;
             upload.touched = Instant::now();
-            for (_, other) in self
-                .uploads()
+            for (_, other) in lock(&self.uploads)
                 .iter_mut()
                 .filter(|(key, _)| key.0 == repository)
             {
@@ -132,7 +128,7 @@ impl Staging {
     }
 
     pub fn put(&self, repository: &str, key: &str, upload: Upload) -> Result<(), Refusal> {
-        let mut uploads = self.uploads();
+        let mut uploads = lock(&self.uploads);
         if uploads.len() >= MAX_BLOBS {
             return Err(Refusal::Busy);
         }
@@ -141,20 +137,19 @@ impl Staging {
     }
 
     pub fn take(&self, repository: &str, key: &str) -> Option<Upload> {
-        self.uploads()
-            .remove(&(repository.to_owned(), key.to_owned()))
+        lock(&self.uploads).remove(&(repository.to_owned(), key.to_owned()))
     }
 
     /// A client that finds the blob relies on it, so it stays longer.
     pub fn open(&self, repository: &str, digest: &str) -> Option<Blob> {
-        let mut uploads = self.uploads();
+        let mut uploads = lock(&self.uploads);
         let upload = uploads.get_mut(&(repository.to_owned(), digest.to_owned()))?;
         upload.touched = Instant::now();
         oci::open(upload.file.path()).ok()
     }
 
     pub fn expire(&self, now: Instant) {
-        self.uploads().retain(|_, upload| {
+        lock(&self.uploads).retain(|_, upload| {
             now - upload.touched < MAX_IDLE && now - upload.begun < MAX_PUSH_TIME
         });
     }

@@ -8,7 +8,7 @@ use crate::server::problem;
 use crate::store;
 use crate::{VERSION, clock, etcd};
 use hyper_util::rt::TokioIo;
-use quorate_pki::{Identity, Role, TlsMaterial};
+use quorate_pki::{Identity, Role};
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::standby_client::StandbyClient;
 use quorate_proto::v1::*;
@@ -155,11 +155,7 @@ fn connect(
     let pair = ca
         .issue(&auth::leaf(&identity, "standby", VALIDITY), clock::now())
         .map_err(auth::problem)?;
-    let material = TlsMaterial {
-        cert_chain_pem: pair.issued.cert_pem,
-        key_pem: pair.key_pem,
-        ca_bundle_pem: ca.cert_pem().to_owned(),
-    };
+    let material = pair.trusting(ca.cert_pem());
     let tls = TlsConnector::from(Arc::new(
         quorate_pki::client_config(&material).map_err(auth::problem)?,
     ));

@@ -11,6 +11,7 @@ use crate::store::{Key, Store, Transaction};
 use crate::{clock, files};
 use data_encoding::BASE64URL_NOPAD;
 use quorate_pki::{Identity, https_server_config};
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{Code, OpenConsoleResponse, Problem};
 use rustls::ServerConfig;
 use rustls_pki_types::CertificateDer;
@@ -19,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -311,7 +312,7 @@ impl Tokens {
     }
 
     fn lock(&self) -> MutexGuard<'_, Grants> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -1,8 +1,9 @@
 //! Limits on concurrent connections, handshakes and downloads, in total and per source (an address or IPv6 subnet) or node.
 
+use quorate_proto::sync::lock;
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -107,7 +108,7 @@ impl<W: LimitKey> Limiter<W> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Counts<W>> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.counts)
     }
 }
 

@@ -1,8 +1,9 @@
 //! Relays files between a node and an operator in chunks, without storing them.
 
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{Code, FileChunk, Problem};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::mpsc;
 use tonic::Status;
 
@@ -88,10 +89,6 @@ impl Drop for Transfer {
     fn drop(&mut self) {
         lock(&self.waiting).remove(&self.id);
     }
-}
-
-fn lock(waiting: &Mutex<BTreeMap<String, Waiting>>) -> MutexGuard<'_, BTreeMap<String, Waiting>> {
-    waiting.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -27,9 +27,7 @@ async fn connected() -> (Sessions, mpsc::Receiver<Event>, Session, Outbox) {
 
 fn message(id: usize) -> CoordinatorMessage {
     let acknowledge = Acknowledge { id: id.to_string() };
-    CoordinatorMessage {
-        message: Some(coordinator_message::Message::Acknowledge(acknowledge)),
-    }
+    CoordinatorMessage::from(coordinator_message::Message::Acknowledge(acknowledge))
 }
 
 #[tokio::test]
@@ -250,9 +248,7 @@ async fn heartbeats_are_answered_only_if_isolation_may_be_enabled() {
             isolation,
             ..Pace::default()
         };
-        let message = CoordinatorMessage {
-            message: Some(coordinator_message::Message::Pace(pace)),
-        };
+        let message = CoordinatorMessage::from(coordinator_message::Message::Pace(pace));
         sessions.send("n1", message).unwrap();
         assert_eq!(sessions.heartbeat(&session, 0), answered);
     }

@@ -15,10 +15,7 @@ pub fn parse_endpoint(text: &str, default_port: u16) -> Result<Endpoint, String>
             .filter(|port| *port > 0)
             .ok_or_else(|| format!("'{port}' is not a port (1 to 65535)"))?,
     };
-    Ok(Endpoint {
-        host: parse_host(host)?,
-        port: port.into(),
-    })
+    Ok(Endpoint::new(parse_host(host)?, port.into()))
 }
 
 /// The host and port of an `https://` URL without a path. Any other text only loses a trailing slash.

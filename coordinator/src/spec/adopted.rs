@@ -128,12 +128,12 @@ fn endpoint(
     let names = Vec::from_iter(items(&cluster["apiServer"]["certSANs"]).filter_map(Value::as_str));
     let named = virtual_ip.filter(|it| names.contains(it) || names.is_empty());
     let named = named.or(names.into_iter().find(|it| *it != LOCAL_PROXY.0));
-    Some(Endpoint {
-        host: named
+    Some(Endpoint::new(
+        named
             .or(running.nodes.first().map(|it| it.address.as_str()))?
             .to_owned(),
-        port: api.map_or(API_PORT.into(), |it| it.1.port),
-    })
+        api.map_or(API_PORT.into(), |it| it.1.port),
+    ))
 }
 
 /// Takes the names out of the ClusterConfiguration. Only wildcards, which `certificateNames` does not accept, stay there.

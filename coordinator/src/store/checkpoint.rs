@@ -8,8 +8,9 @@ use super::disk::{Disk, check_space};
 use super::record::{Records, Revision, Writes};
 use super::recovery::{Paths, behind, compacted};
 use super::{StoreError, export};
+use quorate_proto::sync::lock;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -57,7 +58,7 @@ impl Checkpoints {
 
     /// Fails while the database cannot be written, so that the WAL does not grow without bound.
     pub fn check(&self) -> Result<(), StoreError> {
-        let failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let failure = lock(&self.failure);
         let ended = self.thread.is_finished().then_some(StoreError::Closed);
         failure.clone().or(ended).map_or(Ok(()), Err)
     }
@@ -97,7 +98,7 @@ impl Checkpointer {
             running = self.gather(queue);
             let reopens = self.disk.is_none();
             let failure = self.save().err();
-            let mut known = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = lock(&self.failure);
             match (&*known, &failure) {
                 (None, Some(error)) => tracing::error!(%error, "the database cannot be written"),
                 (Some(_), None) => tracing::warn!("the database is writable again"),

@@ -7,8 +7,9 @@ use super::record::{Records, Revision, Writes};
 use super::transaction::Change;
 use super::writer::{Backend, Job, answer_all, collect, commit};
 use super::{Shared, StoreError};
+use quorate_proto::sync::lock;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -83,7 +84,7 @@ impl SimulatedDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

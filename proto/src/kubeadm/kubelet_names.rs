@@ -136,10 +136,7 @@ mod tests {
     fn refusal(node: &NodeConfig, listed: &[&str], name: &str) -> Option<Refusal> {
         let sans = "{apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, apiServer: {certSANs: [Own.example, '*.api.example']}}";
         let cluster = ClusterConfig {
-            endpoint: Some(Endpoint {
-                host: "k8s.example".into(),
-                port: 6443,
-            }),
+            endpoint: Some(Endpoint::new("k8s.example", 6443)),
             extra_names: vec!["extra.example".into()],
             service_subnet: "10.96.0.0/12,fd00:96::/112".into(),
             dns_domain: "cluster.local".into(),

@@ -11,7 +11,7 @@ use proxy::{Proxy, Recorder};
 use quorate_agent::link::dial::Dialer;
 use quorate_agent::paths::Paths;
 use quorate_agent::state::identity::AgentIdentity;
-use quorate_pki::{Ca, Leaf, Name, TlsMaterial, Usage};
+use quorate_pki::{Ca, Leaf, Name, Usage};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::agent_server::AgentServer;
 use rustls::ServerConfig;
@@ -95,11 +95,7 @@ fn server_config(fleet: &Fleet) -> Result<Arc<ServerConfig>> {
         validity: DAY,
     };
     let issued = ca.issue(&leaf, SystemTime::now())?;
-    let material = TlsMaterial {
-        cert_chain_pem: issued.issued.cert_pem,
-        key_pem: issued.key_pem,
-        ca_bundle_pem: ca.cert_pem().to_owned(),
-    };
+    let material = issued.trusting(ca.cert_pem());
     let config = quorate_pki::mutual_server_config(&material, None)?;
     Ok(Arc::new(config))
 }

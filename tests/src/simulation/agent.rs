@@ -287,10 +287,7 @@ async fn serve(process: &Process, runner: &Arc<Runner>, outbox: &Arc<Outbox>, li
 
 fn resend_results(runner: &Arc<Runner>, outbox: &Arc<Outbox>) {
     for result in runner.unacknowledged() {
-        outbox.done(OrderDone {
-            result: Some(result),
-            ..OrderDone::default()
-        });
+        outbox.done(OrderDone::from(result));
     }
 }
 

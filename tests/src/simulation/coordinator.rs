@@ -10,6 +10,7 @@ use quorate::engine::shared::{Choose, Decide, Shared};
 use quorate::engine::state::ArtifactChoice;
 use quorate::engine::state::desired::ArtifactNeeds;
 use quorate::store::{Store, StoreError};
+use quorate_proto::sync::lock;
 use quorate_proto::v1::ArtifactRef;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -103,7 +104,7 @@ impl Coordinator {
     }
 
     fn set(&self, engine: Option<Arc<Engine>>) -> Option<Arc<Engine>> {
-        let mut held = self.engine.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = lock(&self.engine);
         std::mem::replace(&mut held, engine)
     }
 

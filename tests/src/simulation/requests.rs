@@ -177,10 +177,7 @@ impl Task<'_> {
     async fn rotate(&self, engine: &Engine) -> Result<Reply, Problem> {
         let request = RotateEndpointRequest {
             cluster: NAME.to_owned(),
-            to: Some(Endpoint {
-                host: address_of(BALANCER),
-                port: 0,
-            }),
+            to: Some(Endpoint::new(address_of(BALANCER), 0)),
             soak_seconds: SOAK_SECONDS,
             ..RotateEndpointRequest::default()
         };

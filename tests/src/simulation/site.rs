@@ -5,6 +5,7 @@ use super::coverage::Recorder;
 use super::random::Random;
 use quorate::store::SimulatedDisk;
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
+use quorate_proto::sync::lock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -67,7 +68,7 @@ impl Site {
     }
 
     pub fn recorder(&self) -> MutexGuard<'_, Recorder> {
-        self.recorder.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.recorder)
     }
 
     pub fn is_up(&self) -> bool {

@@ -14,9 +14,10 @@ use quorate_agent::paths::Paths;
 use quorate_model::etcd::{Member, Settings};
 use quorate_model::kubernetes::StaticPod;
 use quorate_model::{Event, Model};
+use quorate_proto::sync::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -70,7 +71,7 @@ impl World {
 
     /// Locks the state and advances the model's clock.
     pub fn lock(&self) -> MutexGuard<'_, State> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         state.model.now_ms = self.now_ms();
         state
     }

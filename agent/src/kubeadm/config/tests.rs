@@ -9,10 +9,7 @@ use quorate_proto::v1::Endpoint;
 fn cluster() -> ClusterConfig {
     ClusterConfig {
         version: "v1.33.13".to_owned(),
-        endpoint: Some(Endpoint {
-            host: "10.0.0.50".to_owned(),
-            port: 6443,
-        }),
+        endpoint: Some(Endpoint::new("10.0.0.50", 6443)),
         extra_names: vec!["api.example".to_owned(), "10.0.0.50".to_owned()],
         pod_subnet: "10.244.0.0/16".to_owned(),
         service_subnet: "10.96.0.0/12".to_owned(),
@@ -146,10 +143,7 @@ fn a_guarded_field_is_refused_by_name() {
 #[test]
 fn ipv6_is_bracketed_where_a_port_follows() {
     let cluster = ClusterConfig {
-        endpoint: Some(Endpoint {
-            host: "fd00::50".to_owned(),
-            port: 8443,
-        }),
+        endpoint: Some(Endpoint::new("fd00::50", 8443)),
         extra_names: vec!["fd00::51".to_owned()],
         pod_subnet: "fd00:10:244::/56".to_owned(),
         service_subnet: "fd00:10:96::/112".to_owned(),

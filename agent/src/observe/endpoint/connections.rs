@@ -218,10 +218,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     fn endpoint(address: SocketAddr) -> Endpoint {
-        Endpoint {
-            host: address.ip().to_string(),
-            port: address.port().into(),
-        }
+        Endpoint::new(address.ip().to_string(), address.port().into())
     }
 
     fn socket(inode: u64) -> Socket {

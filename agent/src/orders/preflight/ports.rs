@@ -110,10 +110,7 @@ mod tests {
     #[test]
     fn each_role_needs_its_ports() {
         let cluster = ClusterConfig {
-            endpoint: Some(Endpoint {
-                host: "lb".into(),
-                port: 8443,
-            }),
+            endpoint: Some(Endpoint::new("lb", 8443)),
             ..ClusterConfig::default()
         };
         let own =

@@ -3,7 +3,6 @@
 use super::Engine;
 use crate::engine::agents::AgentState;
 use crate::engine::execute::query;
-use crate::engine::mutex::lock;
 use crate::engine::observe::Observation;
 use crate::engine::operations::key_holders::check_artifacts;
 use crate::engine::operations::{admission, coordinators};
@@ -18,6 +17,7 @@ use quorate_planner::coordinators::{Facts, Request, Step};
 use quorate_planner::health;
 use quorate_proto::coordinators::CLUSTER;
 use quorate_proto::ports::EtcdPorts;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use serde_json::json;

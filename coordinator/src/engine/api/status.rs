@@ -119,7 +119,7 @@ pub fn coordinator(shared: &Shared) -> StatusResponse {
         version: shared.version.clone(),
         notices: [
             shared.store.notices(),
-            crate::engine::mutex::lock(&shared.coordinators)
+            quorate_proto::sync::lock(&shared.coordinators)
                 .notices
                 .clone(),
         ]

@@ -1,9 +1,9 @@
 //! The event stream of each running operation. Each watcher's task sends what has changed since its last event.
 
 use super::activities::Activities;
-use crate::engine::mutex::lock;
 use quorate_planner::model::{NodeName, Phase};
 use quorate_planner::progress::Progress;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{Activity, NodeProgress, OperationEvent, OperationInfo, Problem};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

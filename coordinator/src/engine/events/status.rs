@@ -1,9 +1,9 @@
 //! Counts the changes to each cluster, shares one status snapshot among all watchers, and computes the events between
 //! two snapshots.
 
-use crate::engine::mutex::lock;
 use crate::pagination;
 use crate::store::Revision;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus, Code, Problem, StatusEvent};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, Weak};

@@ -218,10 +218,10 @@ impl<'a> OrderBuilder<'a> {
             Step::ProbeVirtualIp { .. } => {
                 let holders = virtual_ip::holders(self.facts, desired);
                 Action::ProbeVirtualIp(ProbeVirtualIp {
-                    endpoint: Some(Endpoint {
-                        host: spec.virtual_ip.clone()?,
-                        port: desired.endpoint.address.port.into(),
-                    }),
+                    endpoint: Some(Endpoint::new(
+                        spec.virtual_ip.clone()?,
+                        desired.endpoint.address.port.into(),
+                    )),
                     holders: holders.iter().map(|it| name(&it.name)).collect(),
                 })
             }

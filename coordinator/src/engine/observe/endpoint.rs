@@ -302,10 +302,7 @@ mod tests {
 
     #[test]
     fn a_kube_proxy_that_dials_an_address_is_seen() {
-        let address = |host: &str| Endpoint {
-            host: host.to_owned(),
-            port: 6443,
-        };
+        let address = |host: &str| Endpoint::new(host, 6443);
         let dials = |host: &str, programs: &[&str]| DialCount {
             endpoint: Some(address(host)),
             established: 1,

@@ -56,10 +56,7 @@ pub fn terms(record: &ClusterRecord, desired: &DesiredState) -> Option<Isolation
 }
 
 fn api_servers(spec: &Spec, desired: &DesiredState) -> Vec<Endpoint> {
-    let server = |node: &DesiredNode| Endpoint {
-        host: node.address.clone(),
-        port: spec.api_port().into(),
-    };
+    let server = |node: &DesiredNode| Endpoint::new(node.address.clone(), spec.api_port().into());
     desired.control_planes().map(server).collect()
 }
 

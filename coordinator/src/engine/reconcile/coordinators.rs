@@ -1,7 +1,6 @@
 //! The part of a round that advances the operation on the coordinators. It follows the round of their etcd, in the same loop.
 
 use crate::engine::events::operation::Nodes;
-use crate::engine::mutex::lock;
 use crate::engine::operations::coordinators::{begin, end, observe};
 use crate::engine::shared::Shared;
 use crate::engine::shared::machines::{Failure, Machines};
@@ -13,6 +12,7 @@ use quorate_planner::model::{MAX_ATTEMPTS, NodeName, Phase, Time};
 use quorate_planner::operations::shutdown::BOOT_DEADLINE_MS;
 use quorate_planner::progress::Progress;
 use quorate_proto::limits::{ACTIVE_REPORT_MS, WATCHED_IDLE_REPORT_MS};
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{Code, Problem};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! The engine's interface to the coordinators' machines. It is a trait so that a simulation can replace them.
 
-use crate::engine::mutex::lock;
 use quorate_planner::coordinators::{self, Decision, Facts, Step};
 use quorate_planner::model::Time;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::Problem;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -1,6 +1,6 @@
 //! In-memory values that a cluster's loop and the operators' requests both use.
 
-use crate::engine::mutex::lock;
+use quorate_proto::sync::lock;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 

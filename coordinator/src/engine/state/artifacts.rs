@@ -3,9 +3,9 @@
 
 use super::desired::ArtifactNeeds;
 use crate::artifacts::{self, Artifacts};
-use crate::engine::mutex::lock;
 use crate::spec::addons::Source;
 use crate::store::{Kind, Store};
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

@@ -3,9 +3,9 @@
 
 use super::desired;
 use super::records::ClusterRecord;
-use crate::engine::mutex::lock;
 use crate::store::{Key, Revision, Store, StoreError};
 use quorate_planner::model::DesiredState;
+use quorate_proto::sync::lock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 

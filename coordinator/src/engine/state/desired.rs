@@ -76,10 +76,7 @@ pub fn address(endpoint: Option<&Endpoint>) -> Address {
 }
 
 pub fn endpoint(address: &Address) -> Endpoint {
-    Endpoint {
-        host: address.host.clone(),
-        port: address.port.into(),
-    }
+    Endpoint::new(address.host.clone(), address.port.into())
 }
 
 /// The digest inputs that all nodes share. They are computed once, because there may be thousands of nodes.

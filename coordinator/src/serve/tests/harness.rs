@@ -433,9 +433,7 @@ impl TestSession {
 }
 
 fn message(what: FromAgent) -> AgentMessage {
-    AgentMessage {
-        message: Some(what),
-    }
+    AgentMessage::from(what)
 }
 
 /// Polls until the condition holds.

@@ -58,9 +58,7 @@ async fn a_newer_session_ends_the_older_one() {
     assert_eq!(old.next().await, None);
     until(|| async { env.listed("n1").await.connected }).await;
     let acknowledge = Acknowledge { id: "x".to_owned() };
-    let message = CoordinatorMessage {
-        message: Some(ToAgent::Acknowledge(acknowledge.clone())),
-    };
+    let message = CoordinatorMessage::from(ToAgent::Acknowledge(acknowledge.clone()));
     env.daemon.parts.sessions.send("n1", message).unwrap();
     assert_eq!(new.next().await, Some(ToAgent::Acknowledge(acknowledge)));
 }

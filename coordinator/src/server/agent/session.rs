@@ -133,9 +133,7 @@ fn welcome(parts: &Components, renew: bool) -> CoordinatorMessage {
         endpoints: parts.coordinators.endpoints(),
         renew,
     };
-    CoordinatorMessage {
-        message: Some(ToAgent::Welcome(welcome)),
-    }
+    CoordinatorMessage::from(ToAgent::Welcome(welcome))
 }
 
 /// A session ends well before its connection does, with jitter, so that agents that connected together do not reconnect together every
@@ -206,9 +204,7 @@ async fn receive(parts: &Components, session: &Session, message: FromAgent) {
                 return;
             }
             // The heartbeat is already recorded. If the queue is full, the next one is acknowledged instead.
-            let heard = CoordinatorMessage {
-                message: Some(ToAgent::Heard(beat)),
-            };
+            let heard = CoordinatorMessage::from(ToAgent::Heard(beat));
             let _ = parts.sessions.send(&session.node.name, heard);
         }
         FromAgent::Accepted(accepted) => INSTRUMENTS.order_accepted(&accepted.id),

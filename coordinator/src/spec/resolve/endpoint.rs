@@ -19,10 +19,7 @@ impl Resolver<'_> {
             });
         }
         let host = super::default_host(nodes.iter(), self.file.load_balancer.mode, virtual_ip);
-        Endpoint {
-            host: host.unwrap_or_default(),
-            port: port.into(),
-        }
+        Endpoint::new(host.unwrap_or_default(), port.into())
     }
 
     pub(super) fn check_ports(&mut self, nodes: &[SpecNode], endpoint: &Endpoint) {

@@ -9,10 +9,7 @@ use quorate_proto::v1::Endpoint;
 fn cluster(id: &str) -> ClusterConfig {
     ClusterConfig {
         id: id.into(),
-        endpoint: Some(Endpoint {
-            host: "etcd.example".into(),
-            port: 2379,
-        }),
+        endpoint: Some(Endpoint::new("etcd.example", 2379)),
         extra_names: vec!["2001:db8::9".into()],
         ..ClusterConfig::default()
     }

@@ -1,8 +1,8 @@
 //! Caches each status for a moment. Building one costs a round of the planner, and every page and every polling client
 //! asks for it.
 
-use crate::engine::mutex::lock;
 use crate::store::Revision;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{ClusterNodeStatus, ClusterStatus};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};

@@ -52,10 +52,7 @@ fn watched(record: &ClusterRecord, drill: &Drill) -> Option<Endpoint> {
         true if config.worker => KUBELET_PORT,
         true | false => spec.cluster.endpoint.as_ref()?.port,
     };
-    Some(Endpoint {
-        host: config.address.clone(),
-        port,
-    })
+    Some(Endpoint::new(config.address.clone(), port))
 }
 
 pub fn part(part: DrillTarget) -> DrillPart {

@@ -251,10 +251,7 @@ impl Agents for Answering {
             discovered_node: self.found.answer(name).cloned().map(Box::new),
             ..OrderResult::default()
         };
-        let done = OrderDone {
-            result: Some(result),
-            ..OrderDone::default()
-        };
+        let done = OrderDone::from(result);
         self.shared
             .get()
             .unwrap()

@@ -186,9 +186,7 @@ async fn an_agent_cannot_impersonate_another() {
     let order = Acknowledge {
         id: "for-n2".to_owned(),
     };
-    let message = CoordinatorMessage {
-        message: Some(ToAgent::Acknowledge(order.clone())),
-    };
+    let message = CoordinatorMessage::from(ToAgent::Acknowledge(order.clone()));
     env.daemon.parts.sessions.send("n2", message).unwrap();
     assert_eq!(honest.next().await, Some(ToAgent::Acknowledge(order)));
     let listed = env.listed("n2").await;

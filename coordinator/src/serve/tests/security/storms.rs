@@ -221,15 +221,15 @@ async fn half_open_handshakes_are_closed_in_time() {
 async fn an_agent_that_never_reads_fills_only_its_own_queue() {
     use quorate_proto::v1::coordinator_message::Message;
     use quorate_proto::v1::{CoordinatorMessage, Delivery, Order};
-    let order = |id: &str| CoordinatorMessage {
-        message: Some(Message::Delivery(Box::new(Delivery {
+    let order = |id: &str| {
+        CoordinatorMessage::from(Message::Delivery(Box::new(Delivery {
             order: Some(Order {
                 id: id.to_owned(),
                 operation: "x".repeat(256 * 1024),
                 ..Order::default()
             }),
             sealed: Vec::new(),
-        }))),
+        })))
     };
     let env = TestEnv::new().await;
     let (deaf, other) = (env.node("deaf").await, env.node("other").await);
