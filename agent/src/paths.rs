@@ -3,6 +3,8 @@
 use crate::instance::Instance;
 use std::path::{Path, PathBuf};
 
+pub const KUBELET: &str = "/var/lib/kubelet";
+
 #[derive(Clone, Debug)]
 pub struct Paths {
     root: PathBuf,
@@ -92,12 +94,42 @@ impl Paths {
         self.at("/run/quorate-agent")
     }
 
-    pub fn kubernetes(&self) -> PathBuf {
+    pub fn kubernetes_folder(&self) -> PathBuf {
         self.at("/etc/kubernetes")
     }
 
+    pub fn kubernetes(&self, file: &str) -> PathBuf {
+        self.kubernetes_folder().join(file)
+    }
+
+    pub fn pki(&self) -> PathBuf {
+        self.kubernetes("pki")
+    }
+
+    /// Where kubeadm creates certificates before they are installed.
+    pub fn staged_pki(&self) -> PathBuf {
+        self.kubernetes(".quorate-pki")
+    }
+
+    pub fn manifests(&self) -> PathBuf {
+        self.kubernetes("manifests")
+    }
+
+    pub fn manifest(&self, file: &str) -> PathBuf {
+        self.manifests().join(file)
+    }
+
+    pub fn kubelet(&self, file: &str) -> PathBuf {
+        self.at(KUBELET).join(file)
+    }
+
+    /// The file that records which member this node's etcd data belongs to.
+    pub fn member_record(&self) -> PathBuf {
+        self.state().join("kubeadm-member.json")
+    }
+
     pub fn etcd_manifest(&self) -> PathBuf {
-        self.kubernetes().join("manifests/etcd.yaml")
+        self.kubernetes("manifests/etcd.yaml")
     }
 
     /// The certificates of a standalone etcd cluster. kubeadm keeps its certificates in /etc/kubernetes/pki.

@@ -145,7 +145,7 @@ impl Credentials {
 /// In order of preference. A node belongs to at most one cluster, so the first complete set is the right one.
 fn candidates(paths: &Paths) -> [Credentials; 3] {
     let own = paths.etcd_pki();
-    let kubernetes = paths.kubernetes().join("pki");
+    let kubernetes = paths.pki();
     let ca = kubernetes.join("etcd/ca.crt");
     [
         Credentials::new(own.join("ca.crt"), &own, "client"),

@@ -95,7 +95,8 @@ pub async fn of_member(paths: &Paths, purpose: Purpose) -> Result<EtcdTool, Prob
 /// The image of etcd's static pod, whose manifest is in tmp while a recovery has stopped it.
 fn image(paths: &Paths) -> Option<String> {
     ["manifests", "tmp"].into_iter().find_map(|folder| {
-        let text = files::read_text(&paths.kubernetes().join(folder).join("etcd.yaml")).ok()?;
+        let text =
+            files::read_text(&paths.kubernetes_folder().join(folder).join("etcd.yaml")).ok()?;
         from_yaml::<Pod>(&text).image().map(str::to_owned)
     })
 }
@@ -229,7 +230,7 @@ mod tests {
     #[tokio::test]
     async fn a_control_plane_reads_a_snapshot_without_a_tool_on_the_host() {
         let (_root, paths) = temp_paths();
-        let manifest = paths.kubernetes().join("manifests/etcd.yaml");
+        let manifest = paths.kubernetes("manifests/etcd.yaml");
         files::write_atomic(&manifest, b"spec: {containers: [{image: etcd}]}", 0o600).unwrap();
         let play = |words: &[&str], _: &str| {
             let stdout = match words {

@@ -222,7 +222,7 @@ pub(super) mod tests {
         apply_policy(&paths, &policy(12_000, 1)).unwrap();
         markers::update(&paths, |markers| markers.worker.clear()).unwrap();
         assert_eq!(load(&paths).unwrap(), None);
-        let kept = paths.kubernetes().join("tmp/rejoining-etcd.yaml");
+        let kept = paths.kubernetes("tmp/rejoining-etcd.yaml");
         files::write_atomic(&kept, b"", 0o600).unwrap();
         assert!(load(&paths).unwrap().is_some());
     }

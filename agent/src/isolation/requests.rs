@@ -22,7 +22,7 @@ const RECLAIMED: &str = "quorate.dev/pods-reclaimed";
 
 /// The kubelet's API server and credentials.
 pub fn kubelet_target(paths: &Paths) -> Result<Target, Problem> {
-    let config = Kubeconfig::read(&paths.kubernetes().join("kubelet.conf"))?;
+    let config = Kubeconfig::read(&paths.kubernetes("kubelet.conf"))?;
     let (host, port) = config
         .endpoint()
         .ok_or_else(|| Problem::new(Code::Kubeconfig, "no server is set").at("kubelet.conf"))?;

@@ -138,7 +138,7 @@ async fn listen(paths: &Paths, listener: TcpListener) {
 
 /// Reads the certificates for each call, because they are renewed and rotated.
 async fn hear(paths: Paths, policy: Policy, tcp: TcpStream) -> Result<()> {
-    let read = |name| files::read_text(&paths.kubernetes().join("pki").join(name));
+    let read = |name| files::read_text(&paths.pki().join(name));
     let material = TlsMaterial {
         cert_chain_pem: read("apiserver.crt")?,
         key_pem: read("apiserver.key")?.into(),
@@ -181,7 +181,12 @@ mod tests {
             ("pki/apiserver.crt", &server.issued.cert_pem),
             ("pki/apiserver.key", &server.key_pem),
         ] {
-            files::write_atomic(&paths.kubernetes().join(file), text.as_bytes(), 0o600).unwrap();
+            files::write_atomic(
+                &paths.kubernetes_folder().join(file),
+                text.as_bytes(),
+                0o600,
+            )
+            .unwrap();
         }
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();

@@ -29,7 +29,7 @@ pub struct Api {
 
 /// The address of this node's API server. The controller manager always connects to it, regardless of the cluster endpoint.
 pub fn local_endpoint(paths: &Paths) -> Result<(String, u16), Problem> {
-    let file = paths.kubernetes().join("controller-manager.conf");
+    let file = paths.kubernetes("controller-manager.conf");
     kubeconfig::read_server(&file)?.ok_or_else(|| {
         Problem::new(Code::NoApiServer, "this node does not run kube-apiserver")
             .at(file.display().to_string())
@@ -39,7 +39,7 @@ pub fn local_endpoint(paths: &Paths) -> Result<(String, u16), Problem> {
 
 /// The local API server, with the client certificate from `admin.conf`.
 pub fn target(paths: &Paths) -> Result<Target, Problem> {
-    let admin = Kubeconfig::read(&paths.kubernetes().join("admin.conf"))?;
+    let admin = Kubeconfig::read(&paths.kubernetes("admin.conf"))?;
     let (host, port) = local_endpoint(paths)?;
     let tls = admin.tls().map_err(|it| it.at("admin.conf"))?;
     Ok(Target { host, port, tls })

@@ -8,7 +8,7 @@ use quorate_proto::v1::Problem;
 
 pub fn kubectl<'a>(paths: &Paths) -> Result<Tool<'a>, Problem> {
     let (host, port) = local_endpoint(paths)?;
-    let admin = paths.kubernetes().join("admin.conf");
+    let admin = paths.kubernetes("admin.conf");
     Ok(Tool::new("kubectl").args([
         "--kubeconfig".to_owned(),
         admin.display().to_string(),

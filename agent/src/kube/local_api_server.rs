@@ -12,7 +12,7 @@ const ANNOTATION: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise-address
 
 /// `None` on a node without an API server. The host's addresses are not used, because one of them may be the virtual IP.
 pub fn api_server(paths: &Paths) -> Option<(String, u16)> {
-    let manifest = std::fs::read_to_string(paths.kubernetes().join(MANIFEST)).ok()?;
+    let manifest = std::fs::read_to_string(paths.kubernetes_folder().join(MANIFEST)).ok()?;
     advertised(&manifest).or_else(|| local_endpoint(paths).ok())
 }
 
@@ -25,12 +25,12 @@ pub fn intended_api_server(paths: &Paths) -> Option<(String, u16)> {
 pub fn is_control_plane(paths: &Paths) -> bool {
     [MANIFEST, PARKED_MANIFEST]
         .iter()
-        .any(|it| paths.kubernetes().join(it).exists())
+        .any(|it| paths.kubernetes_folder().join(it).exists())
 }
 
 /// Whether this control plane has given up an etcd member, and kept its Node and its pods.
 pub fn is_rejoining(paths: &Paths) -> bool {
-    paths.kubernetes().join("tmp").join(KEPT_MANIFEST).exists()
+    paths.kubernetes("tmp").join(KEPT_MANIFEST).exists()
 }
 
 fn advertised(manifest: &str) -> Option<(String, u16)> {

@@ -55,7 +55,7 @@ impl FakeApi {
             encode(&client.key_pem),
         );
         for name in ["admin.conf", "controller-manager.conf"] {
-            let file = paths.kubernetes().join(name);
+            let file = paths.kubernetes_folder().join(name);
             files::write_atomic(&file, config_file.as_bytes(), 0o600).expect("written");
         }
         let api = FakeApi {

@@ -4,7 +4,7 @@
 
 use super::command::{KUBEADM, dry_run};
 use super::config::Config;
-use super::layout::{KUBELET_SETTINGS, Layout, STATIC_PODS};
+use super::layout::{KUBELET_SETTINGS, STATIC_PODS};
 use super::{etcd_manifest, local_edits, security};
 use crate::context::Context;
 use crate::findings;
@@ -193,8 +193,8 @@ pub fn with_edits(
 
 fn location(paths: &Paths, name: &str) -> PathBuf {
     match STATIC_PODS.contains(&name) {
-        true => Layout::of(paths).manifests().join(name),
-        false => Layout::of(paths).kubelet(name),
+        true => paths.manifests().join(name),
+        false => paths.kubelet(name),
     }
 }
 

@@ -3,7 +3,6 @@
 
 mod kubelet_exit;
 
-use super::layout::Layout;
 use super::{etcd_probe, kubelet};
 use crate::containerd::{self, containers};
 use crate::context::Context;
@@ -123,7 +122,7 @@ async fn watch(context: &Context, pods: &[&'static str]) -> Problem {
 
 /// `None` unless this node has an etcd that is healthy.
 async fn etcd_health(context: &Context) -> Option<()> {
-    if !Layout::of(&context.paths).etcd_manifest().exists() {
+    if !context.paths.etcd_manifest().exists() {
         return None;
     }
     etcd_probe::health(&context.paths).await.ok()
@@ -217,9 +216,7 @@ impl StoppedPod {
 }
 
 async fn stopped(context: &Context, pod: &str) -> Option<StoppedPod> {
-    let manifest = Layout::of(&context.paths)
-        .manifests()
-        .join(format!("{pod}.yaml"));
+    let manifest = context.paths.manifests().join(format!("{pod}.yaml"));
     if !manifest.exists() {
         return None;
     }
@@ -315,7 +312,7 @@ impl PodHistory {
 
 /// How often the kubelet has exited. `None` while its configuration or containerd is missing, because exits are expected then.
 async fn kubelet_exits(context: &Context) -> Option<u64> {
-    if !Layout::of(&context.paths).kubelet("config.yaml").exists() {
+    if !context.paths.kubelet("config.yaml").exists() {
         return None;
     }
     let restarts: u64 = service::property(kubelet::UNIT, "NRestarts")

@@ -1,7 +1,7 @@
 //! Finds copies of the control plane's manifests. The kubelet reads every file in the directory, whatever its suffix, and may run a copy
 //! instead of the original.
 
-use super::layout::{Layout, STATIC_PODS};
+use super::layout::STATIC_PODS;
 use crate::containerd::CONTROL_PLANE;
 use crate::host::files;
 use crate::json::from_yaml;
@@ -11,7 +11,7 @@ use quorate_proto::v1::{Code, Problem};
 use std::path::PathBuf;
 
 pub fn find(paths: &Paths) -> Vec<PathBuf> {
-    let folder = Layout::of(paths).manifests();
+    let folder = paths.manifests();
     let mut names = files::entries(&folder).unwrap_or_default();
     names.retain(|it| !it.starts_with('.') && !STATIC_PODS.contains(&it.as_str()));
     let is_copy = |file: &PathBuf| {
@@ -54,9 +54,6 @@ mod tests {
         write("notes.txt", "a: [");
         assert_eq!(problem(&paths), None);
         write("etcd.yaml.bak", SAMPLE);
-        assert_eq!(
-            find(&paths),
-            [Layout::of(&paths).manifests().join("etcd.yaml.bak")]
-        );
+        assert_eq!(find(&paths), [paths.manifest("etcd.yaml.bak")]);
     }
 }

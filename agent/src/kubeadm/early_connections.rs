@@ -5,7 +5,7 @@
 //! the next retry is translated.
 
 use super::kubelet::kubelet_target;
-use super::layout::{KUBELET_CONF, Layout};
+use super::layout::KUBELET_CONF;
 use crate::host::tool::Tool;
 use crate::kube::api::Api;
 use crate::kube::types::Service;
@@ -29,7 +29,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(300);
 pub async fn run(paths: Paths) {
     let mut is_handled = false;
     loop {
-        let has_joined = Layout::of(&paths).kubernetes(KUBELET_CONF).exists()
+        let has_joined = paths.kubernetes(KUBELET_CONF).exists()
             && markers::load(&paths).is_ok_and(|it| !it.cluster_id.is_empty());
         if has_joined
             && !is_handled
@@ -57,7 +57,7 @@ async fn reachable_service(paths: &Paths) -> SocketAddr {
 }
 
 async fn service_address(paths: &Paths) -> Option<SocketAddr> {
-    let mut api = Api::at(kubelet_target(&Layout::of(paths))?);
+    let mut api = Api::at(kubelet_target(paths)?);
     let spec = api.get::<Service>(SERVICE).await.ok()??.spec;
     let port = spec.ports.first()?.port?;
     Some(SocketAddr::new(spec.cluster_ip.parse().ok()?, port))

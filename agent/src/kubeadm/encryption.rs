@@ -1,6 +1,5 @@
 //! The API servers' encryption configuration. Its providers are a [`bundle`] with one key each, and one for Secrets in clear.
 
-use super::layout::Layout;
 use crate::host::{bundle, files};
 use crate::json::{array, from_bytes};
 use crate::paths::Paths;
@@ -51,13 +50,13 @@ pub fn prefix(folder: &Path) -> Result<Option<String>, Problem> {
 
 /// Whether this node's API server has the configuration.
 pub fn is_used(paths: &Paths) -> bool {
-    let manifest = Layout::of(paths).manifests().join("kube-apiserver.yaml");
+    let manifest = paths.manifest("kube-apiserver.yaml");
     files::read_text(&manifest).is_ok_and(|it| it.contains(ENCRYPTION_CONFIG))
 }
 
 /// Whether this node's API server waits for its first key.
 pub fn awaits_key(paths: &Paths) -> bool {
-    matches!(prefix(&Layout::of(paths).pki()), Ok(None)) && is_used(paths)
+    matches!(prefix(&paths.pki()), Ok(None)) && is_used(paths)
 }
 
 fn providers(folder: &Path) -> Result<Vec<Value>, Problem> {

@@ -6,7 +6,6 @@
 //! reports that, and `quorate repair` restores it, which restarts etcd.
 
 use super::config::Config;
-use super::layout::Layout;
 use super::{etcd_hash_check, etcd_manifest};
 use crate::context::Context;
 use crate::host::files;
@@ -63,7 +62,7 @@ pub fn has_data_guard(manifest: &str) -> bool {
 
 /// Adds the guard volume to the manifest. Returns whether it was missing.
 pub fn restore(paths: &Paths) -> Result<bool, Problem> {
-    let file = Layout::of(paths).etcd_manifest();
+    let file = paths.etcd_manifest();
     let Some(text) = kept(&files::read_text(&file)?)? else {
         return Ok(false);
     };
@@ -99,7 +98,7 @@ mod tests {
     #[test]
     fn a_volume_removed_by_an_upgrade_is_restored_once() {
         let (_root, paths) = temp_paths();
-        let file = Layout::of(&paths).etcd_manifest();
+        let file = paths.etcd_manifest();
         assert!(restore(&paths).is_err(), "no control plane");
         files::write_atomic(&file, etcd_manifest::SAMPLE.as_bytes(), 0o600).unwrap();
         assert!(!has_data_guard(etcd_manifest::SAMPLE));

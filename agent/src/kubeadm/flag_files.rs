@@ -1,7 +1,7 @@
 //! The administrator's files that the control plane's flags name, such as an encryption configuration or an audit policy. They travel with
 //! the CAs: into a backup, and to each control plane that joins without them.
 
-use super::layout::{KUBECONFIGS, Layout, STATIC_PODS, SUPER_ADMIN};
+use super::layout::{KUBECONFIGS, STATIC_PODS, SUPER_ADMIN};
 use super::{etcd_manifest, pki};
 use crate::context::{Context, malformed};
 use crate::host::files;
@@ -82,7 +82,7 @@ pub fn collect(paths: &Paths) -> Result<Vec<FlagFile>, Problem> {
 }
 
 pub fn static_pod(paths: &Paths, name: &str) -> Result<Pod, Problem> {
-    let file = Layout::of(paths).manifests().join(name);
+    let file = paths.manifests().join(name);
     let pod = etcd_manifest::parse(&files::read_text(&file)?).map(Pod::from);
     pod.map_err(|_| {
         Problem::new(Code::Manifest, "the static pod's manifest is no valid Pod")
@@ -146,13 +146,13 @@ fn resolved(folder: &Path, path: &str) -> PathBuf {
 
 /// Whether kubeadm or quorate makes the file for each node.
 fn is_generated(paths: &Paths, path: &str) -> bool {
-    let (layout, file) = (Layout::of(paths), paths.at(path));
+    let file = paths.at(path);
     OF_QUORATE.iter().any(|start| path.starts_with(start))
-        || pki::file_names().any(|name| layout.pki().join(name) == file)
+        || pki::file_names().any(|name| paths.pki().join(name) == file)
         || KUBECONFIGS
             .iter()
             .chain([&SUPER_ADMIN])
-            .any(|name| layout.kubernetes(name) == file)
+            .any(|name| paths.kubernetes(name) == file)
 }
 
 /// Writes the files of the backup, if the cluster is restored from one.

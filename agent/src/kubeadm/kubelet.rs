@@ -5,12 +5,13 @@
 
 use super::command::phase;
 use super::config::Config;
-use super::layout::{KUBECONFIGS, KUBELET, Layout, SUPER_ADMIN};
+use super::layout::{KUBECONFIGS, SUPER_ADMIN};
 use super::trust;
 use crate::context::Context;
 use crate::host::{bundle, files, key_pair, service};
 use crate::kube::kubeconfig::{Kubeconfig, with_pair_file, with_server};
 use crate::net::http::Target;
+use crate::paths::{KUBELET, Paths};
 use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::v1::{Code, Problem};
 use std::fs;
@@ -34,9 +35,9 @@ pub async fn write_kubeconfigs(
     config: &Config,
     first: bool,
 ) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     for name in KUBECONFIGS.iter().chain([&SUPER_ADMIN]) {
-        let file = layout.kubernetes(name);
+        let file = paths.kubernetes(name);
         if file.exists() && Kubeconfig::read(&file).is_err() {
             files::remove(&file)?;
         }
@@ -44,38 +45,38 @@ pub async fn write_kubeconfigs(
     phase(context, &["kubeconfig", "all"], &config.for_init()).await?;
     if context.cluster()?.node_local {
         // kubeadm points a control plane's kubelet to its own API server.
-        let (file, (host, port)) = (layout.kubernetes("kubelet.conf"), LOCAL_PROXY);
+        let (file, (host, port)) = (paths.kubernetes("kubelet.conf"), LOCAL_PROXY);
         let text = zeroize::Zeroizing::new(files::read_text(&file)?);
         let text = zeroize::Zeroizing::new(with_server(&text, &format!("https://{host}:{port}")));
         files::write_atomic(&file, text.as_bytes(), 0o600)?;
     }
     if !first {
         // `kubeadm join` does not create super-admin.conf.
-        files::remove(&layout.kubernetes(SUPER_ADMIN))?;
+        files::remove(&paths.kubernetes(SUPER_ADMIN))?;
     }
     let written = KUBECONFIGS
         .iter()
         .chain([&SUPER_ADMIN])
-        .map(|it| layout.kubernetes(it));
+        .map(|it| paths.kubernetes(it));
     for file in written.filter(|it| it.exists()) {
         // kubeadm embeds only the first CA of a bundle.
-        if bundle::read(&layout.pki().join("ca.crt")).is_ok_and(|it| it.len() > 1) {
-            trust::embed(&layout, &file)?;
+        if bundle::read(&paths.pki().join("ca.crt")).is_ok_and(|it| it.len() > 1) {
+            trust::embed(paths, &file)?;
         }
         files::flush(&file)?;
     }
-    extract_client_pair(&layout)
+    extract_client_pair(paths)
 }
 
 /// Moves the certificate and key embedded in kubelet.conf to the file that the kubelet rotates. Idempotent.
-fn extract_client_pair(layout: &Layout<'_>) -> Result<(), Problem> {
-    let file = layout.kubernetes("kubelet.conf");
+fn extract_client_pair(paths: &Paths) -> Result<(), Problem> {
+    let file = paths.kubernetes("kubelet.conf");
     if !embeds_pair(&file) {
         return Ok(());
     }
     let pair = Kubeconfig::read(&file)?;
-    install_client_pair(layout, &pair.certificate_pem, &pair.key_pem)?;
-    use_rotated_pair(layout)
+    install_client_pair(paths, &pair.certificate_pem, &pair.key_pem)?;
+    use_rotated_pair(paths)
 }
 
 pub fn embeds_pair(kubeconfig: &Path) -> bool {
@@ -84,12 +85,8 @@ pub fn embeds_pair(kubeconfig: &Path) -> bool {
 }
 
 /// Makes this pair the kubelet's current one, as the kubelet does when it rotates.
-pub fn install_client_pair(
-    layout: &Layout<'_>,
-    certificate: &str,
-    key: &str,
-) -> Result<(), Problem> {
-    let folder = layout.kubelet("pki");
+pub fn install_client_pair(paths: &Paths, certificate: &str, key: &str) -> Result<(), Problem> {
+    let folder = paths.kubelet("pki");
     files::make_folder(&folder, 0o755)?;
     let stamp = jiff::Zoned::now().strftime("%Y-%m-%d-%H-%M-%S");
     let pem = folder.join(format!("kubelet-client-{stamp}.pem"));
@@ -99,8 +96,8 @@ pub fn install_client_pair(
 }
 
 /// Points a kubelet.conf that embeds its certificate to the file that the kubelet rotates.
-pub fn use_rotated_pair(layout: &Layout<'_>) -> Result<(), Problem> {
-    let file = layout.kubernetes("kubelet.conf");
+pub fn use_rotated_pair(paths: &Paths) -> Result<(), Problem> {
+    let file = paths.kubernetes("kubelet.conf");
     let text = zeroize::Zeroizing::new(files::read_text(&file)?);
     let text = with_pair_file(&text, &format!("{KUBELET}/pki/{CURRENT}"));
     files::write_if_changed(&file, text.as_bytes(), 0o600).map(drop)
@@ -120,18 +117,18 @@ fn replace_symlink(link: &Path, target: &Path) -> Result<(), Problem> {
 
 /// Writes the kubelet's configuration, then starts and enables its unit.
 pub async fn start(context: &Context, config: &Config) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     // If the directory is missing, the kubelet checks for it again only every 20 s.
-    files::make_folder(&layout.manifests(), 0o700)?;
+    files::make_folder(&paths.manifests(), 0o700)?;
     phase(context, &["kubelet-start"], &config.for_init()).await?;
-    flush(&layout)?;
+    flush(paths)?;
     service::enable(UNIT).await
 }
 
 /// Syncs the kubelet's configuration and certificates to disk.
-pub fn flush(layout: &Layout<'_>) -> Result<(), Problem> {
+pub fn flush(paths: &Paths) -> Result<(), Problem> {
     for file in REQUIRED_FILES {
-        files::flush(&layout.kubelet(file))?;
+        files::flush(&paths.kubelet(file))?;
     }
     Ok(())
 }
@@ -154,8 +151,8 @@ pub async fn stop() -> Result<(), Problem> {
 }
 
 /// The node's name, according to the kubelet's client certificate.
-pub fn node_name(layout: &Layout<'_>) -> Option<String> {
-    let kubelet = Kubeconfig::read(&layout.kubernetes("kubelet.conf")).ok()?;
+pub fn node_name(paths: &Paths) -> Option<String> {
+    let kubelet = Kubeconfig::read(&paths.kubernetes("kubelet.conf")).ok()?;
     let certificate = key_pair::first_certificate(&kubelet.certificate_pem)?;
     Some(
         certificate
@@ -166,8 +163,8 @@ pub fn node_name(layout: &Layout<'_>) -> Option<String> {
 }
 
 /// The kubelet's API server and client credentials. `None` until kubelet.conf is usable.
-pub fn kubelet_target(layout: &Layout<'_>) -> Option<Target> {
-    let kubelet = Kubeconfig::read(&layout.kubernetes("kubelet.conf")).ok()?;
+pub fn kubelet_target(paths: &Paths) -> Option<Target> {
+    let kubelet = Kubeconfig::read(&paths.kubernetes("kubelet.conf")).ok()?;
     let (host, port) = kubelet.endpoint()?;
     let tls = kubelet.tls().ok()?;
     Some(Target { host, port, tls })
@@ -197,18 +194,17 @@ users:
     #[test]
     fn moves_the_pair_out_of_the_file_once() {
         let (_root, paths) = temp_paths();
-        let layout = Layout::of(&paths);
-        files::write_atomic(&layout.kubernetes("kubelet.conf"), CONF.as_bytes(), 0o600).unwrap();
+        files::write_atomic(&paths.kubernetes("kubelet.conf"), CONF.as_bytes(), 0o600).unwrap();
 
-        extract_client_pair(&layout).unwrap();
-        let link = layout.kubelet("pki").join(CURRENT);
+        extract_client_pair(&paths).unwrap();
+        let link = paths.kubelet("pki").join(CURRENT);
         assert_eq!(fs::read_to_string(&link).unwrap(), "crt\nkey\n");
         assert_eq!(mode(&link), 0o600);
-        let conf = fs::read_to_string(layout.kubernetes("kubelet.conf")).unwrap();
+        let conf = fs::read_to_string(paths.kubernetes("kubelet.conf")).unwrap();
         assert!(conf.contains("client-key: /var/lib/kubelet/pki/kubelet-client-current.pem"));
         assert!(!conf.contains("a2V5"));
 
-        extract_client_pair(&layout).unwrap();
-        assert_eq!(fs::read_dir(layout.kubelet("pki")).unwrap().count(), 2);
+        extract_client_pair(&paths).unwrap();
+        assert_eq!(fs::read_dir(paths.kubelet("pki")).unwrap().count(), 2);
     }
 }

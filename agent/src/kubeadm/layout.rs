@@ -1,13 +1,9 @@
-//! The paths of kubeadm's files on a node, and of quorate's staging files.
-
-use crate::paths::Paths;
-use std::path::PathBuf;
+//! The names of kubeadm's files on a node.
 
 /// Where the kubelet's flags are set.
 pub const KUBELET_FLAGS: [&str; 2] = ["/var/lib/kubelet/kubeadm-flags.env", "/etc/default/kubelet"];
 
 pub const ETCD_DATA: &str = "/var/lib/etcd";
-pub const KUBELET: &str = "/var/lib/kubelet";
 
 /// The kubeconfigs of a control plane. The bootstrap node also has super-admin.conf.
 pub const KUBECONFIGS: [&str; 4] = [
@@ -42,48 +38,3 @@ pub const SHARED_KEYS: [&str; 8] = [
     "etcd/ca.crt",
     "etcd/ca.key",
 ];
-
-#[derive(Clone)]
-pub struct Layout<'a> {
-    paths: &'a Paths,
-}
-
-impl<'a> Layout<'a> {
-    pub fn of(paths: &'a Paths) -> Self {
-        Layout { paths }
-    }
-
-    pub fn kubernetes(&self, file: &str) -> PathBuf {
-        self.paths.kubernetes().join(file)
-    }
-
-    pub fn pki(&self) -> PathBuf {
-        self.kubernetes("pki")
-    }
-
-    /// Where kubeadm creates certificates before they are installed.
-    pub fn staged_pki(&self) -> PathBuf {
-        self.kubernetes(".quorate-pki")
-    }
-
-    pub fn manifests(&self) -> PathBuf {
-        self.kubernetes("manifests")
-    }
-
-    pub fn manifest(&self, file: &str) -> PathBuf {
-        self.manifests().join(file)
-    }
-
-    pub fn etcd_manifest(&self) -> PathBuf {
-        self.paths.etcd_manifest()
-    }
-
-    pub fn kubelet(&self, file: &str) -> PathBuf {
-        self.paths.at(KUBELET).join(file)
-    }
-
-    /// The file that records which member this node's etcd data belongs to.
-    pub fn member_record(&self) -> PathBuf {
-        self.paths.state().join("kubeadm-member.json")
-    }
-}

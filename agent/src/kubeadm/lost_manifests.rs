@@ -2,7 +2,7 @@
 //! because an outdated one could start a member that has been removed.
 
 use super::baseline;
-use super::layout::{Layout, STATIC_PODS};
+use super::layout::STATIC_PODS;
 use crate::host::files;
 use crate::kube::inventory::copies::Copies;
 use crate::paths::Paths;
@@ -17,7 +17,7 @@ fn names() -> impl Iterator<Item = &'static str> {
 
 pub fn remember(paths: &Paths, copies: &mut Copies) {
     for name in names() {
-        if let Ok(text) = files::read_text(&Layout::of(paths).manifests().join(name)) {
+        if let Ok(text) = files::read_text(&paths.manifests().join(name)) {
             copies.keep(name.to_owned(), text.into());
         }
     }
@@ -39,8 +39,7 @@ pub fn find(
             .map(str::to_owned)
             .or(generated.get(name).cloned())
     };
-    let lost = names()
-        .filter(|name| !Layout::of(paths).manifests().join(name).exists() && !is_parked(name));
+    let lost = names().filter(|name| !paths.manifests().join(name).exists() && !is_parked(name));
     Ok(lost.filter_map(|name| Some((name, text(name)?))).collect())
 }
 
@@ -51,10 +50,7 @@ mod tests {
     #[test]
     fn a_deleted_manifest_is_found_with_its_edits() {
         let (_root, paths) = crate::testing::temp_root::temp_paths();
-        let (file, mut copies) = (
-            Layout::of(&paths).manifests().join("kube-scheduler.yaml"),
-            Copies::default(),
-        );
+        let (file, mut copies) = (paths.manifest("kube-scheduler.yaml"), Copies::default());
         files::write_atomic(&file, b"edited", 0o600).unwrap();
         remember(&paths, &mut copies);
         copies.store(&paths).unwrap();

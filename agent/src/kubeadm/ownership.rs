@@ -1,6 +1,6 @@
 //! Ensures that a node belongs to at most one cluster. Files of another cluster are never overwritten.
 
-use super::layout::{BOOTSTRAP_KUBELET, KUBECONFIGS, KUBELET_SETTINGS, Layout, SUPER_ADMIN};
+use super::layout::{BOOTSTRAP_KUBELET, KUBECONFIGS, KUBELET_SETTINGS, SUPER_ADMIN};
 use super::pki;
 use super::user_settings::Documents;
 use crate::context::Context;
@@ -41,7 +41,7 @@ pub fn require(context: &Context) -> Result<(), Problem> {
 /// Whether a file is at least as new as the node's copy of the cluster CA. An older one cannot have been created for this cluster.
 pub fn written_since_join(context: &Context, file: &Path) -> bool {
     let modified = |file: &Path| file.symlink_metadata().ok()?.modified().ok();
-    let joined = modified(&Layout::of(&context.paths).pki().join("ca.crt"));
+    let joined = modified(&context.paths.pki().join("ca.crt"));
     joined.is_some() && modified(file) >= joined
 }
 
@@ -64,12 +64,12 @@ fn decide(present: &str, wanted: &str, leftovers: &[String]) -> Result<(), Probl
 
 /// The files that show that this node is or was part of a Kubernetes cluster.
 fn leftovers(context: &Context) -> Result<Vec<String>, Problem> {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     let mut candidates = vec![
-        layout.pki().join("ca.crt"),
-        layout.kubernetes("kubelet.conf"),
-        layout.kubernetes(BOOTSTRAP_KUBELET),
-        layout.etcd_manifest(),
+        paths.pki().join("ca.crt"),
+        paths.kubernetes("kubelet.conf"),
+        paths.kubernetes(BOOTSTRAP_KUBELET),
+        paths.etcd_manifest(),
     ];
     if context.node()?.member {
         let documents = Documents::of(context.cluster()?)?;
@@ -114,12 +114,12 @@ pub fn restore_displaced(context: &Context) -> Result<(), Problem> {
 }
 
 fn written_by_kubeadm(context: &Context, control_plane: bool) -> Vec<PathBuf> {
-    let layout = Layout::of(&context.paths);
-    let mut all = Vec::from(KUBELET_SETTINGS.map(|name| layout.kubelet(name)));
+    let paths = &context.paths;
+    let mut all = Vec::from(KUBELET_SETTINGS.map(|name| paths.kubelet(name)));
     if control_plane {
         let kubeconfigs = KUBECONFIGS.iter().chain([&SUPER_ADMIN]);
-        all.extend(kubeconfigs.map(|name| layout.kubernetes(name)));
-        all.extend(pki::file_names().map(|name| layout.pki().join(name)));
+        all.extend(kubeconfigs.map(|name| paths.kubernetes(name)));
+        all.extend(pki::file_names().map(|name| paths.pki().join(name)));
     }
     all
 }
@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn a_file_with_one_of_kubeadms_names_comes_back_after_a_reset() {
         let (_root, context) = temp_context();
-        let file = Layout::of(&context.paths).kubernetes("admin.conf");
+        let file = context.paths.kubernetes("admin.conf");
         files::write_atomic(&file, b"mine", 0o600).unwrap();
         move_conflicts_aside(&context, false).unwrap();
         assert!(file.exists(), "kubeadm writes none on a worker");

@@ -2,7 +2,7 @@
 //! changes, so the next order completes an interrupted restart.
 
 use super::kubelet::{UNIT, kubelet_target};
-use super::layout::{KUBELET_CONF, Layout};
+use super::layout::KUBELET_CONF;
 use super::static_pod::{self, Component};
 use super::wait::{self, until};
 use crate::context::Context;
@@ -102,16 +102,16 @@ pub async fn restart_kubelet(context: &Context) -> Result<(), Problem> {
 
 /// Waits for a Lease renewal. It uses the kubelet's own kubeconfig, and so tests the endpoint that the kubelet uses.
 async fn wait_for_renewal(context: &Context, since: Timestamp) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     let path = nodes::lease_path(&context.node()?.name);
     until(
         context,
         "the kubelet to reach kube-apiserver",
         RENEWAL_TIMEOUT,
         async || {
-            let target = kubelet_target(&layout).ok_or_else(|| {
+            let target = kubelet_target(paths).ok_or_else(|| {
                 Problem::new(Code::Kubeconfig, "the kubelet's kubeconfig is missing or invalid")
-                    .at(layout.kubernetes(KUBELET_CONF).display().to_string())
+                    .at(paths.kubernetes(KUBELET_CONF).display().to_string())
             })?;
             let mut connection = Connection::open(&target, REQUEST_TIMEOUT).await?;
             let answer = connection.call(Call::get(&path), REQUEST_TIMEOUT).await?;

@@ -3,12 +3,13 @@
 
 use super::command::phase;
 use super::config::Config;
-use super::layout::{Layout, SHARED_KEYS};
+use super::layout::SHARED_KEYS;
 use super::{encryption, security, trust};
 use crate::context::Context;
 use crate::etcd::standalone::certificates::LEAF_VALIDITY;
 use crate::host::files;
 use crate::host::key_pair::Pair;
+use crate::paths::Paths;
 use crate::state::{next_keys, restored_keys};
 use quorate_pki::{Ca, Leaf, Usage};
 use quorate_proto::kubeadm::security::{ENCRYPTION_CONFIG, names};
@@ -41,10 +42,10 @@ pub const PAIRS: [(&str, &[&str]); 3] = [
 const OPTIONAL_KEYS: [&str; 2] = [encryption::FILE, next_keys::FILE];
 
 /// A stem may include a subdirectory, as in `etcd/peer`.
-pub fn pair(layout: &Layout<'_>, stem: &str) -> Pair {
+pub fn pair(paths: &Paths, stem: &str) -> Pair {
     match stem.split_once('/') {
-        Some((folder, stem)) => Pair::new(layout.pki().join(folder), stem),
-        None => Pair::new(layout.pki(), stem),
+        Some((folder, stem)) => Pair::new(paths.pki().join(folder), stem),
+        None => Pair::new(paths.pki(), stem),
     }
 }
 
@@ -71,16 +72,16 @@ pub fn file_names() -> impl Iterator<Item = String> {
 }
 
 /// Reads this node's shared keys. `None` if it has no CA key.
-pub fn read_shared(layout: &Layout<'_>) -> Result<Option<SharedKeys>, Problem> {
-    if !layout.pki().join(CA_KEY).exists() {
+pub fn read_shared(paths: &Paths) -> Result<Option<SharedKeys>, Problem> {
+    if !paths.pki().join(CA_KEY).exists() {
         return Ok(None);
     }
     let mut found = SharedKeys::new();
     let optional = OPTIONAL_KEYS
         .into_iter()
-        .filter(|it| layout.pki().join(it).exists());
+        .filter(|it| paths.pki().join(it).exists());
     for name in SHARED_KEYS.into_iter().chain(optional) {
-        let bytes = files::read(&layout.pki().join(name))?;
+        let bytes = files::read(&paths.pki().join(name))?;
         found.insert(name.to_owned(), Zeroizing::new(bytes));
     }
     Ok(Some(found))
@@ -119,8 +120,8 @@ pub async fn issue(
     config: &Config,
     shared: Option<&SharedKeys>,
 ) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
-    let staged = layout.staged_pki();
+    let paths = &context.paths;
+    let staged = paths.staged_pki();
     files::remove_tree(&staged)?;
     files::make_folder(&staged.join("etcd"), 0o755)?;
     for (name, bytes) in shared.into_iter().flatten() {
@@ -140,12 +141,12 @@ pub async fn issue(
     if context.has_external_etcd() {
         issue_etcd_client(&staged)?;
     }
-    install(&layout)?;
+    install(paths)?;
     security::write_files(context)
 }
 
-fn install(layout: &Layout<'_>) -> Result<(), Problem> {
-    let (staged, pki) = (layout.staged_pki(), layout.pki());
+fn install(paths: &Paths) -> Result<(), Problem> {
+    let (staged, pki) = (paths.staged_pki(), paths.pki());
     let read = |file: PathBuf| files::read_optional(&file).map(|it| it.map(Zeroizing::new));
     files::make_folder(&pki.join("etcd"), 0o755)?;
     // An interrupted install must not leave the keys of two clusters looking like a complete set.
@@ -163,8 +164,8 @@ fn install(layout: &Layout<'_>) -> Result<(), Problem> {
 }
 
 /// Removes kubeadm's certificates and keys, and no other file.
-pub fn remove(layout: &Layout<'_>) -> Result<(), Problem> {
-    let pki = layout.pki();
+pub fn remove(paths: &Paths) -> Result<(), Problem> {
+    let pki = paths.pki();
     for name in [CA_KEY.to_owned()].into_iter().chain(file_names()) {
         files::remove(&pki.join(name))?;
     }
@@ -172,7 +173,7 @@ pub fn remove(layout: &Layout<'_>) -> Result<(), Problem> {
         files::remove_entries(folder, |name| name.starts_with(files::TEMP_PREFIX))?;
     }
     files::remove_if_empty(&pki.join("etcd"));
-    files::remove_tree(&layout.staged_pki())
+    files::remove_tree(&paths.staged_pki())
 }
 
 /// The file modes that kubeadm uses. Only root can read keys.
@@ -181,8 +182,8 @@ fn mode(name: &str) -> u32 {
 }
 
 /// Loads a CA with its key. `name` is its path below the pki directory, without the extension.
-pub fn load_ca(layout: &Layout<'_>, name: &str) -> Result<Ca, Problem> {
-    load_ca_at(&layout.pki().join(name))
+pub fn load_ca(paths: &Paths, name: &str) -> Result<Ca, Problem> {
+    load_ca_at(&paths.pki().join(name))
 }
 
 pub fn load_ca_at(stem: &Path) -> Result<Ca, Problem> {
@@ -278,22 +279,21 @@ mod tests {
         use crate::host::files::testing::{bind, in_mount_namespace, touch};
         in_mount_namespace(|root| {
             let paths = crate::paths::Paths::under(root);
-            let layout = Layout::of(&paths);
             let own = ["oidc-ca.pem", "etcd/backup.crt", "webhooks/client.key"];
             for name in own {
                 touch(&root.join("disk").join(name));
             }
-            bind(&root.join("disk"), &layout.pki());
+            bind(&root.join("disk"), &paths.pki());
             for content in ["first try", "second try"] {
                 for name in file_names() {
-                    let file = layout.staged_pki().join(name);
+                    let file = paths.staged_pki().join(name);
                     files::write_atomic(&file, content.as_bytes(), 0o600).unwrap();
                 }
-                install(&layout).unwrap();
-                let read = |name: &str| files::read_text(&layout.pki().join(name)).unwrap();
+                install(&paths).unwrap();
+                let read = |name: &str| files::read_text(&paths.pki().join(name)).unwrap();
                 assert!(file_names().all(|name| read(&name) == content));
                 assert!(own.iter().all(|name| read(name) == "content"));
-                assert!(!layout.staged_pki().exists());
+                assert!(!paths.staged_pki().exists());
             }
         });
     }

@@ -3,7 +3,6 @@
 //! It is not a link, because tools that write to ~/.kube/config would then change admin.conf. Its first line holds a digest of the rest,
 //! so that a copy that root has edited or replaced counts as root's own.
 
-use super::layout::Layout;
 use crate::context::Context;
 use crate::host::files;
 use crate::kube::endpoint::ROOT_KUBECONFIG;
@@ -40,10 +39,7 @@ pub fn is_managed(file: &Path) -> bool {
 }
 
 fn write(paths: &Paths) -> Result<(), Problem> {
-    let (file, admin) = (
-        paths.at(ROOT_KUBECONFIG),
-        Layout::of(paths).kubernetes("admin.conf"),
-    );
+    let (file, admin) = (paths.at(ROOT_KUBECONFIG), paths.kubernetes("admin.conf"));
     if !admin.exists() || file.symlink_metadata().is_ok() && !is_managed(&file) {
         return Ok(());
     }
@@ -65,7 +61,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     fn set_admin(paths: &Paths, text: &str) {
-        let admin = Layout::of(paths).kubernetes("admin.conf");
+        let admin = paths.kubernetes("admin.conf");
         files::write_atomic(&admin, text.as_bytes(), 0o600).unwrap();
     }
 

@@ -1,6 +1,5 @@
 //! What the cluster file's `security` section needs on a node besides kubeadm's settings.
 
-use super::layout::Layout;
 use super::{encryption, etcd_manifest, kubelet};
 use crate::context::Context;
 use crate::host::tool::Tool;
@@ -26,7 +25,7 @@ pub fn write_files(context: &Context) -> Result<(), Problem> {
     // A configuration that is in use and missing had keys, and a new one would hide that.
     let is_new = !paths.at(ENCRYPTION_CONFIG).exists() && !encryption::is_used(paths);
     match is_new && security::names(documents, ENCRYPTION_CONFIG) {
-        true => encryption::create(&Layout::of(paths).pki(), None),
+        true => encryption::create(&paths.pki(), None),
         false => Ok(()),
     }
 }
@@ -105,8 +104,8 @@ pub async fn harden(context: &Context) -> Result<(), Problem> {
     if section.is_none_or(|it| it.0.profile != Profile::Cis) {
         return Ok(());
     }
-    let (paths, layout) = (&context.paths, Layout::of(&context.paths));
-    let mut private = vec![layout.kubelet("config.yaml")];
+    let paths = &context.paths;
+    let mut private = vec![paths.kubelet("config.yaml")];
     for property in ["FragmentPath", "DropInPaths"] {
         let listed = service::property(kubelet::UNIT, property).await?;
         // The drop-ins of all services are not the kubelet's.
@@ -121,7 +120,7 @@ pub async fn harden(context: &Context) -> Result<(), Problem> {
         .iter()
         .try_for_each(|file| files::set_mode(file, 0o600))?;
 
-    let Ok(manifest) = files::read_text(&layout.etcd_manifest()) else {
+    let Ok(manifest) = files::read_text(&paths.etcd_manifest()) else {
         return Ok(());
     };
     if !Tool::new("getent")

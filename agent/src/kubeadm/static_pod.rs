@@ -4,7 +4,6 @@
 //! Unlike moving the manifest away and back, this takes one rename and the file is never absent. Unlike killing the process, it does
 //! not depend on the container runtime. The kubeconfig is mounted as a single file, so only a new container sees its replacement.
 
-use super::layout::Layout;
 use super::wait::until_started;
 use crate::context::Context;
 use crate::host::files;
@@ -57,14 +56,12 @@ pub async fn restart(context: &Context, components: &[Component]) -> Result<(), 
 
 /// Triggers the restart, and returns the annotation value that the new pod will have. `None` if the component has no manifest.
 pub fn trigger_restart(context: &Context, component: Component) -> Result<Option<String>, Problem> {
-    let layout = Layout::of(&context.paths);
-    let manifest = layout
-        .manifests()
-        .join(format!("{}.yaml", component.name()));
+    let paths = &context.paths;
+    let manifest = paths.manifests().join(format!("{}.yaml", component.name()));
     let Some(bytes) = files::read_optional(&manifest)? else {
         return Ok(None);
     };
-    let checksum = checksum(&files::read(&layout.kubernetes(component.kubeconfig()))?);
+    let checksum = checksum(&files::read(&paths.kubernetes(component.kubeconfig()))?);
     let annotated = annotated(&String::from_utf8_lossy(&bytes), &checksum).map_err(|reason| {
         Problem::new(
             Code::Manifest,

@@ -1,12 +1,12 @@
 //! Carries the CAs in the pki directory to the places that have a copy of them: kubeconfigs, the controller manager and API objects.
 
-use super::layout::Layout;
 use crate::context::Context;
 use crate::host::{bundle, files, flags};
 use crate::kube::api::Api;
 use crate::kube::kubeconfig::with_ca;
 use crate::kube::objects::cluster_info;
 use crate::kube::types::ConfigMap;
+use crate::paths::Paths;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::Problem;
 use serde_json::json;
@@ -30,24 +30,24 @@ pub fn without_signer(manifest: &str) -> String {
 }
 
 /// Returns the manifest with [`SIGNER`] while `ca.crt` is a bundle, and writes that file.
-pub fn with_signer(layout: &Layout<'_>, manifest: &str) -> Result<String, Problem> {
+pub fn with_signer(paths: &Paths, manifest: &str) -> Result<String, Problem> {
     let manifest = without_signer(manifest);
     if !manifest.contains(&signing_flag("ca.crt")) {
         return Ok(manifest);
     }
-    let [first, _, ..] = &bundle::read(&layout.pki().join("ca.crt"))?[..] else {
+    let [first, _, ..] = &bundle::read(&paths.pki().join("ca.crt"))?[..] else {
         return Ok(manifest);
     };
-    files::write_if_changed(&layout.pki().join(SIGNER), first.as_bytes(), 0o644)?;
+    files::write_if_changed(&paths.pki().join(SIGNER), first.as_bytes(), 0o644)?;
     Ok(manifest.replace(&signing_flag("ca.crt"), &signing_flag(SIGNER)))
 }
 
 /// Makes a kubeconfig trust the CAs in `ca.crt`.
-pub fn embed(layout: &Layout<'_>, kubeconfig: &Path) -> Result<(), Problem> {
+pub fn embed(paths: &Paths, kubeconfig: &Path) -> Result<(), Problem> {
     let text = Zeroizing::new(files::read_text(kubeconfig)?);
     let changed = Zeroizing::new(with_ca(
         &text,
-        &files::read_text(&layout.pki().join("ca.crt"))?,
+        &files::read_text(&paths.pki().join("ca.crt"))?,
     ));
     match changed == text {
         true => Ok(()),
@@ -57,14 +57,14 @@ pub fn embed(layout: &Layout<'_>, kubeconfig: &Path) -> Result<(), Problem> {
 
 /// Makes joining nodes and aggregated API servers trust this node's CAs, and no others.
 pub async fn publish(context: &Context, api: &mut Api) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
-    let cas = files::read_text(&layout.pki().join("ca.crt"))?;
+    let paths = &context.paths;
+    let cas = files::read_text(&paths.pki().join("ca.crt"))?;
     api.update(cluster_info::PATH, |it| {
         Ok(cluster_info::ca_patch(it, &cas))
     })
     .await?;
 
-    let manifest = files::read_text(&layout.manifests().join("kube-apiserver.yaml"))?;
+    let manifest = files::read_text(&paths.manifest("kube-apiserver.yaml"))?;
     // The keys are named like the flags.
     for key in ["client-ca-file", "requestheader-client-ca-file"] {
         let file = flags::value(&manifest, &[&format!("--{key}")])

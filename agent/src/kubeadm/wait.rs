@@ -2,7 +2,6 @@
 
 use super::crash_loop::{self, API_SERVER, ETCD};
 use super::kubelet::SERVING;
-use super::layout::Layout;
 use crate::context::Context;
 use crate::host::files;
 use crate::json::from_yaml;
@@ -126,11 +125,11 @@ pub async fn registered(context: &Context) -> Result<Node, Problem> {
 
 /// Waits until a kubelet that requests its serving certificate has one. Only logs and exec need it, so a timeout is a warning.
 pub async fn serving_certificate(context: &Context) {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     let settings: Value =
-        from_yaml(&files::read_text(&layout.kubelet("config.yaml")).unwrap_or_default());
+        from_yaml(&files::read_text(&paths.kubelet("config.yaml")).unwrap_or_default());
     let has_it = async || match settings["serverTLSBootstrap"] != true
-        || layout.kubelet("pki").join(SERVING).exists()
+        || paths.kubelet("pki").join(SERVING).exists()
     {
         true => Ok(()),
         false => Err(Problem::new(

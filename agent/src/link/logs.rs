@@ -114,7 +114,7 @@ fn etcd_is_a_pod(paths: &Paths, cursor: &str) -> bool {
         return cursor.starts_with(|first: char| first.is_ascii_digit());
     }
     let etcd = Container::system("etcd");
-    paths.kubernetes().join("pki/etcd").exists()
+    paths.kubernetes("pki/etcd").exists()
         || (!paths.etcd_pki().exists()
             && logs::container(paths, etcd, Attempt::Newest, Range::After("")).is_ok())
 }

@@ -23,7 +23,7 @@ impl StartupProbe {
         let Some(timeout) = self.timeout else {
             return Ok(());
         };
-        if !paths.kubernetes().join("admin.conf").exists() {
+        if !paths.kubernetes("admin.conf").exists() {
             return Ok(());
         }
         let began = Instant::now();
@@ -70,7 +70,7 @@ mod tests {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("https://{}", silent.local_addr().unwrap());
         for name in ["admin.conf", "controller-manager.conf"] {
-            let file = api.paths.kubernetes().join(name);
+            let file = api.paths.kubernetes_folder().join(name);
             let text = with_server(&files::read_text(&file).unwrap(), &url);
             files::write_atomic(&file, text.as_bytes(), 0o600).unwrap();
         }

@@ -100,7 +100,7 @@ async fn read(paths: &Paths) -> Result<Reading, Problem> {
 
 /// The name in the kubelet's client certificate.
 fn node_name(paths: &Paths) -> Result<String, Problem> {
-    let kubelet = Kubeconfig::read(&paths.kubernetes().join("kubelet.conf"))?;
+    let kubelet = Kubeconfig::read(&paths.kubernetes("kubelet.conf"))?;
     let certificates = quorate_pki::inspect_pem(&kubelet.certificate_pem).unwrap_or_default();
     let name = certificates
         .first()

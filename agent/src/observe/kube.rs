@@ -29,8 +29,8 @@ pub async fn view(
     markers: &Markers,
     api_probe: &Result<(), Problem>,
 ) -> Option<KubeView> {
-    let control_plane = paths.kubernetes().join("admin.conf").exists();
-    let kubelet_expected = paths.kubernetes().join("kubelet.conf").exists();
+    let control_plane = paths.kubernetes("admin.conf").exists();
+    let kubelet_expected = paths.kubernetes("kubelet.conf").exists();
     if markers.cluster_id.is_empty() || !(control_plane || kubelet_expected) {
         return None;
     }

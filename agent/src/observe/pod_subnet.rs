@@ -5,7 +5,6 @@ use crate::kube::api::{Api, cached};
 use crate::kube::objects::nodes::node_path;
 use crate::kube::types::Node;
 use crate::kubeadm::kubelet::{kubelet_target, node_name};
-use crate::kubeadm::layout::Layout;
 use crate::net::interfaces;
 use crate::paths::Paths;
 use ipnet::IpNet;
@@ -45,8 +44,7 @@ impl PodSubnet {
 }
 
 async fn read(paths: Paths) -> Option<String> {
-    let layout = Layout::of(&paths);
-    let (name, mut api) = (node_name(&layout)?, Api::at(kubelet_target(&layout)?));
+    let (name, mut api) = (node_name(&paths)?, Api::at(kubelet_target(&paths)?));
     let node: Node = api.get(&cached(&node_path(&name))).await.ok()??;
     let own = Vec::from_iter(
         interfaces::all()

@@ -6,7 +6,8 @@ pub mod serving;
 pub mod sign_client;
 
 use crate::kube::kubeconfig::{not_updated, with_pair};
-use crate::kubeadm::layout::{KUBECONFIGS, KUBELET_CONF, Layout, SUPER_ADMIN};
+use crate::kubeadm::layout::{KUBECONFIGS, KUBELET_CONF, SUPER_ADMIN};
+use crate::paths::Paths;
 use quorate_pki::{CertificateInfo, IssuedWithKey, SKEW};
 use quorate_proto::v1::Problem;
 use std::path::{Path, PathBuf};
@@ -19,10 +20,10 @@ pub fn lifetime(certificate: &CertificateInfo) -> Duration {
 }
 
 /// The kubeconfigs that embed a client certificate. The kubelet keeps its own in another file.
-pub fn client_kubeconfigs(layout: &Layout<'_>) -> Vec<PathBuf> {
+pub fn client_kubeconfigs(paths: &Paths) -> Vec<PathBuf> {
     let names = KUBECONFIGS.into_iter().chain([SUPER_ADMIN]);
     let names = names.filter(|name| *name != KUBELET_CONF);
-    names.map(|name| layout.kubernetes(name)).collect()
+    names.map(|name| paths.kubernetes(name)).collect()
 }
 
 /// The text of a kubeconfig with a new client certificate.

@@ -11,7 +11,6 @@ pub mod tests;
 
 use crate::context::{Context, Distro, malformed};
 use crate::etcd::standalone;
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{encryption, ownership};
 use quorate_proto::v1::{ClusterKey, Code, Problem, RotateKeys};
 use std::path::{Path, PathBuf};
@@ -78,9 +77,7 @@ impl Pki {
     fn of(context: &Context) -> Result<Self, Problem> {
         let distro = context.distro()?;
         let folder = match distro {
-            Distro::Kubeadm => {
-                ownership::require(context).map(|()| Layout::of(&context.paths).pki())
-            }
+            Distro::Kubeadm => ownership::require(context).map(|()| context.paths.pki()),
             Distro::Etcd => {
                 standalone::ownership::require(context).map(|_| context.paths.etcd_pki())
             }

@@ -5,7 +5,6 @@ use crate::host::tool::Output;
 use crate::host::{fault_injection, files};
 use crate::kube::objects::kube_proxy;
 use crate::kube::testing::FakeApi;
-use crate::kubeadm::layout::Layout;
 use crate::paths::Paths;
 use crate::state::markers;
 use crate::testing::context::{FakeArtifacts, context_under};
@@ -66,8 +65,8 @@ pub fn marked(steps: &[&str]) -> Markers {
 }
 
 /// Stores a certificate and its key where kubeadm does.
-pub fn store_pair(layout: &Layout<'_>, stem: &str, certificate: &str, key: &str) {
-    let file = layout.pki().join(stem);
+pub fn store_pair(paths: &Paths, stem: &str, certificate: &str, key: &str) {
+    let file = paths.pki().join(stem);
     write_file(&file.with_extension("crt"), certificate, 0o644);
     write_file(&file.with_extension("key"), key, 0o600);
 }

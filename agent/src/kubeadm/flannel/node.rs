@@ -11,7 +11,7 @@ use crate::kube::api::{Api, cached};
 use crate::kube::objects::nodes::{node_path, pods_path};
 use crate::kube::types::{Node, Pod};
 use crate::kubeadm::kubelet::{kubelet_target, node_name};
-use crate::kubeadm::layout::{KUBELET_CONF, Layout};
+use crate::kubeadm::layout::KUBELET_CONF;
 use crate::net::interfaces;
 use crate::paths::Paths;
 use crate::state::markers;
@@ -55,7 +55,7 @@ pub async fn run(paths: Paths) {
     let (mut unjoined, mut looked) = (None, None);
     let is_within = |since: Option<Instant>, time| since.is_some_and(|it| it.elapsed() < time);
     loop {
-        if !Layout::of(&paths).kubernetes(KUBELET_CONF).exists() {
+        if !paths.kubernetes(KUBELET_CONF).exists() {
             unjoined = Some(Instant::now());
         } else if is_within(unjoined, AFTER_JOIN) || !is_within(looked, INTERVAL) {
             looked = Some(Instant::now());
@@ -69,8 +69,7 @@ pub async fn run(paths: Paths) {
 
 /// This node's Flannel pod and its Node, read with the kubelet's credentials.
 async fn read(paths: &Paths) -> Option<(Api, Pod, Node)> {
-    let layout = Layout::of(paths);
-    let (name, mut api) = (node_name(&layout)?, Api::at(kubelet_target(&layout)?));
+    let (name, mut api) = (node_name(paths)?, Api::at(kubelet_target(paths)?));
     let pods = format!("{}&labelSelector=app%3Dflannel", pods_path(&name));
     let pods: Vec<Pod> = api.list(&cached(&pods)).await.ok()?;
     let pod = pods.into_iter().find(|it| !it.metadata.is_terminating())?;

@@ -103,7 +103,7 @@ pub fn node_sources(paths: &Paths) -> Vec<Source> {
 }
 
 fn kubeadm_sources(paths: &Paths) -> Vec<Source> {
-    let pki = paths.kubernetes().join("pki");
+    let pki = paths.pki();
     let leaves = KUBEADM.map(|(name, kind, ca)| Source {
         key: KeyLocation::File(pki.join(format!("{name}.key"))),
         ca: Some(pki.join(ca)),
@@ -115,7 +115,7 @@ fn kubeadm_sources(paths: &Paths) -> Vec<Source> {
         key: KeyLocation::Kubeconfig,
         ca: Some(pki.join("ca.crt")),
         renewable: true,
-        ..source(paths, paths.kubernetes().join(name), "kubeconfig")
+        ..source(paths, paths.kubernetes_folder().join(name), "kubeconfig")
     });
     leaves.into_iter().chain(cas).chain(kubeconfigs).collect()
 }
@@ -123,7 +123,7 @@ fn kubeadm_sources(paths: &Paths) -> Vec<Source> {
 /// The kubelet rotates its client certificate itself. Unless the cluster's CA issued one, its serving certificate is self-signed.
 fn kubelet_sources(paths: &Paths) -> Vec<Source> {
     let folder = paths.at(KUBELET);
-    let ca = Some(paths.kubernetes().join("pki/ca.crt"));
+    let ca = Some(paths.kubernetes("pki/ca.crt"));
     let client = Source {
         key: KeyLocation::SameFile,
         ca: ca.clone(),
@@ -148,11 +148,7 @@ fn kubelet_sources(paths: &Paths) -> Vec<Source> {
     let embedded = Source {
         key: KeyLocation::Kubeconfig,
         ca: client.ca.clone(),
-        ..source(
-            paths,
-            paths.kubernetes().join("kubelet.conf"),
-            "kubelet-client",
-        )
+        ..source(paths, paths.kubernetes("kubelet.conf"), "kubelet-client")
     };
     vec![client, embedded, serving]
 }

@@ -55,7 +55,7 @@ fn restart_pending(name: &str) -> EndpointRef {
 }
 
 fn kubeconfigs(paths: &Paths) -> Vec<PathBuf> {
-    let folder = paths.kubernetes();
+    let folder = paths.kubernetes_folder();
     let mut files: Vec<PathBuf> = KUBECONFIGS.iter().map(|name| folder.join(name)).collect();
     for file in list_files(&folder, "conf") {
         if !files.contains(&file) {
@@ -112,7 +112,7 @@ fn in_manifests(paths: &Paths, wanted: &[HostPort]) -> Vec<EndpointRef> {
         return Vec::new();
     }
     let mut found = Vec::new();
-    for file in list_files(&paths.kubernetes().join("manifests"), "yaml") {
+    for file in list_files(&paths.manifests(), "yaml") {
         let Ok(manifest) = fs::read_to_string(&file) else {
             continue;
         };

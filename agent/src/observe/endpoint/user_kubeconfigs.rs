@@ -57,7 +57,7 @@ impl UserKubeconfigs {
 }
 
 fn find(paths: &Paths) -> Vec<EndpointRef> {
-    let Ok(ca) = fs::read_to_string(paths.kubernetes().join("pki/ca.crt")) else {
+    let Ok(ca) = fs::read_to_string(paths.kubernetes("pki/ca.crt")) else {
         return Vec::new();
     };
     let mut found: Vec<EndpointRef> = readable_entries(&paths.at("/home"))

@@ -5,7 +5,6 @@ use crate::context::{Context, Done, Outcome};
 use crate::host::key_pair::{Pair, first_certificate};
 use crate::host::{files, service};
 use crate::kubeadm::kubelet::{self, CURRENT};
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{ownership, wait};
 use crate::net::tls_probe::unix;
 use crate::paths::Paths;
@@ -34,12 +33,12 @@ pub async fn renew(context: &Context) -> Result<(), Problem> {
     context.say("restarting the kubelet");
     service::restart(kubelet::UNIT).await?;
     wait::kubelet(context).await?;
-    kubelet::flush(&Layout::of(&context.paths))
+    kubelet::flush(&context.paths)
 }
 
 /// Installs the order's certificate with the key of the last request if it is needed, and otherwise discards that key.
 pub fn install_signed(context: &Context, is_needed: bool) -> Result<(), Problem> {
-    let (paths, layout) = (&context.paths, Layout::of(&context.paths));
+    let paths = &context.paths;
     if is_needed {
         let signed = context.material()?.files.get(KUBELET_CERTIFICATE);
         let certificate = String::from_utf8_lossy(signed.map_or(&[], Vec::as_slice));
@@ -51,18 +50,17 @@ pub fn install_signed(context: &Context, is_needed: bool) -> Result<(), Problem>
             ));
         }
         context.say("renewing the kubelet's client certificate");
-        kubelet::install_client_pair(&layout, &certificate, &key)?;
+        kubelet::install_client_pair(paths, &certificate, &key)?;
     }
     files::remove(&next_key(paths))?;
-    kubelet::use_rotated_pair(&layout)
+    kubelet::use_rotated_pair(paths)
 }
 
 fn replace_files(context: &Context) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
     install_signed(context, needs_client_certificate(&context.paths))?;
 
     // The kubelet creates its serving certificate if neither file exists.
-    let serving = Pair::new(layout.kubelet("pki"), "kubelet");
+    let serving = Pair::new(context.paths.kubelet("pki"), "kubelet");
     if first_certificate(&serving.read()?.0)
         .is_some_and(|it| cure::is_self_signed_by_kubelet(&it.issuer) && is_overdue(&it))
     {
@@ -74,7 +72,7 @@ fn replace_files(context: &Context) -> Result<(), Problem> {
 }
 
 fn needs_client_certificate(paths: &Paths) -> bool {
-    let both = files::read_text(&Layout::of(paths).kubelet("pki").join(CURRENT));
+    let both = files::read_text(&paths.kubelet("pki").join(CURRENT));
     first_certificate(&Zeroizing::new(both.unwrap_or_default())).is_none_or(|it| is_overdue(&it))
 }
 
@@ -103,11 +101,10 @@ pub mod tests {
     pub fn expired_certificates_are_replaced_once() {
         let root = tempfile::tempdir().unwrap();
         let (paths, long_ago) = (&Paths::under(root.path()), SystemTime::now() - 2 * YEAR);
-        let layout = Layout::of(paths);
         let leaf = Leaf::new("system:node:n1", Usage::Client, YEAR);
         let ca = Ca::create("n1-ca@1", 10 * YEAR, long_ago).unwrap();
         let old = ca.issue(&leaf, long_ago).unwrap();
-        kubelet::install_client_pair(&layout, &old.issued.cert_pem, &old.key_pem).unwrap();
+        kubelet::install_client_pair(paths, &old.issued.cert_pem, &old.key_pem).unwrap();
         for (kind, text) in [("crt", &old.issued.cert_pem), ("key", &*old.key_pem)] {
             write_at(paths, &format!("/var/lib/kubelet/pki/kubelet.{kind}"), text);
         }
@@ -134,12 +131,12 @@ pub mod tests {
             replace_files(&context).unwrap();
             assert!(request(&context, false).unwrap().result.csr_pem.is_empty());
         }
-        let link = layout.kubelet("pki").join(CURRENT);
+        let link = paths.kubelet("pki").join(CURRENT);
         let both = files::read_text(&link).unwrap();
         assert!(link.is_symlink() && pair_matches(&both, &both));
-        assert!(!layout.kubelet("pki/kubelet.crt").exists() && !next_key(paths).exists());
+        assert!(!paths.kubelet("pki/kubelet.crt").exists() && !next_key(paths).exists());
         assert!(
-            files::read_text(&layout.kubernetes("kubelet.conf"))
+            files::read_text(&paths.kubernetes("kubelet.conf"))
                 .unwrap()
                 .contains(CURRENT)
         );

@@ -14,7 +14,7 @@ const MAX_VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 pub async fn run(context: &Context, order: &SignClient) -> Done {
     let (folder, next_key) = match context.distro()? {
         Distro::Etcd => (context.paths.etcd_pki(), "etcd/ca.key"),
-        Distro::Kubeadm => (context.paths.kubernetes().join("pki"), "ca.key"),
+        Distro::Kubeadm => (context.paths.pki(), "ca.key"),
     };
     let certificate = files::read_text(&folder.join("ca.crt"))?;
     let next = if order.next_ca {

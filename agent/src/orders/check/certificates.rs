@@ -41,7 +41,7 @@ pub fn check(paths: &Paths, now: SystemTime) -> Vec<Finding> {
         certificates.push(certificate(&kubelet, files::read_text(&kubelet)));
     }
     for name in KUBECONFIGS {
-        let file = paths.kubernetes().join(format!("{name}.conf"));
+        let file = paths.kubernetes_folder().join(format!("{name}.conf"));
         if file.exists() {
             let pem = Kubeconfig::read(&file).map(|it| it.certificate_pem);
             certificates.push(certificate(&file, pem));

@@ -2,9 +2,8 @@
 
 use crate::containerd::host_config;
 use crate::findings::fatal;
-use crate::kubeadm::layout::KUBELET;
 use crate::orders::kubeadm::cleanup::kubelet_data::{custom_root, mounts_below};
-use crate::paths::Paths;
+use crate::paths::{KUBELET, Paths};
 use quorate_proto::v1::{CheckName, Finding, Problem, Severity};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::os::unix::fs::MetadataExt;

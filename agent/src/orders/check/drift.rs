@@ -1,7 +1,6 @@
 //! Checks that the files which quorate has written, and the control plane's manifests, are still in effect.
 
 use crate::findings::{fatal, is_ignored, ok, warning};
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{duplicate_pods, lost_manifests};
 use crate::orders::kubeadm::control_plane::stop;
 use crate::orders::owned_files::{self, Drift};
@@ -40,7 +39,7 @@ pub fn owned_files(paths: &Paths, ignored: &[String]) -> Vec<Finding> {
 
 pub fn static_pods(paths: &Paths) -> Finding {
     const NAME: CheckName = CheckName::StaticPods;
-    let live = Layout::of(paths).manifest(stop::MANIFEST);
+    let live = paths.manifest(stop::MANIFEST);
     let parked = stop::parked_path(paths, stop::MANIFEST);
     if !live.exists() && parked.exists() {
         let problem = Problem::new(Code::Manifest, "the API server's manifest is set aside")

@@ -7,7 +7,6 @@ use crate::etcd::standalone::unit;
 use crate::findings::{fatal, ok, warning};
 use crate::host::{files, logs};
 use crate::kube::health::quote;
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{crash_loop, etcd_data_guard, etcd_hash_check, etcd_manifest};
 use crate::paths::Paths;
 use quorate_proto::cure::{CORRUPT, NO_MEMBER};
@@ -41,7 +40,7 @@ pub fn evaluate(view: &EtcdView) -> Vec<Finding> {
 /// Checks that etcd's static pod has the data guard. Returns `None` while the manifest is moved aside.
 pub fn evaluate_pod(paths: &Paths) -> Option<Finding> {
     const NAME: CheckName = CheckName::EtcdData;
-    let file = Layout::of(paths).etcd_manifest();
+    let file = paths.etcd_manifest();
     let manifest = files::read_optional(&file).ok()??;
     if etcd_data_guard::has_data_guard(&String::from_utf8_lossy(&manifest)) {
         return Some(ok(NAME, "etcd does not start without its data"));
@@ -283,7 +282,7 @@ mod tests {
     fn a_manifest_without_the_data_guard_is_a_warning() {
         let (_root, paths) = temp_paths();
         assert_eq!(evaluate_pod(&paths), None, "the manifest was moved aside");
-        let file = Layout::of(&paths).etcd_manifest();
+        let file = paths.etcd_manifest();
         write_file(&file, SAMPLE, 0o600);
         let severity = || evaluate_pod(&paths).map(|it| it.severity());
         assert_eq!(severity(), Some(Warning));

@@ -153,7 +153,7 @@ impl<'a> TestEnv<'a> {
     /// Installs a control plane's kubeconfigs for the fake API server.
     pub fn control_plane(&self) {
         for name in ["admin.conf", "controller-manager.conf"] {
-            let file = self.api.paths.kubernetes().join(name);
+            let file = self.api.paths.kubernetes_folder().join(name);
             let text = files::read_text(&file).expect("written");
             self.write(&format!("/etc/kubernetes/{name}"), &text);
         }

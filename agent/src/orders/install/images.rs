@@ -284,7 +284,7 @@ async fn import_all(
         ..Running::default()
     };
     // containerd unpacks at its own priority, so one import at a time leaves the cores to etcd and the other pods.
-    let serves = context.paths.kubernetes().join("kubelet.conf").exists();
+    let serves = context.paths.kubernetes("kubelet.conf").exists();
     let mut tags = BTreeSet::new();
     for archive in needed {
         let path = fetches.wait_for(archive).await?;

@@ -4,7 +4,7 @@
 use crate::context::{Artifacts, Context, Progress};
 use crate::host::{files, flags, kernel, machine, swap};
 use crate::kubeadm::kubelet;
-use crate::kubeadm::layout::{KUBELET_FLAGS, Layout};
+use crate::kubeadm::layout::KUBELET_FLAGS;
 use crate::paths::Paths;
 use crate::state::markers;
 use quorate_proto::v1::{ArtifactRef, Code, Problem};
@@ -19,7 +19,7 @@ const LIMIT: Duration = Duration::from_secs(90);
 
 pub async fn prepare_host(paths: Paths) -> Result<(), Problem> {
     let is_member = markers::load(&paths).is_ok_and(|markers| !markers.cluster_id.is_empty());
-    let name = kubelet::node_name(&Layout::of(&paths)).filter(|_| is_member);
+    let name = kubelet::node_name(&paths).filter(|_| is_member);
     let named = name.map_or(Ok(()), |name| keep_node_name(&paths, &name));
     if !kernel::was_prepared(&paths) {
         return named;

@@ -8,7 +8,6 @@ use crate::host::key_pair::first_certificate;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::encryption;
-use crate::kubeadm::layout::Layout;
 use crate::state::next_keys::NextKeys;
 use quorate_pki::Ca;
 use quorate_proto::v1::{ClusterKey, Code, JoinMaterial, Problem, RotateKeys};
@@ -85,7 +84,7 @@ fn ca(present: &str, id: &str) -> Result<Vec<String>, Problem> {
 
 /// kubeadm creates it, so that it has the algorithm that a new cluster would get.
 async fn service_account_key(context: &Context, key: KeyFiles) -> Result<Vec<String>, Problem> {
-    let staged = Layout::of(&context.paths).staged_pki();
+    let staged = context.paths.staged_pki();
     files::remove_tree(&staged)?;
     files::make_folder(&staged, 0o700)?;
     let config = Config::of(context)?;

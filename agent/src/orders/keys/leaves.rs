@@ -6,7 +6,6 @@ use crate::etcd::standalone::certificates::{LEAF_VALIDITY, let_etcd_read_key};
 use crate::host::files;
 use crate::host::key_pair::{Pair, first_certificate};
 use crate::kube::kubeconfig::Kubeconfig;
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{pki, trust};
 use crate::orders::certificates::{client_kubeconfigs, embed, lifetime};
 use quorate_pki::{Ca, IssuedWithKey, signed_by};
@@ -24,12 +23,12 @@ pub(super) fn follow(
     let Some(stem) = key.bundle.strip_suffix(".crt") else {
         return Ok(());
     };
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     let signer = pki::load_ca_at(&pki.file(stem))?;
     let ca = (signer, files::read_text(&pki.file(key.bundle))?);
     let pairs = match pki.distro {
         Distro::Kubeadm => {
-            Vec::from_iter(pki::signed_by(stem).iter().map(|it| pki::pair(&layout, it)))
+            Vec::from_iter(pki::signed_by(stem).iter().map(|it| pki::pair(paths, it)))
         }
         Distro::Etcd => ["client", "server", "peer"]
             .map(|it| Pair::new(&pki.folder, it))
@@ -48,11 +47,11 @@ pub(super) fn follow(
         }
     }
 
-    let mut kubeconfigs = client_kubeconfigs(&layout);
+    let mut kubeconfigs = client_kubeconfigs(paths);
     kubeconfigs.retain(|file| key.key == ClusterKey::KubernetesCa && file.exists());
     for file in kubeconfigs {
         keep(&file)?;
-        trust::embed(&layout, &file)?;
+        trust::embed(paths, &file)?;
         let config = Kubeconfig::read(&file)?;
         if let Some(new) = replacement(context, &ca, &config.certificate_pem, &file)? {
             let text = embed(&file, &Zeroizing::new(files::read_text(&file)?), &new)?;

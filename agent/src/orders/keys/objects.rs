@@ -5,7 +5,6 @@ use crate::etcd::{EtcdAccess, EtcdClient};
 use crate::host::{bundle, files, flags};
 use crate::kube::api::{Api, percent_encode};
 use crate::kube::types::{ConfigMap, Secret};
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{encryption, ownership, trust, wait};
 use quorate_proto::v1::{ClusterKey, Code, KeyStage, Problem, RotateKeys};
 use serde_json::json;
@@ -52,7 +51,7 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
 }
 
 async fn wait_for_root_cas(context: &Context, api: &mut Api) -> Result<(), Problem> {
-    let cas = bundle::read(&Layout::of(&context.paths).pki().join("ca.crt"))?;
+    let cas = bundle::read(&context.paths.pki().join("ca.crt"))?;
     let what = "kube-controller-manager to publish the CAs";
     wait::until(context, what, CONTROLLER_TIMEOUT, async || {
         let all: Vec<ConfigMap> = api.list(ROOT_CAS).await?;
@@ -74,11 +73,11 @@ async fn wait_for_root_cas(context: &Context, api: &mut Api) -> Result<(), Probl
 
 /// Rewrites the Secrets, one at a time, until etcd has none that the key in use has not encrypted.
 async fn encrypt_secrets(context: &Context, api: &mut Api) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     let failed = |what: String| Problem::new(Code::KeyRotation, what);
-    let prefix = encryption::prefix(&layout.pki())?
+    let prefix = encryption::prefix(&paths.pki())?
         .ok_or_else(|| failed("no key encrypts on this control plane".to_owned()))?;
-    let manifest = files::read_text(&layout.manifest("kube-apiserver.yaml"))?;
+    let manifest = files::read_text(&paths.manifest("kube-apiserver.yaml"))?;
     let root = flags::value(&manifest, &["--etcd-prefix"]).unwrap_or("/registry");
     let folder = format!("/{}/secrets", root.trim_matches('/'));
     let etcd = etcd(context).await?;

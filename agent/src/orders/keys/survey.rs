@@ -9,7 +9,6 @@ use crate::kube::api::Api;
 use crate::kube::objects::BUDGETS;
 use crate::kube::types::{Budget, Pod, Secret};
 use crate::kube::{evictions, key_users};
-use crate::kubeadm::layout::Layout;
 use crate::state::next_keys::NextKeys;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::{CheckName, ClusterKey, Code, Finding, KeyStage, Problem, RotateKeys};
@@ -36,7 +35,7 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
     };
 
     let count = |key: &&KeyFiles| {
-        bundle::read(&Layout::of(&context.paths).pki().join(key.bundle)).map_or(0, |it| it.len())
+        bundle::read(&context.paths.pki().join(key.bundle)).map_or(0, |it| it.len())
     };
     let crowded = keys
         .iter()
@@ -91,9 +90,7 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
 
     let mut refusals = obstacles(context, &keys)?;
     // There is no rollback once the completion is admitted.
-    if order.stage() == KeyStage::Sign
-        && NextKeys::of(&Layout::of(&context.paths).pki(), &order.id)?.is_none()
-    {
+    if order.stage() == KeyStage::Sign && NextKeys::of(&context.paths.pki(), &order.id)?.is_none() {
         refusals.push(
             missing_keys()
                 .at(&context.node()?.name)
@@ -109,13 +106,13 @@ pub async fn run(context: &Context, order: &RotateKeys) -> Done {
 
 /// The keys that the administrator manages on this control plane.
 pub(super) fn obstacles(context: &Context, keys: &[KeyFiles]) -> Result<Vec<Problem>, Problem> {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     // An interrupted order may have set the manifest aside, after this check.
-    let manifest = files::read_text(&layout.manifest("kube-apiserver.yaml")).ok();
+    let manifest = files::read_text(&paths.manifest("kube-apiserver.yaml")).ok();
     let node = &context.node()?.name;
     let obstacle = |key: &KeyFiles| {
         let path = format!("{CERTIFICATES}/{}", key.bundle);
-        let cause = match key.names().find(|it| !layout.pki().join(it).exists()) {
+        let cause = match key.names().find(|it| !paths.pki().join(it).exists()) {
             Some(name) => format!("{node} does not have {CERTIFICATES}/{name}"),
             None if flags::value(manifest.as_ref()?, &[key.flag]) == Some(&path) => return None,
             None => format!("on {node}, the API server's {} is not {path}", key.flag),

@@ -33,9 +33,9 @@ fn leaf() -> Leaf {
 fn node(paths: &Paths, ca: &Ca) {
     let pair = ca.issue(&leaf(), SystemTime::now()).unwrap();
     let (certificate, key) = (pair.issued.cert_pem.as_str(), pair.key_pem.as_str());
-    store_pair(&Layout::of(paths), "ca", ca.cert_pem(), ca.key_pem());
-    store_pair(&Layout::of(paths), "apiserver", certificate, key);
-    install_client_pair(&Layout::of(paths), certificate, key).unwrap();
+    store_pair(paths, "ca", ca.cert_pem(), ca.key_pem());
+    store_pair(paths, "apiserver", certificate, key);
+    install_client_pair(paths, certificate, key).unwrap();
     write_at(
         paths,
         &format!("/var/lib/kubelet/pki/{SERVING}"),
@@ -66,16 +66,15 @@ pub fn every_stage_is_safe_to_repeat() {
                 take_server_to(&server, stage, &new, cas[0], &trusted);
                 take_worker_to(&worker, cas[0], &trusted);
             }
-            let has_serving = Layout::of(&worker).kubelet("pki").join(SERVING).exists();
+            let has_serving = worker.kubelet("pki").join(SERVING).exists();
             assert_eq!(has_serving, cas[0].cert_pem() == old.cert_pem());
         }
     }
 }
 
 fn take_server_to(paths: &Paths, stage: KeyStage, new: &Ca, signer: &Ca, trusted: &str) {
-    let layout = Layout::of(paths);
     let pki = Pki {
-        folder: layout.pki(),
+        folder: paths.pki(),
         distro: Distro::Kubeadm,
     };
     let files = [("ca.crt", new.cert_pem()), ("ca.key", new.key_pem())]
@@ -91,24 +90,24 @@ fn take_server_to(paths: &Paths, stage: KeyStage, new: &Ca, signer: &Ca, trusted
     let key = KeyFiles::of(&order).unwrap()[0];
     servers::advance(&context_at(paths), &pki, key, &next, stage, &mut |_| Ok(())).unwrap();
 
-    let (cas, ca_key) = Pair::new(layout.pki(), "ca").read().unwrap();
+    let (cas, ca_key) = Pair::new(paths.pki(), "ca").read().unwrap();
     assert!(cas == trusted && pair_matches(&cas, &ca_key), "{stage:?}");
-    let (certificate, key) = Pair::new(layout.pki(), "apiserver").read().unwrap();
-    let admin = Kubeconfig::read(&layout.kubernetes("admin.conf")).unwrap();
+    let (certificate, key) = Pair::new(paths.pki(), "apiserver").read().unwrap();
+    let admin = Kubeconfig::read(&paths.kubernetes("admin.conf")).unwrap();
     assert_eq!(admin.ca_pem, trusted);
     for (certificate, key) in [(certificate, key), (admin.certificate_pem, admin.key_pem)] {
         assert!(
             pair_matches(&certificate, &key) && signed_by(&certificate, signer.cert_pem()).unwrap()
         );
     }
-    let manifest = trust::with_signer(&layout, MANIFEST).unwrap();
+    let manifest = trust::with_signer(paths, MANIFEST).unwrap();
     let signs_with = paths.at(manifest.trim().split_once('=').unwrap().1);
     assert_eq!(bundle::read(&signs_with).unwrap(), [signer.cert_pem()]);
 }
 
 fn take_worker_to(paths: &Paths, signer: &Ca, trusted: &str) {
-    let (layout, mut context) = (Layout::of(paths), context_on(paths, NodeConfig::default()));
-    let ca_file = layout.pki().join("ca.crt");
+    let mut context = context_on(paths, NodeConfig::default());
+    let ca_file = paths.pki().join("ca.crt");
     let joined = || ca_file.metadata().unwrap().modified().unwrap();
     let before = joined();
     let request = certificates::kubelet::request(&context, true).unwrap();
@@ -120,7 +119,7 @@ fn take_worker_to(paths: &Paths, signer: &Ca, trusted: &str) {
 
     let read = |file: PathBuf| files::read_text(&file).unwrap();
     assert_eq!((&*read(ca_file.clone()), joined()), (trusted, before));
-    assert!(read(layout.kubernetes("kubelet.conf")).contains(&STANDARD.encode(trusted)));
-    let client = read(layout.kubelet("pki").join(CURRENT));
+    assert!(read(paths.kubernetes("kubelet.conf")).contains(&STANDARD.encode(trusted)));
+    let client = read(paths.kubelet("pki").join(CURRENT));
     assert!(pair_matches(&client, &client) && signed_by(&client, signer.cert_pem()).unwrap());
 }

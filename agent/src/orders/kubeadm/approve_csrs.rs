@@ -8,7 +8,6 @@ use crate::host::{files, key_pair};
 use crate::kube::api::Api;
 use crate::kube::objects::serving_csrs::{LIST, PATH, node, pending};
 use crate::kube::types::Csr;
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::ownership;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -57,7 +56,7 @@ fn review<'a>(
     order: &ApproveServing,
     list: &'a [Csr],
 ) -> Result<(Vec<&'a Csr>, Vec<Finding>), Problem> {
-    let served = files::read_optional(&Layout::of(&context.paths).pki().join("apiserver.crt"))?;
+    let served = files::read_optional(&context.paths.pki().join("apiserver.crt"))?;
     let served = served.and_then(|it| key_pair::first_certificate(&String::from_utf8_lossy(&it)));
     let served = served
         .iter()

@@ -16,7 +16,7 @@ use crate::host::files;
 use crate::kube::local_api_server::KEPT_MANIFEST;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::{
-    BOOTSTRAP_KUBELET, ETCD_DATA, KUBECONFIGS, KUBELET_CONF, Layout, STATIC_PODS, SUPER_ADMIN,
+    BOOTSTRAP_KUBELET, ETCD_DATA, KUBECONFIGS, KUBELET_CONF, STATIC_PODS, SUPER_ADMIN,
 };
 use crate::kubeadm::{baseline, etcd_manifest, kubelet, pending_restarts, pki, root_kubeconfig};
 use crate::state::markers;
@@ -35,17 +35,16 @@ pub async fn run(context: &Context) -> Result<(), Problem> {
 /// Returns the network configurations that stay.
 fn remove_files(context: &Context) -> Result<Vec<String>, Problem> {
     let paths = &context.paths;
-    let layout = Layout::of(paths);
     kubelet_data::remove(context)?;
     let networks = cni::retire(context)?;
     if is_control_plane(context)? {
         remove_control_plane(context)?;
     }
     for name in [KUBELET_CONF, BOOTSTRAP_KUBELET] {
-        files::remove(&layout.kubernetes(name))?;
+        files::remove(&paths.kubernetes(name))?;
     }
-    files::remove(&layout.pki().join("ca.crt"))?;
-    let backups = layout.kubernetes("tmp");
+    files::remove(&paths.pki().join("ca.crt"))?;
+    let backups = paths.kubernetes("tmp");
     files::remove_entries(&backups, |name| name.starts_with("kubeadm-"))?;
     files::remove_if_empty(&backups);
     baseline::remove(paths)?;
@@ -64,7 +63,6 @@ fn is_control_plane(context: &Context) -> Result<bool, Problem> {
 
 fn remove_control_plane(context: &Context) -> Result<(), Problem> {
     let paths = &context.paths;
-    let layout = Layout::of(paths);
     // The data goes before the manifest that says where it is.
     files::remove_entries(&paths.at(&etcd_data(context)), |name| {
         !context.has_external_etcd()
@@ -73,18 +71,18 @@ fn remove_control_plane(context: &Context) -> Result<(), Problem> {
     if let Some(wal) = etcd_manifest::wal_dir(&recover::manifest(paths).unwrap_or_default()) {
         files::remove_entries(&paths.at(&wal), is_wal)?;
     }
-    files::remove(&layout.member_record())?;
+    files::remove(&paths.member_record())?;
     crate::kubeadm::security::remove_policies(paths)?;
-    for folder in [layout.manifests(), layout.kubernetes("tmp")] {
+    for folder in [paths.manifests(), paths.kubernetes("tmp")] {
         files::remove_entries(&folder, |name| {
             STATIC_PODS.contains(&name) || [KEPT_MANIFEST, KUBELET_SERVER].contains(&name)
         })?;
     }
     root_kubeconfig::remove(paths)?;
     for name in KUBECONFIGS.iter().chain([&SUPER_ADMIN]) {
-        files::remove(&layout.kubernetes(name))?;
+        files::remove(&paths.kubernetes(name))?;
     }
-    pki::remove(&layout)
+    pki::remove(paths)
 }
 
 /// etcd names the segments of its write-ahead log by two hexadecimal numbers, and allocates the next one under a temporary name.
@@ -212,7 +210,7 @@ mod tests {
         let data = ["/srv/etcd/member/snap/db", "/var/lib/etcd/member/snap/db"];
         create(&paths, &[&data]);
         let text = etcd_manifest::SAMPLE.replace("/var/lib/etcd", "/srv/etcd");
-        write_file(&Layout::of(&paths).etcd_manifest(), &text, 0o600);
+        write_file(&paths.etcd_manifest(), &text, 0o600);
         let context = context_at(&paths);
         remove_files(&context).unwrap();
         assert_eq!(data.map(|file| paths.at(file).exists()), [false, true]);
@@ -271,7 +269,7 @@ mod tests {
             let text = etcd_manifest::with_volume(&text, &volume, &mount)
                 .unwrap()
                 .unwrap();
-            write_file(&Layout::of(&paths).etcd_manifest(), &text, 0o600);
+            write_file(&paths.etcd_manifest(), &text, 0o600);
             let left = survivors(&paths, &[&others, &logs]);
             assert_eq!(left.len(), kept, "{mounted_at}");
             assert!(left.starts_with(&others), "{left:?}");

@@ -6,7 +6,6 @@ use crate::kube::api::Api;
 use crate::kube::objects::cluster_info;
 use crate::kube::objects::tokens::TOKENS;
 use crate::kubeadm::bootstrap_token::{self, SECRETS, Token};
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::{self, until};
 use crate::kubeadm::{baseline, flag_files, ownership, pki};
 use crate::paths::Paths;
@@ -21,7 +20,7 @@ const SIGNING_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
     ownership::require(context)?;
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     let mut material = JoinMaterial {
         ca_hashes: vec![ca_hash(&context.paths)?],
         ..JoinMaterial::default()
@@ -31,12 +30,12 @@ pub async fn run(context: &Context, action: &ExportJoinMaterial) -> Done {
             true => for_backup(context)?,
             false => for_joiner(context, &action.for_node)?,
         };
-        let shared = pki::read_shared(&layout)?.ok_or_else(|| {
+        let shared = pki::read_shared(paths)?.ok_or_else(|| {
             Problem::new(
                 Code::NoAuthority,
                 "this node does not have the cluster's CAs",
             )
-            .at(layout.pki().display().to_string())
+            .at(paths.pki().display().to_string())
         })?;
         material.files = shared
             .iter()
@@ -79,7 +78,7 @@ fn for_joiner(context: &Context, joiner: &str) -> Result<Vec<FlagFile>, Problem>
 
 /// A new API server gets only the flags of the cluster file. Without this one, it could not read the Secrets that the others encrypt.
 fn refuse_own_encryption(context: &Context, joiner: &str) -> Result<(), Problem> {
-    let file = Layout::of(&context.paths).manifest("kube-apiserver.yaml");
+    let file = context.paths.manifest("kube-apiserver.yaml");
     let manifest = files::text_or_empty(&file);
     let Some(path) = flags::value(&manifest, &[&format!("--{FLAG}")]) else {
         return Ok(());
@@ -98,7 +97,7 @@ fn refuse_own_encryption(context: &Context, joiner: &str) -> Result<(), Problem>
 
 /// The hash with which `kubeadm join` pins the cluster's CA.
 pub fn ca_hash(paths: &Paths) -> Result<String, Problem> {
-    let ca = bundle::read(&Layout::of(paths).pki().join("ca.crt"))?;
+    let ca = bundle::read(&paths.pki().join("ca.crt"))?;
     spki_pin_of_cert_pem(ca.first().map_or("", String::as_str))
         .map_err(|error| Problem::new(Code::Authority, error.to_string()).at("ca.crt"))
 }

@@ -8,7 +8,7 @@ use crate::kube::objects::nodes;
 use crate::kubeadm::command::kubeadm;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::kubelet::{self, kubelet_target};
-use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_SETTINGS, Layout};
+use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_SETTINGS};
 use crate::kubeadm::{baseline, crash_loop, ownership, security, wait};
 use crate::net::http::{Call, Connection, Response};
 use crate::state::markers;
@@ -24,15 +24,15 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn run(context: &Context, action: &JoinWorker) -> Done {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     ownership::claim(context)?;
-    let kubelet_conf = layout.kubernetes("kubelet.conf");
+    let kubelet_conf = paths.kubernetes("kubelet.conf");
     let done = markers::load(&context.paths)?.worker == action.digest && kubelet_conf.exists();
     if !done && !already_joined(context).await? {
         let began = [
             &kubelet_conf,
-            &layout.kubernetes(BOOTSTRAP_KUBELET),
-            &layout.pki().join("ca.crt"),
+            &paths.kubernetes(BOOTSTRAP_KUBELET),
+            &paths.pki().join("ca.crt"),
         ]
         .iter()
         .any(|file| file.exists());
@@ -47,8 +47,8 @@ pub async fn run(context: &Context, action: &JoinWorker) -> Done {
         service::enable(kubelet::UNIT).await?;
         crash_loop::guard(context, &[], kubeadm(context, &["join"], &text)).await?;
     }
-    files::flush(&context.paths.kubernetes())?;
-    kubelet::flush(&layout)?;
+    files::flush(&context.paths.kubernetes_folder())?;
+    kubelet::flush(paths)?;
     security::harden(context).await?;
     if !done {
         baseline::store_written(&context.paths, &KUBELET_SETTINGS)?;
@@ -60,8 +60,8 @@ pub async fn run(context: &Context, action: &JoinWorker) -> Done {
 /// Whether an earlier join already registered the Node. If so, this completes kubeadm's last steps, because kubeadm refuses to join while a
 /// Ready Node of the same name exists.
 async fn already_joined(context: &Context) -> Result<bool, Problem> {
-    let layout = Layout::of(&context.paths);
-    let Some(target) = kubelet_target(&layout) else {
+    let paths = &context.paths;
+    let Some(target) = kubelet_target(paths) else {
         return Ok(false);
     };
     if !wait_for_kubelet(context, async || {
@@ -85,7 +85,7 @@ async fn already_joined(context: &Context) -> Result<bool, Problem> {
     if !accepted(&answer)? {
         return Ok(false);
     }
-    files::remove(&layout.kubernetes(BOOTSTRAP_KUBELET))?;
+    files::remove(&paths.kubernetes(BOOTSTRAP_KUBELET))?;
     Ok(true)
 }
 

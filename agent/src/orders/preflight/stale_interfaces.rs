@@ -23,7 +23,7 @@ const OTHERS: [&str; 6] = [
 ];
 
 pub fn check(paths: &Paths, role: Role) -> Option<Finding> {
-    if !role.runs_containers() || role.managed || paths.kubernetes().join("kubelet.conf").exists() {
+    if !role.runs_containers() || role.managed || paths.kubernetes("kubelet.conf").exists() {
         return None;
     }
     let folder = paths.at("/etc/cni/net.d");

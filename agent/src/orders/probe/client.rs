@@ -112,8 +112,8 @@ impl ProbeClient {
 
 async fn kubernetes(context: &Context) -> Result<Option<(Credentials, Requests)>, Problem> {
     let paths = &context.paths;
-    let admin = paths.kubernetes().join("admin.conf");
-    let kubelet = paths.kubernetes().join("kubelet.conf");
+    let admin = paths.kubernetes("admin.conf");
+    let kubelet = paths.kubernetes("kubelet.conf");
     if admin.exists() && api::local_endpoint(paths).is_ok() {
         let namespace: Object = Api::new(paths)?.get_or_empty(KUBE_SYSTEM).await?;
         let uid = namespace.metadata.uid.as_str();

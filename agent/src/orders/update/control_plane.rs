@@ -14,7 +14,6 @@ use crate::json::array;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::crash_loop::{API_SERVER, ETCD};
 use crate::kubeadm::documents::{self, Kind};
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::static_pod::Component;
 use crate::kubeadm::{
     baseline, etcd_data_guard, etcd_hash_check, etcd_manifest, etcd_probe, ownership, security,
@@ -95,7 +94,7 @@ async fn update(
     );
     if !names.names.is_empty() || !names.drop.is_empty() {
         for file in ["apiserver.crt", "apiserver.key"] {
-            rollback.keep(&Layout::of(&context.paths).pki().join(file))?;
+            rollback.keep(&context.paths.pki().join(file))?;
         }
         serving::run(context, &names).await?;
     }
@@ -169,7 +168,7 @@ fn adapt(
             )
         })?;
         let text = baseline::with_edits(context, &file_name(pod), previous, text)?;
-        let text = trust::with_signer(&Layout::of(&context.paths), &text)?;
+        let text = trust::with_signer(&context.paths, &text)?;
         let checksum = changed_files(context, &text, rollback)?;
         let mut text = manifests::annotated(&text, previous, checksum.as_deref())?;
         if pod == ETCD && etcd_hash_check::is_set(previous) {
@@ -198,7 +197,7 @@ fn changed_files(
     rollback: &Rollback,
 ) -> Result<Option<String>, Problem> {
     // The API server reloads its serving certificate.
-    let serving = Layout::of(&context.paths).pki().join("apiserver");
+    let serving = context.paths.pki().join("apiserver");
     let mut hash = None;
     for file in rollback.files() {
         if file.with_extension("") != serving
@@ -348,7 +347,7 @@ fn current(context: &Context, pod: &str) -> Result<String, Problem> {
 }
 
 fn manifest(context: &Context, pod: &str) -> PathBuf {
-    Layout::of(&context.paths).manifests().join(file_name(pod))
+    context.paths.manifests().join(file_name(pod))
 }
 
 fn file_name(pod: &str) -> String {

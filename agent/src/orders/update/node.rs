@@ -12,7 +12,7 @@ use crate::kube::objects::nodes;
 use crate::kube::types::Node;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::kubelet::{self, kubelet_target};
-use crate::kubeadm::layout::{KUBELET_SETTINGS, Layout};
+use crate::kubeadm::layout::KUBELET_SETTINGS;
 use crate::kubeadm::{baseline, ownership, pending_restarts, security, wait};
 use crate::net::http::{Call, Connection};
 use crate::orders::install::packages::required;
@@ -72,7 +72,7 @@ async fn update(
     }
     let generated = baseline::kubelet(context, &config, node.member).await?;
     for (name, text) in &generated {
-        let file = Layout::of(&context.paths).kubelet(name);
+        let file = context.paths.kubelet(name);
         let text = match rollback.original(&file)? {
             Some(own) => baseline::with_edits(context, name, &String::from_utf8_lossy(&own), text)?,
             None => text.clone(),
@@ -133,7 +133,7 @@ async fn recreate_static_pods(context: &Context) -> Result<(), Problem> {
 
 /// Whether the update has replaced the kubelet, its settings, or a file that they name.
 fn affects_kubelet(context: &Context, rollback: &Rollback) -> bool {
-    let settings = KUBELET_SETTINGS.map(|name| Layout::of(&context.paths).kubelet(name));
+    let settings = KUBELET_SETTINGS.map(|name| context.paths.kubelet(name));
     let texts = settings
         .iter()
         .filter_map(|file| files::read_text(file).ok());
@@ -151,7 +151,7 @@ async fn wait_ready(context: &Context) -> Result<(), Problem> {
     let path = nodes::node_path(&context.node()?.name);
     let version = required::version("kubelet").await;
     wait::until_started(context, "the Node to become Ready", &[], async || {
-        let target = kubelet_target(&Layout::of(&context.paths)).ok_or_else(|| {
+        let target = kubelet_target(&context.paths).ok_or_else(|| {
             Problem::new(
                 Code::Kubeconfig,
                 "the kubelet's kubeconfig is missing or invalid",

@@ -5,7 +5,6 @@ use crate::findings::{fatal, ok};
 use crate::host::files;
 use crate::kube::api::Api;
 use crate::kube::types::Object;
-use crate::kubeadm::layout::Layout;
 use quorate_proto::kubeadm::security::{
     self, ENFORCE_LABEL as LABEL, EXEMPT_NAMESPACE, PodSecurity,
 };
@@ -16,7 +15,7 @@ const NAMESPACES: &str = "/api/v1/namespaces";
 
 pub async fn check(context: &Context, api: &mut Api) -> Result<Option<Finding>, Problem> {
     let documents = &context.cluster()?.kubeadm_documents;
-    let manifest = Layout::of(&context.paths).manifest("kube-apiserver.yaml");
+    let manifest = context.paths.manifest("kube-apiserver.yaml");
     let manifest = files::text_or_empty(&manifest);
     let is_new = |it: &PodSecurity| {
         security::names(documents, &it.config()) && !manifest.contains(&it.config())

@@ -13,7 +13,6 @@ use crate::kube::types::Object;
 use crate::kubeadm::command::KUBEADM;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::duplicate_pods;
-use crate::kubeadm::layout::Layout;
 use crate::orders::install::next_programs::NextPrograms;
 use crate::orders::install::packages::installed::Installed;
 use crate::orders::install::packages::required;
@@ -102,7 +101,7 @@ async fn ask_programs(
 
 /// The version that this node's member will run when its update begins.
 async fn running_etcd(context: &Context, order: &PrepareUpdate) -> Option<Version> {
-    let manifest = files::read_text(&Layout::of(&context.paths).etcd_manifest()).ok()?;
+    let manifest = files::read_text(&context.paths.etcd_manifest()).ok()?;
     // A tag may name another version than the image holds.
     let reported =
         async { parse_version(&health::client(context).ok()?.status().await.ok()?.version) };

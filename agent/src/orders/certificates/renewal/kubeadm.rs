@@ -6,12 +6,13 @@ use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::host::key_pair::first_certificate;
 use crate::kube::kubeconfig::Kubeconfig;
-use crate::kubeadm::layout::{KUBELET_CONF, Layout};
+use crate::kubeadm::layout::KUBELET_CONF;
 use crate::kubeadm::pki::{PAIRS, load_ca, pair};
 use crate::kubeadm::{ownership, pending_restarts, root_kubeconfig, wait};
 use crate::orders::certificates::serving::servers::ServingPair;
 use crate::orders::certificates::serving::verify;
 use crate::orders::certificates::{client_kubeconfigs, embed};
+use crate::paths::Paths;
 use quorate_proto::kubeadm::API_PORT;
 use quorate_proto::ports::EtcdPorts;
 use quorate_proto::v1::Problem;
@@ -29,17 +30,17 @@ const SERVING: [(&str, u16); 3] = [
 
 pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> Done {
     ownership::require(context)?;
-    let layout = Layout::of(&context.paths);
-    if !layout.pki().join("apiserver.crt").exists() {
+    let paths = &context.paths;
+    if !paths.pki().join("apiserver.crt").exists() {
         // A worker has only the kubelet's certificate, which the kubelet renews.
         return Ok(Outcome::done());
     }
     for (ca, stems) in PAIRS {
         renew_pairs(context, ca, stems, since)?;
     }
-    let changes = kubeconfigs(&layout, since)?;
-    let kubelets = kubelet::renew_if_expired(&layout, since)?;
-    let kubelet_conf = layout.kubernetes(KUBELET_CONF);
+    let changes = kubeconfigs(paths, since)?;
+    let kubelets = kubelet::renew_if_expired(paths, since)?;
+    let kubelet_conf = paths.kubernetes(KUBELET_CONF);
     let read = changes.iter().map(|(file, _)| file.as_path());
     let read = read.chain(kubelets.iter().map(|_| kubelet_conf.as_path()));
     let due = pending_restarts::record(context, read)?;
@@ -59,7 +60,7 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
             continue;
         }
         let serving = ServingPair {
-            pair: pair(&layout, stem),
+            pair: pair(paths, stem),
             address: SocketAddr::new(address, port),
         };
         verify::wait_until_served(context, &serving).await?;
@@ -77,11 +78,11 @@ fn renew_pairs(
     stems: &[&str],
     since: SystemTime,
 ) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     for stem in stems {
-        let pair = pair(&layout, stem);
+        let pair = pair(paths, stem);
         if issued_before(&pair, since)?.is_some() {
-            let signer = load_ca(&layout, ca)?;
+            let signer = load_ca(paths, ca)?;
             renew_pair(context, &signer, &pair, None, since, |_| Ok(()))?;
         }
     }
@@ -89,11 +90,11 @@ fn renew_pairs(
 }
 
 fn kubeconfigs(
-    layout: &Layout<'_>,
+    paths: &Paths,
     since: SystemTime,
 ) -> Result<Vec<(PathBuf, Zeroizing<String>)>, Problem> {
     let mut changes = Vec::new();
-    for file in client_kubeconfigs(layout) {
+    for file in client_kubeconfigs(paths) {
         let Some(text) = files::read_secret(&file)? else {
             continue;
         };
@@ -103,7 +104,7 @@ fn kubeconfigs(
         if info.issued >= since {
             continue;
         }
-        let new = reissue(&load_ca(layout, "ca")?, certificate, key, None, since)?;
+        let new = reissue(&load_ca(paths, "ca")?, certificate, key, None, since)?;
         let changed = embed(&file, &text, &new).map_err(|problem| {
             problem
                 .because("kubeadm did not write the file, or it was edited by hand")
@@ -132,9 +133,9 @@ mod tests {
     }
 
     /// Creates the cluster's CA and stores it where kubeadm does.
-    fn stored_ca(layout: &Layout, created: SystemTime) -> Ca {
+    fn stored_ca(paths: &Paths, created: SystemTime) -> Ca {
         let ca = Ca::create("kubernetes", 3650 * DAY, created).unwrap();
-        store_pair(layout, "ca", ca.cert_pem(), ca.key_pem());
+        store_pair(paths, "ca", ca.cert_pem(), ca.key_pem());
         ca
     }
 
@@ -142,14 +143,18 @@ mod tests {
     fn renews_only_certificates_issued_before_the_cutoff() {
         let (_root, paths) = temp_paths();
         let context = context_at(&paths);
-        let layout = Layout::of(&context.paths);
         let (now, then) = (SystemTime::now(), SystemTime::now() - 30 * DAY);
-        let ca = stored_ca(&layout, then);
+        let ca = stored_ca(&context.paths, then);
         for (stem, at) in [("apiserver", then), ("apiserver-kubelet-client", now)] {
             let issued = ca.issue(&leaf(stem, Usage::Both), at).unwrap();
-            store_pair(&layout, stem, &issued.issued.cert_pem, &issued.key_pem);
+            store_pair(
+                &context.paths,
+                stem,
+                &issued.issued.cert_pem,
+                &issued.key_pem,
+            );
         }
-        let read = |stem: &str| pair(&layout, stem).read().unwrap();
+        let read = |stem: &str| pair(&context.paths, stem).read().unwrap();
         let before = (read("apiserver").0, read("apiserver-kubelet-client").0);
         let renew = |since| renew_pairs(&context, "ca", PAIRS[0].1, since).unwrap();
         let since = now - DAY;
@@ -187,27 +192,26 @@ mod tests {
     #[test]
     fn renews_every_kubeconfig_except_the_kubelets() {
         let (_root, paths) = temp_paths();
-        let layout = Layout::of(&paths);
         let then = SystemTime::now() - 30 * DAY;
-        let ca = stored_ca(&layout, then);
+        let ca = stored_ca(&paths, then);
         for name in ["admin.conf", "kubelet.conf"] {
             let issued = ca.issue(&leaf("admin", Usage::Client), then).unwrap();
             write_file(
-                &layout.kubernetes(name),
+                &paths.kubernetes(name),
                 &kubeconfig_with(&ca, &issued),
                 0o600,
             );
         }
-        let changes = kubeconfigs(&layout, SystemTime::now()).unwrap();
+        let changes = kubeconfigs(&paths, SystemTime::now()).unwrap();
         assert_eq!(changes.len(), 1);
         let (file, text) = &changes[0];
-        assert_eq!(*file, layout.kubernetes("admin.conf"));
+        assert_eq!(*file, paths.kubernetes("admin.conf"));
         write_file(file, text, 0o600);
         let config = Kubeconfig::read(file).unwrap();
         assert!(pair_matches(&config.certificate_pem, &config.key_pem));
         let info = first_certificate(&config.certificate_pem).unwrap();
         assert_eq!(info.subject, "O=o, CN=admin");
-        let again = kubeconfigs(&layout, SystemTime::now() - DAY).unwrap();
+        let again = kubeconfigs(&paths, SystemTime::now() - DAY).unwrap();
         assert!(again.is_empty());
     }
 }

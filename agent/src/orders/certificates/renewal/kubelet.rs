@@ -4,8 +4,8 @@
 use super::reissue;
 use crate::host::files;
 use crate::kubeadm::kubelet::CURRENT;
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::pki::load_ca;
+use crate::paths::Paths;
 use quorate_pki::inspect_pem;
 use quorate_proto::v1::Problem;
 use std::fs;
@@ -15,10 +15,10 @@ use zeroize::Zeroizing;
 
 /// Returns the path and new content of the certificate file if the current certificate has expired.
 pub fn renew_if_expired(
-    layout: &Layout<'_>,
+    paths: &Paths,
     since: SystemTime,
 ) -> Result<Option<(PathBuf, Zeroizing<String>)>, Problem> {
-    let link = layout.kubelet("pki").join(CURRENT);
+    let link = paths.kubelet("pki").join(CURRENT);
     let Some(both) = files::read_secret(&link)? else {
         return Ok(None);
     };
@@ -30,7 +30,7 @@ pub fn renew_if_expired(
     // Keep the symbolic link, because the kubelet does not renew a regular file.
     let file =
         fs::canonicalize(&link).map_err(files::cannot("resolve the symbolic link", &link))?;
-    let new = reissue(&load_ca(layout, "ca")?, &both, &both, None, since)?;
+    let new = reissue(&load_ca(paths, "ca")?, &both, &both, None, since)?;
     // The kubelet exits if any certificate in the file has expired, so only the key stays.
     let blocks = both.split_inclusive("-----END CERTIFICATE-----\n");
     let key = blocks.filter_map(|it| it.split("-----BEGIN CERTIFICATE-----").next());
@@ -50,16 +50,15 @@ mod tests {
     #[test]
     fn renews_only_an_expired_certificate() {
         let (_root, paths) = temp_paths();
-        let layout = Layout::of(&paths);
         let now = SystemTime::now();
         assert!(
-            renew_if_expired(&layout, now).unwrap().is_none(),
+            renew_if_expired(&paths, now).unwrap().is_none(),
             "no certificate exists"
         );
 
         let ca = Ca::create("kubernetes", 3650 * DAY, now - 400 * DAY).unwrap();
-        store_pair(&layout, "ca", ca.cert_pem(), ca.key_pem());
-        let folder = layout.kubelet("pki");
+        store_pair(&paths, "ca", ca.cert_pem(), ca.key_pem());
+        let folder = paths.kubelet("pki");
         let file = folder.join("kubelet-client-1.pem");
         let leaf = Leaf {
             organization: vec!["system:nodes".into()],
@@ -72,7 +71,7 @@ mod tests {
             if age == 364 {
                 symlink(&file, folder.join(CURRENT)).unwrap();
             }
-            let new = renew_if_expired(&layout, now).unwrap();
+            let new = renew_if_expired(&paths, now).unwrap();
             assert_eq!(new.is_some(), expired, "{age} days old");
             let Some((location, text)) = new else {
                 continue;

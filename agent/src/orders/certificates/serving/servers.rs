@@ -6,7 +6,6 @@ use crate::etcd::ports;
 use crate::etcd::standalone::{certificates, ownership as etcd_claim};
 use crate::host::files;
 use crate::host::key_pair::Pair;
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::user_settings::DEFAULT_SERVICE_SUBNET;
 use crate::kubeadm::{ownership as kubeadm_claim, pki};
 use quorate_pki::{Ca, Name};
@@ -43,20 +42,20 @@ impl ServerSpec {
 
 fn kubeadm(context: &Context) -> Result<ServerSpec, Problem> {
     kubeadm_claim::require(context)?;
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     let (address, name) = node(context)?;
-    let manifest = files::read_optional(&layout.manifest("kube-apiserver.yaml"))?;
+    let manifest = files::read_optional(&paths.manifest("kube-apiserver.yaml"))?;
     let ranges = service_ranges(&String::from_utf8_lossy(&manifest.unwrap_or_default()))
         .unwrap_or(context.cluster()?.service_subnet.clone());
     let service = first_service(&ranges).or_else(|| first_service(DEFAULT_SERVICE_SUBNET));
     Ok(ServerSpec {
-        ca: pki::load_ca(&layout, "ca")?,
+        ca: pki::load_ca(paths, "ca")?,
         own: NodeSans {
             required: vec![name, Name::Ip(address)],
             kept: service.map(Name::Ip).into_iter().collect(),
         },
         serving: vec![ServingPair {
-            pair: Pair::new(layout.pki(), "apiserver"),
+            pair: Pair::new(paths.pki(), "apiserver"),
             address: SocketAddr::new(address, API_PORT),
         }],
         grant_key_access: |_| Ok(()),

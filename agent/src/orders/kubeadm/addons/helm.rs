@@ -307,7 +307,7 @@ impl Program {
                 format!("--namespace={}", chart.namespace),
                 format!(
                     "--kubeconfig={}",
-                    context.paths.kubernetes().join("admin.conf").display()
+                    context.paths.kubernetes("admin.conf").display()
                 ),
                 format!("--kube-apiserver=https://{}", authority(&host, port)),
             ],

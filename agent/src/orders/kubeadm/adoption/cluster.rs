@@ -11,7 +11,6 @@ use crate::kube::types::{ConfigMap, Node, Pod};
 use crate::kubeadm::control_plane_role::{CONTROL_PLANE, is_default_taint};
 use crate::kubeadm::documents::Kind;
 use crate::kubeadm::etcd_manifest::value as flag;
-use crate::kubeadm::layout::Layout;
 use crate::orders::kubeadm::nodes::labels;
 use crate::paths::Paths;
 use quorate_proto::v1::{DiscoveredCluster, NodeConfig, Problem};
@@ -20,9 +19,8 @@ use serde_json::{Value, json};
 const KUBELET_CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kubelet-config";
 
 pub async fn discover(paths: &Paths) -> Result<DiscoveredCluster, Problem> {
-    let layout = Layout::of(paths);
-    let server: Pod = read_yaml(&layout.manifest("kube-apiserver.yaml"));
-    let admin = read_server(&layout.kubernetes("admin.conf"))?;
+    let server: Pod = read_yaml(&paths.manifest("kube-apiserver.yaml"));
+    let admin = read_server(&paths.kubernetes("admin.conf"))?;
     let Some(admin) = admin.filter(|_| server != Pod::default()) else {
         return Err(
             refusal("this machine is not a control plane that kubeadm has set up")
@@ -38,7 +36,7 @@ pub async fn discover(paths: &Paths) -> Result<DiscoveredCluster, Problem> {
         Ok(documents) => documents,
         Err(problem) => {
             (found.api_problem, found.nodes) = (Some(problem), Vec::new());
-            from_files(&layout, &server)
+            from_files(paths, &server)
         }
     };
     if let Some(cluster) = documents.first_mut().filter(|it| it.is_object()) {
@@ -114,9 +112,9 @@ pub(super) fn node_of(object: &Node) -> NodeConfig {
 }
 
 /// What the manifests and the kubelet's configuration show. Any other setting then counts as a local edit.
-fn from_files(layout: &Layout<'_>, server: &Pod) -> Vec<Value> {
-    let pod = |name: &str| read_yaml(&layout.manifests().join(name));
-    let kubelet: Value = read_yaml(&layout.kubelet("config.yaml"));
+fn from_files(paths: &Paths, server: &Pod) -> Vec<Value> {
+    let pod = |name: &str| read_yaml(&paths.manifests().join(name));
+    let kubelet: Value = read_yaml(&paths.kubelet("config.yaml"));
     let image = server.image();
     let mut cluster = Kind::Cluster.document();
     cluster["imageRepository"] = json!(image.and_then(|it| it.rsplit_once('/')).map(|it| it.0));

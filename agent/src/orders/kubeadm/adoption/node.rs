@@ -10,13 +10,13 @@ use crate::kube::types::Pod;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::etcd_manifest::value as flag;
 use crate::kubeadm::kubelet::node_name;
-use crate::kubeadm::layout::{KUBELET, KUBELET_CONF, KUBELET_FLAGS, Layout};
+use crate::kubeadm::layout::{KUBELET_CONF, KUBELET_FLAGS};
 use crate::kubeadm::{baseline, duplicate_pods, kubelet, pki};
 use crate::net::http::authority;
 use crate::orders::install::packages::installed::Installed;
 use crate::orders::install::packages::required;
 use crate::orders::install::{prepare_host, runtime};
-use crate::paths::Paths;
+use crate::paths::{KUBELET, Paths};
 use quorate_proto::kubeadm::{API_PORT, documents::Kind, external_cloud_provider};
 use quorate_proto::v1::{ClusterConfig, DiscoveredNode, NodeConfig, Problem};
 use serde_json::Value;
@@ -33,7 +33,7 @@ const UNIT_FLAGS: [&str; 3] = [
 pub async fn discover(context: &Context) -> Result<Option<DiscoveredNode>, Problem> {
     let paths = &context.paths;
     let mut found = earlier::discover(paths).await?;
-    let is_node = Layout::of(paths).kubernetes(KUBELET_CONF).exists();
+    let is_node = paths.kubernetes(KUBELET_CONF).exists();
     let Some(hash) = ca_hash(paths).ok().filter(|_| is_node) else {
         return Ok(found.load_balancer.is_some().then_some(found));
     };
@@ -78,7 +78,7 @@ pub async fn discover(context: &Context) -> Result<Option<DiscoveredNode>, Probl
             format!("the first update replaces containerd's setting {it}; to keep it, repeat it in kubernetes.containerd.dropIns")
         }));
     }
-    let server = read_yaml(&Layout::of(paths).manifest(API_SERVER));
+    let server = read_yaml(&paths.manifest(API_SERVER));
     Ok(Some(DiscoveredNode {
         ca_hash: hash,
         kubelet_version: required::version("kubelet").await.unwrap_or_default(),
@@ -93,9 +93,8 @@ pub async fn discover(context: &Context) -> Result<Option<DiscoveredNode>, Probl
 
 /// The node's name, address and role according to its files. `assumed` has the values for what they do not show.
 pub fn identify(paths: &Paths, assumed: &NodeConfig) -> NodeConfig {
-    let layout = Layout::of(paths);
-    let server: Pod = read_yaml(&layout.manifest(API_SERVER));
-    let name = node_name(&layout);
+    let server: Pod = read_yaml(&paths.manifest(API_SERVER));
+    let name = node_name(paths);
     let flags = KUBELET_FLAGS.map(|it| flags_in(paths, it)).concat();
     let node_ips = flags
         .iter()
@@ -144,20 +143,19 @@ pub async fn generate(
     let config = Config::build(cluster, node)?;
     let mut generated = baseline::kubelet(context, &config, node.member).await?;
     if node.member {
-        let etcd = files::read_text(&Layout::of(&context.paths).etcd_manifest())?;
+        let etcd = files::read_text(&context.paths.etcd_manifest())?;
         generated.extend(baseline::static_pods(context, &config, Some(&etcd)).await?);
     }
     Ok(generated)
 }
 
 pub async fn refusals(paths: &Paths, node: &NodeConfig) -> Vec<Problem> {
-    let layout = Layout::of(paths);
     let flags = [
         flags_in(paths, KUBELET_FLAGS[0]),
         kubelet_flags(paths).await,
     ]
     .concat();
-    let settings: Value = read_yaml(&layout.kubelet("config.yaml"));
+    let settings: Value = read_yaml(&paths.kubelet("config.yaml"));
     let socket = flags
         .iter()
         .rev()
@@ -167,7 +165,7 @@ pub async fn refusals(paths: &Paths, node: &NodeConfig) -> Vec<Problem> {
         socket.filter(|it| !it.is_empty() && !it.ends_with("/run/containerd/containerd.sock"));
     let mut found = Vec::from_iter(socket.map(other_runtime));
     if node.member {
-        found.extend(control_plane_refusals(&layout, node));
+        found.extend(control_plane_refusals(paths, node));
     }
     found
 }
@@ -178,9 +176,9 @@ pub fn other_runtime(runtime: &str) -> Problem {
         .next("move the node to containerd, then adopt the cluster")
 }
 
-pub(super) fn control_plane_refusals(layout: &Layout<'_>, node: &NodeConfig) -> Vec<Problem> {
-    let server = read_yaml(&layout.manifest(API_SERVER));
-    let etcd = read_yaml(&layout.etcd_manifest());
+pub(super) fn control_plane_refusals(paths: &Paths, node: &NodeConfig) -> Vec<Problem> {
+    let server = read_yaml(&paths.manifest(API_SERVER));
+    let etcd = read_yaml(&paths.etcd_manifest());
     let peer_url = format!("https://{}", authority(&node.address, 2380));
     let member = flag(&etcd, "--name=").zip(flag(&etcd, "--initial-advertise-peer-urls="));
     let servers = flag(&server, "--etcd-servers=").unwrap_or_default();
@@ -212,7 +210,7 @@ pub(super) fn control_plane_refusals(layout: &Layout<'_>, node: &NodeConfig) -> 
     }
     let cas = ["ca", "front-proxy-ca", "etcd/ca"].into_iter();
     let cas = cas.filter(|it| is_local || !it.starts_with("etcd"));
-    for problem in cas.filter_map(|it| pki::load_ca(layout, it).err()) {
+    for problem in cas.filter_map(|it| pki::load_ca(paths, it).err()) {
         found.push(
             refusal(format!(
                 "the CA key {} is missing or unusable",

@@ -4,7 +4,7 @@ use crate::host::files;
 use crate::kube::api::Api;
 use crate::kube::types::Object;
 use crate::kubeadm::duplicate_pods;
-use crate::kubeadm::layout::{Layout, STATIC_PODS};
+use crate::kubeadm::layout::STATIC_PODS;
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 
@@ -69,7 +69,7 @@ pub fn on_node(paths: &Paths) -> Vec<String> {
     {
         found.push(format!("a cron job in {file} renews certificates"));
     }
-    let mut manifests = files::entries(&Layout::of(paths).manifests()).unwrap_or_default();
+    let mut manifests = files::entries(&paths.manifests()).unwrap_or_default();
     let copies = duplicate_pods::find(paths);
     manifests.retain(|name| !copies.iter().any(|it| it.ends_with(name)));
     for name in manifests {

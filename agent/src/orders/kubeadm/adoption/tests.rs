@@ -1,5 +1,4 @@
 use super::*;
-use crate::kubeadm::layout::Layout;
 use crate::orders::testing::{context_on, store_pair};
 use crate::paths::Paths;
 use crate::testing::fixtures::node_named;
@@ -25,7 +24,7 @@ fn control_plane(paths: &Paths) -> NodeConfig {
     write_private(paths, ETCD, &pod(etcd));
     for name in ["ca", "front-proxy-ca", "etcd/ca"] {
         let ca = Ca::create("ca", Duration::from_secs(3_600), SystemTime::now()).unwrap();
-        store_pair(&Layout::of(paths), name, ca.cert_pem(), ca.key_pem());
+        store_pair(paths, name, ca.cert_pem(), ca.key_pem());
     }
     node::identify(paths, &node_named("n1"))
 }

@@ -3,9 +3,9 @@
 
 use crate::context::Context;
 use crate::host::{files, flags};
-use crate::kubeadm::layout::{KUBELET, KUBELET_FLAGS, KUBELET_SETTINGS, Layout};
+use crate::kubeadm::layout::{KUBELET_FLAGS, KUBELET_SETTINGS};
 use crate::kubeadm::ownership::written_since_join;
-use crate::paths::Paths;
+use crate::paths::{KUBELET, Paths};
 use nix::mount::{MntFlags, umount2};
 use quorate_proto::v1::{Code, Problem};
 use std::ffi::OsString;
@@ -36,14 +36,13 @@ const DROP_INS: &str = "/etc/systemd/system/kubelet.service.d";
 const UNMOUNT_ROUNDS: usize = 4;
 
 pub fn remove(context: &Context) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
     // This comes first, because the file that names the directory is removed below.
     if let Some(root) = custom_root(&context.paths)? {
         remove_state(context, &root)?;
     }
     // The kubelet's settings, certificates and device plugins are here with any root directory.
     remove_state(context, &context.paths.at(KUBELET))?;
-    let pki = layout.kubelet("pki");
+    let pki = context.paths.kubelet("pki");
     files::remove_entries(&pki, |name| match name {
         // The kubelet creates this pair only if the administrator has not provided one.
         "kubelet.crt" | "kubelet.key" => written_since_join(context, &pki.join(name)),
@@ -218,9 +217,8 @@ mod tests {
         for provided in [true, false] {
             let (_root, paths) = temp_paths();
             let context = context_at(&paths);
-            let layout = Layout::of(&context.paths);
-            touch(&layout.pki().join("ca.crt"));
-            let key = layout.kubelet("pki/kubelet.key");
+            touch(&context.paths.pki().join("ca.crt"));
+            let key = context.paths.kubelet("pki/kubelet.key");
             touch(&key);
             if provided {
                 let file = File::open(&key).unwrap();

@@ -11,7 +11,7 @@ use crate::kube::types::{ConfigMap, Pod, WorkloadObject};
 use crate::kubeadm::bootstrap_token::Token;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::layout::{Layout, SUPER_ADMIN};
+use crate::kubeadm::layout::SUPER_ADMIN;
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::wait;
 use crate::net::http::authority;
@@ -158,9 +158,8 @@ fn endpoint_url(context: &Context) -> Result<String, Problem> {
 
 /// Sets the server in the admin kubeconfigs. The next run corrects an interrupted one.
 fn set_admin_server(context: &Context, url: &str) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
     for name in ["admin.conf", SUPER_ADMIN] {
-        let file = layout.kubernetes(name);
+        let file = context.paths.kubernetes(name);
         if Kubeconfig::read(&file)?.server != url {
             let text = files::read_text(&file)?;
             files::write_atomic(&file, with_server(&text, url).as_bytes(), 0o600)?;

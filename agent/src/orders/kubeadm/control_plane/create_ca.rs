@@ -3,18 +3,17 @@
 use super::{images, reconfigure};
 use crate::context::{Context, Done, Outcome};
 use crate::kubeadm::config::Config;
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{flag_files, ownership, pki};
 use crate::state::markers;
 use quorate_proto::v1::CreateCa;
 
 pub async fn run(context: &Context, action: &CreateCa) -> Done {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     ownership::claim(context)?;
-    let present = pki::read_shared(&layout)?;
+    let present = pki::read_shared(paths)?;
     let done = markers::load(&context.paths)?.ca == action.digest;
     // A running control plane keeps its certificates. A separate order changes them.
-    if present.is_none() || !(done || layout.etcd_manifest().exists()) {
+    if present.is_none() || !(done || paths.etcd_manifest().exists()) {
         let config = Config::of(context)?;
         let shared = pki::restored(context)?.or(present);
         flag_files::restore(context)?;

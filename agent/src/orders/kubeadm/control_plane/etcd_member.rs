@@ -6,7 +6,6 @@ use crate::host::files;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::crash_loop::ETCD;
 use crate::kubeadm::etcd_probe::{check_responds, health, running_member};
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::{until, until_started};
 use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::v1::{Code, Problem};
@@ -30,22 +29,22 @@ pub async fn prepare_data(
     config: &Config,
     member_id: u64,
 ) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     let wanted = Record {
         cluster: context.cluster()?.id.clone(),
         member_id,
     };
     let folder = context.paths.at(config.etcd_data()).join("member");
-    let recorded = read(&layout.member_record())?;
+    let recorded = read(&paths.member_record())?;
     let running = running_member(&context.paths).await;
     if is_stale(folder.exists(), recorded.as_ref(), running, &wanted) {
         context.say("removing the etcd data of an earlier join attempt");
-        files::remove(&layout.etcd_manifest())?;
+        files::remove(&paths.etcd_manifest())?;
         wait_stopped(context, config).await?;
         files::remove_tree(&folder)?;
     }
     if recorded.as_ref() != Some(&wanted) {
-        files::write_json(&layout.member_record(), &wanted)?;
+        files::write_json(&paths.member_record(), &wanted)?;
     }
     Ok(())
 }

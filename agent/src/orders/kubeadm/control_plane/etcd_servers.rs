@@ -6,7 +6,6 @@ use crate::host::{files, service};
 use crate::kube::api::Api;
 use crate::kube::objects::kubeadm_config;
 use crate::kube::types::ConfigMap;
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{baseline, kubelet, ownership, wait};
 use crate::state::markers;
 use quorate_proto::v1::{Code, Problem};
@@ -23,7 +22,7 @@ pub async fn run(context: &Context) -> Done {
         return Err(malformed("the order has no etcd servers"));
     }
     markers::update(paths, |markers| markers.etcd_servers.clear())?;
-    let live = Layout::of(paths).manifest(MANIFEST);
+    let live = paths.manifest(MANIFEST);
     let parked = stop::parked_path(paths, MANIFEST);
     if live.exists() {
         let text = files::read_text(&live)?;

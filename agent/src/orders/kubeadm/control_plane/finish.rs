@@ -13,7 +13,7 @@ use crate::kube::local_api_server::is_rejoining;
 use crate::kube::objects::nodes;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::layout::{KUBELET_SETTINGS, Layout, STATIC_PODS};
+use crate::kubeadm::layout::{KUBELET_SETTINGS, STATIC_PODS};
 use crate::kubeadm::{
     baseline, control_plane_role, kubelet, ownership, root_kubeconfig, security, trust, wait,
 };
@@ -74,7 +74,7 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
     }
     images::report_pulls_during(context, controllers::wait_started(context)).await?;
     wait::kubelet(context).await?;
-    kubelet::flush(&Layout::of(&context.paths))?;
+    kubelet::flush(&context.paths)?;
     root_kubeconfig::refresh(context);
     security::harden(context).await?;
     if is_new {
@@ -156,9 +156,9 @@ async fn start_controllers(context: &Context, config: &Config) -> Result<(), Pro
         phase(context, &["control-plane", "controller-manager"], &text),
         phase(context, &["control-plane", "scheduler"], &text),
     )?;
-    let layout = Layout::of(&context.paths);
-    let manifest = layout.manifest("kube-controller-manager.yaml");
-    let text = trust::with_signer(&layout, &files::read_text(&manifest)?)?;
+    let paths = &context.paths;
+    let manifest = paths.manifest("kube-controller-manager.yaml");
+    let text = trust::with_signer(paths, &files::read_text(&manifest)?)?;
     files::write_if_changed(&manifest, text.as_bytes(), 0o600)?;
-    files::flush(&layout.manifests())
+    files::flush(&paths.manifests())
 }

@@ -13,8 +13,8 @@ use crate::findings;
 use crate::host::files;
 use crate::kubeadm::command;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::layout::Layout;
 use crate::orders::preflight::images;
+use crate::paths::Paths;
 use quorate_proto::v1::{Code, Finding, Problem, Severity};
 
 const LIST: [&str; 3] = ["config", "images", "list"];
@@ -82,7 +82,7 @@ pub async fn report_pulls_during<T>(context: &Context, work: impl Future<Output 
     let report = async {
         let (mut cri, mut meter) = (Cri::new(&context.paths), Meter::default());
         loop {
-            let wanted = of_static_pods(&Layout::of(&context.paths));
+            let wanted = of_static_pods(&context.paths);
             let (mut done, total) = (0, wanted.len() as u64);
             for image in &wanted {
                 // An image counts as missing only if containerd says so.
@@ -100,8 +100,8 @@ pub async fn report_pulls_during<T>(context: &Context, work: impl Future<Output 
     }
 }
 
-fn of_static_pods(layout: &Layout) -> Vec<String> {
-    let (folder, mut images) = (layout.manifests(), Vec::new());
+fn of_static_pods(paths: &Paths) -> Vec<String> {
+    let (folder, mut images) = (paths.manifests(), Vec::new());
     for name in files::entries(&folder).unwrap_or_default() {
         let text = files::text_or_empty(&folder.join(name));
         let lines = text.lines().map(|it| it.trim_start_matches([' ', '-']));

@@ -9,16 +9,14 @@ use crate::etcd::image_tool::{self, Purpose};
 use crate::host::files;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{etcd_data_guard, etcd_manifest, kubelet, ownership};
 use crate::state::markers;
 use quorate_proto::v1::{Init, Problem};
 
 pub async fn run(context: &Context, action: &Init) -> Done {
     ownership::require(context)?;
-    let layout = Layout::of(&context.paths);
     // A cluster is bootstrapped only once. This order does not reconfigure a running one.
-    if !markers::load(&context.paths)?.init.is_empty() && layout.etcd_manifest().exists() {
+    if !markers::load(&context.paths)?.init.is_empty() && context.paths.etcd_manifest().exists() {
         return Ok(Outcome::done());
     }
     let config = Config::of(context)?;
@@ -41,7 +39,7 @@ pub async fn run(context: &Context, action: &Init) -> Done {
 /// Writes the kubeconfigs and static pods, and starts the kubelet once.
 async fn start(context: &Context, config: &Config) -> Result<(), Problem> {
     let text = config.for_init();
-    files::make_folder(&Layout::of(&context.paths).manifests(), 0o700)?;
+    files::make_folder(&context.paths.manifests(), 0o700)?;
     kubelet::write_kubeconfigs(context, config, true).await?;
     let of_etcd = etcd_data_guard::prepare(context, config)?.for_init();
     tokio::try_join!(
@@ -49,14 +47,14 @@ async fn start(context: &Context, config: &Config) -> Result<(), Problem> {
         phase(context, &["control-plane", "apiserver"], &text),
         kubelet::start(context, config),
     )?;
-    files::flush(&Layout::of(&context.paths).manifests())
+    files::flush(&context.paths.manifests())
 }
 
 /// Like [`start`], but etcd has its data before the kubelet runs, and the API server sees nothing of the lost machines.
 async fn start_restored(context: &Context, config: &Config) -> Result<(), Problem> {
-    let (paths, layout) = (&context.paths, Layout::of(&context.paths));
+    let paths = &context.paths;
     let data = paths.at(config.etcd_data());
-    files::make_folder(&layout.manifests(), 0o700)?;
+    files::make_folder(&paths.manifests(), 0o700)?;
     kubelet::write_kubeconfigs(context, config, true).await?;
     if !data.join("member/snap").exists() {
         kubelet::stop().await?;
@@ -67,14 +65,14 @@ async fn start_restored(context: &Context, config: &Config) -> Result<(), Proble
         &etcd_data_guard::prepare(context, config)?.for_init(),
     )
     .await?;
-    let own = etcd_manifest::local_member(&files::read_text(&layout.etcd_manifest())?)?;
+    let own = etcd_manifest::local_member(&files::read_text(&paths.etcd_manifest())?)?;
     let tool = image_tool::of_member(paths, Purpose::Recovery).await?;
     from_backup::place_data(context, &tool.restorer, (&own.name, &own.peer_url), &data).await?;
     kubelet::start(context, config).await?;
     recover::wait_serving(context).await?;
-    if !layout.manifest(stop::MANIFEST).exists() {
+    if !paths.manifest(stop::MANIFEST).exists() {
         from_backup::remove_lost_machines(context).await?;
     }
     phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
-    files::flush(&layout.manifests())
+    files::flush(&paths.manifests())
 }

@@ -5,17 +5,17 @@ use super::{images, reconfigure};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::layout::{KUBECONFIGS, Layout, SUPER_ADMIN};
+use crate::kubeadm::layout::{KUBECONFIGS, SUPER_ADMIN};
 use crate::kubeadm::{flag_files, kubelet, ownership, pki};
 use crate::state::markers;
 use quorate_proto::v1::PrepareMember;
 
 pub async fn run(context: &Context, action: &PrepareMember) -> Done {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     ownership::claim(context)?;
     let done = markers::load(&context.paths)?.prepared == action.digest;
     // A member that has already started is past this step, and its certificates are in use.
-    if !done && !layout.etcd_manifest().exists() {
+    if !done && !paths.etcd_manifest().exists() {
         let config = Config::of(context)?;
         let material = &context.material()?.files;
         // With external etcd, the first control plane receives only the etcd CA, and creates the others.
@@ -23,7 +23,7 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
         let first = etcd_ca.is_some();
         let shared = match etcd_ca {
             Some(etcd_ca) => pki::restored(context)?
-                .or(pki::read_shared(&layout)?)
+                .or(pki::read_shared(paths)?)
                 .unwrap_or(etcd_ca),
             None => pki::validate_shared(material)?,
         };
@@ -33,7 +33,7 @@ pub async fn run(context: &Context, action: &PrepareMember) -> Done {
         }
         // Kubeconfigs from an earlier attempt may be signed by other CAs.
         for name in KUBECONFIGS.iter().chain([&SUPER_ADMIN]) {
-            files::remove(&layout.kubernetes(name))?;
+            files::remove(&paths.kubernetes(name))?;
         }
         tokio::try_join!(
             pki::issue(context, &config, Some(&shared)),

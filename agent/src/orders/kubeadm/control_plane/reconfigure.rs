@@ -8,7 +8,6 @@ use crate::context::Context;
 use crate::host::{files, service};
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{etcd_data_guard, etcd_manifest, kubelet, security};
 use quorate_proto::v1::Problem;
 use sha2::{Digest, Sha256};
@@ -42,14 +41,13 @@ pub async fn run(context: &Context, config: &Config, role: Role) -> Result<(), P
         return reset_backoff(context).await;
     }
     context.say("kubernetes.config has changed: updating the static pods and the kubelet");
-    let layout = Layout::of(&context.paths);
     serving_certificates(context, config, role).await?;
     // The old API server is stopped first so that it cannot be mistaken for the new one. etcd's container keeps running.
     kubelet::stop().await?;
     let written = static_pods(context, config, role).await;
     let started = kubelet::start(context, config).await;
     written.and(started)?;
-    files::flush(&layout.manifests())?;
+    files::flush(&context.paths.manifests())?;
     record(context, config)
 }
 
@@ -66,7 +64,7 @@ pub async fn serving_certificates(
         Role::Bootstrap => &["apiserver", "etcd/server", "etcd/peer"],
         Role::Joining => &["apiserver"],
     };
-    let pki = Layout::of(&context.paths).pki();
+    let pki = context.paths.pki();
     for name in certificates {
         // kubeadm keeps a pair that exists.
         for extension in ["crt", "key"] {
@@ -79,11 +77,11 @@ pub async fn serving_certificates(
 }
 
 async fn static_pods(context: &Context, config: &Config, role: Role) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     containers::stop(context, Stage::ApiServer).await?;
     // They are written again once the API server answers.
     for name in CONTROLLERS {
-        files::remove(&layout.manifests().join(name))?;
+        files::remove(&paths.manifests().join(name))?;
     }
     phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
     if context.has_external_etcd() {
@@ -93,7 +91,7 @@ async fn static_pods(context: &Context, config: &Config, role: Role) -> Result<(
         context.say("etcd keeps its settings, because this member already votes");
         return Ok(());
     }
-    let data = etcd_manifest::data_dir(&files::read_text(&layout.etcd_manifest())?)?;
+    let data = etcd_manifest::data_dir(&files::read_text(&paths.etcd_manifest())?)?;
     if data != config.etcd_data() {
         context.say(format!("etcd keeps its data in {data}"));
     }
@@ -108,7 +106,7 @@ async fn static_pods(context: &Context, config: &Config, role: Role) -> Result<(
 /// The kubelet waits up to five minutes before it restarts a crashed container, even if the cause, such as a broken image, has been
 /// fixed. It forgets that delay when it restarts.
 async fn reset_backoff(context: &Context) -> Result<(), Problem> {
-    let manifest = Layout::of(&context.paths).manifest(API_SERVER);
+    let manifest = context.paths.manifest(API_SERVER);
     let written = std::fs::metadata(manifest).and_then(|it| it.modified());
     let age = written.ok().and_then(|it| it.elapsed().ok());
     if age.is_none_or(|age| age < BACKOFF_GROWS_AFTER) {
@@ -144,9 +142,12 @@ mod tests {
     fn node() -> (tempfile::TempDir, Context) {
         let (root, paths) = temp_paths();
         let context = context_on(&paths, Default::default());
-        let layout = Layout::of(&context.paths);
         let data = context.paths.at("/var/lib/etcd/member/db");
-        for file in [layout.etcd_manifest(), layout.manifest(API_SERVER), data] {
+        for file in [
+            context.paths.etcd_manifest(),
+            context.paths.manifest(API_SERVER),
+            data,
+        ] {
             write_file(&file, etcd_manifest::SAMPLE, 0o600);
         }
         record(&context, &config("")).unwrap();
@@ -211,7 +212,7 @@ mod tests {
         let (_root, context) = node();
         let attempt = async || commands(&context, &config(""), Role::Bootstrap).await;
         assert!(attempt().await.is_empty());
-        let manifest = Layout::of(&context.paths).manifest(API_SERVER);
+        let manifest = context.paths.manifest(API_SERVER);
         let file = std::fs::File::open(manifest).unwrap();
         file.set_modified(SystemTime::now() - BACKOFF_GROWS_AFTER * 2)
             .unwrap();

@@ -17,7 +17,6 @@ use crate::kube::types::Node;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::etcd_manifest::{self, StartMode};
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{crash_loop, ownership, trust, wait};
 use crate::paths::Paths;
 use quorate_proto::v1::{Problem, RecoverMember};
@@ -75,7 +74,7 @@ pub async fn run(context: &Context, order: &RecoverMember) -> Done {
         stop::restore_manifests(paths)?;
         context.say("starting the API server");
         // A voter whose join was interrupted has no API server manifest yet.
-        if !Layout::of(paths).manifest(stop::MANIFEST).exists() {
+        if !paths.manifest(stop::MANIFEST).exists() {
             phase(context, &["control-plane", "apiserver"], &config.for_init()).await?;
         }
         wait::api_ready(context).await?;
@@ -181,20 +180,19 @@ pub fn is_backup(name: &str) -> bool {
 
 /// Reads etcd's manifest, preferring a copy that was set aside.
 pub fn manifest(paths: &Paths) -> Result<String, Problem> {
-    let layout = Layout::of(paths);
     let aside_path = stop::parked_path(paths, etcd_manifest::MANIFEST);
     match files::read_optional(&aside_path)? {
         Some(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
-        None if !layout.etcd_manifest().exists() && rejoin::kept(paths).exists() => {
+        None if !paths.etcd_manifest().exists() && rejoin::kept(paths).exists() => {
             files::read_text(&rejoin::kept(paths))
         }
-        None => files::read_text(&layout.etcd_manifest()),
+        None => files::read_text(&paths.etcd_manifest()),
     }
 }
 
 fn write_manifest(paths: &Paths, start: StartMode) -> Result<(), Problem> {
     let text = etcd_manifest::with_start_mode(&manifest(paths)?, start)?;
-    let file = Layout::of(paths).etcd_manifest();
+    let file = paths.etcd_manifest();
     files::write_if_changed(&file, text.as_bytes(), 0o600)?;
     files::remove(&stop::parked_path(paths, etcd_manifest::MANIFEST))
 }
@@ -202,7 +200,7 @@ fn write_manifest(paths: &Paths, start: StartMode) -> Result<(), Problem> {
 /// Restarts etcd without `--force-new-cluster`. The old pod stops before the manifest returns, so only the new pod can answer afterwards.
 async fn stop_forcing(context: &Context, config: &Config) -> Result<(), Problem> {
     let paths = &context.paths;
-    let file = Layout::of(paths).etcd_manifest();
+    let file = paths.etcd_manifest();
     if file.exists() && !etcd_manifest::is_forced(&files::read_text(&file)?) {
         return Ok(());
     }
@@ -256,7 +254,7 @@ mod tests {
     #[test]
     fn the_manifest_is_restored_from_its_set_aside_copy() {
         let (_root, paths) = temp_paths();
-        let file = Layout::of(&paths).etcd_manifest();
+        let file = paths.etcd_manifest();
         let aside_path = stop::parked_path(&paths, etcd_manifest::MANIFEST);
         write_file(&file, etcd_manifest::SAMPLE, 0o600);
         for start in [StartMode::Forced, StartMode::Forced, StartMode::Normal] {

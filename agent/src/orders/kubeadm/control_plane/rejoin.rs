@@ -96,12 +96,14 @@ fn point_back(paths: &Paths) -> Result<bool, Problem> {
 }
 
 fn server_in(paths: &Paths, kubeconfig: &str) -> Result<String, Problem> {
-    let text = Zeroizing::new(files::read_text(&paths.kubernetes().join(kubeconfig))?);
+    let text = Zeroizing::new(files::read_text(
+        &paths.kubernetes_folder().join(kubeconfig),
+    )?);
     current_server(&text).map_err(|reason| Problem::new(Code::Kubeconfig, reason).at(kubeconfig))
 }
 
 fn set_kubelet_server(paths: &Paths, server: &str) -> Result<(), Problem> {
-    let file = paths.kubernetes().join(KUBELET_CONF);
+    let file = paths.kubernetes_folder().join(KUBELET_CONF);
     let text = Zeroizing::new(files::read_text(&file)?);
     match with_endpoint(&text, server) {
         Ok(Some(text)) => files::write_atomic(&file, Zeroizing::new(text).as_bytes(), 0o600),
@@ -127,7 +129,7 @@ mod tests {
         let own = server_in(paths, "controller-manager.conf").unwrap();
         let write = |name: &str, server: &str| {
             write_file(
-                &paths.kubernetes().join(name),
+                &paths.kubernetes_folder().join(name),
                 &kubeconfig_for(server),
                 0o600,
             )

@@ -8,7 +8,6 @@ use crate::host::files;
 use crate::kube::local_api_server::is_rejoining;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{crash_loop, etcd_data_guard, etcd_probe, kubelet, ownership, wait};
 use crate::state::markers;
 use quorate_proto::v1::{Code, Problem, StartMember};
@@ -48,7 +47,7 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
         phase(context, &["etcd", "local"], &of_etcd).await?;
     }
     // Flush to disk, because the quorum depends on this member once it is promoted.
-    files::flush(&Layout::of(&context.paths).manifests())?;
+    files::flush(&context.paths.manifests())?;
     // etcd accepts no further member until this one has been connected for five seconds, so the report sent with this result should show it
     // as connected. If it takes longer, the promotion waits for it.
     let _ = wait::until(context, "etcd", LEADER_WAIT, async || {
@@ -67,6 +66,6 @@ pub async fn run(context: &Context, action: &StartMember) -> Done {
         context.say(format!("etcd has not started yet: {}", problem.cause));
     }
     // Flush the key that the kubelet has created by now. With an empty key file, neither the kubelet nor this voter would start.
-    kubelet::flush(&Layout::of(&context.paths))?;
+    kubelet::flush(&context.paths)?;
     Ok(Outcome::done())
 }

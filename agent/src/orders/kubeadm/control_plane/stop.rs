@@ -9,7 +9,6 @@ use crate::host::files;
 use crate::kube::api;
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::wait::{self, until};
 use crate::kubeadm::{etcd_manifest, kubelet, ownership};
 use crate::paths::Paths;
@@ -133,7 +132,7 @@ pub fn restore_manifests(paths: &Paths) -> Result<(), Problem> {
     for manifest in CLIENTS {
         let from = parked_path(paths, manifest);
         if from.exists() {
-            files::rename(&from, &Layout::of(paths).manifests().join(manifest))?;
+            files::rename(&from, &paths.manifests().join(manifest))?;
         }
     }
     Ok(())
@@ -199,17 +198,16 @@ fn is_running(paths: &Paths) -> bool {
 
 /// The path of a manifest that was set aside.
 pub fn parked_path(paths: &Paths, manifest: &str) -> PathBuf {
-    Layout::of(paths).kubernetes("tmp").join(manifest)
+    paths.kubernetes("tmp").join(manifest)
 }
 
 /// Moves a manifest aside with a single rename, so that a kill cannot lose it.
 pub fn set_aside(paths: &Paths, manifest: &str) -> Result<(), Problem> {
-    let layout = Layout::of(paths);
-    let from = layout.manifests().join(manifest);
+    let from = paths.manifests().join(manifest);
     if !from.exists() {
         return Ok(());
     }
-    files::make_folder(&layout.kubernetes("tmp"), 0o700)?;
+    files::make_folder(&paths.kubernetes("tmp"), 0o700)?;
     files::rename(&from, &parked_path(paths, manifest))
 }
 
@@ -232,8 +230,7 @@ mod tests {
     #[test]
     fn the_manifest_is_set_aside_once_and_kept() {
         let (_root, paths) = temp_paths();
-        let layout = Layout::of(&paths);
-        let [manifest, other] = [MANIFEST, "etcd.yaml"].map(|it| layout.manifests().join(it));
+        let [manifest, other] = [MANIFEST, "etcd.yaml"].map(|it| paths.manifests().join(it));
         for file in [&manifest, &other] {
             write_file(file, "kind: Pod", 0o600);
         }
@@ -241,7 +238,7 @@ mod tests {
         for _ in 0..2 {
             set_aside(&paths, MANIFEST).unwrap();
             assert!(!manifest.exists() && other.exists());
-            let kept = files::read(&layout.kubernetes("tmp").join(MANIFEST)).unwrap();
+            let kept = files::read(&paths.kubernetes("tmp").join(MANIFEST)).unwrap();
             assert_eq!(kept, b"kind: Pod");
         }
         for _ in 0..2 {

@@ -8,7 +8,7 @@ use crate::host::files;
 use crate::kube::endpoint::{HostPort, KUBECONFIGS, ROOT_KUBECONFIG};
 use crate::kube::kubeconfig::{Kubeconfig, not_updated};
 use crate::kube::local_api_server;
-use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_CONF, Layout};
+use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_CONF};
 use crate::kubeadm::{ownership, pending_restarts, root_kubeconfig};
 use quorate_proto::kubeadm::API_PORT;
 use quorate_proto::v1::{Problem, SetNodeEndpoint};
@@ -43,15 +43,15 @@ fn plan(
     endpoint: &HostPort,
     from: Option<&HostPort>,
 ) -> Result<Vec<Change>, Problem> {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     let own = local_api_server::api_server(&context.paths).or_else(|| {
         let node = context.node().ok().filter(|node| node.member)?;
         Some((node.address.clone(), API_PORT))
     });
-    let joined = Kubeconfig::read(&layout.kubernetes(KUBELET_CONF)).is_ok();
+    let joined = Kubeconfig::read(&paths.kubernetes(KUBELET_CONF)).is_ok();
     let mut changes: Vec<Change> = Vec::new();
     for name in KUBECONFIGS {
-        let file = layout.kubernetes(name);
+        let file = paths.kubernetes(name);
         let Some(text) = files::read_secret(&file)? else {
             continue;
         };
@@ -90,10 +90,9 @@ mod tests {
     fn updates_kubeconfigs_and_keeps_their_modes() {
         let (_root, paths) = temp_paths();
         let context = context_on(&paths, member());
-        let layout = Layout::of(&context.paths);
         let own = "https://10.0.0.1:6443";
         for name in ["admin.conf", "kubelet.conf", "scheduler.conf"] {
-            write_file(&layout.kubernetes(name), &kubeconfig_for(own), 0o600);
+            write_file(&context.paths.kubernetes(name), &kubeconfig_for(own), 0o600);
         }
         let user = context.paths.at(ROOT_KUBECONFIG);
         write_file(&user, &kubeconfig_for(own), 0o640);
@@ -101,12 +100,15 @@ mod tests {
         let from = ("10.0.0.1".to_owned(), 6443);
         let changes = plan(&context, &endpoint, Some(&from)).unwrap();
         let names: Vec<&Path> = changes.iter().map(|(file, _)| file.as_path()).collect();
-        assert_eq!(names, [layout.kubernetes("admin.conf"), user.clone()]);
+        assert_eq!(
+            names,
+            [context.paths.kubernetes("admin.conf"), user.clone()]
+        );
         for (file, text) in &changes {
             files::write_like(file, file, text.as_ref().unwrap().as_bytes()).unwrap();
         }
         assert_eq!(
-            (mode(&layout.kubernetes("admin.conf")), mode(&user)),
+            (mode(&context.paths.kubernetes("admin.conf")), mode(&user)),
             (0o600, 0o640)
         );
         assert!(plan(&context, &endpoint, Some(&from)).unwrap().is_empty());

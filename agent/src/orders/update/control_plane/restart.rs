@@ -5,7 +5,6 @@ use crate::context::Context;
 use crate::host::{files, service};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::crash_loop::ETCD;
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::{duplicate_pods, kubelet, lost_manifests, ownership, trust};
 use crate::orders::kubeadm::control_plane::stop;
 use crate::orders::owned_files;
@@ -32,11 +31,7 @@ pub async fn restore_static_pods(context: &Context) -> Result<(), Problem> {
     let paths = &context.paths;
     for (name, text) in lost_manifests::find(paths, |name| stop::parked_path(paths, name).exists())?
     {
-        files::write_atomic(
-            &Layout::of(paths).manifests().join(name),
-            text.as_bytes(),
-            0o600,
-        )?;
+        files::write_atomic(&paths.manifests().join(name), text.as_bytes(), 0o600)?;
         context.say(format!("put back {name}"));
     }
     let copies = duplicate_pods::find(&context.paths);
@@ -61,12 +56,12 @@ pub async fn restart_control_plane(
     with_etcd: bool,
     change: impl FnOnce(&mut (dyn FnMut(&Path) -> Result<(), Problem> + Send)) -> Result<(), Problem>,
 ) -> Result<(), Problem> {
-    let layout = Layout::of(&context.paths);
+    let paths = &context.paths;
     restart_with(context, |wanted, rollback| {
-        rollback.keep(&layout.pki().join(trust::SIGNER))?;
+        rollback.keep(&paths.pki().join(trust::SIGNER))?;
         change(&mut |file| rollback.keep(file))?;
         for (_, text) in wanted.iter_mut().filter(|it| with_etcd || it.0 != ETCD) {
-            *text = manifests::annotated(&trust::with_signer(&layout, text)?, text, Some(mark))?;
+            *text = manifests::annotated(&trust::with_signer(paths, text)?, text, Some(mark))?;
         }
         Ok(())
     })

@@ -6,7 +6,6 @@ use crate::host::files;
 use crate::json::from_yaml;
 use crate::kube::api::Api;
 use crate::kube::types::{Object, Pod};
-use crate::kubeadm::layout::Layout;
 use crate::kubeadm::static_pod::Component;
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::{crash_loop, wait};
@@ -54,7 +53,8 @@ pub async fn wait_serving(
     component: Component,
     pods: &[&'static str],
 ) -> Result<(), Problem> {
-    let manifest = Layout::of(&context.paths)
+    let manifest = context
+        .paths
         .manifests()
         .join(format!("{}.yaml", component.name()));
     let Some(address) = address(component, &files::read_text(&manifest)?) else {
