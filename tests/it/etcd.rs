@@ -9,5 +9,6 @@ mod ipv6;
 mod joins;
 mod other_versions;
 mod portability;
+mod release;
 mod released;
 mod virtual_ip;

@@ -112,15 +112,7 @@ impl AptSource {
         let signer = Signer::new()?;
         signer.sign(&release)?;
         let (key, expired_key) = (signer.key.clone(), signer.expired_key.clone());
-        let listener = lab.beside_hosts(|| TcpListener::bind((Lab::GATEWAY, 0)))??;
-        let uri = format!("http://{}{}", listener.local_addr()?, layout.at);
-        std::thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let root = root.clone();
-                // Errors are ignored, because apt retries.
-                std::thread::spawn(move || answer(stream, &root));
-            }
-        });
+        let uri = serve_folder(lab, root)? + layout.at;
         Ok(AptSource {
             uri,
             key,
@@ -128,6 +120,20 @@ impl AptSource {
             folder,
         })
     }
+}
+
+/// Serves files to the hosts until the process ends, and returns their URL.
+pub fn serve_folder(lab: &Lab, root: PathBuf) -> Result<String> {
+    let listener = lab.beside_hosts(|| TcpListener::bind((Lab::GATEWAY, 0)))??;
+    let url = format!("http://{}", listener.local_addr()?);
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let root = root.clone();
+            // Errors are ignored, because apt retries.
+            std::thread::spawn(move || answer(stream, &root));
+        }
+    });
+    Ok(url)
 }
 
 /// A key that has signed no repository.
@@ -169,8 +175,8 @@ fn lay_out(root: &Path, debs: &Path, layout: &Layout) -> Result<PathBuf> {
 }
 
 /// A signing key.
-pub(super) struct Signer {
-    home: TempDir,
+pub struct Signer {
+    pub home: TempDir,
     /// The public key, armoured.
     pub key: String,
     /// The same key, as it was before it was extended.
