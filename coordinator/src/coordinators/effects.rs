@@ -1,6 +1,6 @@
 //! What each step of an operation on the coordinators does. Each is safe to repeat, so the next leader simply continues.
 
-use super::local::{self, Local, StandbySetUp};
+use super::local::{self, Local, PACKAGE_VERSION, StandbySetUp};
 use super::record::{Member, Record, Stage};
 use super::{Coordinators, lock, names};
 use crate::VERSION;
@@ -135,8 +135,9 @@ impl Coordinators {
             .platform();
         let mut artifacts = self.artifacts.oldest_first()?;
         artifacts.retain(|it| platform.supports(it));
-        let is_this_release = |it: &&ArtifactRef| {
-            it.package == PACKAGE && it.version.split(['-', '+', '~']).next() == Some(VERSION)
+        let is_this_release = |deb: &&ArtifactRef| {
+            let release = deb.version.split(['-', '+', '~']).next();
+            deb.package == PACKAGE && (release == Some(VERSION) || deb.version == *PACKAGE_VERSION)
         };
         let is_etcd = |it: &&ArtifactRef| {
             it.package == "etcd-server" || (it.kind() == ArtifactKind::Binary && it.name == "etcd")
