@@ -1,8 +1,9 @@
 //! Simple lists: tokens, snapshots, issued certificates, the audit log and artifacts.
 
 use super::Show;
+use crate::cli::failure::problem_lines;
 use crate::text::units::{bytes, ms, rfc3339};
-use crate::text::{Cell, Style, Table, clean, json};
+use crate::text::{Cell, Style, Table, Tone, clean, json, one_line};
 use quorate_proto::v1::{
     CredentialState, ListArtifactsResponse, ListAuditResponse, ListCertificatesResponse,
     ListCoordinatorsResponse, ListSnapshotsResponse, ListTokensResponse, SnapshotLine,
@@ -54,16 +55,20 @@ impl Show for ListCoordinatorsResponse {
             "The state is {store}. {} may fail.",
             super::count(self.tolerates as usize, "coordinator", "coordinators")
         );
-        let warnings = self.warnings.iter().map(|it| format!("warning: {it}"));
-        let advice = self
-            .coordinators
-            .iter()
-            .filter_map(|it| Some(format!("{}: {}", it.node, it.problem.as_ref()?)));
-        format!(
-            "{}\n{}",
-            table.render(style),
-            crate::text::clean_lines([summary].into_iter().chain(warnings).chain(advice))
-        )
+        let mut text = format!("{}\n{summary}\n", table.render(style));
+        for warning in &self.warnings {
+            // Such a warning is for `status`, and abridges a problem that follows here.
+            if !warning.ends_with("See: quorate coordinator list") {
+                text += &format!("warning: {}\n", one_line(warning));
+            }
+        }
+        for one in &self.coordinators {
+            if let Some(problem) = &one.problem {
+                let lines = problem_lines(problem, "    ", style);
+                text += &format!("{} {}: {lines}", style.symbol(Tone::Bad), clean(&one.node));
+            }
+        }
+        text
     }
 
     fn names(&self) -> Vec<String> {
