@@ -252,7 +252,10 @@ impl Lab {
             }
             Ok(())
         })?;
-        locked(&self.hosts).extend(hosts.iter().cloned());
+        let mut known = locked(&self.hosts);
+        // An earlier host of the same name may have had another address.
+        known.retain(|old| hosts.iter().all(|new| new.name() != old.name()));
+        known.extend(hosts.iter().cloned());
         Ok(hosts)
     }
 
