@@ -1,4 +1,3 @@
-use super::*;
 use crate::model::*;
 use crate::round;
 use crate::testing::*;
