@@ -9,6 +9,7 @@ use rcgen::{
 };
 use zeroize::Zeroizing;
 
+use crate::tls::TlsMaterial;
 use crate::{Name, PkiError, Result};
 
 /// The complete contents of a certificate to issue; nothing is added from anywhere else.
@@ -49,6 +50,16 @@ pub struct Issued {
 pub struct IssuedWithKey {
     pub issued: Issued,
     pub key_pem: Zeroizing<String>,
+}
+
+impl IssuedWithKey {
+    pub fn trusting(self, ca_bundle_pem: impl Into<String>) -> TlsMaterial {
+        TlsMaterial {
+            cert_chain_pem: self.issued.cert_pem,
+            key_pem: self.key_pem,
+            ca_bundle_pem: ca_bundle_pem.into(),
+        }
+    }
 }
 
 impl fmt::Debug for IssuedWithKey {

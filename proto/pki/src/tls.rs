@@ -1,6 +1,5 @@
 //! Every TLS configuration quorate uses.
 
-use crate::leaf::IssuedWithKey;
 use rustls::server::danger::ClientCertVerifier;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -55,16 +54,6 @@ impl fmt::Debug for TlsMaterial {
             .field("key_pem", &"[redacted]")
             .field("ca_bundle_pem", &self.ca_bundle_pem)
             .finish()
-    }
-}
-
-impl IssuedWithKey {
-    pub fn trusting(self, ca_bundle_pem: impl Into<String>) -> TlsMaterial {
-        TlsMaterial {
-            cert_chain_pem: self.issued.cert_pem,
-            key_pem: self.key_pem,
-            ca_bundle_pem: ca_bundle_pem.into(),
-        }
     }
 }
 
