@@ -50,6 +50,21 @@ async fn only_one_of_many_machines_can_use_a_token() {
 }
 
 #[tokio::test]
+async fn guessing_locks_out_only_its_own_address() {
+    let env = setup();
+    let right = request(&env.token("").await, "n1", "m1", &env.key);
+    let mut wrong = right.clone();
+    wrong.token_secret = "x".repeat(43);
+    for _ in 0..10 {
+        assert_eq!(env.enroll(&wrong).await.err().unwrap(), "denied-token");
+    }
+    assert_eq!(env.enroll(&right).await.err().unwrap(), "exhausted-tries");
+    let elsewhere = [10, 0, 0, 1].into();
+    let enrolled = env.auth.enroll(elsewhere, &right, false, &|_, _| Ok(()));
+    assert!(enrolled.await.is_ok());
+}
+
+#[tokio::test]
 async fn a_reenrolled_machine_replaces_its_old_identity() {
     let env = setup();
     let first = env.node("n1", "m1").await.unwrap().response;
