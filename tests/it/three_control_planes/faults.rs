@@ -50,6 +50,7 @@ fn random_events(cluster: &mut Production) -> Result<()> {
         let errors = Vec::from_iter(checks.into_iter().filter_map(Result::err));
         let (took, repeats) = (start.elapsed(), operator.repeats);
         let mut line = format!("{at:.0} {event}: {took:.0?}, {repeats} commands repeated");
+        line.extend(operator.missed.iter().map(|why| format!(", MISSED: {why}")));
         line.extend(errors.iter().map(|error| format!("\n   FAILED: {error:#}")));
         println!("== {line}");
         summary.push(line);
@@ -76,5 +77,5 @@ fn play(operator: &mut Operator<'_>, event: &Event) -> Result<()> {
         operator.subject = Some(subject.clone());
         operation(operator, &subject)?;
     }
-    operator.strike()
+    operator.finish()
 }

@@ -1,11 +1,12 @@
 //! The faults. Each declares the harm that it must do, and gives back what it has taken. quorate is told of neither.
 
-use crate::support::fleets::{STATIC_ETCD, sh};
-use crate::support::nodes::{etcd_leader, kill};
+use crate::support::fleets::STATIC_ETCD;
+use crate::support::nodes::etcd_leader;
 use crate::support::production::{LEASE_HOLDERS, Production, WITHDRAWAL, ledger};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, each};
 use quorate_tests::product::{clock, virtual_ip};
+use std::fmt;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -130,6 +131,29 @@ impl Target<'_> {
     }
 }
 
+/// The error of a fault whose process does not run. An operation may have stopped it.
+#[derive(Debug)]
+pub struct NoProcess;
+
+impl fmt::Display for NoProcess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the fault's process does not run")
+    }
+}
+
+/// Runs a script of `pkill` or `pgrep`, which exit with 1 if nothing matches.
+fn on_processes(host: &Host, script: &str) -> Result<String> {
+    let output = host.run(["sh", "-ec", script])?;
+    ensure!(output.status != 1, NoProcess);
+    output.or_fail(script)
+}
+
+fn main_pid(host: &Host, unit: &str) -> Result<String> {
+    let pid = host.unit_property(unit, "MainPID")?;
+    ensure!(pid != "0", NoProcess);
+    Ok(pid)
+}
+
 fn power_cut(target: &Target<'_>, time: Duration) -> Result<()> {
     target
         .cluster
@@ -190,14 +214,17 @@ fn pause(target: &Target<'_>) -> Result<()> {
 }
 
 fn kill_coordinators(target: &Target<'_>) -> Result<()> {
-    each(&target.cluster.fleet.nodes, |host| {
-        kill(host, "quorate-coordinator")
-    })
+    let mut has_hit = false;
+    for host in &target.cluster.fleet.nodes {
+        has_hit |= host.run(["pkill", "-KILL", "-x", "quorate"])?.success();
+    }
+    ensure!(has_hit, NoProcess);
+    Ok(())
 }
 
 /// That includes its orders and the fencing service, which have units of their own.
 fn kill_agent(target: &Target<'_>) -> Result<()> {
-    sh(target.host, "pkill -KILL -x quorate-agent").map(drop)
+    on_processes(target.host, "pkill -KILL -x quorate-agent").map(drop)
 }
 
 fn fill_disk_of_node(target: &Target<'_>) -> Result<()> {
@@ -206,16 +233,12 @@ fn fill_disk_of_node(target: &Target<'_>) -> Result<()> {
         .cluster
         .may_restart(&[&format!("/etcd-{host}/")], "it cannot write its log");
     target.disturbs_etcd();
-    let etcd = sh(host, &format!("pgrep --newest {STATIC_ETCD}"))?;
-    fail_writes(
-        host,
-        &host.unit_property("quorate-agent", "MainPID")?,
-        etcd.trim(),
-    )
+    let etcd = on_processes(host, &format!("pgrep --newest {STATIC_ETCD}"))?;
+    fail_writes(host, &main_pid(host, "quorate-agent")?, etcd.trim())
 }
 
 fn fill_disk_of_coordinator(target: &Target<'_>) -> Result<()> {
-    let pid = |unit| target.host.unit_property(unit, "MainPID");
+    let pid = |unit| main_pid(target.host, unit);
     fail_writes(
         target.host,
         &pid("quorate-coordinator")?,
@@ -240,25 +263,25 @@ fn kill_control_plane(target: &Target<'_>) -> Result<()> {
         .may_restart(&[&etcd, &server], "they are killed");
     target.disturbs_etcd();
     let script = format!("pkill -KILL -x kube-apiserver; pkill -KILL {STATIC_ETCD}");
-    sh(host, &script).map(drop)
+    on_processes(host, &script).map(drop)
 }
 
 /// The members of the cluster and of the coordinators stop for 300 ms of every 400, as on a poor disk.
 fn slow_etcd(target: &Target<'_>) -> Result<()> {
     const SCRIPT: &str = "for turn in $(seq 50); do pkill -STOP -x etcd; sleep 0.3; pkill -CONT -x etcd; sleep 0.1; done";
     target.disturbs_etcd();
-    sh(target.host, SCRIPT).map(drop)
+    on_processes(target.host, SCRIPT).map(drop)
 }
 
 fn kill_kubelet(target: &Target<'_>) -> Result<()> {
-    sh(target.host, "pkill -KILL -x 'kubelet|containerd'").map(drop)
+    on_processes(target.host, "pkill -KILL -x 'kubelet|containerd'").map(drop)
 }
 
 fn kill_haproxy(target: &Target<'_>) -> Result<()> {
     target
         .cluster
         .may_fail_visits(WITHDRAWAL, "HAProxy is killed");
-    sh(target.host, "pkill -KILL -x haproxy").map(drop)
+    on_processes(target.host, "pkill -KILL -x haproxy").map(drop)
 }
 
 fn wrong_clock(target: &Target<'_>, hours: i64) -> Result<()> {

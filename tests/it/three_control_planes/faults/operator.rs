@@ -1,6 +1,6 @@
 //! A user who runs `quorate` on a machine outside the cluster, while a client writes and the event's fault waits for its time.
 
-use super::inject::{Machine, Strike, Target};
+use super::inject::{Machine, NoProcess, Strike, Target};
 use crate::support::fleets::{CLUSTER, SOON};
 use crate::support::production::Production;
 use crate::support::recovery::kubectl_retried;
@@ -32,6 +32,8 @@ pub struct Operator<'a> {
     pub subject: Option<Host>,
     /// How many commands of this event did not succeed at once.
     pub repeats: usize,
+    /// Why the event's fault did not strike during its operation.
+    pub missed: Option<String>,
     pending: Option<(Strike, Host)>,
     first_command: Option<Instant>,
     has_struck: bool,
@@ -50,6 +52,7 @@ impl<'a> Operator<'a> {
             event: 0,
             subject: None,
             repeats: 0,
+            missed: None,
             pending: None,
             first_command: None,
             has_struck: false,
@@ -61,6 +64,7 @@ impl<'a> Operator<'a> {
     pub fn begin(&mut self, event: u64, strike: Option<Strike>) -> Result<()> {
         (self.event, self.repeats, self.has_struck) = (event, 0, false);
         (self.subject, self.pending, self.first_command) = (None, None, None);
+        self.missed = None;
         self.cluster.begin_step()?;
         if let Some(strike) = strike {
             self.pending = Some((strike, strike.victim.find(self.cluster)?));
@@ -126,7 +130,9 @@ impl<'a> Operator<'a> {
             nodes
                 .filter(|host| !host.running())
                 .try_for_each(Host::boot)?;
-            if matches!(&self.pending, Some((strike, _)) if first.elapsed() >= strike.delay) {
+            let is_due =
+                matches!(&self.pending, Some((strike, _)) if first.elapsed() >= strike.delay);
+            if is_due && self.cluster.fleet.nodes.iter().all(stays_up) {
                 self.strike()?;
             }
         }
@@ -139,8 +145,16 @@ impl<'a> Operator<'a> {
         ))
     }
 
+    /// Injects a fault that is alone, or whose operation has ended before its time.
+    pub fn finish(&mut self) -> Result<()> {
+        if self.pending.is_some() && self.subject.is_some() {
+            self.missed = Some("the operation ended before the fault".to_owned());
+        }
+        self.strike()
+    }
+
     /// Injects the event's fault, unless that has happened, and returns when it is over.
-    pub fn strike(&mut self) -> Result<()> {
+    fn strike(&mut self) -> Result<()> {
         let Some((strike, found)) = self.pending.take() else {
             return Ok(());
         };
@@ -160,8 +174,9 @@ impl<'a> Operator<'a> {
         let (name, inject) = strike.fault;
         println!("{:.0} {name}: {}", Timestamp::now(), target.host);
         match inject(&target) {
-            // The operation may have stopped the process or the machine first.
-            Err(error) if target.during_operation => println!("the fault has missed: {error:#}"),
+            Err(error) if target.during_operation && error.is::<NoProcess>() => {
+                self.missed = Some(error.to_string());
+            }
             outcome => outcome?,
         }
         println!("{:.0} the fault is over", Timestamp::now());
@@ -214,6 +229,12 @@ impl<'a> Operator<'a> {
         ensure!(names.is_empty(), "acknowledged writes are lost: {names:?}");
         Ok(())
     }
+}
+
+/// No fault can be injected into a machine that is shutting down.
+fn stays_up(host: &Host) -> bool {
+    let state = host.run(["systemctl", "is-system-running"]);
+    state.is_ok_and(|state| matches!(state.stdout.trim(), "starting" | "running" | "degraded"))
 }
 
 /// No fault strikes that machine, so a command outlives the loss of any node.
