@@ -152,8 +152,8 @@ fn of_control_plane(
             false => format!("waiting for {other} to join"),
         });
     }
-    let own = own_wait(facts, node).unwrap_or("waiting for its turn to join etcd");
-    Progress::waiting(reasons.unwrap_or(own.to_owned()))
+    let detail = own_wait(facts, node).map(str::to_owned).or(reasons);
+    Progress::waiting(detail.unwrap_or("waiting for its turn to join etcd".to_owned()))
 }
 
 /// The status of the node that holds the membership lock, while no step is running.

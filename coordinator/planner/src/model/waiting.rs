@@ -71,7 +71,7 @@ pub enum WaitReason {
     CertificatesExpired(NodeName),
     #[error("no healthy etcd member has a connected agent")]
     NoHealthyMember,
-    #[error("{node} became a voter but is not healthy")]
+    #[error("the new etcd member {node} has not reported that it is healthy")]
     VoterUnhealthy { node: NodeName },
     #[error("{node} {} after: {last_error}", retry(*.remaining_ms))]
     RetryLater {
