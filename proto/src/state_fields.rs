@@ -34,6 +34,14 @@ impl EndpointRefStatus {
 }
 
 impl CoordinatorInfo {
+    /// Abridges the problem for a list of warnings.
+    pub fn problem_warning(&self) -> Option<String> {
+        let (node, detail, what) = (&self.node, &self.detail, &self.problem.as_ref()?.what);
+        Some(format!(
+            "the coordinator on {node} has failed at {detail}: {what}. See: quorate coordinator list"
+        ))
+    }
+
     pub fn state(&self) -> Option<CoordinatorState> {
         self.state.parse().ok()
     }

@@ -4,7 +4,6 @@ use super::describe::changes;
 use super::record::{Change, State, draft_key};
 use super::{Application, draft, refused};
 use crate::coordinators::local::PACKAGE_VERSION;
-use crate::engine::state::artifacts::LACKING;
 use quorate_planner::application::{self as planner, Step, Update};
 use quorate_proto::coordinators::{PACKAGE, is_older};
 use quorate_proto::v1::*;
@@ -114,13 +113,9 @@ impl Application {
                 plan.warnings.push("only the new quorate can read the changes of the cluster, so they are checked after its upgrade".to_owned());
             }
             file => {
-                let mut planned = self.engine.plan(who, file?).await?;
-                // The file's programs are no artifacts yet. Its build has checked them, and so does the apply.
-                if state.change.steps.contains(&Step::AddArtifacts) {
-                    planned
-                        .refusals
-                        .retain(|refusal| !refusal.what.starts_with(LACKING));
-                }
+                let is_staged = state.change.steps.contains(&Step::AddArtifacts);
+                let staged: &[ArtifactRef] = if is_staged { &release.artifacts } else { &[] };
+                let planned = self.engine.plan_with(who, file?, staged).await?;
                 plan.changes.extend(planned.changes);
                 plan.warnings.extend(planned.warnings);
                 plan.refusals.extend(planned.refusals);

@@ -406,6 +406,34 @@ async fn a_failed_update_is_put_back_across_a_restart_and_keeps_the_customers_ed
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_offline_update_of_kubernetes_needs_the_new_programs_in_its_file() {
+    let with_kubelet = |version: &str, kubernetes: &str, kubelet: &str| {
+        let plain = file(1, version, kubernetes);
+        let mut release = crate::installer::verify(&plain[..]).unwrap().release;
+        release.artifacts[1] = ArtifactRef {
+            name: "kubelet".into(),
+            version: kubelet.into(),
+            ..release.artifacts[0].clone()
+        };
+        testing::file(1, release, &[b"helm", kubelet.as_bytes()])
+    };
+    let site = Site::installed(0).await;
+    for (version, kubernetes) in [("2.0.0", "v1.33.4"), ("3.0.0", "v1.33.5")] {
+        let complete = with_kubelet(version, kubernetes, &kubernetes[1..]);
+        site.stage(complete).await.unwrap();
+        let status = site.deploy(Default::default()).await;
+        assert_eq!(
+            (status.failure, &*status.kubernetes_version),
+            (None, kubernetes)
+        );
+    }
+    let lacking = with_kubelet("4.0.0", "v1.33.6", "1.33.5");
+    site.stage(lacking).await.unwrap();
+    let refusals = site.refusals(Default::default()).await;
+    assert_contains(&refusals, "the artifacts lack v1.33.6 of kubelet");
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_request_makes_three_machines_highly_available() {
     for (virtual_ip, load_balancer) in [("10.0.0.100", ""), ("", "10.0.0.100")] {
         let site = Site::installed(0).await;

@@ -167,11 +167,8 @@ fn machines(facts: &Facts) -> CoordinatorFacts {
 
 fn warning(it: &CoordinatorInfo, facts: &Facts) -> Option<String> {
     let CoordinatorInfo { node, version, .. } = it;
-    if let Some(problem) = &it.problem {
-        Some(format!(
-            "the coordinator on {node} has failed at {}: {}. See: quorate coordinator list",
-            it.detail, problem.what
-        ))
+    if it.problem.is_some() {
+        it.problem_warning()
     } else if it.state() == Some(CoordinatorState::Lost) {
         facts.has_settled.then(|| format!("the standby coordinator on {node} is lost. If it will not return: quorate coordinator remove {node}"))
     } else {

@@ -132,8 +132,20 @@ impl Engine {
     }
 
     pub async fn plan(&self, caller: &str, request: PlanRequest) -> Result<PlanResponse, Problem> {
-        let request = apply::installer::with_files(&self.admission(caller), request)?;
-        apply::describe::plan(&self.admission(caller), &request).await
+        self.plan_with(caller, request, &[]).await
+    }
+
+    /// A new version's programs may be among the `staged` artifacts, which the caller adds before it applies the file.
+    pub async fn plan_with(
+        &self,
+        caller: &str,
+        request: PlanRequest,
+        staged: &[ArtifactRef],
+    ) -> Result<PlanResponse, Problem> {
+        let mut admission = self.admission(caller);
+        admission.staged = staged;
+        let request = apply::installer::with_files(&admission, request)?;
+        apply::describe::plan(&admission, &request).await
     }
 
     pub async fn apply(

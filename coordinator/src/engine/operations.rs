@@ -70,5 +70,6 @@ pub fn admission<'a>(shared: &'a Arc<Shared>, caller: &'a str, notify: Notify) -
         caller,
         current,
         notify,
+        staged: &[],
     }
 }

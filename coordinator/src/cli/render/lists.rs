@@ -56,9 +56,14 @@ impl Show for ListCoordinatorsResponse {
             super::count(self.tolerates as usize, "coordinator", "coordinators")
         );
         let mut text = format!("{}\n{summary}\n", table.render(style));
+        // These problems follow in full.
+        let abridged = Vec::from_iter(
+            self.coordinators
+                .iter()
+                .filter_map(|one| one.problem_warning()),
+        );
         for warning in &self.warnings {
-            // Such a warning is for `status`, and abridges a problem that follows here.
-            if !warning.ends_with("See: quorate coordinator list") {
+            if !abridged.contains(warning) {
                 text += &format!("warning: {}\n", one_line(warning));
             }
         }

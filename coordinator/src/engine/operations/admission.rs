@@ -11,7 +11,7 @@ use crate::engine::state::{
 };
 use crate::store::{Entry, Key, Revision, StoreError, Transaction};
 use quorate_planner::model::ChangeKind;
-use quorate_proto::v1::{ApplyResponse, Problem};
+use quorate_proto::v1::{ApplyResponse, ArtifactRef, Problem};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -26,6 +26,8 @@ pub struct Admission<'a> {
     /// Gives access to whichever operation is active, so that no operation has to import the others.
     pub current: fn(&ClusterRecord) -> Option<&dyn Operation>,
     pub notify: Notify,
+    /// The artifacts that will be added between a plan and its apply.
+    pub staged: &'a [ArtifactRef],
 }
 
 impl Admission<'_> {

@@ -10,9 +10,6 @@ use quorate_proto::v1::{ArtifactKind, ArtifactRef};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-/// How the refusal of a version without its programs begins. It shares its code with other refusals.
-pub const LACKING: &str = "the artifacts lack";
-
 /// The cache size. There is one entry for each combination of roles, architecture and version, and a plan may ask for any version.
 const MAX_CACHED: usize = 100;
 /// The nodes keep this many pushes of a tag for pods that name a digest. A Deployment keeps as many revisions.
@@ -74,7 +71,7 @@ impl ArtifactChoice for ArtifactChooser {
 }
 
 /// `all` and the returned programs and archives are ordered oldest first, because on a node the last one with a name or tag wins.
-fn choose(mut all: Vec<ArtifactRef>, needs: &ArtifactNeeds) -> Vec<ArtifactRef> {
+pub fn choose(mut all: Vec<ArtifactRef>, needs: &ArtifactNeeds) -> Vec<ArtifactRef> {
     all.retain(|it| needs.platform.supports(it));
     let mut chosen = artifacts::closure(&needs.packages, &all, &needs.platform.architecture).debs;
     all.retain(|it| is_needed(it, needs));

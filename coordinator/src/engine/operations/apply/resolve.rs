@@ -164,7 +164,7 @@ pub fn evaluate(
     }
     let mut changes = Vec::new();
     if let Some(old) = formed {
-        let begun = update::begin(shared, old, &mut record, &seen.facts, &mut warnings);
+        let begun = update::begin(admission, old, &mut record, &seen.facts, &mut warnings);
         refusals.extend(begun);
         refusals.extend(security::change(old, &record, &mut warnings));
         seen.desired.update = updates::desired(&record);

@@ -3,9 +3,9 @@
 use super::etcd;
 use super::skew;
 use crate::engine::observe::versions::{self, Running, Versions};
+use crate::engine::operations::admission::Admission;
 use crate::engine::operations::refusals::{agent_too_old, wrong_version};
-use crate::engine::shared::Shared;
-use crate::engine::state::artifacts::LACKING;
+use crate::engine::state::artifacts::choose;
 use crate::engine::state::{ClusterRecord, UpdateRecord, desired, pending_settings, updates};
 use crate::spec::{Spec, SpecNode};
 use quorate_planner::model::{Capability, DesiredUpdate, Facts, NodeName};
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 /// Sets up the rollout in `record`, whose settings in effect are up to date. Returns the refusals.
 pub fn begin(
-    shared: &Shared,
+    admission: &Admission<'_>,
     old: &ClusterRecord,
     record: &mut ClusterRecord,
     facts: &Facts,
@@ -35,7 +35,7 @@ pub fn begin(
     };
     keep_documents(old, record);
     let work = updates::desired(record);
-    let agents = shared.agents_of(record);
+    let agents = admission.shared.agents_of(record);
     // The earlier record knows which of the running versions quorate has installed.
     let mut running = versions::of(old, &agents);
     let has_joined = |node: &SpecNode| {
@@ -79,7 +79,12 @@ pub fn begin(
     refusals.extend(new_balancers(&old.spec, &record.spec, &work));
     if changes_version {
         refusals.extend(too_old(facts, &work));
-        refusals.extend(missing_artifacts(shared, &old.spec, &record.spec, &running));
+        refusals.extend(missing_artifacts(
+            admission,
+            &old.spec,
+            &record.spec,
+            &running,
+        ));
     }
     if Minor::parse(&from) < Minor::parse(&target) {
         refusals.extend(etcd::external_too_old(&record.spec, &agents));
@@ -205,7 +210,7 @@ pub fn unsupported_fields(spec: &Spec, facts: &Facts, work: &DesiredUpdate) -> V
 
 /// Without an apt source, a program that came from the artifacts must be there in the new version too.
 fn missing_artifacts(
-    shared: &Shared,
+    admission: &Admission<'_>,
     old: &Spec,
     new: &Spec,
     running: &Versions,
@@ -220,7 +225,7 @@ fn missing_artifacts(
         .filter(|it| parse_version(&it.version) != parse_version(target));
     let mut seen = BTreeSet::new();
     for Running { node, .. } in outdated.filter(|_| new.apt.is_none()) {
-        let agent = shared.agents.get(node);
+        let agent = admission.shared.agents.get(node);
         let platform = agent.map(|it| it.platform()).unwrap_or_default();
         if !seen.insert(platform.clone()) {
             continue;
@@ -228,8 +233,10 @@ fn missing_artifacts(
         let provides = |spec: &Spec, name: &str| {
             let needs = spec
                 .node(node)
-                .map(|it| desired::needs(spec, it, platform.clone()));
-            let chosen = shared.artifacts.choose(&needs.unwrap_or_default());
+                .map(|it| desired::needs(spec, it, platform.clone()))
+                .unwrap_or_default();
+            let mut chosen = admission.shared.artifacts.choose(&needs);
+            chosen.extend(choose(admission.staged.to_vec(), &needs));
             chosen
                 .iter()
                 .any(|it| it.package == name || it.name == name)
@@ -239,7 +246,7 @@ fn missing_artifacts(
             .filter(|it| provides(old, it) && !provides(new, it));
         let missing = Vec::from_iter(missing.copied()).join(", ");
         if !missing.is_empty() {
-            let what = format!("{LACKING} {target} of {missing} for {node}");
+            let what = format!("the artifacts lack {target} of {missing} for {node}");
             let next = "add them with quorate artifacts add PATH, or set install.apt";
             return Some(wrong_version(what).next(next));
         }
