@@ -181,11 +181,10 @@ impl Customer<'_> {
             while stopped.recv_timeout(Duration::from_millis(500)) == Err(RecvTimeoutError::Timeout)
             {
                 if let Err(error) = visit((at, 30080).into()) {
-                    failed.push(format!(
-                        "{:.0?}: {:.60}",
-                        begun.elapsed(),
-                        error.to_string()
-                    ));
+                    // All hosts share the machine's cores.
+                    let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
+                    let (after, error) = (begun.elapsed(), error.to_string());
+                    failed.push(format!("{after:.0?}, load {load:.4}: {error:.60}"));
                 }
             }
             failed
