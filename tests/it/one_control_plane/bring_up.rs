@@ -24,6 +24,8 @@ apiServer:
   extraVolumes: [{name: audit, hostPath: /etc/kubernetes/audit, mountPath: /etc/kubernetes/audit, pathType: DirectoryOrCreate}]
 etcd: {local: {extraArgs: [{name: quota-backend-bytes, value: '33554432'}]}}
 ";
+/// The coordinator would otherwise clear the alarm of the full database before the snapshot is taken.
+const NO_REPAIRS: &str = "maintenance: {autoRepair: false}\n";
 const WITHOUT_ADDONS: &str = "dns: {disabled: true}\nproxy: {disabled: true}\n";
 const BAD_KUBELET: &str = "\
 ---
@@ -57,7 +59,7 @@ fn each_failed_start_is_explained_and_corrected() -> Result<()> {
     kubernetes::add_artifacts(&fleet)?;
     fleet.write_file("addon.yaml", "")?;
     fleet.node("n1")?.write(POLICY_FILE, POLICY, 0o644)?;
-    steps!(&fleet => broken_image, form_without_addons, crashing_kubelet, failing_addons, operator_like_addons, missing_audit_policy, full_database, form_again, add_snapshot)
+    steps!(&fleet => broken_image, form_without_addons, crashing_kubelet, failing_addons, operator_like_addons, invalid_audit_policy, full_database, form_again, add_snapshot)
 }
 
 /// `more` continues the ClusterConfiguration.
@@ -66,7 +68,7 @@ fn file(fleet: &Fleet, members: &[&str], workers: &[&str], more: &str) -> Result
     let documents = format!("---\n{documents}").replace('\n', "\n    ");
     let text = kubernetes::file(fleet, CLUSTER, members, workers, None)?;
     let text = text.replace(kubernetes::USERS_CONFIG, &format!("    {documents}\n"));
-    Ok(text.replace("[cni.yaml]", "[cni.yaml, addon.yaml]"))
+    Ok(text.replace("[cni.yaml]", "[cni.yaml, addon.yaml]") + NO_REPAIRS)
 }
 
 /// Applies a file that has to fail with all of these words.
@@ -170,14 +172,17 @@ fn operator_like_addons(fleet: &Fleet) -> Result<()> {
     fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
 }
 
-fn missing_audit_policy(fleet: &Fleet) -> Result<()> {
+/// A control plane that joins keeps its own file, and gets the cluster's only if it has none.
+fn invalid_audit_policy(fleet: &Fleet) -> Result<()> {
+    let (n2, without_rules) = (fleet.node("n2")?, POLICY.replace("{level: None}", ""));
+    n2.write(POLICY_FILE, without_rules, 0o644)?;
     let text = file(fleet, &["n1", "n2"], &["w1"], "")?;
     fails_with(fleet, &text, &["n2", POLICY_FILE])?;
     let check = checked(fleet)?;
     let blames_user = check.contains("by hand") || check.contains("manually");
     let truthful = check.contains(POLICY_FILE) && !blames_user;
     ensure!(truthful, "{check}");
-    fleet.node("n2")?.write(POLICY_FILE, POLICY, 0o644)?;
+    n2.write(POLICY_FILE, POLICY, 0o644)?;
     fleet.apply(&text, FORM)?;
     all_ready(fleet, &["n1", "n2", "w1"])
 }

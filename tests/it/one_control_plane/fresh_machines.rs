@@ -1,7 +1,7 @@
 //! From machines that have nothing to an air-gapped cluster with an application: pasted lines, a starter file and a bundle.
 
 use crate::support::expect::{all_ready, says_nothing_to_do, wait_for_texts};
-use crate::support::fleets::{CLUSTER, FORM, SOON};
+use crate::support::fleets::{CLUSTER, FORM, SOON, edit, with_lab_settings};
 use crate::support::nodes::{node_command, wait_joined};
 use crate::support::steps::steps;
 use anyhow::{Context, Result, ensure};
@@ -141,16 +141,9 @@ impl Site {
     - {{name: indexed-app, chart: app, repo: \"{repository}\", version: 1.0.0, values: {{replicas: 0, image: \"lab.example/app:1\"}}}}
     # - chart:"
         );
-        let text = self.fleet.applied()?.replacen("    # - chart:", &chart, 1);
-        // The lab's documents replace the starter's, which end the section.
-        let (before, rest) = text.split_once("  config: |\n").context("no config")?;
-        let (_, after) = rest.split_once("\n\n").context("nothing after config")?;
-        let mut text = format!("{before}\n{after}").replacen(
-            "\nkubernetes:\n",
-            &format!("\n{}", kubernetes::lab_settings()),
-            1,
-        );
-        text = text.replacen("imageGCHighThresholdPercent: 100", COLLECT_ALL, 1);
+        let mut text = with_lab_settings(&self.fleet.applied()?)?;
+        text = edit(&text, "    # - chart:", &chart)?;
+        text = edit(&text, "imageGCHighThresholdPercent: 100", COLLECT_ALL)?;
         text += &format!(
             "proxy: {{https: \"{}\"}}
 registries:
@@ -231,12 +224,6 @@ registries:
             &["--cluster", CLUSTER, "--role", "control-plane"],
         )?;
         wait_joined(&self.fleet, FORM, &["n1", "n2", "n3", "w1"])?;
-        println!(
-            "{}",
-            self.fleet
-                .quorate_output(&["status", CLUSTER], SOON)?
-                .stdout
-        );
         let text = self.export()?;
         println!("{text}");
         ensure!(text.contains("name: n2") && text.contains("name: n3"));
@@ -326,8 +313,11 @@ registries:
             "--labels=quorate.dev/revision=2",
             "--set=replicas=2,image=lab.example/none:1",
         ];
-        n1.run([&["timeout", "--signal=KILL", "5"], &helm[..], &never_ready].concat())?;
+        let mut upgrade = n1.spawn([&helm[..], &never_ready].concat())?;
         let status = || n1.ok([&helm[..], &["status", "app"]].concat());
+        let deployed = || kubectl(n1, &["get", "--namespace=app", "deployment/app", "-o=wide"]);
+        wait_for_texts(SOON, &["lab.example/none:1"], deployed)?;
+        upgrade.kill()?;
         ensure!(status()?.contains("STATUS: pending-upgrade"));
         self.fleet.apply(
             &self.export()?.replacen("replicas: 2", "replicas: 3", 1),

@@ -10,8 +10,8 @@ use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::{Fleet, kubernetes};
 use std::time::{Duration, Instant};
 
-/// The shortest `purgeAfter`, plus the time for the removal.
-const PURGED: Duration = Duration::from_secs(300 + 120);
+/// Less than the shortest `purgeAfter`, so that an early removal is still noticed.
+const UNWATCHED: Duration = Duration::from_secs(285);
 
 /// The policy removes a dead worker as `quorate node remove --dead` would. It keeps a second one, because too few
 /// healthy workers would remain.
@@ -28,7 +28,8 @@ fn a_worker_that_stays_dead_is_removed_automatically() -> Result<()> {
     fleet.node(goes)?.power_cut()?;
     let died = Instant::now();
     let n1 = fleet.node("n1")?;
-    eventually(PURGED, &format!("{goes} to be removed"), || {
+    std::thread::sleep(UNWATCHED);
+    eventually(BACK, &format!("{goes} to be removed"), || {
         let nodes = kubernetes::kubectl(n1, &["get", "nodes", "-o", "name"])?;
         ensure!(!nodes.contains(goes), "{nodes}");
         ensure!(
