@@ -5,8 +5,8 @@ use crate::support::fleets::{CLUSTER, FORM, SOON};
 use crate::support::updates::{UPGRADED, ensure_release};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
-use quorate_tests::lab::Lab;
 use quorate_tests::lab::apt::{self, Debian};
+use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::Fleet;
 use quorate_tests::product::browser::Browser;
 use quorate_tests::product::kubernetes;
@@ -60,13 +60,17 @@ fn every_action_runs_from_the_browser() -> Result<()> {
         browser.shows("#command", command, SOON)?;
         browser.screenshot(&format!("plan-{}", button.replace(' ', "-")))
     };
-    let confirm = |outcome: &str| {
+    let page = || browser.shows("main", "", SOON).unwrap_or_default();
+    let state = || browser.shows("#outcome, #health", "", SOON);
+    let confirm = |outcome: &str| -> Result<()> {
         browser
             .script("document.querySelector('#confirm button').click()", "")
-            .with_context(|| browser.shows("main", "", SOON).unwrap_or_default())?;
-        browser
-            .shows("#outcome, #health", outcome, UPGRADED)
-            .map(drop)
+            .and_then(|_| state())
+            .with_context(page)?;
+        let ends = |shown: &String| shown.contains(outcome) || shown.contains("failed");
+        let shown = eventually(UPGRADED, outcome, || Ok(Some(state()?).filter(ends)))?;
+        ensure!(shown.contains(outcome), "{}", page());
+        Ok(())
     };
     let cluster = &format!("/clusters/{CLUSTER}");
     let unschedulable = || kubernetes::field(n1, "node/w1", ".spec.unschedulable");

@@ -43,20 +43,8 @@ fn start_delegate(fleet: &Fleet) -> Result<()> {
 fn delegate_answers(fleet: &Fleet, folder: &str, codes: &str) -> Result<()> {
     let n1 = fleet.node("n1")?;
     eventually(FORM, &format!("the delegate to answer {codes}"), || {
-        let address = "jsonpath={.items[0].status.podIP}";
-        let ip = kubectl_retried(
-            n1,
-            &[
-                "get",
-                "pods",
-                "-n",
-                "kube-system",
-                "-l",
-                "app=delegate",
-                "-o",
-                address,
-            ],
-        )?;
+        let get = "get pods -n kube-system -l app=delegate -o jsonpath={.items[0].status.podIP}";
+        let ip = kubectl_retried(n1, &Vec::from_iter(get.split(' ')))?;
         let ask = |pair: &str| {
             let headers = "-H 'X-Remote-User: a' -H 'X-Remote-Group: system:masters'";
             let client = format!("--cert {folder}/pki/{pair}.crt --key {folder}/pki/{pair}.key");
@@ -80,7 +68,7 @@ fn delegate_answers(fleet: &Fleet, folder: &str, codes: &str) -> Result<()> {
 /// Runs a stage, and kills all agents once the control plane's manifests have it.
 fn rotate_with_kill(fleet: &Fleet, flags: &[&str], stage: &str) -> Result<()> {
     let command = [&["certificates", "rotate", "--yes", "--no-wait"], flags].concat();
-    println!("{}", fleet.quorate_output(&command, SOON)?.printed());
+    println!("{}", fleet.succeeds(&command, SOON)?.printed());
     let (operation, n1) = (fleet.newest_operation()?, fleet.node("n1")?);
     fleet.during_operation(FORM, stage, || {
         Ok(n1

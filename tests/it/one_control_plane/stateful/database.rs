@@ -22,9 +22,9 @@ const SERVER: &str = r"export PATH=$(echo /usr/lib/postgresql/*/bin):$PATH PGDAT
     chown postgres /data; as='setpriv --reuid postgres --regid postgres --clear-groups'
     [ -e $PGDATA ] || { $as initdb -A trust && echo 'host all all all trust' >>$PGDATA/pg_hba.conf; }
     rm -f $PGDATA/postmaster.pid; exec $as postgres -h '*' -k '' -c recovery_init_sync_method=syncfs";
-/// Logs each row that was committed.
+/// Logs each row that was committed. The `psql` in the path is a Perl wrapper, which is slow to start.
 const CLIENT: &str = r#"n=0; while sleep 0.2; do n=$((n + 1))
-    timeout 2 psql -h ADDRESS -U postgres -qc "insert into rows values ($n)" && echo $n >>/root/committed; done"#;
+    timeout 2 /usr/lib/postgresql/*/bin/psql -h ADDRESS -U postgres -qc "insert into rows values ($n)" && echo $n >>/root/committed; done"#;
 
 fn query(n1: &Host, sql: &str) -> Result<String> {
     n1.ok([
@@ -97,7 +97,9 @@ fn committed(fleet: &Fleet) -> Result<Vec<String>> {
 
 /// A process that is frozen or has been killed does not count. The latter stays for as long as the kernel waits for its last call to the unreachable storage.
 fn runs(host: &Host) -> bool {
-    let alive = r"for pid in $(pgrep -x postgres); do grep -q THAWED /sys/fs/cgroup/freezer$(sed -n 's/.*:freezer://p' /proc/$pid/cgroup)/freezer.state && grep '^ShdPnd' /proc/$pid/status; done | grep -qv '[13579bdf]..$'";
+    let alive = r"for pid in $(pgrep -x postgres); do
+        grep -qsE 'THAWED|frozen 0' $(sed -nE 's|.*:freezer:(.*)|/sys/fs/cgroup/freezer\1/freezer.state|p; s|^0::(.*)|/sys/fs/cgroup\1/cgroup.events|p' /proc/$pid/cgroup) /dev/null &&
+        grep '^ShdPnd' /proc/$pid/status; done | grep -qv '[13579bdf]..$'";
     host.running() && sh(host, alive).is_ok()
 }
 
@@ -211,5 +213,7 @@ pub fn drill(fleet: &Fleet) -> Result<()> {
         ensure!(!left.contains("quorate-drill"), "{left}");
         Ok(Some(()))
     })?;
+    // It runs kubectl every second, and no later step needs a volume.
+    n1.ok(["systemctl", "stop", "provisioner"])?;
     no_row_is_lost(fleet)
 }
