@@ -10,7 +10,7 @@ use crate::support::failover::{
 };
 use crate::support::fleets::{FIVE_NODES, FORM, behind_load_balancers, edit, hosts, with_policy};
 use crate::support::nodes::make_etcd_leader;
-use crate::support::steps::steps;
+use crate::support::steps::selected_steps;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::Fleet;
@@ -27,7 +27,7 @@ const POLL: Duration = Duration::from_secs(2);
 #[ignore = "runs in tests/run full"]
 fn pods_of_a_dead_node_run_elsewhere_and_a_lost_quorum_is_recovered() -> Result<()> {
     let mut fleet = behind_load_balancers()?;
-    steps!(&mut fleet => a_worker_loses_power, turn_on_fencing, volume::is_attached_elsewhere, coordinator_and_load_balancer_die, the_etcd_leader_loses_power, quorum_lost::all)
+    selected_steps!(&mut fleet => a_worker_loses_power, turn_on_fencing, volume::is_attached_elsewhere, coordinator_and_load_balancer_die, the_etcd_leader_loses_power, quorum_lost::all)
 }
 
 fn a_worker_loses_power(fleet: &Fleet) -> Result<()> {

@@ -10,7 +10,7 @@ use crate::support::fleets::{
 use crate::support::nodes::{drill_control_plane, run_drill, stop_cluster};
 use crate::support::recovery::has_config_map;
 use crate::support::secrets::ensure_no_leaks;
-use crate::support::steps::steps;
+use crate::support::steps::selected_steps;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, each, eventually};
 use quorate_tests::product::kubernetes::kubectl;
@@ -24,7 +24,7 @@ const DELETE_ORPHANS: &str = "orphans: {after: 60s}\n";
 #[ignore = "runs in tests/run full"]
 fn a_formed_cluster_is_as_its_file_says_and_takes_ordinary_inputs() -> Result<()> {
     let mut fleet = behind_load_balancers()?;
-    steps!(&mut fleet => nodes_are_as_the_file_says, ensure_no_leaks, kubeconfig_works, drill_control_plane, drill_a_pod, a_node_object_is_orphaned, drill_a_node, the_orphan_is_deleted, stop_and_start, ordinary_inputs::all)
+    selected_steps!(&mut fleet => nodes_are_as_the_file_says, ensure_no_leaks, kubeconfig_works, drill_control_plane, drill_a_pod, a_node_object_is_orphaned, drill_a_node, the_orphan_is_deleted, stop_and_start, ordinary_inputs::all)
 }
 
 fn nodes_are_as_the_file_says(fleet: &Fleet) -> Result<()> {

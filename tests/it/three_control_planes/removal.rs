@@ -8,7 +8,7 @@ use crate::support::nodes::{
     NOTICED, begin_node_command, ensure_leadership_transfer, kill, kill_agents, make_etcd_leader,
     node_command, reinstall, wait_removed,
 };
-use crate::support::steps::steps;
+use crate::support::steps::selected_steps;
 use crate::support::traffic::{ANSWERED, finish_without_failures, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, each, eventually};
@@ -24,7 +24,7 @@ const STORAGE_OK: &str = "/run/storage-ok";
 #[ignore = "runs in tests/run full"]
 fn control_planes_and_workers_are_removed_and_replaced() -> Result<()> {
     let mut fleet = behind_load_balancers()?;
-    steps!(&mut fleet => remove_workers, remove_the_leader_and_join_it_again, replace_a_dead_control_plane, reinstall_in_place)
+    selected_steps!(&mut fleet => remove_workers, remove_the_leader_and_join_it_again, replace_a_dead_control_plane, reinstall_in_place)
 }
 
 fn load(fleet: &Fleet) -> Result<Load> {

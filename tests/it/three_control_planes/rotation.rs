@@ -7,7 +7,7 @@ use crate::support::certificates::{change_certificates, ensure_san};
 use crate::support::expect::all_ready;
 use crate::support::fleets::{CLUSTER, FIVE_NODES, api_on, behind_load_balancers, hosts};
 use crate::support::rotation::{ensure_rotated, move_clients};
-use crate::support::steps::steps;
+use crate::support::steps::selected_steps;
 use crate::support::traffic::{ensure_undisturbed, start_load};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::kit;
@@ -26,7 +26,7 @@ const JOIN_LINE: [&str; 4] = ["kubeadm", "token", "create", "--print-join-comman
 #[ignore = "runs in tests/run full"]
 fn an_endpoint_moves_despite_faults_and_nodes_join_at_the_new_one() -> Result<()> {
     let fleet = behind_load_balancers()?;
-    steps!(&fleet => faults::all, move_and_join, modes::all)
+    selected_steps!(&fleet => faults::all, move_and_join, modes::all)
 }
 
 fn move_and_join(fleet: &Fleet) -> Result<()> {

@@ -140,6 +140,9 @@ fn members_are_off(fixture: &Fixture) -> Result<()> {
     endpoint::finish(fleet, &operation)?;
     n3.boot()?;
     fleet.wait_health(CLUSTER, "healthy", BACK)?;
+    // A cluster is healthy while the member catches up, which is an operation of its own.
+    endpoint::wait_converged(fleet, CLUSTER, two)?;
+    endpoint::finish(fleet, &fleet.newest_operation()?)?;
     fixture.settled(two, one).context("after n3 came back")?;
     ensure_undisturbed(load)?;
 

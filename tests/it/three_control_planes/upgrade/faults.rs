@@ -111,8 +111,8 @@ pub fn upgrade(fleet: &Fleet, text: &str, folder: &Path) -> Result<()> {
         Ok(kubelets(n1)?.get("w2") == Some(&version))
     })?;
     fleet.wait_operation(&operation, UPGRADED)?;
-    // The operation may have ended without the worker, which is then uncordoned a little later.
-    fleet.wait_health(CLUSTER, "healthy", SOON)?;
+    // The operation may have ended without the worker, which then has one of its own.
+    fleet.wait_operation(&fleet.newest_operation()?, FORM)?;
     ensure_none_failed(&counts)
 }
 
