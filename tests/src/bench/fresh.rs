@@ -4,8 +4,10 @@
 //! The script reads its packages, programs and images from a local folder. quorate's coordinator has them among its artifacts, and its
 //! time includes installing and enrolling the agents.
 
+mod timeline;
+
 use super::pairs::{Figures, Method, compare};
-use super::{CLUSTER, LONG, NODES, WITH_WORKER, WORKER, role, seconds};
+use super::{CLUSTER, LONG, NODES, WITH_WORKER, WORKER, role};
 use crate::kit;
 use crate::lab::{Host, Lab, each, eventually};
 use crate::product::by_hand::kubeadm::Kubeadm;
@@ -17,27 +19,9 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::OnceLock;
-use std::time::Instant;
+use timeline::Timeline;
 
 const BUSYBOX: &str = "/root/busybox";
-
-/// Prints when each part of a run begins, with the time that the machine's cores have been busy so far. Where that grows slowly, the method waits.
-struct Timeline {
-    begun: Instant,
-    busy_before: f64,
-}
-
-impl Timeline {
-    fn cpu_seconds(&self) -> Result<f64> {
-        Ok(busy_seconds()? - self.busy_before)
-    }
-
-    fn note(&self, what: &str) -> Result<()> {
-        let (time, cpu) = (seconds(self.begun.elapsed()), self.cpu_seconds()?);
-        println!("{time:6.1} s {cpu:6.1} s of CPU  {what}");
-        Ok(())
-    }
-}
 
 pub fn run(pairs: u32) -> Result<()> {
     let folder = kit::folder()?;
@@ -52,19 +36,20 @@ fn with_script(folder: &Path) -> Result<Figures> {
     let lab = Lab::open_with_syncs()?;
     let hosts = lab.hosts(&[WORKER, NODES[0], NODES[1], NODES[2]])?;
     let (first, cluster) = (&hosts[1], OnceLock::new());
-    let install = |host: &Host| by_hand::prepare(host, folder, role(host));
     measure(first, |timeline| {
+        let install = |host: &Host| {
+            by_hand::prepare(host, folder, role(host))?;
+            timeline.note(&format!("{host} has installed"))
+        };
         each(&hosts[..2], install)?;
-        timeline.note("kubeadm init")?;
         each(&hosts[1..], |host| {
             if host.name() != first.name() {
                 return install(host);
             }
             let created = Kubeadm::init_shared(first, folder)?;
             cluster.get_or_init(|| created);
-            Ok(())
+            timeline.note("kubeadm init has ended")
         })?;
-        timeline.note("kubeadm join")?;
         let cluster = cluster.get().context("kubeadm init has not run")?;
         each(&[&hosts[..1], &hosts[2..]].concat(), |host| {
             let mut join = cluster.begin_join(host, role(host))?;
@@ -90,7 +75,7 @@ fn with_quorate(folder: &Path) -> Result<Figures> {
     Ok(figures)
 }
 
-/// Applies the cluster file, and notes each node's steps and tasks.
+/// Applies the cluster file, and notes each node's steps, tasks and log lines.
 fn apply(fleet: &Fleet, text: &str, timeline: &Timeline) -> Result<()> {
     let path = fleet.write_file("bench.yaml", text)?;
     let apply = ["timeout", "900", "quorate", "apply", "-f", &path];
@@ -103,21 +88,19 @@ fn apply(fleet: &Fleet, text: &str, timeline: &Timeline) -> Result<()> {
     let mut latest = BTreeMap::new();
     for line in BufReader::new(stdout).lines() {
         let event: Value = serde_json::from_str(&line?).unwrap_or_default();
+        // The agent's own lines begin in lower case, unlike those of dpkg and kubeadm.
+        if field(&event, "/line").starts_with(char::is_lowercase) {
+            timeline.note(
+                &["/line_node", "/line"]
+                    .map(|path| field(&event, path))
+                    .join(": "),
+            )?;
+        }
         for node in event["nodes"].as_array().into_iter().flatten() {
-            let parts = [
-                &node["node"],
-                &node["phase"],
-                &node["detail"],
-                &node["activity"]["task"],
-            ];
-            let doing = parts
-                .map(|part| part.as_str().unwrap_or_default())
-                .join("  ");
-            if latest
-                .insert(node["node"].to_string(), doing.clone())
-                .as_ref()
-                != Some(&doing)
-            {
+            let paths = ["/node", "/phase", "/detail", "/activity/task"];
+            let doing = paths.map(|path| field(node, path)).join("  ");
+            let before = latest.insert(node["node"].to_string(), doing.clone());
+            if before.as_ref() != Some(&doing) {
                 timeline.note(&doing)?;
             }
         }
@@ -131,43 +114,32 @@ fn apply(fleet: &Fleet, text: &str, timeline: &Timeline) -> Result<()> {
     Ok(())
 }
 
+fn field<'a>(value: &'a Value, path: &str) -> &'a str {
+    value.pointer(path).and_then(Value::as_str).unwrap_or("")
+}
+
 /// The time ends when all nodes are Ready and DNS answers, which is checked after the last command.
 fn measure(first: &Host, form: impl FnOnce(&Timeline) -> Result<()>) -> Result<Figures> {
     first.push(&kit::busybox()?.join("bin/busybox"), BUSYBOX, 0o755)?;
     // Otherwise the method would wait for what the preparation has written.
     nix::unistd::sync();
-    let timeline = Timeline {
-        begun: Instant::now(),
-        busy_before: busy_seconds()?,
-    };
+    let timeline = Timeline::begin()?;
     form(&timeline)?;
-    let commands = timeline.begun.elapsed();
-    eventually(LONG, "Ready nodes and DNS", || {
-        let nodes = kubernetes::nodes(first)?;
-        ensure!(
-            nodes.iter().filter(|it| it.1).count() == WITH_WORKER.len(),
-            "{nodes:?}"
-        );
+    let commands = timeline.seconds();
+    // DNS comes first, because polling with kubectl would slow down the method whose commands end earlier.
+    eventually(LONG, "DNS", || {
         let name = "kubernetes.default.svc.cluster.local";
         let lookup = [BUSYBOX, "nslookup", "-type=a", name, "10.96.0.10"];
         first.ok(["timeout", "1"].iter().chain(&lookup)).map(Some)
     })?;
-    Ok(Figures::from([
-        ("seconds", seconds(timeline.begun.elapsed())),
-        ("command_seconds", seconds(commands)),
-        ("cpu_seconds", timeline.cpu_seconds()?),
-    ]))
-}
-
-fn busy_seconds() -> Result<f64> {
-    const TICKS_PER_SECOND: f64 = 100.0;
-    let stat = std::fs::read_to_string("/proc/stat")?;
-    let ticks = Vec::from_iter(
-        stat.split_whitespace()
-            .skip(1)
-            .map_while(|it| it.parse::<f64>().ok()),
-    );
-    let [user, nice, system, _idle, _iowait, irq, softirq] =
-        ticks.first_chunk().context("cannot read /proc/stat")?;
-    Ok((user + nice + system + irq + softirq) / TICKS_PER_SECOND)
+    timeline.note("DNS answers")?;
+    eventually(LONG, "Ready nodes", || {
+        let nodes = kubernetes::nodes(first)?;
+        let ready = nodes.iter().filter(|(_, is_ready, _)| *is_ready);
+        ensure!(ready.count() == WITH_WORKER.len(), "{nodes:?}");
+        Ok(Some(()))
+    })?;
+    let mut figures = timeline.end()?;
+    figures.insert("command_seconds", commands);
+    Ok(figures)
 }

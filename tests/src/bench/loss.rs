@@ -1,14 +1,15 @@
 //! `tests/run bench loss`: what an application's visitors see when the machine with the virtual IP and one of three replicas loses power.
 //!
-//! Kubernetes alone is the same cluster with quorate stopped, so it has the same HAProxy and keepalived.
+//! Kubernetes alone is the same cluster with quorate stopped, so it has the same HAProxy and keepalived. That HAProxy retries a
+//! connection to a lost pod, so other visitors use the node port of a surviving machine.
 
 use super::pairs::{Figures, Method, compare};
 use super::{CLUSTER, LONG, NODES, seconds};
 use crate::lab::{Lab, eventually};
 use crate::product::kubernetes::{self, kubectl};
-use crate::product::visitors::{APPLICATIONS, Visitors, visit};
+use crate::product::visitors::{APPLICATIONS, Visit, Visitors, visit};
 use crate::product::{Fleet, virtual_ip};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use std::net::{IpAddr, SocketAddr};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -20,6 +21,8 @@ const FRONTEND: &str =
 const OBSERVED: Duration = Duration::from_secs(100);
 /// Lets the load balancers and the agents find a machine that has returned.
 const SETTLED: Duration = Duration::from_secs(15);
+/// HAProxy's timeout for one attempt to connect.
+const SLOW: Duration = Duration::from_millis(500);
 
 pub fn run(pairs: u32) -> Result<()> {
     let fleet = kubernetes::fleet(Lab::open()?, &NODES)?;
@@ -31,8 +34,7 @@ pub fn run(pairs: u32) -> Result<()> {
     let manifest = APPLICATIONS
         .replace("replicas: 4", "replicas: 3")
         .replace("ScheduleAnyway", "DoNotSchedule");
-    fleet.nodes[0].write("/root/shop.yaml", manifest, 0o644)?;
-    kubectl(&fleet.nodes[0], &["apply", "-f", "/root/shop.yaml"])?;
+    kubernetes::apply(&fleet.nodes[0], &manifest)?;
     compare("loss", pairs, "failed_visits", |method| {
         measure(&fleet, method)
     })
@@ -40,23 +42,37 @@ pub fn run(pairs: u32) -> Result<()> {
 
 fn measure(fleet: &Fleet, method: Method) -> Result<Figures> {
     await_whole(fleet)?;
+    sleep(SETTLED);
     if method == Method::Baseline {
         super::control_quorate(fleet, "stop")?;
     }
-    sleep(SETTLED);
     let victim = virtual_ip::holder(&fleet.nodes)?;
-    let (visitors, cut) = (Visitors::start(&fleet.lab, SHOP)?, Instant::now());
+    let survivor = fleet.nodes.iter().find(|host| host.ip() != victim.ip());
+    let node_port = SocketAddr::from((survivor.context("no survivor")?.ip(), 30080));
+    let start = |address| Visitors::start(&fleet.lab, address);
+    let (groups, cut) = ([start(SHOP)?, start(node_port)?], Instant::now());
     victim.power_cut()?;
     sleep(OBSERVED);
-    let visits = visitors.visits();
+    let [balanced, direct] = groups.map(|visitors| visitors.visits());
     victim.boot()?;
     super::control_quorate(fleet, "start")?;
-    let failed = Vec::from_iter(visits.iter().filter(|visit| visit.error.is_some()));
-    let last = failed.last().map_or(cut, |visit| visit.began);
+    let failures = |visits: &[Visit]| {
+        let failed = Vec::from_iter(visits.iter().filter(|visit| visit.error.is_some()));
+        let last = failed.last().map_or(cut, |visit| visit.began);
+        (failed.len() as f64, seconds(last - cut))
+    };
+    let ((failed, last), (failed_direct, last_direct)) = (failures(&balanced), failures(&direct));
+    let is_slow = |visit: &&Visit| visit.error.is_none() && visit.ended - visit.began >= SLOW;
     Ok(Figures::from([
-        ("visits", visits.len() as f64),
-        ("failed_visits", failed.len() as f64),
-        ("last_failure_seconds", seconds(last - cut)),
+        ("visits", balanced.len() as f64),
+        ("failed_visits", failed),
+        (
+            "slow_visits",
+            balanced.iter().filter(is_slow).count() as f64,
+        ),
+        ("last_failure_seconds", last),
+        ("node_port_failed_visits", failed_direct),
+        ("node_port_last_seconds", last_direct),
     ]))
 }
 

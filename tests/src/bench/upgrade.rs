@@ -37,6 +37,11 @@ fn measure(method: Method, from: &Path, to: &Path) -> Result<Figures> {
     kubernetes::add_release(&fleet, to)?;
     let n1 = fleet.node("n1")?;
     budget::deploy(n1, WORKER, 1)?;
+    if method == Method::Baseline {
+        super::control_quorate(&fleet, "stop")?;
+    }
+    // Otherwise etcd would wait for what the preparation has written.
+    nix::unistd::sync();
     let access = Access::kubernetes(n1)?.writing();
     let load = Load::start(&fleet.lab, access, &[Target::ip(fleet.node("lb")?, 6443)])?;
     load.at_rate(RATE);
@@ -72,7 +77,6 @@ fn with_quorate(fleet: &Fleet, to: &Path) -> Result<()> {
 /// Node by node: upgrade kubeadm, run it, drain, upgrade the kubelet, restart it, and uncordon. The optional early stop of the
 /// API server before etcd restarts is left out.
 fn with_kubeadm(fleet: &Fleet, to: &Path) -> Result<()> {
-    super::control_quorate(fleet, "stop")?;
     let (n1, version) = (fleet.node("n1")?, kit::version(to)?);
     // Once the last control plane is upgraded, kube-proxy's new image is needed on every node.
     for name in WITH_WORKER {

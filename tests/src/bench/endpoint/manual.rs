@@ -41,9 +41,10 @@ fn control_plane(member: &Host, from: &Target, to: &Target) -> Result<()> {
     member.ok(["rm", pair[0].as_str(), pair[1].as_str()])?;
     let (address, endpoint) = (member.ip().to_string(), to.to_string());
     let version = member.ok(["kubeadm", "version", "-o", "short"])?;
+    // The clients keep using the old address until the end.
     #[rustfmt::skip]
     member.ok(["kubeadm", "init", "phase", "certs", "apiserver", "--apiserver-advertise-address", &address,
-        "--control-plane-endpoint", &endpoint, "--kubernetes-version", version.trim()])?;
+        "--control-plane-endpoint", &endpoint, "--apiserver-cert-extra-sans", &from.host, "--kubernetes-version", version.trim()])?;
     let script = format!("s|https://{from}|https://{to}|");
     for name in [
         "admin",
