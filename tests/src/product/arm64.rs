@@ -74,7 +74,7 @@ impl Emulation {
         let host = lab.host(name)?;
         host.ok(["dpkg", "--add-architecture", "arm64"])?;
         host.install_folder(&libraries)?;
-        let drop_in = "/etc/systemd/system/quorate-agent.service.d/qemu.conf";
+        let drop_in = "/etc/systemd/system/quorate-.service.d/qemu.conf";
         host.write(drop_in, ALLOW_TRANSLATION, 0o644)?;
         Ok(host)
     }
