@@ -1,21 +1,21 @@
 //! The operations. Each declares the harm that its plan announces, and leaves three machines that have every role and a coordinator.
 //!
-//! They log in to a node only to cause the damage that they then repair with `quorate`.
+//! They log in to a node only to cause the damage that they then repair with `quorate`, and to restore its coordinator.
 
 use super::inject::{CONTROL_PLANE, RETURN};
 use super::operator::Operator;
-use crate::support::coordinators::unpack_new_release;
-use crate::support::fleets::{CLUSTER, FORM, SOON, STATIC_ETCD, edit, sh};
+use crate::support::coordinators::{settled, unpack_new_release};
+use crate::support::fleets::{CLUSTER, SOON, STATIC_ETCD, edit, sh};
 use crate::support::production::{LEASE_HOLDERS, WITHDRAWAL};
 use crate::support::recovery::snapshot_on;
 use crate::support::repair::named;
 use crate::support::updates::{UPGRADED, offer_updates};
 use crate::three_control_planes::released::REPACK;
 use anyhow::{Context, Result};
-use quorate_proto::releases::{Minor, etcd_upgrade};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab, eventually};
-use quorate_tests::product::{etcd, kubernetes, virtual_ip};
+use quorate_tests::product::load::Target;
+use quorate_tests::product::{endpoint, etcd, kubernetes, virtual_ip};
 
 /// Its name, roughly the seconds that it takes on two cores, and what it does with its subject.
 pub type Operation = (
@@ -35,11 +35,16 @@ pub const WITH_FAULTS: &[Operation] = &[
     ("reboot", 80, reboot),
     ("patch", 90, patch),
     ("rotate the endpoint", 40, rotate_endpoint),
+    ("roll back the endpoint", 80, roll_back_endpoint),
     ("renew the certificates", 120, renew),
     ("rotate the keys", 650, rotate_keys),
     ("roll back a key rotation", 160, roll_back_keys),
     ("rotate the coordinators' CA", 20, rotate_ca),
-    ("remove and add standbys", 80, change_coordinators),
+    (
+        "remove, restore and add coordinators",
+        100,
+        change_coordinators,
+    ),
     ("stop and start", 150, stop_and_start),
     ("restore a snapshot", 140, restore),
     ("recover the quorum", 200, recover),
@@ -85,10 +90,7 @@ fn others(operator: &Operator<'_>, host: &Host) -> Vec<String> {
 fn upgrade_kubernetes(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
     let (fleet, folder) = (&operator.cluster.fleet, kit::release(kit::NEWEST)?);
     kubernetes::add_release(fleet, &folder)?;
-    let through = etcd_upgrade(Minor(3, 6)).context("no rule for 3.6")?.tag();
-    fleet.add_artifacts(&kit::etcd::image(&format!(
-        "registry.k8s.io/etcd:{through}"
-    ))?)?;
+    fleet.add_artifacts(&kit::etcd::patch_image()?)?;
     operator
         .cluster
         .may_restart(&["/"], "every node is drained");
@@ -169,14 +171,28 @@ fn patch(operator: &mut Operator<'_>, host: &Host) -> Result<()> {
     operator.confirm(&format!("node patch {host}"))
 }
 
-fn rotate_endpoint(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
+fn other_endpoint(operator: &Operator<'_>) -> Result<String> {
     let (lab, address) = (&operator.cluster.fleet.lab, virtual_ip::api());
     lab.alias("api.lab", &[address.at])?;
-    let to = match operator.endpoint()? == address {
+    Ok(match operator.endpoint()? == address {
         true => "api.lab:9443".to_owned(),
         false => address.to_string(),
-    };
+    })
+}
+
+/// The client writes to one API server, because the soak does not end while the old address is in use.
+fn rotate_endpoint(operator: &mut Operator<'_>, host: &Host) -> Result<()> {
+    let to = other_endpoint(operator)?;
+    operator.start_writing(Target::ip(host, 6443))?;
     operator.confirm(&format!("endpoint rotate {to} --soak 0"))
+}
+
+fn roll_back_endpoint(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
+    let (before, to) = (operator.endpoint()?, other_endpoint(operator)?);
+    operator.confirm(&format!("endpoint rotate {to} --soak 30m --no-wait"))?;
+    endpoint::reached(&operator.cluster.fleet, CLUSTER, "soak")?;
+    operator.confirm("endpoint rollback")?;
+    endpoint::wait_converged(&operator.cluster.fleet, CLUSTER, &before).map(drop)
 }
 
 fn renew(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
@@ -193,7 +209,7 @@ fn rotate_keys(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
         .cluster
         .may_restart(&["/"], "the pods read the new CA");
     operator.confirm("certificates rotate")?;
-    operator.start_writing()?;
+    operator.start_writing(operator.endpoint()?)?;
     operator.confirm("certificates rotate --complete")
 }
 
@@ -210,11 +226,18 @@ fn rotate_ca(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
     operator.confirm("coordinator rotate-ca --complete")
 }
 
-/// The state moves to the disk of the one that stays, and back into an etcd.
+/// The state moves to the disk of the one that stays, is restored there from a backup, and moves back into an etcd.
 fn change_coordinators(operator: &mut Operator<'_>, stays: &Host) -> Result<()> {
+    const BACKUP: &str = "/root/coordinator.backup";
     let others = others(operator, stays).join(" ");
     operator.confirm(&format!("coordinator remove {others}"))?;
-    operator.run("backup --force /root/coordinator.backup")?;
+    settled(&operator.cluster.fleet, 1)?;
+    operator.run(&format!("coordinator backup --force {BACKUP}"))?;
+    let fleet = &operator.cluster.fleet;
+    stays.write(BACKUP, fleet.coordinator.read(BACKUP)?, 0o600)?;
+    stays.ok(["systemctl", "stop", "quorate-coordinator"])?;
+    stays.ok(["quorate", "coordinator", "restore", "--force", BACKUP])?;
+    fleet.wait_none_lost()?;
     operator.confirm(&format!("coordinator add {others}"))
 }
 
@@ -349,13 +372,17 @@ fn drill_pod(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
     operator.confirm(&format!("drill pod default/{pod}"))
 }
 
-/// The coordinator repairs this by itself.
+/// The coordinator repairs this by itself, except on the first day after an adoption.
 fn out_of_space(operator: &mut Operator<'_>, host: &Host) -> Result<()> {
     operator
         .cluster
         .may_restart(&LEASE_HOLDERS, "etcd takes no writes");
     etcd::run_out_of_space(host)?;
-    eventually(FORM, "etcd to take writes", || {
+    eventually(SOON, "etcd to take writes", || {
+        let postponed = operator.cluster.status()?["postponed"].to_string();
+        if postponed.contains("just been adopted") {
+            operator.confirm("repair EtcdAlarms")?;
+        }
         etcd::put(host, None, "/any", "").map(Some)
     })
 }

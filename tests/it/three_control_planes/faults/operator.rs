@@ -69,7 +69,7 @@ impl<'a> Operator<'a> {
         if let Some(strike) = strike {
             self.pending = Some((strike, strike.victim.find(self.cluster)?));
         }
-        self.start_writing()
+        self.start_writing(self.endpoint()?)
     }
 
     /// Enrolls a new machine with the line of a token that has these flags. It becomes the subject.
@@ -98,6 +98,8 @@ impl<'a> Operator<'a> {
             };
             match exit {
                 0 => return Ok(()),
+                // An earlier attempt has removed it, and the fault has cost the answer.
+                1 if self.repeats > 0 && printed.contains("is no coordinator") => return Ok(()),
                 4 | 6 if self.has_struck => next = advice("operation watch").unwrap_or(next),
                 1 | 3 if self.has_struck => next = command.to_owned(),
                 5 | 7 => next = command.to_owned(),
@@ -177,6 +179,9 @@ impl<'a> Operator<'a> {
             Err(error) if target.during_operation && error.is::<NoProcess>() => {
                 self.missed = Some(error.to_string());
             }
+            Err(error) if target.during_operation && !stays_up(target.host) => {
+                self.missed = Some(format!("the machine has shut down: {error:#}"));
+            }
             outcome => outcome?,
         }
         println!("{:.0} the fault is over", Timestamp::now());
@@ -193,12 +198,12 @@ impl<'a> Operator<'a> {
         })
     }
 
-    /// Replaces the client by one that has the current endpoint and credentials.
-    pub fn start_writing(&mut self) -> Result<()> {
-        let writes = Arc::new(Writes::default());
+    /// Replaces the client by one that has this address and the current credentials.
+    pub fn start_writing(&mut self, to: load::Target) -> Result<()> {
+        let (writes, targets) = (Arc::new(Writes::default()), [to]);
         let load = eventually(SOON, "the API", || {
             let access = Access::kubernetes(self.cluster.alive()?)?.recording(&writes);
-            Load::start(&self.cluster.fleet.lab, access, &[self.endpoint()?]).map(Some)
+            Load::start(&self.cluster.fleet.lab, access, &targets).map(Some)
         })?;
         load.at_rate(RATE);
         load.answered(RATE.into(), ANSWERED)?;
