@@ -192,7 +192,7 @@ fn roll_back_endpoint(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
     operator.confirm(&format!("endpoint rotate {to} --soak 30m --no-wait"))?;
     endpoint::reached(&operator.cluster.fleet, CLUSTER, "soak")?;
     operator.confirm("endpoint rollback")?;
-    endpoint::wait_converged(&operator.cluster.fleet, CLUSTER, &before).map(drop)
+    endpoint::wait_converged(&operator.cluster.fleet, CLUSTER, &before)
 }
 
 fn renew(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
