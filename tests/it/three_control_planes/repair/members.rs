@@ -157,7 +157,6 @@ fn corrupt(cluster: &Production) -> Result<()> {
     let fleet = &cluster.fleet;
     cluster.may_restart(&["n2/kube-system/"], "its member is rebuilt");
     cluster.may_restart(&LEASE_HOLDERS, "etcd takes no writes");
-    cluster.may_restart(&["kube-apiserver"], "its liveness probe reads etcd");
     const VALUE: &str = "a-value-that-rots";
     let (n1, n2) = (fleet.node("n1")?, fleet.node("n2")?);
     make_etcd_leader(fleet, "n1")?;
@@ -183,7 +182,6 @@ fn corrupt(cluster: &Production) -> Result<()> {
 fn stale_alarm(cluster: &Production) -> Result<()> {
     let fleet = &cluster.fleet;
     cluster.may_restart(&LEASE_HOLDERS, "etcd takes no writes");
-    cluster.may_restart(&["kube-apiserver"], "its liveness probe reads etcd");
     etcd::raise_alarm(fleet.node("n1")?, "CORRUPT", 7)?;
     named_and_repaired(fleet, &["etcd has raised CORRUPT"])?;
     ensure_all_take_writes(fleet)

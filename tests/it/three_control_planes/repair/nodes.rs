@@ -35,10 +35,6 @@ fn add_a_worker(cluster: &mut Production) -> Result<()> {
 fn drift(cluster: &Production) -> Result<()> {
     let fleet = &cluster.fleet;
     cluster.may_fail_visits(FORM, "w1 forwards no packets to its pods");
-    cluster.may_restart(
-        &["kube-scheduler-n2"],
-        "the kubelet runs the copy of its manifest",
-    );
     let (n2, w1) = (fleet.node("n2")?, fleet.node("w1")?);
     w1.write(
         "/etc/containerd/config.toml",
@@ -112,7 +108,7 @@ fn ensure_patched(host: &Host) -> Result<()> {
 fn patch(cluster: &Production) -> Result<()> {
     let fleet = &cluster.fleet;
     let (rebooted, w1) = (standby(fleet)?, fleet.node("w1")?);
-    cluster.may_restart(&[rebooted.name(), "w1", "coredns"], "the nodes are drained");
+    cluster.may_restart(&[rebooted.name(), "w1"], "they are patched");
     for host in &fleet.nodes {
         offer_updates(
             host,
@@ -180,9 +176,8 @@ fn changed_addresses(cluster: &Production) -> Result<()> {
             "route=$(ip route show default); link=$(ip -brief address show to {old} | cut -d@ -f1)
             ip address del {old}/24 dev $link; ip address add {new}/24 dev $link; [ -z \"$route\" ] || ip route replace $route"
         );
-        cluster.may_restart(&[name, "coredns"], "the node joins again");
-        // Its kubelet reconnects from the new address and reports its pods as ready, although no route leads to them.
-        cluster.may_fail_visits(FORM, "a node loses its address");
+        cluster.may_restart(&[name], "it loses its address");
+        cluster.may_fail_visits(WITHDRAWAL, "a node loses its address");
         sh(host, &script)?;
         named(
             fleet,
