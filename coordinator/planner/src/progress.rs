@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The only detail of a ready node that is not a wait of the whole operation.
 pub const IMPORTING: &str = "importing images";
+/// The wait that follows every step that changes a node.
+pub const NEXT_REPORT: &str = "waiting for its next report";
 const NO_ENDPOINT: &str = "waiting for the cluster's endpoint";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -53,10 +55,12 @@ fn of_node(
 ) -> Progress {
     let name = &node.name;
     let known = facts.node(name);
+    // A measurement spans the other steps of a drill, and must not hide them.
     let running = facts
         .running
         .by_name(&name.0)
-        .find(|run| &run.subject == name);
+        .filter(|run| &run.subject == name)
+        .min_by_key(|run| run.kind == StepKind::Measure);
     // Outside an apply, a joined node imports images in the background and stays ready.
     let imports =
         |kind| kind == StepKind::Install && !facts.verify_balancer && health::joined(facts, node);
@@ -86,7 +90,8 @@ fn of_node(
     {
         let seconds = failure.retry_at.since(now).div_ceil(1_000);
         return Progress::waiting(format!(
-            "retrying in {seconds} s after: {}",
+            "waiting to retry {} in {seconds} s after: {}",
+            failure.kind.properties().description,
             failure.last_error
         ));
     }
@@ -122,7 +127,7 @@ fn of_node(
 /// Why a node does not count as joined, although it may have joined long ago.
 fn own_wait(facts: &Facts, node: &DesiredNode) -> Option<&'static str> {
     let Some(markers) = facts.node(&node.name).markers.known() else {
-        return Some("waiting for its next report");
+        return Some(NEXT_REPORT);
     };
     let has_joined = markers.finished || markers.worker || !(node.is_server() || node.worker);
     (node.balancer && has_joined).then_some("waiting for its load balancer to be configured")
@@ -221,5 +226,32 @@ pub fn report_external_etcd(cx: Inputs<'_>, progress: &mut BTreeMap<NodeName, Pr
                 ..Progress::waiting(join(&waits))
             };
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::model::{Facts, MembershipDecision, StepKind};
+    use crate::testing::{ago, desired, failure, healthy, name, running, running_via};
+
+    fn detail(facts: &Facts) -> String {
+        let nodes = super::all(facts, &desired(3), &MembershipDecision::Settled, ago(500));
+        nodes[&name("n3")].detail.clone()
+    }
+
+    #[test]
+    fn a_measurement_does_not_hide_the_outage() {
+        let mut facts = healthy(3);
+        let measure = running_via("n1", StepKind::Measure, "n3");
+        facts.running = vec![measure, running("n3", StepKind::TakeDown)].into();
+        assert_eq!(detail(&facts), "taking it down temporarily");
+    }
+
+    #[test]
+    fn a_retry_names_its_step() {
+        let mut facts = healthy(3);
+        facts.failures = vec![failure("n3", StepKind::Drain, 1)].into();
+        let expected = "waiting to retry draining the node in 1 s after: failed";
+        assert_eq!(detail(&facts), expected);
     }
 }

@@ -146,7 +146,7 @@ impl Dead {
         step: impl FnOnce(NodeName, NodeName) -> Step,
     ) {
         let Some(via) = via(cx.facts, cx.desired, node) else {
-            self.waits.push(WaitReason::NoHealthyMember);
+            self.waits.push(WaitReason::NoReadyControlPlane);
             return;
         };
         let step = step(node.name.clone(), via);

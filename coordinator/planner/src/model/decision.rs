@@ -82,7 +82,7 @@ impl Decision {
 
     /// Decides with the control plane that will run the step, or waits while there is none.
     pub fn through(via: Option<NodeName>, decide: impl FnOnce(NodeName) -> Self) -> Self {
-        via.map_or_else(|| Decision::wait([WaitReason::NoHealthyMember]), decide)
+        via.map_or_else(|| Decision::wait([WaitReason::NoReadyControlPlane]), decide)
     }
 
     /// Whether there is nothing to do and nothing to wait for.

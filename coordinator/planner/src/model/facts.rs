@@ -418,6 +418,7 @@ impl Facts {
         let remaining_ms = failure.retry_at.since(now);
         (remaining_ms > 0 || failure.is_exhausted()).then(|| WaitReason::RetryLater {
             node: node.clone(),
+            step: kind.properties().description,
             remaining_ms,
             last_error: failure.last_error.clone(),
         })

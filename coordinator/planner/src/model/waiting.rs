@@ -71,11 +71,14 @@ pub enum WaitReason {
     CertificatesExpired(NodeName),
     #[error("no healthy etcd member has a connected agent")]
     NoHealthyMember,
+    #[error("no control plane with a connected agent is ready")]
+    NoReadyControlPlane,
     #[error("the new etcd member {node} has not reported that it is healthy")]
     VoterUnhealthy { node: NodeName },
-    #[error("{node} {} after: {last_error}", retry(*.remaining_ms))]
+    #[error("{node}: {step} {} after: {last_error}", retry(*.remaining_ms))]
     RetryLater {
         node: NodeName,
+        step: &'static str,
         remaining_ms: u64,
         last_error: String,
     },

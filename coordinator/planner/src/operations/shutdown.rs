@@ -221,7 +221,7 @@ fn quorum_blockers(facts: &Facts, desired: &DesiredState) -> Option<Vec<WaitReas
     member_list_blockers(facts, desired).or_else(|| {
         health::api_control_plane(facts, desired)
             .is_none()
-            .then(|| vec![WaitReason::NoHealthyMember])
+            .then(|| vec![WaitReason::NoReadyControlPlane])
     })
 }
 

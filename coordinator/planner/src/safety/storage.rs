@@ -53,7 +53,7 @@ pub fn check(cx: Inputs<'_>, node: &NodeName, purpose: StoragePurpose) -> Option
             via: via.name.clone(),
             purpose,
         }),
-        None => decision.waits = vec![WaitReason::NoHealthyMember],
+        None => decision.waits = vec![WaitReason::NoReadyControlPlane],
     }
     Some(decision)
 }

@@ -4,7 +4,7 @@ use super::changes::without_numbers;
 use super::rows::{State, detail, state};
 use crate::text::clean;
 use quorate_planner::model::Phase;
-use quorate_planner::progress::IMPORTING;
+use quorate_planner::progress::{IMPORTING, NEXT_REPORT};
 use quorate_proto::v1::NodeProgress;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,11 @@ impl Lines {
             self.ready.remove(&name);
             let rest = text(&clean(&node.phase), &detail);
             let is_between_steps = detail.is_empty() && node.phase == Phase::Removal.as_str();
-            if is_between_steps || !self.is_new(&name, &rest) {
+            let was_stopped =
+                node.phase == Phase::Stopped.as_str() && !self.printed.contains_key(&name);
+            // An operation that has ended waits for no report.
+            let is_over = last && detail == NEXT_REPORT;
+            if is_between_steps || was_stopped || is_over || !self.is_new(&name, &rest) {
                 continue;
             }
             match lines.iter_mut().find(|(_, other)| *other == rest) {
@@ -125,6 +129,20 @@ mod tests {
                 "cp1  ready"
             ]
         );
+    }
+
+    #[test]
+    fn the_states_before_and_after_an_operation_are_no_progress() {
+        let mut lines = Lines::default();
+        let mut count = |phase: &str, detail: &str, last: bool| {
+            lines
+                .of("prod", &[progress("n1", phase, detail)], last)
+                .len()
+        };
+        assert_eq!(count("stopped", "", false), 0);
+        assert_eq!(count("waiting", NEXT_REPORT, false), 1);
+        assert_eq!(count("stopped", "", false), 1);
+        assert_eq!(count("waiting", NEXT_REPORT, true), 0);
     }
 
     #[test]

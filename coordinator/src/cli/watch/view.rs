@@ -15,6 +15,7 @@ use crate::text::units::rfc3339;
 use crate::text::{clean, one_line};
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use quorate_planner::model::Phase;
+use quorate_planner::progress::NEXT_REPORT;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::OperationEvent;
 use std::collections::BTreeSet;
@@ -99,18 +100,20 @@ impl<'a> View<'a> {
             true => !event.line.is_empty(),
             false => self.warnings.is_new(&event.line),
         };
+        let operation = event.operation.as_ref();
+        let last = operation.is_some_and(is_finished);
         match &mut self.mode {
             Mode::Live(live) => {
                 if shows_line {
                     live.note(&log_line(event));
                 }
                 live.head(event);
-                live.draw(&rows(self.changes.nodes(), &self.streams.err_style()));
+                let mut rows = rows(self.changes.nodes(), &self.streams.err_style());
+                rows.retain(|row| !(last && row.text.ends_with(NEXT_REPORT)));
+                live.draw(&rows);
             }
             Mode::Plain(plain, lines, activities) => {
                 let nodes = self.changes.nodes();
-                let operation = event.operation.as_ref();
-                let last = operation.is_some_and(is_finished);
                 let lines = match nodes.len() > ROWS {
                     true => plain.lines(nodes, last, now),
                     false => lines.of(operation.map_or("", |it| &it.cluster), &changed, last),

@@ -4,12 +4,14 @@
 use super::activities::LatestActivities;
 use super::operation::Nodes;
 use quorate_planner::model::{NodeName, Phase, Time};
-use quorate_planner::progress::Progress;
+use quorate_planner::progress::{NEXT_REPORT, Progress};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The duration of three agent reports during an operation. Shorter waits are not reported.
 const DEBOUNCE_MS: u64 = 1_500;
+/// A busy node takes a few seconds to report after a step. Only a longer wait is news.
+const LATE_REPORT_MS: u64 = 6_000;
 
 #[derive(Default)]
 pub struct ProgressReporter {
@@ -67,7 +69,11 @@ impl ProgressReporter {
             return observed;
         }
         let since = *self.idle.entry(name.clone()).or_insert(now);
-        if now.since(since) < DEBOUNCE_MS {
+        let debounce_ms = match observed.detail == NEXT_REPORT {
+            true => LATE_REPORT_MS,
+            false => DEBOUNCE_MS,
+        };
+        if now.since(since) < debounce_ms {
             reported
         } else {
             observed
@@ -134,6 +140,15 @@ mod tests {
             ["its turn"],
             "the first state at once"
         );
+    }
+
+    #[test]
+    fn only_a_late_report_is_mentioned() {
+        let work = progress(Phase::Install, "installing", false);
+        let wait = Progress::waiting(NEXT_REPORT);
+        let until = |end| reported(&[(0, &work), (10, &wait), (end, &wait)]);
+        assert_eq!(until(4_000), ["installing"]);
+        assert_eq!(until(7_000), ["installing", NEXT_REPORT]);
     }
 
     #[test]

@@ -187,7 +187,9 @@ fn report_progress(cx: &mut LoopState, view: &View, round: &Round) {
         cx.shared.operation_events.end(&cx.reporter.operation);
         cx.reporter = ProgressReporter::of(&operation.id);
     }
-    if cx.reporter.is_empty() && awaits_first_reports(view, Time(operation.started_ms)) {
+    if cx.reporter.is_empty()
+        && awaits_first_reports(view, operation.started_ms, cx.shared.started_ms)
+    {
         return;
     }
     let reporter = &mut cx.reporter;
@@ -201,11 +203,16 @@ fn report_progress(cx: &mut LoopState, view: &View, round: &Round) {
 }
 
 /// Idle agents report less often than an operation requires. Until they have answered the request for faster reports, connected
-/// nodes look disconnected and ready nodes look as if they had not joined.
-fn awaits_first_reports(view: &View, started: Time) -> bool {
+/// nodes look disconnected and ready nodes look as if they had not joined. If this coordinator has taken the operation over, the agents
+/// also have yet to find it.
+fn awaits_first_reports(view: &View, operation_ms: u64, coordinator_ms: u64) -> bool {
+    let taken_over = coordinator_ms > operation_ms;
+    let started = Time(operation_ms.max(coordinator_ms));
     view.now.since(started) < FRESH_AT_WORK_MS
         && view.agents.iter().any(|(name, agent)| {
             let markers = &view.facts.node(&NodeName(name.clone())).markers;
-            agent.connected && agent.reported_ms <= started.0 && markers.known().is_none()
+            (agent.connected || taken_over)
+                && agent.reported_ms <= started.0
+                && markers.known().is_none()
         })
 }

@@ -178,7 +178,7 @@ fn each_rule_blocks_the_taint() {
     blocks("it may run its pods", "fences itself", |_, i| {
         i.dead_nodes.policy = DeadNodePolicy::Fence;
     });
-    blocks("no API server", "no healthy etcd member", |f, _| {
+    blocks("no API server", "no control plane with", |f, _| {
         for node in f.nodes.values_mut() {
             node.api_ready = Observed::Known(false);
         }

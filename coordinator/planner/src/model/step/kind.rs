@@ -447,7 +447,7 @@ impl StepKind {
             },
             // Holds clients a few times, for a second each.
             StepKind::TransferLeadership => Properties {
-                description: "transferring etcd's leadership",
+                description: "taking part in the transfer of etcd's leadership",
                 lost_when: LostWhen::SilentForLong,
                 during_endpoint_rotation: true,
                 ..row("hand-over", Phase::Removal, 20)

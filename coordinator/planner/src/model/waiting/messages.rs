@@ -5,7 +5,7 @@ use super::{Role, Signal};
 pub(super) fn retry(remaining_ms: u64) -> String {
     match remaining_ms {
         0 => "will not be retried automatically".to_owned(),
-        ms => format!("will be retried in {:.0} s", seconds(ms)),
+        ms => format!("will be retried in {} s", ms.div_ceil(1_000)),
     }
 }
 
@@ -58,12 +58,19 @@ mod tests {
         let message = |remaining_ms| {
             let wait = WaitReason::RetryLater {
                 node: NodeName("n1".to_owned()),
+                step: "rebooting",
                 remaining_ms,
                 last_error: "no".to_owned(),
             };
             wait.to_string()
         };
-        assert_eq!(message(2_000), "n1 will be retried in 2 s after: no");
-        assert_eq!(message(0), "n1 will not be retried automatically after: no");
+        assert_eq!(
+            message(400),
+            "n1: rebooting will be retried in 1 s after: no"
+        );
+        assert_eq!(
+            message(0),
+            "n1: rebooting will not be retried automatically after: no"
+        );
     }
 }

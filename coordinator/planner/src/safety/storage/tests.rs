@@ -36,7 +36,7 @@ fn summary(decision: Option<Decision>) -> String {
         if matches!(wait, WaitReason::StorageCheckPending(_)) {
             return step.is_none().then(|| "asked".to_owned());
         }
-        assert_eq!(wait, &WaitReason::NoHealthyMember);
+        assert_eq!(wait, &WaitReason::NoReadyControlPlane);
         Some("no runner".to_owned())
     });
     let waits: Vec<String> = waits.collect();
