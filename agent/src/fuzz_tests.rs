@@ -251,7 +251,8 @@ proptest! {
         }
         for text in texts {
             prop_assert!(text.lines().all(is_expected_line), "{}", text);
-            prop_assert_eq!(text.lines().filter(|line| line.trim_start().starts_with("server ")).count(), 1);
+            // The server and its backup.
+            prop_assert_eq!(text.lines().filter(|line| line.trim_start().starts_with("server ")).count(), 2);
             prop_assert!(intact_digest(&text).is_some());
         }
         let _ = intact_digest(&name);

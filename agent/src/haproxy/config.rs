@@ -25,7 +25,17 @@ const PLAIN_CHECK_TIMING: &str = "inter 500ms fall 2 rise 2";
 /// One answer brings a node back, because most checks fail while most pods are lost together with the API.
 const NODE_PORT_CHECK_TIMING: &str = "inter 500ms fastinter 100ms fall 6 rise 1";
 /// Until then, a connection that meets a lost node or pod soon tries another node. All attempts together get eight seconds.
-const NODE_PORT_RETRIES: &[&str] = &["timeout connect 500ms", "retries 15", "option redispatch 1"];
+const NODE_PORT_RETRIES: &[&str] = &[
+    "timeout connect 500ms",
+    "retries 15",
+    "option redispatch 1",
+    "option allbackups",
+];
+/// While most pods are lost, all nodes are often down at once, and HAProxy would refuse visitors whom a remaining pod can serve. So each
+/// node is also a backup server, which is used only then, and which stays up through many more failed checks.
+const BACKUP_OPTIONS: &str = " backup inter 2s fastinter 100ms fall 30 rise 1";
+/// Ends the name of a backup server. No name in an order has a colon.
+pub const BACKUP_SUFFIX: &str = ":backup";
 /// The connect timeout includes the handshake, which takes a busy API server 0.5 s. Marking it down would disconnect all its clients, whose
 /// handshakes would then overload the next server. The API server also caches its etcd check for a second, which three checks must outlast.
 /// A server that refuses connections is marked down within 2.2 s, and an unresponsive machine within 5.2 s.
@@ -172,7 +182,10 @@ fn proxy(frontend: &Frontend, bind: &str, timing: &str) -> Result<String, Proble
         let _ = writeln!(text, "    {line}");
     }
     for backend in &frontend.backends {
-        let _ = writeln!(text, "    {}", server(name, backend, &options)?);
+        text += &server(name, backend, "", &options)?;
+        if frontend.check() == HealthCheck::Tcp {
+            text += &server(name, backend, BACKUP_SUFFIX, BACKUP_OPTIONS)?;
+        }
     }
     Ok(text)
 }
@@ -199,7 +212,12 @@ fn health_check(frontend: &Frontend) -> Result<(&'static [&'static str], String)
     }
 }
 
-fn server(frontend: &str, backend: &Backend, options: &str) -> Result<String, Problem> {
+fn server(
+    frontend: &str,
+    backend: &Backend,
+    suffix: &str,
+    options: &str,
+) -> Result<String, Problem> {
     let name = valid_name(
         &format!("{frontend}.backends"),
         &backend.name,
@@ -215,7 +233,7 @@ fn server(frontend: &str, backend: &Backend, options: &str) -> Result<String, Pr
         Name::Dns(host) => (format!("{host}:{port}"), " init-addr last,libc,none"),
     };
     Ok(format!(
-        "server {name} {location} check{options} on-marked-down shutdown-sessions{resolve}"
+        "    server {name}{suffix} {location} check{options} on-marked-down shutdown-sessions{resolve}\n"
     ))
 }
 

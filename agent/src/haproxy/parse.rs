@@ -1,6 +1,6 @@
 //! Reads back a configuration that [`super::config`] has rendered (pure).
 
-use super::config::STATS;
+use super::config::{BACKUP_SUFFIX, STATS};
 use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Frontend};
 use std::net::SocketAddr;
 
@@ -18,7 +18,7 @@ pub fn configuration(text: &str) -> ConfigureLoadBalancer {
                 let port = address.rsplit(':').next().and_then(|it| it.parse().ok());
                 frontend.port = port.unwrap_or_default();
             }
-            (["server", name, address, ..], Some(frontend)) => {
+            (["server", name, address, ..], Some(frontend)) if !name.ends_with(BACKUP_SUFFIX) => {
                 frontend
                     .backends
                     .extend(address.parse().ok().map(|it: SocketAddr| Backend {

@@ -1,5 +1,6 @@
 //! Parses the output of `show stat`, a CSV table of proxies and servers with a header line.
 
+use super::config::BACKUP_SUFFIX;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 
@@ -23,8 +24,9 @@ const SERVER: &str = "2";
 const FRONTEND: &str = "0";
 
 impl Row {
+    /// A backup server does not count, because it repeats another.
     pub fn is_server(&self) -> bool {
-        self.kind == SERVER
+        self.kind == SERVER && !self.server.ends_with(BACKUP_SUFFIX)
     }
 
     pub fn is_frontend(&self) -> bool {

@@ -11,7 +11,7 @@ use quorate_proto::v1::{Backend, Frontend, HealthCheck, Markers};
 use std::net::{IpAddr, SocketAddr};
 use std::process::Command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 pub fn backend(name: &str, address: &str, port: u32) -> Backend {
     Backend {
@@ -301,6 +301,37 @@ async fn the_running_process_is_observed() {
     let edited = view(&paths, &markers).await.unwrap();
     assert!(edited.running && edited.digest.is_empty());
     assert_eq!(edited.problem.unwrap().code, "load-balancer-changed");
+}
+
+#[tokio::test]
+async fn a_visitor_is_served_while_all_nodes_are_marked_down() {
+    require_haproxy();
+    let (root, paths) = temp_paths();
+    let (a, b) = unique_network();
+    let address = IpAddr::from([127, a, b, 1]);
+    serve_health(SocketAddr::new(address, 30080), "hello").await;
+    let servers = vec![backend("n1", &address.to_string(), 30080)];
+    let order = order(vec![frontend("web", 23780, HealthCheck::Tcp, servers)]);
+    let text = render(Balancer, &order, IpFamily::V4).unwrap();
+    let _process = start_haproxy(root.path(), &text, address);
+    eventually(async || is_serving(&paths, Balancer, &order).await).await;
+
+    // The checks go to a closed port, as if each met a lost pod.
+    socket::send_command(&paths, Balancer, "set server web/n1 check-port 30081")
+        .await
+        .unwrap();
+    eventually(async || {
+        let rows = socket::stats(&paths, Balancer).await.unwrap_or_default();
+        rows.iter()
+            .any(|row| row.is_server() && row.detail().starts_with("DOWN"))
+    })
+    .await;
+
+    let mut visit = TcpStream::connect((address, 23780)).await.unwrap();
+    visit.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
+    let mut answer = String::new();
+    visit.read_to_string(&mut answer).await.unwrap();
+    assert!(answer.ends_with("hello"), "{answer:?}");
 }
 
 /// A new process starts with the server state that the previous one saved. The server stays healthy, so the test marks it as down in
