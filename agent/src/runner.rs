@@ -354,9 +354,7 @@ fn kind_of(order: &Order) -> &'static str {
 }
 
 fn busy(id: &str) -> Problem {
-    Problem::new(Code::NodeBusy, "too many orders are queued on this node")
-        .at(id)
-        .next("none: the coordinator retries after earlier orders have finished")
+    Problem::new(Code::NodeBusy, "too many orders are queued on this node").at(id)
 }
 
 #[cfg(test)]

@@ -105,7 +105,6 @@ fn restore(order: &mut Order, material: Option<&JoinMaterial>) -> Result<(), Pro
         .ok_or_else(|| {
             Problem::new(Code::OrderOutdated, "the order came without its secrets")
                 .because("the cluster file has changed since the order was made")
-                .next("none: the coordinator makes a new order")
         })?;
     action.restore(parts);
     Ok(())
@@ -144,5 +143,4 @@ fn timed_out(timeout: Duration) -> Problem {
         format!("the order did not finish within {} s", timeout.as_secs()),
     )
     .because("the last progress line shows what it was waiting for")
-    .next("none: the coordinator checks the node and retries")
 }

@@ -60,9 +60,7 @@ pub fn recover(entry: &Entry, timeout: Duration, found: HostState) -> Recovery {
 
 fn interrupted(cause: &str) -> Recovery {
     Recovery::Interrupted(
-        Problem::new(Code::OrderInterrupted, "the order was interrupted")
-            .because(cause)
-            .next("none: the coordinator checks the node and retries"),
+        Problem::new(Code::OrderInterrupted, "the order was interrupted").because(cause),
     )
 }
 

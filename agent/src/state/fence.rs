@@ -88,8 +88,7 @@ impl Fence {
                 order.generation, cluster.name
             ),
         )
-        .because("the cluster file has changed since the order was created")
-        .next("none: the coordinator sends new orders from the current cluster file"))
+        .because("the cluster file has changed since the order was created"))
     }
 }
 

@@ -55,15 +55,15 @@ fn of_node(
 ) -> Progress {
     let name = &node.name;
     let known = facts.node(name);
-    // A measurement spans the other steps of a drill, and must not hide them.
+    // Outside an apply, a joined node imports images in the background and stays ready.
+    let imports =
+        |kind| kind == StepKind::Install && !facts.verify_balancer && health::joined(facts, node);
+    // The step that changes the node is shown before one that runs beside it, such as a drill's measurement.
     let running = facts
         .running
         .by_name(&name.0)
         .filter(|run| &run.subject == name)
-        .min_by_key(|run| run.kind == StepKind::Measure);
-    // Outside an apply, a joined node imports images in the background and stays ready.
-    let imports =
-        |kind| kind == StepKind::Install && !facts.verify_balancer && health::joined(facts, node);
+        .min_by_key(|run| !run.kind.properties().occupies_node || imports(run.kind));
     if let Some(run) = running {
         if imports(run.kind) && known.connected {
             return Progress::new(Phase::Ready, IMPORTING);
@@ -130,7 +130,10 @@ fn own_wait(facts: &Facts, node: &DesiredNode) -> Option<&'static str> {
         return Some(NEXT_REPORT);
     };
     let has_joined = markers.finished || markers.worker || !(node.is_server() || node.worker);
-    (node.balancer && has_joined).then_some("waiting for its load balancer to be configured")
+    let must_rejoin =
+        node.holds_etcd() && facts.member_list().is_ok() && facts.member(&node.peer_url).is_none();
+    (node.balancer && has_joined && !must_rejoin)
+        .then_some("waiting for its load balancer to be configured")
 }
 
 fn of_control_plane(
@@ -245,6 +248,16 @@ mod tests {
         let measure = running_via("n1", StepKind::Measure, "n3");
         facts.running = vec![measure, running("n3", StepKind::TakeDown)].into();
         assert_eq!(detail(&facts), "taking it down temporarily");
+    }
+
+    #[test]
+    fn a_former_member_does_not_wait_for_its_load_balancer() {
+        let mut facts = healthy(3);
+        let mut node = crate::testing::desired_node(3);
+        node.balancer = true;
+        assert!(super::own_wait(&facts, &node).is_some());
+        facts.etcd = healthy(1).etcd;
+        assert_eq!(super::own_wait(&facts, &node), None);
     }
 
     #[test]

@@ -146,5 +146,4 @@ pub(super) fn unusable(path: &Path, cause: &str) -> Problem {
     Problem::new(Code::Journal, "cannot use the order journal")
         .at(path.display().to_string())
         .because(cause)
-        .next("none: the coordinator delivers the order again")
 }

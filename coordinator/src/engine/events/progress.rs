@@ -76,6 +76,7 @@ impl ProgressReporter {
         if now.since(since) < debounce_ms {
             reported
         } else {
+            self.idle.remove(name);
             observed
         }
     }
@@ -127,6 +128,8 @@ mod tests {
         let lasts = [(0, &work), (10, &turn), (500, &other), (1_510, &other)];
         assert_eq!(reported(&lasts), ["installing", "n2 first"]);
         // Each wait is timed from its own start.
+        let passing = [(0, &work), (10, &other), (1_510, &other), (1_600, &turn)];
+        assert_eq!(reported(&passing), ["installing", "n2 first"]);
         let twice = [
             (0, &work),
             (10, &turn),

@@ -18,16 +18,12 @@ const LONG_SILENCE_MS: u64 = 30_000;
 const RETRY_AT_REST_MS: u64 = 300_000;
 
 pub fn failed(cx: &mut LoopState, view: &StoredView, pending: &OrderRecord, result: &OrderResult) {
-    let mut problem = result
+    let problem = result
         .problem
         .clone()
         .unwrap_or_else(|| Problem::new(Code::OrderFailed, "the order failed"));
     if is_not_ready(pending.step, &problem) {
         return;
-    }
-    // The agent cannot know whether a retry follows. The node's progress says so.
-    if problem.next.starts_with("none:") {
-        problem.next.clear();
     }
     let step = pending.step.properties().description;
     cx.log(view, &pending.subject, &format!("{step}: {problem}"));
