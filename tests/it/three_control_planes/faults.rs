@@ -8,10 +8,12 @@ mod operations;
 mod operator;
 mod schedule;
 
+use crate::support::expect::ask_api_server;
 use crate::support::production::{Production, production_steps};
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use operator::Operator;
+use quorate_tests::lab::eventually;
 use schedule::Event;
 use std::time::{Duration, Instant};
 
@@ -43,7 +45,7 @@ fn random_events(cluster: &mut Production) -> Result<()> {
         let (start, at) = (Instant::now(), Timestamp::now());
         println!("\n== {at:.0} {event}");
         let played = play(&mut operator, &event);
-        let healthy = operator.cluster.healthy();
+        let healthy = wait_healthy(operator.cluster);
         let can_continue = healthy.is_ok();
         let harm = operator.cluster.ensure_no_harm();
         let checks = [played, healthy, harm, operator.ensure_no_write_is_lost()];
@@ -68,6 +70,19 @@ fn random_events(cluster: &mut Production) -> Result<()> {
         "the events {failed:?} have failed; to replay one: tests/run faults --seed {seed} --from EVENT"
     );
     Ok(())
+}
+
+/// Asks each API server first, because the reports may still be from before a short fault.
+fn wait_healthy(cluster: &Production) -> Result<()> {
+    for host in &cluster.fleet.nodes {
+        if host.disk().join("etc/kubernetes/admin.conf").exists() {
+            let what = format!("the API server of {host} to be ready");
+            eventually(inject::RETURN, &what, || {
+                ask_api_server(host, "/readyz").map(Some)
+            })?;
+        }
+    }
+    cluster.healthy()
 }
 
 fn play(operator: &mut Operator<'_>, event: &Event) -> Result<()> {
