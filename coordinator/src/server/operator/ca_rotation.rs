@@ -87,7 +87,7 @@ fn at_completion(parts: &Components) -> Result<Vec<String>, Problem> {
     }
     lines.extend([
         "The console gets a certificate of the new CA at the completion, unless it has its own. Browsers have to accept it again.".to_owned(),
-        "Earlier backups do not know the new CA. Take one during the pause, and one after the completion: quorate backup FILE".to_owned(),
+        "Earlier backups do not know the new CA. Take one during the pause, and one after the completion: quorate coordinator backup FILE".to_owned(),
     ]);
     Ok(lines)
 }

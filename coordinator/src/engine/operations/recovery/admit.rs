@@ -265,6 +265,7 @@ fn snapshot_warnings(survey: &Survey<'_>, snapshot: &SnapshotInfo) -> Vec<String
     let lost = match last {
         0 => "their number is unknown, because no member has reported its revision since this coordinator started".to_owned(),
         last if last <= restored => "none are known".to_owned(),
+        last if last - restored == 1 => format!("only revision {last} is known"),
         last => format!("{} revisions, up to the last known revision {last}", last - restored),
     };
     let mut warnings = vec![format!(
