@@ -2,6 +2,7 @@
 //! machine that is busy for half a second, as during the reload, fails the first check of every server, which would cut all client
 //! connections. With the saved state it takes several failures in a row, as usual.
 
+use super::config::BACKUP_SUFFIX;
 use super::instance::Instance;
 use super::socket;
 use crate::host::files;
@@ -55,7 +56,7 @@ fn unchanged_state(state: &str, order: &ConfigureLoadBalancer) -> String {
         let backend = || {
             let proxy = get("be_name")?;
             let front = order.frontends.iter().find(|it| it.name == proxy)?;
-            let server = get("srv_name")?;
+            let server = get("srv_name")?.trim_end_matches(BACKUP_SUFFIX);
             front.backends.iter().find(|it| it.name == server)
         };
         let same = |backend: &Backend| {
@@ -72,7 +73,8 @@ fn unchanged_state(state: &str, order: &ConfigureLoadBalancer) -> String {
 /// HAProxy takes a server without a state to be up until its first check, but a node that returns may not reach the pods yet. So it starts
 /// as down, unless no other server is up. An API server is listed only once it serves.
 fn with_new_servers_down(state: &str, order: &ConfigureLoadBalancer) -> String {
-    let rows = Vec::from_iter(state.lines().map(|line| Vec::from_iter(line.split(' '))));
+    let lines = state.lines().filter(|line| !line.contains(BACKUP_SUFFIX));
+    let rows = Vec::from_iter(lines.map(|line| Vec::from_iter(line.split(' '))));
     let mut state = state.to_owned();
     for frontend in order
         .frontends
@@ -147,6 +149,14 @@ mod tests {
             added.starts_with("0 web 0 w2 - 0 ") && added.lines().count() == 1,
             "{added}"
         );
+    }
+
+    #[test]
+    fn a_backup_server_keeps_its_state_and_holds_no_new_server_down() {
+        let order = balancer_with(vec![front("web", &[("w1", "w1.test", 80)])]);
+        let kept = unchanged_state(&STATE.replace(" w1 ", " w1:backup "), &order);
+        assert!(kept.contains(" w1:backup "), "{kept}");
+        assert_eq!(with_new_servers_down(&kept, &order), kept);
     }
 
     #[test]
