@@ -263,7 +263,7 @@ impl Survey<'_> {
                         .at(name.clone())
                         .because(because)
                         .next(format!(
-                            "leave it out of --without; if its data is bad, power {name} off, and the recovery removes it from the cluster"
+                            "leave it out of --without; if its data is bad, power {name} off instead and repeat this command, which removes it from the cluster"
                         )),
                 ),
                 (false, false, _) => problems.push(
