@@ -77,8 +77,9 @@ pub fn unroll(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Stage> {
     stages
 }
 
-/// Assumes that disconnected nodes stay unreachable. Waiting for them to reconnect would end the plan.
+/// Assumes that disconnected nodes stay unreachable, and failed members failed. Waiting for them to return would end the plan.
 fn assume_unreachable(facts: &mut Facts) {
+    facts.etcd.last_able_to_vote.clear();
     for node in facts.nodes.values_mut().filter(|node| !node.connected) {
         node.last_seen = Time(0);
     }

@@ -174,7 +174,7 @@ pub fn healthy(voters: usize) -> Facts {
         etcd: EtcdFacts {
             list: MemberList::Known((1..=voters).map(voter).collect()),
             stable_since: Some(Time(0)),
-            unknown_since: None,
+            ..EtcdFacts::default()
         },
         ..Facts::default()
     };

@@ -4,8 +4,8 @@ use super::restart;
 use crate::health;
 use crate::model::{
     ChangeKind, DesiredNode, Facts, Inputs, Member, MemberList, MembershipChange,
-    MembershipDecision, MembershipStep, NodeName, Removal, StepKind, Time, VoterRemoval,
-    WaitReason,
+    MembershipDecision, MembershipStep, NodeName, Removal, StepKind, Time, UNREACHABLE_AFTER_MS,
+    VoterRemoval, WaitReason,
 };
 use crate::safety::{
     self,
@@ -125,7 +125,13 @@ fn replacement_order(
     };
     let voters = facts.voters();
     let others = safety::other_live_voters(members, target.id);
-    quorum::replacement(voters, others, safety::can_vote(target) || awaited)
+    // A busy member fails a probe now and then, which must not cost the cluster a working node.
+    let last_vote = facts.etcd.last_able_to_vote.get(&target.id);
+    let may_recover = !removal.dead
+        && !removal.is_irreversible()
+        && last_vote.is_some_and(|last| now.since(*last) < UNREACHABLE_AFTER_MS);
+    let is_healthy = safety::can_vote(target) || awaited || may_recover;
+    quorum::replacement(voters, others, is_healthy)
 }
 
 /// The replacement that has yet to join before the removal may go on, if joining first is the safer order.

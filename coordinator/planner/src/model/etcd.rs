@@ -2,6 +2,7 @@
 
 use super::{NodeName, Observed, Time, WaitReason};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EtcdFacts {
@@ -10,6 +11,8 @@ pub struct EtcdFacts {
     pub stable_since: Option<Time>,
     /// Since when the member list has been unknown.
     pub unknown_since: Option<Time>,
+    /// When each member, by its ID, was last seen able to vote.
+    pub last_able_to_vote: BTreeMap<u64, Time>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

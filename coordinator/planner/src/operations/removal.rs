@@ -12,7 +12,7 @@ mod tests;
 
 use super::{Operation, Planned};
 use crate::controllers::external_etcd;
-use crate::health::{self, Presence, presence};
+use crate::health::{self, Presence, balancers, presence};
 use crate::membership::{removal, restart};
 use crate::model::{
     Decision, DesiredNode, Facts, Inputs, NodeName, Observed, Outcome, Phase, Removal, Step,
@@ -99,7 +99,8 @@ impl Rollout for Removal {
 
     /// The node stays in the load balancers for as long as its replacement is awaited, or clients have no other API server.
     fn leaves_balancers(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
-        removal::awaited_replacement(cx, self).is_none()
+        removal::awaited_replacement(cx, self)
+            .is_none_or(|new| balancers::has_replaced(cx, &new, &node.name))
             && (outage::last_api_server(cx, node).is_none() || outage::stays_out(cx, node))
     }
 

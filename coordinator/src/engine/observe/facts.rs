@@ -50,6 +50,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
             list,
             stable_since: tracker.stable_since(),
             unknown_since: tracker.unknown,
+            last_able_to_vote: tracker.last_able_to_vote.clone(),
         },
         bootstrap_node: sources.record.bootstrap_node.clone().map(NodeName),
         membership_lock: sources.membership_lock.clone(),

@@ -20,6 +20,7 @@ pub struct Tracker {
     /// The leader and term on which all voters have agreed while healthy.
     stable: Option<Stable>,
     voters: Vec<u64>,
+    pub last_able_to_vote: BTreeMap<u64, Time>,
     /// Since when the member list has been unknown.
     pub unknown: Option<Time>,
     /// Since when each node's agent has seen no etcd.
@@ -81,6 +82,11 @@ impl Tracker {
         });
         let voters = members.iter().filter(|m| !m.learner);
         self.voters = voters.map(|m| m.id).collect();
+        let able = members.iter().filter(|member| safety::can_vote(member));
+        self.last_able_to_vote
+            .extend(able.map(|member| (member.id, now)));
+        self.last_able_to_vote
+            .retain(|id, _| self.voters.contains(id));
         self.follow(&agreement(&members), now);
         MemberList::Known(members)
     }
@@ -231,6 +237,7 @@ mod tests {
         assert_eq!(tracker.stable_since(), Some(Time(30)), "a new term");
         tracker.observe(list(2, false), Time(40));
         assert_eq!(tracker.stable_since(), None, "not serving");
+        assert_eq!(tracker.last_able_to_vote, [(1, Time(30))].into());
         tracker.observe(list(2, true), Time(50));
         assert_eq!(tracker.stable_since(), Some(Time(50)));
         tracker.observe(MemberList::Conflict(String::new()), Time(60));

@@ -27,6 +27,35 @@ fn a_node_that_may_reconnect_stays_until_its_replacement_serves() {
 }
 
 #[test]
+fn a_member_that_fails_a_probe_stays_until_its_replacement_serves() {
+    let (mut facts, desired) = replacing();
+    members_mut(&mut facts)[2].health = Observed::Unknown;
+    facts.etcd.last_able_to_vote = [(3, NOW)].into();
+    for (ms, leaves) in [
+        (UNREACHABLE_AFTER_MS - 1, false),
+        (UNREACHABLE_AFTER_MS, true),
+    ] {
+        let excluded = decide(&facts, &desired, NOW.plus(ms)).out_of_balancers;
+        assert_eq!(excluded.contains(&name("n3")), leaves, "after {ms} ms");
+    }
+}
+
+#[test]
+fn a_node_returns_to_the_load_balancer_only_if_that_does_not_reach_its_replacement() {
+    for (up, out) in [(&["n1", "n4"][..], &["n3"][..]), (&["n1"], &[])] {
+        let (mut facts, desired) = replacing();
+        node_mut(&mut facts, "n4").markers = Observed::Unknown;
+        node_mut(&mut facts, "n8").balancer = Observed::Known(BalancerFacts {
+            running: true,
+            members: names(&["n1", "n2", "n4"]),
+            up: names(up),
+            ..BalancerFacts::default()
+        });
+        assert_eq!(decide(&facts, &desired, NOW).out_of_balancers, names(out));
+    }
+}
+
+#[test]
 fn a_replacement_is_planned_in_the_safer_order() {
     for (old_is_well, expected) in [(true, vec![4, 3]), (false, vec![2, 3])] {
         let (mut facts, mut desired) = replacing();
