@@ -99,7 +99,13 @@ impl<'a> Operator<'a> {
             match exit {
                 0 => return Ok(()),
                 // An earlier attempt has removed it, and the fault has cost the answer.
-                1 if self.repeats > 0 && printed.contains("is no coordinator") => return Ok(()),
+                1 if self.repeats > 0
+                    && self.has_struck
+                    && command.starts_with("coordinator remove")
+                    && printed.contains("is no coordinator") =>
+                {
+                    return Ok(());
+                }
                 4 | 6 if self.has_struck => next = advice("operation watch").unwrap_or(next),
                 1 | 3 if self.has_struck => next = command.to_owned(),
                 5 | 7 => next = command.to_owned(),
