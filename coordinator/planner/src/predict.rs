@@ -79,7 +79,7 @@ pub fn unroll(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Stage> {
 
 /// Assumes that disconnected nodes stay unreachable, and failed members failed. Waiting for them to return would end the plan.
 fn assume_unreachable(facts: &mut Facts) {
-    facts.etcd.last_able_to_vote.clear();
+    facts.etcd.unstable_since = None;
     for node in facts.nodes.values_mut().filter(|node| !node.connected) {
         node.last_seen = Time(0);
     }

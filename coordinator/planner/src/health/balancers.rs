@@ -18,7 +18,9 @@ pub fn has_left(cx: Inputs<'_>, node: &NodeName) -> bool {
     forwarding(cx).any(|(_, it)| !it.members.contains(node))
 }
 
-/// Whether one of them reaches `new` and has dropped `old`. This stays true while the state of `new` is unknown after each of its steps.
+/// Whether all of them list `new`, and one reaches it and has dropped `old`. This stays true while the state of `new` is unknown after
+/// each of its steps.
 pub fn has_replaced(cx: Inputs<'_>, new: &NodeName, old: &NodeName) -> bool {
-    forwarding(cx).any(|(_, proxy)| proxy.up.contains(new) && !proxy.members.contains(old))
+    forwarding(cx).all(|(_, proxy)| proxy.members.contains(new))
+        && forwarding(cx).any(|(_, proxy)| proxy.up.contains(new) && !proxy.members.contains(old))
 }

@@ -4,13 +4,16 @@ use super::restart;
 use crate::health;
 use crate::model::{
     ChangeKind, DesiredNode, Facts, Inputs, Member, MemberList, MembershipChange,
-    MembershipDecision, MembershipStep, NodeName, Removal, StepKind, Time, UNREACHABLE_AFTER_MS,
-    VoterRemoval, WaitReason,
+    MembershipDecision, MembershipStep, NodeName, Removal, StepKind, Time, VoterRemoval,
+    WaitReason,
 };
 use crate::safety::{
     self,
     quorum::{self, Replacement},
 };
+
+/// A busy member fails a probe now and then. It is removed before its replacement joins only if no join was possible for this long.
+pub const RECOVERS_WITHIN_MS: u64 = 60_000;
 
 /// Takes the lock and removes the node's member, if that is safe now.
 pub fn begin(cx: Inputs<'_>, node: &DesiredNode) -> MembershipDecision {
@@ -125,11 +128,10 @@ fn replacement_order(
     };
     let voters = facts.voters();
     let others = safety::other_live_voters(members, target.id);
-    // A busy member fails a probe now and then, which must not cost the cluster a working node.
-    let last_vote = facts.etcd.last_able_to_vote.get(&target.id);
+    let unstable = facts.etcd.unstable_since;
     let may_recover = !removal.dead
         && !removal.is_irreversible()
-        && last_vote.is_some_and(|last| now.since(*last) < UNREACHABLE_AFTER_MS);
+        && unstable.is_some_and(|since| now.since(since) < RECOVERS_WITHIN_MS);
     let is_healthy = safety::can_vote(target) || awaited || may_recover;
     quorum::replacement(voters, others, is_healthy)
 }

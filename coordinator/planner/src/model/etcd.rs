@@ -2,17 +2,16 @@
 
 use super::{NodeName, Observed, Time, WaitReason};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EtcdFacts {
     pub list: MemberList,
     /// Since when every observation has found the same members, all of them healthy.
     pub stable_since: Option<Time>,
+    /// Since when etcd has at no time been stable for long enough to add a member.
+    pub unstable_since: Option<Time>,
     /// Since when the member list has been unknown.
     pub unknown_since: Option<Time>,
-    /// When each member, by its ID, was last seen able to vote.
-    pub last_able_to_vote: BTreeMap<u64, Time>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -49,8 +49,8 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         etcd: EtcdFacts {
             list,
             stable_since: tracker.stable_since(),
+            unstable_since: tracker.observe_instability(sources.now),
             unknown_since: tracker.unknown,
-            last_able_to_vote: tracker.last_able_to_vote.clone(),
         },
         bootstrap_node: sources.record.bootstrap_node.clone().map(NodeName),
         membership_lock: sources.membership_lock.clone(),

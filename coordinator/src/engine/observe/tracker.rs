@@ -19,8 +19,8 @@ pub struct Tracker {
     answering: BTreeMap<u64, (Time, Time)>,
     /// The leader and term on which all voters have agreed while healthy.
     stable: Option<Stable>,
+    unstable: Option<Time>,
     voters: Vec<u64>,
-    pub last_able_to_vote: BTreeMap<u64, Time>,
     /// Since when the member list has been unknown.
     pub unknown: Option<Time>,
     /// Since when each node's agent has seen no etcd.
@@ -82,11 +82,6 @@ impl Tracker {
         });
         let voters = members.iter().filter(|m| !m.learner);
         self.voters = voters.map(|m| m.id).collect();
-        let able = members.iter().filter(|member| safety::can_vote(member));
-        self.last_able_to_vote
-            .extend(able.map(|member| (member.id, now)));
-        self.last_able_to_vote
-            .retain(|id, _| self.voters.contains(id));
         self.follow(&agreement(&members), now);
         MemberList::Known(members)
     }
@@ -128,6 +123,13 @@ impl Tracker {
             since = since.max(self.answering.get(voter)?.0);
         }
         Some(since)
+    }
+
+    /// Returns since when etcd has not been stable for long enough to add a member.
+    pub fn observe_instability(&mut self, now: Time) -> Option<Time> {
+        let stable_ms = self.stable_since().map_or(0, |since| now.since(since));
+        self.unstable = (stable_ms < safety::STABLE_FOR_MS).then(|| self.unstable.unwrap_or(now));
+        self.unstable
     }
 
     /// Returns since when the node's etcd has been down. A missing report changes nothing.
@@ -228,6 +230,20 @@ mod tests {
     }
 
     #[test]
+    fn a_short_recovery_does_not_end_the_instability() {
+        let mut tracker = Tracker::default();
+        for (ms, serving, since) in [
+            (10, false, Some(10)),
+            (20, true, Some(10)),
+            (20 + safety::STABLE_FOR_MS, true, None),
+            (9_000, false, Some(9_000)),
+        ] {
+            tracker.observe(list(1, serving), Time(ms));
+            assert_eq!(tracker.observe_instability(Time(ms)), since.map(Time));
+        }
+    }
+
+    #[test]
     fn stability_restarts_with_each_change() {
         let mut tracker = Tracker::default();
         tracker.observe(list(1, true), Time(10));
@@ -237,7 +253,6 @@ mod tests {
         assert_eq!(tracker.stable_since(), Some(Time(30)), "a new term");
         tracker.observe(list(2, false), Time(40));
         assert_eq!(tracker.stable_since(), None, "not serving");
-        assert_eq!(tracker.last_able_to_vote, [(1, Time(30))].into());
         tracker.observe(list(2, true), Time(50));
         assert_eq!(tracker.stable_since(), Some(Time(50)));
         tracker.observe(MemberList::Conflict(String::new()), Time(60));

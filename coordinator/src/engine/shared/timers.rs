@@ -11,7 +11,7 @@ pub struct Timers {
     quiet: Option<Time>,
     out: BTreeMap<NodeName, Time>,
     stable: Option<Time>,
-    last_able_to_vote: BTreeMap<u64, Time>,
+    unstable: Option<Time>,
 }
 
 impl Timers {
@@ -25,7 +25,7 @@ impl Timers {
             quiet: facts.old_endpoint_unused_since,
             out: facts.out_of_balancers_since.clone(),
             stable: facts.etcd.stable_since,
-            last_able_to_vote: facts.etcd.last_able_to_vote.clone(),
+            unstable: facts.etcd.unstable_since,
         }
     }
 
@@ -37,7 +37,7 @@ impl Timers {
         }
         let stable = &mut facts.etcd.stable_since;
         *stable = stable.map(|now| self.stable.unwrap_or(now));
-        facts.etcd.last_able_to_vote = self.last_able_to_vote;
+        facts.etcd.unstable_since = self.unstable;
         for (name, life) in self.lives {
             if let Some(node) = facts.nodes.get_mut(&name) {
                 let silent_since = node.liveness.silent_since.clone();

@@ -1,6 +1,7 @@
 //! Whether a replacement joins before or after the removal.
 
 use super::*;
+use crate::membership::removal::RECOVERS_WITHIN_MS;
 
 /// The fresh machine n4 is to replace n3.
 fn replacing() -> (Facts, DesiredState) {
@@ -30,11 +31,8 @@ fn a_node_that_may_reconnect_stays_until_its_replacement_serves() {
 fn a_member_that_fails_a_probe_stays_until_its_replacement_serves() {
     let (mut facts, desired) = replacing();
     members_mut(&mut facts)[2].health = Observed::Unknown;
-    facts.etcd.last_able_to_vote = [(3, NOW)].into();
-    for (ms, leaves) in [
-        (UNREACHABLE_AFTER_MS - 1, false),
-        (UNREACHABLE_AFTER_MS, true),
-    ] {
+    facts.etcd.unstable_since = Some(NOW);
+    for (ms, leaves) in [(RECOVERS_WITHIN_MS - 1, false), (RECOVERS_WITHIN_MS, true)] {
         let excluded = decide(&facts, &desired, NOW.plus(ms)).out_of_balancers;
         assert_eq!(excluded.contains(&name("n3")), leaves, "after {ms} ms");
     }
@@ -43,7 +41,7 @@ fn a_member_that_fails_a_probe_stays_until_its_replacement_serves() {
 #[test]
 fn a_node_returns_to_the_load_balancer_only_if_that_does_not_reach_its_replacement() {
     for (up, out) in [(&["n1", "n4"][..], &["n3"][..]), (&["n1"], &[])] {
-        let (mut facts, desired) = replacing();
+        let (mut facts, mut desired) = replacing();
         node_mut(&mut facts, "n4").markers = Observed::Unknown;
         node_mut(&mut facts, "n8").balancer = Observed::Known(BalancerFacts {
             running: true,
@@ -52,6 +50,10 @@ fn a_node_returns_to_the_load_balancer_only_if_that_does_not_reach_its_replaceme
             ..BalancerFacts::default()
         });
         assert_eq!(decide(&facts, &desired, NOW).out_of_balancers, names(out));
+        // This one would be left without the new node too.
+        desired.nodes.push(balancer(9));
+        facts.nodes.insert(name("n9"), balancer_node(&["n3"]));
+        assert_eq!(decide(&facts, &desired, NOW).out_of_balancers, names(&[]));
     }
 }
 
