@@ -36,8 +36,8 @@ const NODE_PORT_RETRIES: &[&str] = &[
 const BACKUP_OPTIONS: &str = " backup inter 2s fastinter 100ms fall 30 rise 1";
 /// Ends the name of a backup server. No name in an order has a colon.
 pub const BACKUP_SUFFIX: &str = ":backup";
-/// The connect timeout includes the handshake, which takes a busy API server 0.5 s. Marking it down would disconnect all its clients, whose
-/// handshakes would then overload the next server. The API server also caches its etcd check for a second, which three checks must outlast.
+/// The connect timeout includes the handshake, which takes a busy API server 0.5 s. The API server also caches its etcd check for a
+/// second, which three checks must outlast.
 /// A server that refuses connections is marked down within 2.2 s, and an unresponsive machine within 5.2 s.
 const TLS_CHECK_TIMING: &str = "inter 1s fastinter 600ms downinter 500ms fall 3 rise 2";
 
@@ -182,9 +182,9 @@ fn proxy(frontend: &Frontend, bind: &str, timing: &str) -> Result<String, Proble
         let _ = writeln!(text, "    {line}");
     }
     for backend in &frontend.backends {
-        text += &server(name, backend, "", &options)?;
+        text += &server(frontend, backend, "", &options)?;
         if frontend.check() == HealthCheck::Tcp {
-            text += &server(name, backend, BACKUP_SUFFIX, BACKUP_OPTIONS)?;
+            text += &server(frontend, backend, BACKUP_SUFFIX, BACKUP_OPTIONS)?;
         }
     }
     Ok(text)
@@ -213,11 +213,17 @@ fn health_check(frontend: &Frontend) -> Result<(&'static [&'static str], String)
 }
 
 fn server(
-    frontend: &str,
+    frontend: &Frontend,
     backend: &Backend,
     suffix: &str,
     options: &str,
 ) -> Result<String, Problem> {
+    // An API server that is not ready for a moment still answers its requests. `traffic::api_proxies` closes its connections later.
+    let when_down = match frontend.name == API && frontend.check() == HealthCheck::Readyz {
+        true => "",
+        false => " on-marked-down shutdown-sessions",
+    };
+    let frontend = &frontend.name;
     let name = valid_name(
         &format!("{frontend}.backends"),
         &backend.name,
@@ -233,7 +239,7 @@ fn server(
         Name::Dns(host) => (format!("{host}:{port}"), " init-addr last,libc,none"),
     };
     Ok(format!(
-        "    server {name}{suffix} {location} check{options} on-marked-down shutdown-sessions{resolve}\n"
+        "    server {name}{suffix} {location} check{options}{when_down}{resolve}\n"
     ))
 }
 

@@ -3,6 +3,7 @@
 use super::config::BACKUP_SUFFIX;
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 /// One proxy, or one of its servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,6 +13,7 @@ pub struct Row {
     pub server: String,
     pub address: Option<SocketAddr>,
     status: String,
+    status_age: Duration,
     check_status: String,
     check_detail: String,
     kind: String,
@@ -47,6 +49,11 @@ impl Row {
     /// Whether the server is on its way down, with a status such as "UP 2/3".
     pub fn is_failing(&self) -> bool {
         self.is_up() && self.status.starts_with("UP ")
+    }
+
+    /// For how long the server has been marked down, if it is.
+    pub fn downtime(&self) -> Option<Duration> {
+        self.status.starts_with("DOWN").then_some(self.status_age)
     }
 
     /// The status with the last check's result, such as "DOWN: L4CON Connection refused".
@@ -91,6 +98,7 @@ pub fn parse(table: &str) -> Option<Vec<Row>> {
             check_detail: last,
             kind: get("type"),
             // These columns are empty in rows without counters.
+            status_age: Duration::from_secs(get("lastchg").parse().unwrap_or_default()),
             current: get("scur").parse().unwrap_or_default(),
             total: get("stot").parse().unwrap_or_default(),
         }

@@ -96,8 +96,8 @@ fn renders_each_kind_of_health_check() {
     for line in [
         "    bind :::6443 v4v6",
         "    option httpchk GET /readyz",
-        "    server n1 10.0.0.1:6443 check check-ssl verify none inter 1s fastinter 600ms downinter 500ms fall 3 rise 2 on-marked-down shutdown-sessions",
-        "    server n2 [2001:db8::2]:6443 check check-ssl verify none inter 1s fastinter 600ms downinter 500ms fall 3 rise 2 on-marked-down shutdown-sessions",
+        "    server n1 10.0.0.1:6443 check check-ssl verify none inter 1s fastinter 600ms downinter 500ms fall 3 rise 2",
+        "    server n2 [2001:db8::2]:6443 check check-ssl verify none inter 1s fastinter 600ms downinter 500ms fall 3 rise 2",
         "    server n1 10.0.0.1:2379 check port 2381 inter 500ms fall 2 rise 2 on-marked-down shutdown-sessions",
         r#"    http-check expect rstring '"health"\s*:\s*"true"'"#,
         "    bind :::8404 v4v6",
