@@ -22,6 +22,7 @@ use quorate_tests::product::{Fleet, etcd, kubernetes, virtual_ip};
 use std::time::{Duration, SystemTime};
 
 const PKI: &str = "/etc/kubernetes/pki";
+const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
 #[test]
 #[ignore = "runs in tests/run full"]
@@ -84,14 +85,14 @@ fn expired_certificates(fleet: &Fleet, n1: &Host) -> Result<()> {
         let ca = Ca::load(&text(&format!("{ca}.crt"))?, &text(&format!("{ca}.key"))?)?.of_cluster();
         let (certificate, key) = (text(&format!("{name}.crt"))?, text(&format!("{name}.key"))?);
         let names = inspect_pem(&certificate)?.remove(0).names;
-        let short = ca.reissue(
+        let old = ca.reissue(
             &certificate,
             &key,
             &names,
-            Duration::from_secs(2),
-            SystemTime::now(),
+            YEAR + Duration::from_secs(2),
+            SystemTime::now() - YEAR,
         )?;
-        n1.write(&format!("{PKI}/{name}.crt"), short.issued.cert_pem, 0o644)?;
+        n1.write(&format!("{PKI}/{name}.crt"), old.issued.cert_pem, 0o644)?;
     }
     eventually(SOON, "the expiry to be reported", || {
         let output = adopt(fleet, "n1", &["--dry-run"])?;
@@ -163,7 +164,6 @@ fn ghost_and_missing_agent(fleet: &Fleet, n1: &Host) -> Result<()> {
 
 /// Besides what the adoption has warned of, the worker's kubelet has two expired certificates that it never renews.
 fn left_by_hand(fleet: &Fleet) -> Result<()> {
-    const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
     let (n1, w1, now) = (fleet.node("n1")?, fleet.node("w1")?, SystemTime::now());
     let own = Ca::create("w1-ca@1700000000", YEAR, now - YEAR)?;
     let serving = own.issue(&Leaf::new("w1", Usage::Client, YEAR / 2), now - YEAR)?;
