@@ -4,6 +4,7 @@ use super::files::file_with;
 use crate::support::expect::{checked, says_nothing_to_do, system_field, wait_for_texts};
 use crate::support::fleets::{CLUSTER, FORM, SOON, cluster_configuration};
 use anyhow::{Result, ensure};
+use quorate_tests::lab::eventually;
 use quorate_tests::product::{Fleet, kubernetes};
 use std::time::{Duration, Instant};
 
@@ -95,12 +96,18 @@ pub fn broken_dns_is_not_healthy(fleet: &Fleet) -> Result<()> {
     let restart_with = |corefile: &str| {
         let patch = serde_json::json!({"data": {"Corefile": corefile}}).to_string();
         kubectl(&["patch", "configmap", "coredns", "--patch", &patch])?;
-        kubectl(&["delete", "pods", "-l", "k8s-app=kube-dns", "--wait=false"])
+        // After an API server's restart, a kubelet may keep the old ConfigMap for as long as one of its pods uses that.
+        kubectl(&["scale", "deployment/coredns", "--replicas=0"])?;
+        eventually(SOON, "the DNS pods to end", || {
+            let pods = kubectl(&["get", "pods", "-l", "k8s-app=kube-dns", "-o", "name"])?;
+            Ok(pods.trim().is_empty().then_some(()))
+        })?;
+        kubectl(&["scale", "deployment/coredns", "--replicas=2"])
     };
     let good = system_field(fleet.node("n1")?, "configmap/coredns", ".data.Corefile")?;
     restart_with(".:53 {\n  no_such_plugin\n}\n")?;
-    fleet.wait_health(CLUSTER, "degraded", SOON)?;
     wait_for_texts(SOON, &["no_such_plugin"], || checked(fleet))?;
+    fleet.wait_health(CLUSTER, "degraded", SOON)?;
     restart_with(&good)?;
     fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
 }
