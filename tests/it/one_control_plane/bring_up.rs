@@ -1,18 +1,18 @@
 //! Components fail to start, one after another. Each time `apply` must explain why, and the correction must succeed.
 
-use crate::support::expect::{all_ready, checked, ensure_apply_fails};
+use crate::support::expect::{all_ready, checked, ensure_says};
 use crate::support::fleets::{CLUSTER, FORM, SOON, cluster_configuration, sh};
 use crate::support::recovery::{
     has_config_map, kubectl_retried, recover, recovery_plan, snapshot_on,
 };
 use crate::support::steps::steps;
 use anyhow::{Result, ensure};
+use jiff::Timestamp;
 use quorate_tests::kit::{self, BUSYBOX};
 use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::{Fleet, kubernetes};
 use serde_json::json;
 use std::process::Command;
-use std::time::Instant;
 
 const EXPORTED: &str = "/root/exported.db";
 const POLICY_FILE: &str = "/etc/kubernetes/audit/policy.yaml";
@@ -71,11 +71,19 @@ fn file(fleet: &Fleet, members: &[&str], workers: &[&str], more: &str) -> Result
     Ok(text.replace("[cni.yaml]", "[cni.yaml, addon.yaml]") + NO_REPAIRS)
 }
 
-/// Applies a file that has to fail with all of these words.
+/// Applies a file that has to fail with all of these words, and before a timeout would. The installation of a new node does not count.
 fn fails_with(fleet: &Fleet, text: &str, words: &[&str]) -> Result<()> {
-    let start = Instant::now();
-    ensure_apply_fails(fleet, text, words)?;
-    ensure!(start.elapsed() < 3 * SOON, "it failed too late");
+    let start = Timestamp::now();
+    let output = fleet.try_apply(text, FORM)?;
+    ensure_says(&output, 1, words)?;
+    let printed = output.printed();
+    let installed = printed.lines().rfind(|line| line.contains("  install  "));
+    let installed = installed.and_then(|line| line.split(' ').next()?.parse().ok());
+    let deadline = installed.unwrap_or(start) + 3 * SOON;
+    ensure!(
+        Timestamp::now() < deadline,
+        "it failed too late:\n{printed}"
+    );
     Ok(())
 }
 
