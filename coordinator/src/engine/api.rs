@@ -23,7 +23,8 @@ use crate::engine::reconcile::{cluster, router};
 use crate::engine::shared::{Clock, Shared};
 use crate::engine::state::node_index::NodePlacements;
 use crate::engine::state::{
-    ArtifactChoice, ClusterRecord, OperationRecord, history, store_error, unknown_operation,
+    ArtifactChoice, ClusterRecord, OperationRecord, history, retry_on_conflict, store_error,
+    unknown_operation,
 };
 use crate::engine::{clock, controllers};
 use crate::store::{Kind, Store};
@@ -61,7 +62,8 @@ pub struct Engine {
 macro_rules! admitted_calls {
     ($($call:ident($request:ty) -> $response:ty = $handler:expr;)*) => {$(
         pub async fn $call(&self, caller: &str, request: $request) -> Result<$response, Problem> {
-            $handler(&self.admission(caller), &request).await
+            let admission = self.admission(caller);
+            retry_on_conflict(|| $handler(&admission, &request)).await
         }
     )*};
 }
@@ -153,7 +155,8 @@ impl Engine {
         caller: &str,
         request: ApplyRequest,
     ) -> Result<ApplyResponse, Problem> {
-        apply::admit::begin(&self.admission(caller), request).await
+        let admission = self.admission(caller);
+        retry_on_conflict(|| apply::admit::begin(&admission, request.clone())).await
     }
 
     pub async fn export_cluster(
@@ -415,9 +418,10 @@ impl Engine {
         caller: &str,
         request: RemovalRequest,
     ) -> Result<ApplyResponse, Problem> {
+        let admission = self.admission(caller);
         match request.member {
-            0 => removal::admit::begin(&self.admission(caller), &request).await,
-            _ => orphan_removal::admit::begin(&self.admission(caller), &request).await,
+            0 => retry_on_conflict(|| removal::admit::begin(&admission, &request)).await,
+            _ => retry_on_conflict(|| orphan_removal::admit::begin(&admission, &request)).await,
         }
     }
 
@@ -462,7 +466,8 @@ impl Engine {
         request: RepairRequest,
     ) -> Result<RepairResponse, Problem> {
         let lines = self.checks_of(caller, &request.cluster).await?;
-        repair::admit::begin(&self.admission(caller), &request, &lines).await
+        let admission = self.admission(caller);
+        retry_on_conflict(|| repair::admit::begin(&admission, &request, &lines)).await
     }
 
     /// Without a name, `check` would ask every cluster.

@@ -19,7 +19,7 @@ pub mod updates;
 
 pub use adoption::AdoptionRecord;
 pub use artifacts::ArtifactChoice;
-pub use errors::{store_error, unknown_cluster, unknown_operation};
+pub use errors::{retry_on_conflict, store_error, unknown_cluster, unknown_operation};
 pub use in_effect::UpdateRecord;
 pub use kind::OperationKind;
 pub use quorate_proto::v1::OperationState;

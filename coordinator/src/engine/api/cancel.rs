@@ -8,13 +8,12 @@ use crate::engine::execute::interrupt;
 use crate::engine::operations::{self, CancelRefusal};
 use crate::engine::reconcile::failure::MAX_NAMED;
 use crate::engine::shared::Shared;
-use crate::engine::state::{ClusterRecord, OperationRecord, store_error, unknown_operation};
+use crate::engine::state::{
+    ClusterRecord, OperationRecord, retry_on_conflict, store_error, unknown_operation,
+};
 use crate::store::{Key, Transaction};
 use quorate_planner::model::{Capability, ChangeKind};
 use quorate_proto::v1::{CancelOperationResponse, Code, Problem};
-
-/// A write can conflict with the loop, which updates the same records up to a few times a second.
-const MAX_ATTEMPTS: u32 = 5;
 
 /// Returns immediately. The caller can watch the operation to see it end.
 pub async fn cancel(
@@ -28,20 +27,11 @@ pub async fn cancel(
             operation: Some(operation.info()),
         });
     }
-    let mut attempts = 0;
-    loop {
-        attempts += 1;
-        match store_request(shared, caller, id).await {
-            Err(problem) if problem.code == Code::RefusedConflict && attempts < MAX_ATTEMPTS => {}
-            result => {
-                let operation = result?;
-                return Ok(CancelOperationResponse {
-                    finishing: finishing(shared, &operation)?,
-                    operation: Some(operation.info()),
-                });
-            }
-        }
-    }
+    let operation = retry_on_conflict(|| store_request(shared, caller, id)).await?;
+    Ok(CancelOperationResponse {
+        finishing: finishing(shared, &operation)?,
+        operation: Some(operation.info()),
+    })
 }
 
 /// The work that the operation still waits for because it cannot be interrupted.

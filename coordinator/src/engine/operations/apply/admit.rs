@@ -3,7 +3,7 @@
 use super::{installer, resolve};
 use crate::engine::operations::admission::{self, Admission};
 use crate::engine::operations::refusals::{combine_for_file, outdated_plan};
-use crate::engine::state::{ClusterRecord, OperationKind, store_error};
+use crate::engine::state::{OperationKind, store_error};
 use crate::spec::APPLICATION;
 use crate::spec::storage::{Check, Storage};
 use crate::store::{Key, Kind, Prefix, Transaction};
@@ -23,21 +23,20 @@ pub async fn begin(
         return Err(combine_for_file(proposal.refusals));
     }
     let name = &proposal.record.name;
-    let entry = shared.store.entry::<ClusterRecord>(&Key::cluster(name));
-    let entry = entry.map_err(store_error)?;
+    let entry = proposal.base.as_ref();
     let wanted = proposal.record.spec.storage.as_ref();
-    let before = entry.as_ref().and_then(|it| it.value.spec.storage.as_ref());
+    let before = entry.and_then(|it| it.value.spec.storage.as_ref());
     if let Some(problem) = check_storage_command(admission.caller, before, wanted) {
         return Err(problem);
     }
     let files = &proposal.record.spec.files;
-    let stored = entry.as_ref().map_or(&[][..], |it| &it.value.spec.files);
+    let stored = entry.map_or(&[][..], |it| &it.value.spec.files);
     if files != stored && !admission.caller.starts_with("admin/") {
         return Err(only_admin(Code::DeniedFiles, "change the files", "files")
             .because("they are written as root on the nodes"));
     }
     let backups = proposal.record.spec.backups.as_ref();
-    if backups != entry.as_ref().and_then(|it| it.value.spec.backups.as_ref())
+    if backups != entry.and_then(|it| it.value.spec.backups.as_ref())
         && !admission.caller.starts_with("admin/")
     {
         return Err(
@@ -65,13 +64,13 @@ pub async fn begin(
                 .without_work(name, source)?
                 .audit(admission.caller, "restore-cluster", detail);
     }
-    let revision = entry.as_ref().map_or(0, |e| e.value.revision);
+    let revision = entry.map_or(0, |e| e.value.revision);
     let repair = proposal
         .deleted(admission)
         .await?
         .before_apply(&proposal.observation);
     if proposal.unchanged && repair.is_none() {
-        let running = entry.as_ref().map(|e| shared.running_operation(&e.value));
+        let running = entry.map(|e| shared.running_operation(&e.value));
         if let Some(operation) = running.transpose()?.flatten() {
             return Ok(admission::running(operation));
         }

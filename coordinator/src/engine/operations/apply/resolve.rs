@@ -7,10 +7,12 @@ use crate::engine::operations::key_holders::KeyHolders;
 use crate::engine::operations::refusals::{agent_too_old, ineligible_nodes};
 use crate::engine::operations::repair::deleted::Deleted;
 use crate::engine::shared::Shared;
-use crate::engine::state::{ClusterRecord, desired, images, pending_settings, updates};
+use crate::engine::state::{
+    ClusterRecord, desired, images, pending_settings, store_error, updates,
+};
 use crate::spec::resolve::{self, Examined};
 use crate::spec::{Spec, addons, compare, export};
-use crate::store::Key;
+use crate::store::{self, Key};
 use quorate_planner::model::{Facts, NodeName, Observed, VirtualIpState};
 use quorate_planner::safety::quorum;
 use quorate_proto::coordinators::agent_status;
@@ -23,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A resolved cluster file, compared with the current desired state.
 pub struct Proposal {
     pub record: ClusterRecord,
+    /// What `record` is derived from, and the only thing that it may replace.
+    pub base: Option<store::Entry<ClusterRecord>>,
     /// The cluster file.
     pub text: String,
     /// The file matches the current desired state.
@@ -40,17 +44,17 @@ pub struct Proposal {
 impl Proposal {
     /// The objects that the apply first puts back.
     pub async fn deleted(&self, admission: &Admission<'_>) -> Result<Deleted, Problem> {
-        let stored = admission.shared.cluster(&self.record.name)?;
+        let stored = self.base.as_ref().map(|entry| &entry.value);
         let Some(stored) = stored.filter(|_| !self.restores && self.refusals.is_empty()) else {
             return Ok(Deleted::default());
         };
         // A comparison with a viewer's file would confirm a guess.
         let next = if viewers::is_viewer(admission.caller) {
-            &stored
+            stored
         } else {
             &self.record
         };
-        let mut deleted = Deleted::find(admission.shared, &stored, &next.spec).await?;
+        let mut deleted = Deleted::find(admission.shared, stored, &next.spec).await?;
         // Under an earlier release, kube-proxy or CoreDNS may have been replaced without a word in the file.
         deleted.objects.retain(|object| !object.unseen);
         Ok(deleted)
@@ -68,7 +72,11 @@ pub fn evaluate(
     };
     let (mut spec, mistakes, mut warnings) = (examined.spec, examined.mistakes, examined.warnings);
     let documents_as_written = examined.documents_as_written;
-    let mut existing = shared.cluster(&spec.cluster.name)?;
+    let base = shared
+        .store
+        .entry::<ClusterRecord>(&Key::cluster(&spec.cluster.name));
+    let base = base.map_err(store_error)?;
+    let mut existing = base.as_ref().map(|entry| entry.value.clone());
     let restores = restore::beginning(admission, request.restore.as_ref(), existing.as_ref())?;
     let lost = existing.take_if(|_| restores.is_some());
     let hidden = existing
@@ -185,6 +193,7 @@ pub fn evaluate(
         text,
         changes,
         record,
+        base,
         unchanged,
         restores: restores.is_some(),
         observation: seen,
