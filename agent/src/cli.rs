@@ -11,6 +11,7 @@ use crate::orders::install::prepare_host;
 use crate::orders::snapshot::import;
 use crate::paths::Paths;
 use crate::state::identity::not_enrolled;
+use crate::traffic::api_proxies;
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use nix::unistd::geteuid;
 use quorate_proto::token::JoinToken;
@@ -160,7 +161,10 @@ fn reexec_as_root(command: &Command, root: &Path) -> Result<(), Problem> {
 fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
     match command {
         Command::Run => in_runtime(daemon::run(paths))?,
-        Command::Fence => in_runtime(isolation::service::run(paths))?,
+        Command::Fence => in_runtime(async {
+            tokio::spawn(api_proxies::run(paths.clone()));
+            isolation::service::run(paths).await
+        })?,
         Command::Execute { id } => in_runtime(daemon::execute(paths, &id))?,
         Command::CompletePairs => key_pair::complete_all(&paths)?,
         Command::Enroll { token, options } => {

@@ -19,7 +19,7 @@ use crate::runner::systemd::{self, Systemd};
 use crate::runner::unit::{self, UnitLauncher};
 use crate::runner::{Launcher, Runner, Settings};
 use crate::state::identity::{AgentIdentity, not_enrolled};
-use crate::traffic::{api_proxies, watcher};
+use crate::traffic::watcher;
 use arc_swap::ArcSwap;
 use quorate_proto::v1::{Code, Problem, Welcome};
 use sd_notify::NotifyState;
@@ -72,7 +72,6 @@ pub async fn run(paths: Paths) -> Result<(), Problem> {
         paths.clone(),
         renewal.identity.node_name.clone(),
     ));
-    tasks.spawn(api_proxies::run(paths.clone()));
     tasks.spawn(keeper::run(paths.clone()));
     tasks.spawn(fallback::run(paths.clone()));
     tasks.spawn(early_connections::run(paths.clone()));

@@ -1,6 +1,6 @@
 //! Carries the health of HAProxy's servers over a reload. Without it, a new process marks a server down at the first failed check. A
-//! machine that is busy for half a second, as during the reload, fails the first check of every server, which would cut all client
-//! connections. With the saved state it takes several failures in a row, as usual.
+//! machine that is busy for half a second, as during the reload, fails the first check of every server, which would turn all clients
+//! away. With the saved state it takes several failures in a row, as usual.
 
 use super::config::BACKUP_SUFFIX;
 use super::instance::Instance;

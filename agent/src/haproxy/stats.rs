@@ -13,7 +13,8 @@ pub struct Row {
     pub server: String,
     pub address: Option<SocketAddr>,
     status: String,
-    status_age: Duration,
+    /// The time since the server went up or down.
+    pub status_age: Duration,
     check_status: String,
     check_detail: String,
     kind: String,
@@ -51,9 +52,8 @@ impl Row {
         self.is_up() && self.status.starts_with("UP ")
     }
 
-    /// For how long the server has been marked down, if it is.
-    pub fn downtime(&self) -> Option<Duration> {
-        self.status.starts_with("DOWN").then_some(self.status_age)
+    pub fn is_down(&self) -> bool {
+        self.status.starts_with("DOWN")
     }
 
     /// The status with the last check's result, such as "DOWN: L4CON Connection refused".

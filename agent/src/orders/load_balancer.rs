@@ -14,6 +14,7 @@ use crate::host::{files, logs, service};
 use crate::net::listeners;
 use crate::paths::Paths;
 use crate::state::markers;
+use crate::traffic::api_proxies;
 use quorate_proto::v1::{Code, ConfigureLoadBalancer, Problem};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -156,6 +157,7 @@ async fn activate(
     service::enable(instance.unit()).await?;
     if service::is_active(instance.unit()).await? {
         context.say("reloading HAProxy");
+        api_proxies::before_reload(paths, instance).await;
         server_state::save(paths, instance, order).await;
         service::reload(instance.unit()).await?;
     } else {

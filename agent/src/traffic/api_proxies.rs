@@ -1,6 +1,7 @@
 //! Closes the connections of this node's HAProxy processes to an API server whose machine is lost, or which stays unready.
 //!
 //! HAProxy's own checks only keep new connections away, and bring the server back. They need up to 5.2 s to notice a lost machine.
+//! The loop runs in `quorate-fence.service`, because kubelets must also fail over while the agent is stopped.
 
 use super::probe::{self, ATTEMPTS_TO_CONFIRM, Reach, SECOND_PORT};
 use crate::haproxy::Instance;
@@ -17,6 +18,8 @@ const ROUND: Duration = Duration::from_millis(400);
 const ROUND_WITHOUT_PROXY: Duration = Duration::from_secs(5);
 /// This outlasts an election or a stalled disk in etcd. A kubelet then still has time to renew its lease through another server.
 const UNREADY_GRACE: Duration = Duration::from_secs(10);
+/// After an outage of etcd, the other servers get this long to follow the first one that is ready.
+const RECOVERY_GRACE: Duration = Duration::from_secs(3);
 
 /// Runs forever.
 pub async fn run(paths: Paths) {
@@ -39,36 +42,55 @@ async fn watch(paths: &Paths, instance: Instance) {
 
 /// `None` if the process does not answer or has no API frontend.
 async fn round(paths: &Paths, instance: Instance) -> Option<()> {
-    // The numbers select all servers.
-    let table = send_command(paths, instance, &format!("show stat {API} 4 -1"))
-        .await
-        .ok()?;
-    let servers = stats::parse(&table)?;
-    for row in doubted(&servers) {
-        let server = row.server.as_str();
-        if !is_overdue(row) && !is_silent(row.address).await {
-            continue;
+    let servers = servers(paths, instance).await?;
+    for server in doubted(&servers) {
+        if is_overdue(server, &servers) || is_silent(server.address).await {
+            // The table is then too old to tell whether another can be spared.
+            return disconnect(paths, instance, server).await;
         }
-        for command in [
-            format!("set server {API}/{server} health down"),
-            format!("shutdown sessions server {API}/{server}"),
-        ] {
-            send_command(paths, instance, &command).await.ok()?;
-        }
-        tracing::info!(
-            server,
-            proxy = instance.unit(),
-            check = row.detail(),
-            "ended the connections to a failed control plane"
-        );
-        // The table is too old to tell whether another can be spared.
-        break;
     }
     Some(())
 }
 
-fn is_overdue(server: &Row) -> bool {
-    server.downtime().is_some_and(|time| time >= UNREADY_GRACE)
+/// Ends the grace period early, because a process that a reload has replaced takes no commands.
+pub async fn before_reload(paths: &Paths, instance: Instance) {
+    let servers = servers(paths, instance).await.unwrap_or_default();
+    for server in doubted(&servers) {
+        if server.is_down() {
+            disconnect(paths, instance, server).await;
+        }
+    }
+}
+
+async fn servers(paths: &Paths, instance: Instance) -> Option<Vec<Row>> {
+    // The numbers select all servers.
+    let table = send_command(paths, instance, &format!("show stat {API} 4 -1")).await;
+    stats::parse(&table.ok()?)
+}
+
+async fn disconnect(paths: &Paths, instance: Instance, row: &Row) -> Option<()> {
+    let server = row.server.as_str();
+    for command in [
+        format!("set server {API}/{server} health down"),
+        format!("shutdown sessions server {API}/{server}"),
+    ] {
+        send_command(paths, instance, &command).await.ok()?;
+    }
+    tracing::info!(
+        server,
+        proxy = instance.unit(),
+        check = row.detail(),
+        "ended the connections to a failed control plane"
+    );
+    Some(())
+}
+
+fn is_overdue(server: &Row, all: &[Row]) -> bool {
+    server.is_down()
+        && server.status_age >= UNREADY_GRACE
+        && all
+            .iter()
+            .any(|other| other.is_up() && other.status_age >= RECOVERY_GRACE)
 }
 
 async fn is_silent(address: Option<SocketAddr>) -> bool {
@@ -80,7 +102,7 @@ async fn is_silent(address: Option<SocketAddr>) -> bool {
 /// The servers that still get or have connections although their checks fail, provided that another is sound.
 fn doubted(servers: &[Row]) -> Vec<&Row> {
     let has_other = servers.iter().any(|row| row.is_up() && !row.is_failing());
-    let holds_clients = |row: &Row| row.downtime().is_some() && row.connections().0 > 0;
+    let holds_clients = |row: &Row| row.is_down() && row.connections().0 > 0;
     servers
         .iter()
         .filter(|row| has_other && is_server_name(&row.server))
@@ -94,12 +116,18 @@ mod tests {
 
     #[test]
     fn an_unready_server_keeps_its_connections_for_ten_seconds() {
-        let table = "# pxname,svname,type,check_status,status,lastchg\napi,a,2,L7STS,DOWN,9\napi,b,2,L7STS,DOWN,10\napi,c,2,L7STS,UP 2/3,10\n";
-        let servers = stats::parse(table).unwrap();
-        assert_eq!(
-            Vec::from_iter(servers.iter().map(is_overdue)),
-            [false, true, false]
-        );
+        for (a, b, expected) in [
+            ("DOWN,9", "UP,60", false),
+            ("DOWN,10", "UP,60", true),
+            ("DOWN 1/2,10", "UP,2", false),
+            ("UP 2/3,10", "UP,60", false),
+        ] {
+            let table = format!(
+                "# pxname,svname,type,check_status,status,lastchg\napi,a,2,L7STS,{a}\napi,b,2,L7OK,{b}\n"
+            );
+            let servers = stats::parse(&table).unwrap();
+            assert_eq!(is_overdue(&servers[0], &servers), expected, "{a} and {b}");
+        }
     }
 
     #[test]
