@@ -383,7 +383,9 @@ impl Engine {
         caller: &str,
         request: RollBackEndpointRequest,
     ) -> Result<ApplyResponse, Problem> {
-        endpoint_rotation::admit::roll_back(&self.admission(caller), &request.cluster).await
+        let admission = self.admission(caller);
+        retry_on_conflict(|| endpoint_rotation::admit::roll_back(&admission, &request.cluster))
+            .await
     }
 
     pub async fn repair_endpoint(
@@ -391,7 +393,8 @@ impl Engine {
         caller: &str,
         request: RepairEndpointRequest,
     ) -> Result<ApplyResponse, Problem> {
-        endpoint_rotation::admit::repair(&self.admission(caller), &request.cluster).await
+        let admission = self.admission(caller);
+        retry_on_conflict(|| endpoint_rotation::admit::repair(&admission, &request.cluster)).await
     }
 
     pub async fn show_certificates(
