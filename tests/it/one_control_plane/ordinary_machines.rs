@@ -3,7 +3,7 @@
 mod diagnosis;
 mod files;
 
-use crate::support::expect::{all_ready, checked};
+use crate::support::expect::{all_ready, checked, wait_for_texts};
 use crate::support::fleets::{CLUSTER, FORM, SOON, kubernetes_fleet, sh};
 use crate::support::nodes::node_command;
 use crate::support::steps::steps;
@@ -148,9 +148,11 @@ fn settings_hold_after_a_reboot(fleet: &Fleet) -> Result<()> {
     let forwarding = w1.ok(["sysctl", "--values", "net.ipv4.ip_forward"])?;
     ensure!(forwarding.trim() == "1", "forwarding is off");
 
-    w1.ok(["sysctl", "--write", "net.ipv4.ip_forward=0"])?;
-    let check = checked(fleet)?;
-    ensure!(check.contains("net.ipv4.ip_forward"), "{check}");
+    // The network plugin turns forwarding on again whenever it starts a pod.
+    wait_for_texts(SOON, &["net.ipv4.ip_forward"], || {
+        w1.ok(["sysctl", "--write", "net.ipv4.ip_forward=0"])?;
+        checked(fleet)
+    })?;
     w1.ok(["sysctl", "--write", "net.ipv4.ip_forward=1"])?;
 
     let n1 = fleet.node("n1")?;

@@ -290,7 +290,16 @@ fn passed(name: CheckName, node: &str, what: &str) -> Finding {
 async fn read_log(api: Api, pod: String, node: String) -> Finding {
     const NAME: CheckName = CheckName::PodLogs;
     let mut api = api.with_timeout(LOG_TIMEOUT);
-    match api.get::<Value>(&format!("{pod}/log?limitBytes=1")).await {
+    let path = format!("{pod}/log?limitBytes=1");
+    let mut log = api.get::<Value>(&path).await;
+    // The API server may still have had a connection from before the node's reboot.
+    if log
+        .as_ref()
+        .is_err_and(|error| error.what.contains("connection reset"))
+    {
+        log = api.get(&path).await;
+    }
+    match log {
         Ok(Some(_)) => passed(NAME, &node, "a new pod's log was read"),
         Ok(None) => untried(
             NAME,
