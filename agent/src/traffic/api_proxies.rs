@@ -10,6 +10,7 @@ use crate::haproxy::socket::send_command;
 use crate::haproxy::stats::{self, Row};
 use crate::paths::Paths;
 use crate::state::markers;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -30,23 +31,34 @@ pub async fn run(paths: Paths) {
 }
 
 async fn watch(paths: &Paths, instance: Instance) {
+    let mut done = BTreeSet::new();
     loop {
         let is_ours =
             markers::load(paths).is_ok_and(|markers| !instance.marker(&markers).is_empty());
-        while is_ours && round(paths, instance).await.is_some() {
+        while is_ours && round(paths, instance, &mut done).await.is_some() {
             sleep(ROUND).await;
         }
         sleep(ROUND_WITHOUT_PROXY).await;
     }
 }
 
-/// `None` if the process does not answer or has no API frontend.
-async fn round(paths: &Paths, instance: Instance) -> Option<()> {
+/// `None` if the process does not answer or has no API frontend. `done` has the servers that were disconnected in their present outage,
+/// because HAProxy may go on counting a connection to them.
+async fn round(paths: &Paths, instance: Instance, done: &mut BTreeSet<String>) -> Option<()> {
     let servers = servers(paths, instance).await?;
+    done.retain(|name| {
+        servers
+            .iter()
+            .any(|row| row.server == *name && row.is_down())
+    });
     for server in doubted(&servers) {
-        if is_overdue(server, &servers) || is_silent(server.address).await {
+        if !done.contains(&server.server)
+            && (is_overdue(server, &servers) || is_silent(server.address).await)
+        {
+            disconnect(paths, instance, server).await?;
+            done.insert(server.server.clone());
             // The table is then too old to tell whether another can be spared.
-            return disconnect(paths, instance, server).await;
+            break;
         }
     }
     Some(())
@@ -70,12 +82,13 @@ async fn servers(paths: &Paths, instance: Instance) -> Option<Vec<Row>> {
 
 async fn disconnect(paths: &Paths, instance: Instance, row: &Row) -> Option<()> {
     let server = row.server.as_str();
-    for command in [
-        format!("set server {API}/{server} health down"),
-        format!("shutdown sessions server {API}/{server}"),
-    ] {
+    // Marking it down again would delay its return.
+    if !row.is_down() {
+        let command = format!("set server {API}/{server} health down");
         send_command(paths, instance, &command).await.ok()?;
     }
+    let command = format!("shutdown sessions server {API}/{server}");
+    send_command(paths, instance, &command).await.ok()?;
     tracing::info!(
         server,
         proxy = instance.unit(),
@@ -113,6 +126,36 @@ fn doubted(servers: &[Row]) -> Vec<&Row> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_paths;
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    use tokio::net::UnixListener;
+
+    #[tokio::test]
+    async fn a_server_that_is_down_is_disconnected_once_and_before_a_reload() {
+        const TABLE: &[u8] = b"# pxname,svname,type,check_status,status,lastchg,scur\napi,a,2,L7STS,DOWN,10,1\napi,b,2,L7OK,UP,60,1\n";
+        let ((_root, paths), instance) = (temp_paths(), Instance::Balancer);
+        let socket = paths.at(instance.socket());
+        std::fs::create_dir_all(socket.parent().unwrap()).unwrap();
+        let listener = UnixListener::bind(socket).unwrap();
+        let (sender, commands) = std::sync::mpsc::channel();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let (mut stream, mut command) = (BufReader::new(stream), String::new());
+                stream.read_line(&mut command).await.unwrap();
+                match command.starts_with("show stat") {
+                    true => stream.write_all(TABLE).await.unwrap(),
+                    false => sender.send(command).unwrap(),
+                }
+            }
+        });
+        let (mut done, once) = (BTreeSet::new(), ["shutdown sessions server api/a\n"]);
+        for _ in 0..2 {
+            round(&paths, instance, &mut done).await.unwrap();
+        }
+        assert_eq!(Vec::from_iter(commands.try_iter()), once);
+        before_reload(&paths, instance).await;
+        assert_eq!(Vec::from_iter(commands.try_iter()), once);
+    }
 
     #[test]
     fn an_unready_server_keeps_its_connections_for_ten_seconds() {
