@@ -126,7 +126,7 @@ fn doubted(servers: &[Row]) -> Vec<&Row> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::temp_paths;
+    use crate::testing::temp_root::temp_paths;
     use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
     use tokio::net::UnixListener;
 
