@@ -73,14 +73,6 @@ pub async fn stop(unit: &str) -> Result<(), Problem> {
 
 /// Kills the unit as a crash would, then stops it, because systemd would otherwise restart it within a second.
 pub async fn kill(unit: &str) -> Result<(), Problem> {
-    match kill_and_stop(unit).await {
-        // systemd cancels the stop if a start of the unit is queued meanwhile.
-        Err(_) => kill_and_stop(unit).await,
-        Ok(()) => Ok(()),
-    }
-}
-
-async fn kill_and_stop(unit: &str) -> Result<(), Problem> {
     // The exit code is ignored, because the unit may not be running.
     Tool::new("systemctl")
         .args(["kill", "--signal=SIGKILL", unit])
