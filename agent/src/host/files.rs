@@ -11,11 +11,11 @@ use super::fault_injection;
 use crate::context::Context;
 use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::v1::{Code, Problem};
+use ring::digest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use sha2::{Digest, Sha256};
 use std::fs::{self, DirEntry, File, Metadata};
-use std::io::{BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown, symlink};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -125,12 +125,25 @@ pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 
 /// The SHA-256 digest of everything in `reader`, in hexadecimal.
 pub fn sha256(reader: impl Read) -> std::io::Result<String> {
-    let mut hash = Sha256::new();
-    std::io::copy(
-        &mut BufReader::with_capacity(1024 * 1024, reader),
-        &mut hash,
-    )?;
-    Ok(hex::encode(hash.finalize()))
+    let (hash, _) = begin_sha256(reader)?;
+    Ok(hex::encode(hash.finish()))
+}
+
+/// Hashes everything in `reader`, and returns the hash, which can take more, and the number of bytes. Unlike the sha2 crate, ring has
+/// vector code for processors without SHA instructions, which many hypervisors present.
+pub fn begin_sha256(reader: impl Read) -> std::io::Result<(digest::Context, u64)> {
+    let mut reader = BufReader::with_capacity(256 * 1024, reader);
+    let (mut hash, mut size) = (digest::Context::new(&digest::SHA256), 0);
+    loop {
+        let block = reader.fill_buf()?;
+        if block.is_empty() {
+            return Ok((hash, size));
+        }
+        hash.update(block);
+        let length = block.len();
+        reader.consume(length);
+        size += length as u64;
+    }
 }
 
 /// [`write_like`], unless `like` is a symbolic link: then `path` becomes a link to the same target. Both must be in one directory.

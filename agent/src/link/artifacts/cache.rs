@@ -4,16 +4,14 @@ use crate::host::files;
 use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::token::is_pin;
 use quorate_proto::v1::{Code, Problem};
-use sha2::{Digest as _, Sha256};
 use std::fs::{self, File};
-use std::io::{self, BufReader, ErrorKind, Write};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The longest file name, safely below the limit of file systems.
 const MAX_NAME: usize = 200;
-const READ_BYTES: usize = 256 * 1024;
 
 /// A validated SHA-256 digest that is safe to use as a directory name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,8 +65,7 @@ impl CacheEntry {
         let opened = blocking(move || {
             let mut options = File::options();
             let file = options.read(true).append(true).create(true).open(path)?;
-            let mut hash = Sha256::new();
-            let size = io::copy(&mut BufReader::with_capacity(READ_BYTES, &file), &mut hash)?;
+            let (hash, size) = files::begin_sha256(&file)?;
             let file = Arc::new(file);
             Ok(Download {
                 file,
@@ -136,7 +133,7 @@ impl CacheEntry {
 /// later use.
 pub struct Download {
     file: Arc<File>,
-    hash: Sha256,
+    hash: ring::digest::Context,
     pub size: u64,
     max_dirty: Option<u64>,
 }
@@ -160,7 +157,7 @@ impl Download {
     /// The length is checked too, because the last write of a cancelled download may have arrived late.
     pub fn matches(&self, digest: &Digest) -> bool {
         self.file.metadata().is_ok_and(|it| it.len() == self.size)
-            && hex::encode(self.hash.clone().finalize()) == digest.0
+            && hex::encode(self.hash.clone().finish()) == digest.0
     }
 }
 
