@@ -18,7 +18,7 @@ pub async fn remove(session: &Session<'_>, args: RemoveArgs) -> Outcome<Exit> {
         node: args.name,
         ..RemovalRequest::default()
     };
-    node(session, request, args.removal, false).await
+    node(session, request, args.removal).await
 }
 
 pub async fn replace(session: &Session<'_>, args: ReplaceArgs) -> Outcome<Exit> {
@@ -27,16 +27,16 @@ pub async fn replace(session: &Session<'_>, args: ReplaceArgs) -> Outcome<Exit> 
         replace: true,
         successor: args.new.unwrap_or_default(),
         address: args.address.map(|it| it.to_string()).unwrap_or_default(),
+        moves_coordinator: args.move_coordinator,
         ..RemovalRequest::default()
     };
-    node(session, request, args.removal, args.move_coordinator).await
+    node(session, request, args.removal).await
 }
 
 async fn node(
     session: &Session<'_>,
     mut request: RemovalRequest,
     args: RemovalArgs,
-    move_coordinator: bool,
 ) -> Outcome<Exit> {
     request.dead = args.dead;
     request.without_storage = args.without_storage_check;
@@ -45,7 +45,7 @@ async fn node(
     let change = Change::planned(api, &args.plan);
     change.present_plan(&plan, &plan.refusals)?;
     let name = clean(&request.node);
-    let moves = move_coordinator && plan.removes_coordinator;
+    let moves = request.moves_coordinator && plan.removes_coordinator;
     // A lost coordinator has to leave first. Otherwise the new one comes first, so that they never tolerate less.
     let adds_first = moves && !request.dead && plan.successor != request.node;
     let addition = ChangeCoordinatorsRequest {
@@ -64,7 +64,7 @@ async fn node(
             "{} becomes a coordinator, and gets the private key of the coordinator's CA.",
             clean(&plan.successor)
         ));
-    } else if move_coordinator {
+    } else if request.moves_coordinator {
         session.streams.note(format!("The plan has no coordinator on {name} to move. To add one: quorate coordinator add NODE"));
     }
     if request.dead {

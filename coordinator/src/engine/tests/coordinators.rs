@@ -71,3 +71,23 @@ async fn a_removal_names_the_coordinator_and_spares_the_last() {
     );
     remove(&engine, removal("n3")).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replacement_that_takes_over_the_coordinator_counts_among_those_left() {
+    let world = World::new(&["n1", "n2", "n3", "n4"]);
+    let (_world, _, engine) = bootstrap(world, file(3, false)).await;
+    report(&engine, &THREE, &THREE);
+    for (moves_coordinator, expected) in [
+        (false, "leaves n1, n2, with no failure to spare; keep"),
+        (true, "leaves n1, n2, n4; keep"),
+    ] {
+        let request = RemovalRequest {
+            moves_coordinator,
+            ..replace_with("n3", "n4")
+        };
+        let plan = engine.plan_removal(WHO, request).await.expect("a plan");
+        let warnings = plan.warnings.concat();
+        assert_contains(&warnings, expected);
+        assert_eq!(warnings.contains("--move-coordinator"), !moves_coordinator);
+    }
+}

@@ -41,6 +41,11 @@ fn try_plan(
     if answer.refusals.is_empty() {
         (answer.stages, answer.quorum) = plan::predict(&proposal.updated, &proposal.observation);
         answer.warnings = warnings(admission.shared, &proposal, &answer.quorum);
+        if answer.removes_coordinator {
+            let (facts, removal) = (&proposal.observation.facts, &proposal.removal);
+            let warning = coordinator_warning(facts, removal, request.moves_coordinator);
+            answer.warnings.push(warning);
+        }
     }
     Ok(answer)
 }
@@ -113,16 +118,17 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
         ));
     }
     warnings.extend(even_voters_warning(updated, removal));
-    if removal.removes_coordinator(&proposal.observation.facts) {
-        warnings.push(coordinator_warning(&proposal.observation.facts, removal));
-    }
     warnings
 }
 
-fn coordinator_warning(facts: &Facts, removal: &Removal) -> String {
+/// If the coordinator `moves`, the replacement counts among those that are left.
+fn coordinator_warning(facts: &Facts, removal: &Removal, moves: bool) -> String {
     let (node, machines) = (&removal.node, &facts.coordinators.machines);
     let others = machines.iter().filter(|other| *other != node);
-    let others = Vec::from_iter(others.map(|other| other.0.as_str()));
+    let others = others.chain(removal.replacement.iter().filter(|_| moves));
+    let mut others = Vec::from_iter(others.map(|other| other.0.as_str()));
+    others.sort_unstable();
+    others.dedup();
     let mut text = format!(
         "{node} stops being a coordinator, which leaves {}",
         others.join(", ")
