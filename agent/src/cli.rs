@@ -67,11 +67,11 @@ enum Command {
     },
     /// Add coordinator addresses, to be tried before the known ones
     Coordinator {
-        /// Addresses as passed to `quorate init --advertise` or `quorate restore --advertise`
+        /// Addresses as passed to `quorate init --advertise` or `quorate coordinator restore --advertise`
         #[arg(required = true, value_name = "HOST:PORT")]
         addresses: Vec<String>,
     },
-    /// Import an etcd snapshot on this node for `quorate recover --snapshot`
+    /// Import an etcd snapshot on this node for `quorate cluster recover --snapshot`
     Snapshot {
         /// File written by `quorate snapshot export` or `etcdctl snapshot save`
         file: PathBuf,
@@ -207,7 +207,7 @@ async fn add_snapshot(paths: &Paths, file: &Path) -> Result<(), Problem> {
         info.id, info.revision, info.location
     );
     println!(
-        "after the agent has reported the snapshot, run: quorate recover --cluster NAME --snapshot {}",
+        "after the agent has reported the snapshot, run: quorate cluster recover NAME --snapshot {}",
         info.id
     );
     Ok(())

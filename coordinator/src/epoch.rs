@@ -133,7 +133,7 @@ impl Epoch {
 }
 
 fn what_next() -> &'static str {
-    "Use the newer coordinator and stop this one: systemctl disable --now quorate-coordinator. To keep this one instead, stop the other, then run here: quorate backup --offline FILE; quorate restore --force FILE"
+    "Use the newer coordinator and stop this one: systemctl disable --now quorate-coordinator. To keep this one instead, stop the other, then run here: quorate coordinator backup --offline FILE; quorate coordinator restore --force FILE"
 }
 
 /// The epoch includes the time, so that a state directory restored by hand does not reuse an earlier epoch.

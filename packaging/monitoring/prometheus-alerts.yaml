@@ -29,7 +29,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The agents of {{ $value }} nodes have been disconnected for ten minutes."
-          next: quorate nodes --state lost
+          next: quorate node list --state lost
       # Agents renew their own certificates. The rule above covers an agent that is disconnected.
       - alert: QuorateCertificateEnds
         expr: quorate_certificate_expiry_timestamp_seconds{kind!="agent"} - time() < 7 * 86400

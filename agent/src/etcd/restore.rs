@@ -192,7 +192,9 @@ pub fn back_up_once(data: &Path, aside: &Path) -> Result<(), Problem> {
             Problem::new(Code::EtcdDataMissing, "this member has no etcd data")
                 .at(data.display().to_string())
                 .because("the data was deleted, or a different disk is mounted there")
-                .next("recover from another member: quorate recover --cluster NAME --from-member NODE"),
+                .next(
+                    "recover from another member: quorate cluster recover NAME --from-member NODE",
+                ),
         );
     }
     if aside.exists() {

@@ -129,7 +129,7 @@ fn range(query: &LogQuery) -> Range<'_> {
 fn absent(what: String) -> Problem {
     Problem::new(Code::LogAbsent, what)
         .because("the node's role does not include this component, or it has not been started yet")
-        .next("quorate nodes shows the role of each node")
+        .next("list the role of each node: quorate node list")
 }
 
 fn to_proto(page: Page) -> LogPage {

@@ -30,7 +30,7 @@ impl Fence {
             ),
         )
         .because("stale coordinator: it is running from an old copy of its state")
-        .next("stop the old coordinator; to go back to old state on purpose, use: quorate restore"))
+        .next("stop the old coordinator; to go back to old state on purpose, use: quorate coordinator restore"))
     }
 
     /// Raises the epoch. Returns whether the fence changed and must be stored.

@@ -32,7 +32,7 @@ impl Application {
         {
             return Err(refused(
                 "the machine is not connected, or is a node already",
-                "choose another one: quorate nodes",
+                "choose another one: quorate node list",
             )
             .at(name));
         }

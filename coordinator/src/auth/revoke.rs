@@ -74,7 +74,7 @@ impl Auth {
         let Some(entry) = self.node_by_name(name)? else {
             return Err(Problem::new(Code::MissingNode, "node not found")
                 .at(name.chars().take(80).collect::<String>())
-                .next("quorate nodes"));
+                .next("quorate node list"));
         };
         let node = entry.value;
         let transaction = Transaction::new()

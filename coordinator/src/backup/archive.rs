@@ -1,7 +1,7 @@
 //! One backup of a cluster: a tar file that is encrypted with age, so that `age --decrypt | tar -x` opens it without quorate.
 //!
 //! ```text
-//! coordinator.backup    <- what `quorate backup` writes
+//! coordinator.backup    <- what `quorate coordinator backup` writes
 //! cluster.yaml
 //! attachments.json      <- the files that cluster.yaml references, by path
 //! keys/...              <- the CAs and the service account key

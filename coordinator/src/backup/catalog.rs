@@ -123,7 +123,7 @@ impl Catalog {
             )),
             None => missing,
         };
-        found.ok_or(missing.next("quorate snapshot list --from LOCATION"))
+        found.ok_or(missing.next("quorate backups list --from LOCATION"))
     }
 
     /// The files to delete, in order, once `newest` is complete. The backups of an earlier cluster with the same name stay.

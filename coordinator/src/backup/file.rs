@@ -119,7 +119,7 @@ fn check_format(first: &str) -> Result<(), Problem> {
         .next("install the version of quorate that wrote it, restore, then upgrade")),
         None => Err(
             Problem::new(Code::BackupUnreadable, "the file is not a coordinator backup")
-                .next("specify a file written by `quorate backup`"),
+                .next("specify a file written by `quorate coordinator backup`"),
         ),
     }
 }

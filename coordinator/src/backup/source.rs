@@ -110,10 +110,15 @@ impl Source {
     }
 
     fn damaged(&self, name: &str, error: &(dyn std::error::Error + 'static)) -> Problem {
-        Problem::new(Code::BackupDamaged, "the backup is damaged, or its download was interrupted")
-            .at(self.storage.url(name))
-            .because(crate::text::error_chain(error))
-            .next("run the command again, or choose another backup: quorate snapshot list --from LOCATION")
+        Problem::new(
+            Code::BackupDamaged,
+            "the backup is damaged, or its download was interrupted",
+        )
+        .at(self.storage.url(name))
+        .because(crate::text::error_chain(error))
+        .next(
+            "run the command again, or choose another backup: quorate backups list --from LOCATION",
+        )
     }
 }
 

@@ -21,8 +21,11 @@ pub async fn check(state_dir: &Path) -> Result<Local, Problem> {
             .next("run the command on a coordinator that has survived"),
     )?;
     if local.external.is_some() {
-        return Err(refused("the coordinators' state is in an external etcd")
-            .next("recover that etcd, or restore a backup: quorate restore --force FILE"));
+        return Err(
+            refused("the coordinators' state is in an external etcd").next(
+                "recover that etcd, or restore a backup: quorate coordinator restore --force FILE",
+            ),
+        );
     }
     match tokio::time::timeout(QUORUM_TIMEOUT, local.client().get("leader")).await {
         Ok(Ok(_)) => Err(refused("the coordinators' etcd has its quorum")
@@ -48,7 +51,7 @@ pub async fn read(state_dir: &Path, local: &Local) -> Result<Copy, Problem> {
     if !copied.status.success() || !data.join("member").exists() {
         return Err(Problem::new(Code::File, "cannot copy the data of this machine's etcd member")
             .because(String::from_utf8_lossy(&copied.stderr).trim())
-            .next("free some disk space, use another survivor, or restore a backup: quorate restore --force FILE"));
+            .next("free some disk space, use another survivor, or restore a backup: quorate coordinator restore --force FILE"));
     }
     let etcd = Scratch::start(
         &Path::new(ETCD_PROGRAMS).join("etcd"),

@@ -192,7 +192,7 @@ impl Coordinators {
                 Code::MissingNode,
                 format!("no machine is enrolled as {node:.64}"),
             )
-            .next("quorate nodes")
+            .next("quorate node list")
         })?;
         let addresses = agent
             .host()

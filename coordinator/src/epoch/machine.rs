@@ -50,7 +50,7 @@ fn copied() -> Problem {
         .at(MACHINE_ID)
         .because("it was copied here, or this machine's ID has changed; agents could be split between two coordinators")
         .next(
-            "to make this machine the coordinator: systemctl stop quorate-coordinator on both, then run here: quorate backup --offline FILE; quorate restore --force FILE",
+            "to make this machine the coordinator: systemctl stop quorate-coordinator on both, then run here: quorate coordinator backup --offline FILE; quorate coordinator restore --force FILE",
         )
 }
 

@@ -184,7 +184,7 @@ pub enum CoordinatorCommand {
 
 #[derive(Debug, Args)]
 pub struct CoordinatorChangeArgs {
-    /// Names of the machines, as in `quorate nodes`
+    /// Names of the machines, as in `quorate node list`
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
     /// Print the plan without changing anything

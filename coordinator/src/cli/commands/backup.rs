@@ -177,7 +177,7 @@ fn restore_summary(report: &RestoreReport) -> String {
         "Next steps:\n\
          \x20 Stop the old coordinator, if it still runs:  systemctl disable --now quorate-coordinator\n\
          \x20 On nodes that know none of these addresses:  quorate-agent coordinator {}\n\
-         \x20 Check that the nodes connect:                quorate nodes",
+         \x20 Check that the nodes connect:                quorate node list",
         clean(&report.addresses.join(" "))
     ));
     lines.join("\n")

@@ -109,7 +109,7 @@ fn next_steps(started: bool, report: &InitReport) -> String {
         ));
     }
     steps.push("Create a join token:    quorate token create --node NAME".to_owned());
-    steps.push("List enrolled nodes:    quorate nodes".to_owned());
+    steps.push("List enrolled nodes:    quorate node list".to_owned());
     steps.push("Create a cluster:       quorate apply -f cluster.yaml".to_owned());
     format!("Next steps:\n  {}", steps.join("\n  "))
 }

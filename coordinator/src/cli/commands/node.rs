@@ -1,4 +1,4 @@
-//! `quorate nodes` and `quorate node`.
+//! `quorate node`.
 
 use super::{Session, maintenance, removal};
 use crate::cli::args::{Format, NodeCommand, NodeState, NodesArgs, word};

@@ -1,4 +1,4 @@
-//! `quorate recover`.
+//! `quorate cluster recover`.
 
 use super::Session;
 use super::change::Change;

@@ -165,7 +165,7 @@ fn receiver(list: &ListSnapshotsResponse, wanted: &SnapshotInfo) -> Result<Strin
     let node = nodes
         .filter(|it| present(it).is_none_or(|it| it.sha256 == wanted.sha256))
         .min_by_key(|it| present(it).is_none());
-    let next = "check `quorate nodes`, or verify another backup";
+    let next = "check `quorate node list`, or verify another backup";
     node.cloned().ok_or(
         Problem::new(
             Code::AgentAway,
@@ -232,7 +232,7 @@ fn holder<'a>(
             "no node that stores the snapshot is connected",
         )
         .at(id)
-        .next("check `quorate nodes`, or copy the file from the node's disk")
+        .next("check `quorate node list`, or copy the file from the node's disk")
     })
 }
 

@@ -122,7 +122,7 @@ async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
             "To watch the nodes join, run: quorate status {} --watch",
             clean(cluster)
         ),
-        None => "To check that the node enrolled, run: quorate nodes".to_owned(),
+        None => "To check that the node enrolled, run: quorate node list".to_owned(),
     });
     if install.is_empty() && response.count > 0 {
         streams.note(format!(

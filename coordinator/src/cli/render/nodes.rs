@@ -1,4 +1,4 @@
-//! `quorate nodes`.
+//! `quorate node list`.
 
 use super::{Show, counts, roles};
 use crate::text::units::{bytes, duration, ms, rfc3339};

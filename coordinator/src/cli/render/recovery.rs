@@ -1,4 +1,4 @@
-//! The plan of `quorate recover`.
+//! The plan of `quorate cluster recover`.
 
 use super::Show;
 use super::plan::Outline;

@@ -1,4 +1,4 @@
-//! `quorate backup` and `quorate restore`.
+//! `quorate coordinator backup` and `quorate coordinator restore`.
 
 use super::harness::Harness;
 use crate::cli::commands::backup::verify_and_commit;

@@ -12,7 +12,7 @@ async fn token_create_prints_only_the_enroll_command_on_stdout() {
     let output = cli.run(0, "token create --node cp1 --ttl 30m").await;
     let token = output.out.strip_prefix("quorate-agent enroll ").unwrap();
     let token = JoinToken::decode(token.strip_suffix('\n').unwrap()).unwrap();
-    output.err_has("on cp1").err_has("quorate nodes");
+    output.err_has("on cp1").err_has("quorate node list");
     let stored = &cli.env.daemon.parts.auth.tokens().unwrap()[0];
     let ttl = stored.expires_unix - stored.created_unix;
     assert_eq!((&stored.id, &*stored.node, ttl), (&token.id, "cp1", 1800));

@@ -1,4 +1,4 @@
-//! `quorate snapshot` and `quorate recover`.
+//! `quorate snapshot` and `quorate cluster recover`.
 
 use super::harness::*;
 use quorate_proto::v1::order::Action;

@@ -75,7 +75,7 @@ pub async fn settings(shared: &Shared, record: &ClusterRecord) -> Result<Setting
 async fn keys(shared: &Shared, record: &ClusterRecord) -> Result<JoinMaterial, Problem> {
     let (mut found, mut keyless) = (None::<JoinMaterial>, None);
     let mut last =
-        Problem::new(Code::AgentAway, "no control plane is connected").next("quorate nodes");
+        Problem::new(Code::AgentAway, "no control plane is connected").next("quorate node list");
     for node in record.spec.members().map(|it| &it.config.name) {
         if !shared.agents.get(node).is_some_and(|it| it.connected) {
             continue;

@@ -59,7 +59,7 @@ pub trait Operation: Sync {
         None
     }
 
-    /// Whether `quorate recover` may replace this operation. An operation that needs a quorum to continue must allow that.
+    /// Whether `quorate cluster recover` may replace this operation. An operation that needs a quorum to continue must allow that.
     fn yields_to_recovery(&self) -> bool {
         true
     }

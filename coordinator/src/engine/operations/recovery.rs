@@ -1,4 +1,4 @@
-//! `quorate recover`: rebuilds etcd from one survivor after the quorum is permanently lost. This is the only operation
+//! `quorate cluster recover`: rebuilds etcd from one survivor after the quorum is permanently lost. This is the only operation
 //! that gives up a quorum, and an operator has to confirm it.
 
 pub mod admit;
@@ -21,7 +21,7 @@ impl Operation for Recovery {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
         let name = &record.name;
         let what = format!("the cluster is being recovered from {}", self.node);
-        let next = format!("quorate status {name}; to resume: quorate recover --cluster {name}");
+        let next = format!("quorate status {name}; to resume: quorate cluster recover {name}");
         Some(busy(record, &what).next(next))
     }
 
@@ -31,7 +31,7 @@ impl Operation for Recovery {
                 "etcd members are stopped for the recovery from {}, and only finishing it starts them again",
                 self.node
             ),
-            next: format!("to resume: quorate recover --cluster {cluster}"),
+            next: format!("to resume: quorate cluster recover {cluster}"),
         })
     }
 

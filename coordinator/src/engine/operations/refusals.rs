@@ -50,7 +50,7 @@ pub fn wrong_version(what: impl Into<String>) -> Problem {
 
 pub fn not_a_node(node: &str, cluster: &str) -> Problem {
     let what = format!("{node:?} is not a node of {cluster}");
-    Problem::new(Code::NotFoundNode, what).next("list the nodes: quorate nodes")
+    Problem::new(Code::NotFoundNode, what).next("list the nodes: quorate node list")
 }
 
 /// Refuses the cluster that is the coordinators' etcd. Whoever could change it, or get a certificate for it, could end all coordinators.

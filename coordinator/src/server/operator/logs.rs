@@ -171,7 +171,7 @@ fn validate(parts: &Components, request: &ReadLogsRequest) -> Result<(), Problem
         let name: String = request.node.chars().take(80).collect();
         return Err(
             Problem::new(Code::MissingNode, format!("there is no node {name:?}"))
-                .next("quorate nodes lists the enrolled nodes"),
+                .next("list the nodes: quorate node list"),
         );
     }
     if request.component() == LogComponent::Unspecified {

@@ -157,7 +157,7 @@ fn choose(evidence: &Evidence, wanted: &[String]) -> Result<(Vec<String>, usize)
     {
         return Err(Problem::new(Code::MissingNode, "there is no such node")
             .at(unknown)
-            .next("quorate nodes lists the enrolled nodes"));
+            .next("list the nodes: quorate node list"));
     }
     let all = nodes.len();
     let statuses = evidence.status.clusters.iter().flat_map(|it| &it.nodes);

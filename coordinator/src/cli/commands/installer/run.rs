@@ -203,7 +203,7 @@ async fn enroll(
             );
             return Err(problem
                 .next(
-                    "see `quorate-agent status` and `quorate nodes`, then run the installer again",
+                    "see `quorate-agent status` and `quorate node list`, then run the installer again",
                 )
                 .into());
         }

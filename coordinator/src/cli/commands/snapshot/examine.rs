@@ -1,4 +1,4 @@
-//! The part of `snapshot verify --from` that needs no node: it reads all that the backup holds besides the snapshot.
+//! The part of `backups verify --from` that needs no node: it reads all that the backup holds besides the snapshot.
 
 use crate::backup::inventory::{self, Inventory};
 use crate::backup::secrets;

@@ -218,7 +218,7 @@ async fn a_refused_cancel_names_the_command_to_use_instead() {
         ),
         (
             during(ActiveOperation::Recovery(Recovery::default())),
-            Some("quorate recover --cluster c"),
+            Some("quorate cluster recover c"),
         ),
         (
             during(ActiveOperation::Drill(Drill::default())),

@@ -267,7 +267,7 @@ fn quorum_finding(record: &ClusterRecord, etcd: &EtcdStatus) -> Finding {
         let what = "no etcd member returns a linearizable member list";
         let problem = Problem::new(Code::EtcdUnknown, what)
             .because("quorum is lost, or no etcd member has a connected agent")
-            .next(format!("quorate nodes; quorate logs {member} etcd"));
+            .next(format!("quorate node list; quorate logs {member} etcd"));
         return fatal(CheckName::EtcdQuorum, problem);
     }
     let (name, healthy, voters) = (&record.name, etcd.healthy_voters, etcd.voters);

@@ -92,7 +92,7 @@ pub fn refusals(
         )));
     } else if !holders.is_empty() {
         refusals.push(refusal(format!("the cluster still exists on {}", named(&holders))).next(format!(
-            "if an etcd member is left: quorate recover --cluster {name}\nto delete what is left and restore the backup: quorate cluster forget {name} --reset"
+            "if an etcd member is left: quorate cluster recover {name}\nto delete what is left and restore the backup: quorate cluster forget {name} --reset"
         )));
     }
     let nodes = spec.nodes.iter();

@@ -287,7 +287,7 @@ impl Survey<'_> {
     fn source_refusals(&self, requested: &RequestedSource<'_>) -> Vec<Problem> {
         let (cluster, named) = (&self.record.name, requested.member);
         let from_snapshot = format!(
-            "quorate snapshot list --cluster {cluster}; quorate recover --cluster {cluster} --snapshot ID"
+            "quorate snapshot list --cluster {cluster}; quorate cluster recover {cluster} --snapshot ID"
         );
         let Some(source) = self.source(requested) else {
             let what = match (named, self.candidates().count()) {
@@ -297,7 +297,7 @@ impl Survey<'_> {
             };
             let next = match (named, self.candidates().next()) {
                 ("", Some(first)) => format!(
-                    "choose one, and list the others in --without: quorate recover --cluster {cluster} --from-member {}",
+                    "choose one, and list the others in --without: quorate cluster recover {cluster} --from-member {}",
                     first.name
                 ),
                 (_, Some(first)) => format!("choose another member: --from-member {}", first.name),

@@ -162,7 +162,7 @@ fn unknown_node(node: &str) -> Problem {
     )
     .because("it never joined a cluster, or has already been removed")
     .next(
-        "list the nodes: quorate nodes; to revoke an agent's certificate: quorate node revoke NAME",
+        "list the nodes: quorate node list; to revoke an agent's certificate: quorate node revoke NAME",
     )
 }
 

@@ -215,7 +215,7 @@ fn no_quorum(case: &Case<'_>) -> Problem {
     .at(case.record.name.clone())
     .because("etcd cannot change its membership without a quorum")
     .next(format!(
-        "restore the failed members: quorate status {0}; if they will not come back: quorate recover --cluster {0} --without NODE,NODE",
+        "restore the failed members: quorate status {0}; if they will not come back: quorate cluster recover {0} --without NODE,NODE",
         case.record.name
     ))
 }
