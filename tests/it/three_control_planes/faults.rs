@@ -72,12 +72,14 @@ fn random_events(cluster: &mut Production) -> Result<()> {
     Ok(())
 }
 
-/// Asks each API server first, because the reports may still be from before a short fault.
+/// Asks each control plane first, because the reports may still be from before a short fault.
 fn wait_healthy(cluster: &Production) -> Result<()> {
     for host in &cluster.fleet.nodes {
         if host.disk().join("etc/kubernetes/admin.conf").exists() {
-            let what = format!("the API server of {host} to be ready");
-            eventually(inject::RETURN, &what, || {
+            eventually(inject::RETURN, &format!("{host} to be ready"), || {
+                for unit in ["containerd", "kubelet", "quorate-agent"] {
+                    host.ok(["systemctl", "is-active", unit])?;
+                }
                 ask_api_server(host, "/readyz").map(Some)
             })?;
         }
