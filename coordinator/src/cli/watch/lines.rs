@@ -3,10 +3,16 @@
 use super::changes::without_numbers;
 use super::rows::{State, detail, state};
 use crate::text::clean;
-use quorate_planner::model::Phase;
+use quorate_planner::model::{Phase, StepKind};
 use quorate_planner::progress::{IMPORTING, NEXT_REPORT};
 use quorate_proto::v1::NodeProgress;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// A rollout repeats these on all nodes before and after each node's turn, so only a node's first one is printed.
+const ROUTINE: [&str; 2] = [
+    StepKind::ConfigureBalancer.properties().description,
+    StepKind::ConfigureLocalProxy.properties().description,
+];
 
 #[derive(Default)]
 pub struct Lines {
@@ -14,6 +20,8 @@ pub struct Lines {
     printed: BTreeMap<String, String>,
     /// The nodes that have had a line, and are ready now. A rollout may return to them, so only the last line says so.
     ready: BTreeSet<String>,
+    /// The nodes and their [`ROUTINE`] lines so far.
+    routine: BTreeSet<(String, String)>,
 }
 
 impl Lines {
@@ -40,7 +48,10 @@ impl Lines {
                 node.phase == Phase::Stopped.as_str() && !self.printed.contains_key(&name);
             // An operation that has ended waits for no report.
             let is_over = last && detail == NEXT_REPORT;
-            if is_between_steps || was_stopped || is_over || !self.is_new(&name, &rest) {
+            let is_repeated =
+                ROUTINE.contains(&detail.as_str()) && !self.routine.insert((name.clone(), detail));
+            let is_silent = is_between_steps || was_stopped || is_over || is_repeated;
+            if is_silent || !self.is_new(&name, &rest) {
                 continue;
             }
             match lines.iter_mut().find(|(_, other)| *other == rest) {
@@ -129,6 +140,26 @@ mod tests {
                 "cp1  ready"
             ]
         );
+    }
+
+    #[test]
+    fn a_rollout_names_the_load_balancers_of_a_node_once() {
+        let [balancer, proxy] = ROUTINE;
+        let lines = printed(&[
+            &[("n1", "prepare", proxy), ("n2", "prepare", proxy)],
+            &[("n1", "finish", balancer)],
+            &[("n1", "update", "draining")],
+            &[("n1", "prepare", proxy), ("n2", "finish", balancer)],
+            &[("n1", "finish", balancer)],
+            &[("n1", "update", "draining")],
+        ]);
+        let expected = [
+            "n1, n2  prepare  configuring the node-local proxy",
+            "n1  finish  configuring the load balancer",
+            "n1  update  draining",
+            "n2  finish  configuring the load balancer",
+        ];
+        assert_eq!(lines, expected);
     }
 
     #[test]
