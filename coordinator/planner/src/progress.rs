@@ -176,10 +176,17 @@ fn between_steps(kind: ChangeKind) -> &'static str {
     }
 }
 
-/// The reasons for waiting, on one line. A running step is left out, because its node's own line names it.
+/// The reasons for waiting, on one line. A running step is left out, because its node's own line names it. So is what may
+/// only seem wrong with a node because its state is unknown.
 pub fn join(reasons: &[WaitReason]) -> String {
+    use WaitReason::{ApiNotReady, BalancerOutdated, StateUnknown, StepRunning};
     let mut seen = BTreeSet::new();
-    let is_news = |reason: &&WaitReason| !matches!(reason, WaitReason::StepRunning(_));
+    let is_news = |reason: &&WaitReason| {
+        if let ApiNotReady(node) | BalancerOutdated(node) = reason {
+            return !reasons.contains(&StateUnknown(node.clone()));
+        }
+        !matches!(reason, StepRunning(_))
+    };
     let texts = reasons.iter().filter(is_news).map(ToString::to_string);
     Vec::from_iter(texts.filter(|it| seen.insert(it.clone()))).join("; ")
 }
@@ -194,7 +201,7 @@ impl Progress {
         }
     }
 
-    fn idle(phase: Phase, detail: impl Into<String>) -> Self {
+    pub fn idle(phase: Phase, detail: impl Into<String>) -> Self {
         Progress {
             idle: true,
             ..Progress::new(phase, detail)
@@ -258,6 +265,19 @@ mod tests {
         assert!(super::own_wait(&facts, &node).is_some());
         facts.etcd = healthy(1).etcd;
         assert_eq!(super::own_wait(&facts, &node), None);
+    }
+
+    #[test]
+    fn nothing_is_claimed_about_a_node_whose_state_is_unknown() {
+        use crate::model::WaitReason::{ApiNotReady, BalancerOutdated, StateUnknown};
+        let reasons = [
+            BalancerOutdated(name("n1")),
+            StateUnknown(name("n1")),
+            ApiNotReady(name("n1")),
+            ApiNotReady(name("n2")),
+        ];
+        let expected = "the state of n1 is unknown; kube-apiserver on n2 is not ready";
+        assert_eq!(super::join(&reasons), expected);
     }
 
     #[test]

@@ -209,7 +209,7 @@ impl Step {
     pub fn description(&self) -> &'static str {
         match self {
             Step::Prepare(_) => "installing the software",
-            Step::FormEtcd => "forming etcd",
+            Step::FormEtcd => "adding the members of etcd",
             Step::MoveToEtcd => "moving the state to etcd",
             Step::Start(_) => "starting",
             Step::ShareKey => "letting the new CA open the store",

@@ -128,7 +128,7 @@ pub enum WaitReason {
     NodeLost(NodeName),
     #[error("connections through the load balancers to {node} are draining for another {:.0} s", seconds(*.remaining_ms))]
     ConnectionsDraining { node: NodeName, remaining_ms: u64 },
-    #[error("the replacement {0} has to join and serve first")]
+    #[error("waiting for its replacement {0}")]
     ReplacementPending(NodeName),
     #[error("joins wait until the removal of {0} has finished")]
     RemovalInProgress(NodeName),

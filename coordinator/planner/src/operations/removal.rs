@@ -53,7 +53,7 @@ impl Operation for Removal {
         };
         progress.insert(
             self.node.clone(),
-            Progress::new(Phase::Removal, progress::join(waits)),
+            Progress::idle(Phase::Removal, progress::join(waits)),
         );
     }
 

@@ -3,7 +3,7 @@
 use super::*;
 use crate::engine::shared::CoordinatorsStatus;
 use quorate_planner::model::{CoordinatorFacts, NodeName};
-use quorate_proto::v1::MaintenanceAction;
+use quorate_proto::v1::{MaintenanceAction, RemovalRequest};
 
 fn report(engine: &Engine, machines: &[&str], up: &[&str]) {
     let set = |names| owned(names).into_iter().map(NodeName).collect();

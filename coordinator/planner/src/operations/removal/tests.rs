@@ -60,6 +60,14 @@ fn removes(facts: &Facts, desired: &DesiredState) -> bool {
     )
 }
 
+/// Only idle progress is debounced, and a removal has a short wait after most of its steps.
+#[test]
+fn a_removal_is_idle_while_it_waits() {
+    let (facts, desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
+    let progress = &round::next(&facts, &desired, NOW).progress[&name("n3")];
+    assert_eq!((progress.phase, progress.idle), (Phase::Removal, true));
+}
+
 #[test]
 fn the_last_api_server_stays_in_the_load_balancer_and_is_not_stopped() {
     let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
