@@ -101,7 +101,7 @@ pub async fn stop(context: &Context, stage: Stage) -> Result<(), Problem> {
     )
     .at(left.into_iter().collect::<Vec<_>>().join(", "))
     .because("their processes are blocked on a disk or a network file system")
-    .next("restore that disk or file system; the step is retried automatically"))
+    .next("restore that disk or file system"))
 }
 
 /// Leaves systemd nothing to wait for when the machine shuts down. It would give 90 s to a container that ignores SIGTERM, and to a shim,

@@ -135,10 +135,11 @@ pub fn begin_sha256(reader: impl Read) -> std::io::Result<(digest::Context, u64)
     let mut reader = BufReader::with_capacity(256 * 1024, reader);
     let (mut hash, mut size) = (digest::Context::new(&digest::SHA256), 0);
     loop {
-        let block = reader.fill_buf()?;
-        if block.is_empty() {
-            return Ok((hash, size));
-        }
+        let block = match reader.fill_buf() {
+            Ok([]) => return Ok((hash, size)),
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+            block => block?,
+        };
         hash.update(block);
         let length = block.len();
         reader.consume(length);
@@ -303,7 +304,7 @@ fn io_problem(verb: &str, path: &Path, error: &std::io::Error) -> Problem {
     if error.kind() == ErrorKind::StorageFull {
         return problem
             .because("the disk is full")
-            .next("free some disk space; the step is retried automatically");
+            .next("free some disk space");
     }
     if error.kind() == ErrorKind::ReadOnlyFilesystem {
         return problem.because("the file system is read-only");
