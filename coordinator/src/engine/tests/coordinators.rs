@@ -77,13 +77,14 @@ async fn a_replacement_that_takes_over_the_coordinator_counts_among_those_left()
     let world = World::new(&["n1", "n2", "n3", "n4"]);
     let (_world, _, engine) = bootstrap(world, file(3, false)).await;
     report(&engine, &THREE, &THREE);
-    for (moves_coordinator, expected) in [
-        (false, "leaves n1, n2, with no failure to spare; keep"),
-        (true, "leaves n1, n2, n4; keep"),
+    for (moves_coordinator, successor, expected) in [
+        (false, "n4", "leaves n1, n2, with no failure to spare; keep"),
+        (true, "n4", "leaves n1, n2, n4; keep"),
+        (true, "n3", "n3 takes over the role afterwards"),
     ] {
         let request = RemovalRequest {
             moves_coordinator,
-            ..replace_with("n3", "n4")
+            ..replace_with("n3", successor)
         };
         let plan = engine.plan_removal(WHO, request).await.expect("a plan");
         let warnings = plan.warnings.concat();

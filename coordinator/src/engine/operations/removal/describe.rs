@@ -121,11 +121,17 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
     warnings
 }
 
-/// If the coordinator `moves`, the replacement counts among those that are left.
+/// If the coordinator `moves`, the replacement gets it before the removal, unless the node is dead or keeps its name.
 fn coordinator_warning(facts: &Facts, removal: &Removal, moves: bool) -> String {
     let (node, machines) = (&removal.node, &facts.coordinators.machines);
-    let others = machines.iter().filter(|other| *other != node);
-    let others = others.chain(removal.replacement.iter().filter(|_| moves));
+    let added_first = removal
+        .replacement
+        .iter()
+        .filter(|_| moves && !removal.dead);
+    let others = machines
+        .iter()
+        .chain(added_first)
+        .filter(|other| *other != node);
     let mut others = Vec::from_iter(others.map(|other| other.0.as_str()));
     others.sort_unstable();
     others.dedup();
@@ -141,6 +147,9 @@ fn coordinator_warning(facts: &Facts, removal: &Removal, moves: bool) -> String 
     }
     match &removal.replacement {
         Some(new) if others.contains(&new.0.as_str()) => text,
+        Some(new) if moves => format!(
+            "{text}. {new} takes over the role afterwards; if this command ends before that: quorate coordinator add {new}"
+        ),
         Some(new) => format!(
             "{text}. {new} takes over the role only with --move-coordinator, or with: quorate coordinator add {new}"
         ),
