@@ -14,7 +14,7 @@ use crate::three_control_planes::released::REPACK;
 use anyhow::{Context, Result};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab, eventually};
-use quorate_tests::product::load::Target;
+use quorate_tests::product::load::{Access, Target};
 use quorate_tests::product::{endpoint, etcd, kubernetes, virtual_ip};
 
 /// Its name, roughly the seconds that it takes on two cores, and what it does with its subject.
@@ -209,7 +209,13 @@ fn rotate_keys(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
         .cluster
         .may_restart(&["/"], "the pods read the new CA");
     operator.confirm("certificates rotate")?;
-    operator.start_writing(operator.endpoint()?)?;
+    // The completion ends what a copy of admin.conf may do.
+    operator.start_writing_with(operator.endpoint()?, |cluster| {
+        let (node, file) = (cluster.alive()?, "/root/rotated.conf");
+        let text = cluster.quorate(&["kubeconfig", CLUSTER, "-f", "-"])?;
+        node.write(file, text, 0o600)?;
+        Access::kubeconfig(node, file)
+    })?;
     operator.confirm("certificates rotate --complete")
 }
 

@@ -206,9 +206,17 @@ impl<'a> Operator<'a> {
 
     /// Replaces the client by one that has this address and the current credentials.
     pub fn start_writing(&mut self, to: load::Target) -> Result<()> {
+        self.start_writing_with(to, |cluster| Access::kubernetes(cluster.alive()?))
+    }
+
+    pub fn start_writing_with(
+        &mut self,
+        to: load::Target,
+        credentials: impl Fn(&Production) -> Result<Access>,
+    ) -> Result<()> {
         let (writes, targets) = (Arc::new(Writes::default()), [to]);
         let load = eventually(SOON, "the API", || {
-            let access = Access::kubernetes(self.cluster.alive()?)?.recording(&writes);
+            let access = credentials(self.cluster)?.recording(&writes);
             Load::start(&self.cluster.fleet.lab, access, &targets).map(Some)
         })?;
         load.at_rate(RATE);
