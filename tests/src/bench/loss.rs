@@ -57,9 +57,11 @@ fn measure(fleet: &Fleet, method: Method) -> Result<Figures> {
     victim.boot()?;
     super::control_quorate(fleet, "start")?;
     let failures = |visits: &[Visit]| {
-        let failed = Vec::from_iter(visits.iter().filter(|visit| visit.error.is_some()));
-        let last = failed.last().map_or(cut, |visit| visit.began);
-        (failed.len() as f64, seconds(last - cut))
+        let failed = visits.iter().filter(|visit| visit.error.is_some());
+        let times = Vec::from_iter(failed.map(|visit| visit.began - cut));
+        println!("failed visits began after {times:.1?}");
+        let last = times.last().copied().unwrap_or_default();
+        (times.len() as f64, seconds(last))
     };
     let ((failed, last), (failed_direct, last_direct)) = (failures(&balanced), failures(&direct));
     let is_slow = |visit: &&Visit| visit.error.is_none() && visit.ended - visit.began >= SLOW;
