@@ -2,14 +2,32 @@
 
 use super::ledger::{self, Ledger, OsdId};
 use super::toolbox::{Toolbox, silent};
-use crate::json::array;
+use crate::json::lenient_structs;
 use quorate_proto::v1::Problem;
-use serde_json::Value;
+use serde_json::{Number, Value};
 use std::collections::BTreeMap;
 
 /// All queries in one call of the toolbox. `node ls osd` has the host names of `osd metadata`, without its kilobytes for each OSD.
 const QUERIES: &str = "for query in status 'osd dump' 'osd df tree' 'node ls mon' 'node ls osd' 'pg dump pgs_brief' 'config-key dump quorate/'; do \
     ceph $query --format json || exit; done";
+
+/// The answer of `node ls`: the daemons on each host.
+type Hosts<Id> = BTreeMap<String, Vec<Id>>;
+
+lenient_structs! {
+    struct Status { health: HealthReport, monmap: MonitorMap, #[serde(rename = "quorum_names")] quorum: Vec<String> }
+    struct HealthReport { status: Option<String>, checks: BTreeMap<String, HealthCheck> }
+    struct HealthCheck { summary: Summary }
+    struct Summary { message: Option<String> }
+    struct MonitorMap { #[serde(rename = "num_mons")] count: Option<u32> }
+    struct OsdMap { osds: Option<Vec<OsdEntry>>, pools: Vec<Pool>, #[serde(rename = "nearfull_ratio")] nearly_full: Option<Number> }
+    struct OsdEntry { osd: Option<OsdId>, uuid: Option<String>, up: u8, r#in: Option<u8>, state: Vec<String> }
+    struct Pool { pool: Option<u64>, size: Option<usize>, #[serde(rename = "min_size")] min_size: Option<usize> }
+    struct Tree { nodes: Vec<Bucket> }
+    struct Bucket { id: Option<i64>, r#type: String, name: String, children: Vec<i64>, kb: u64, #[serde(rename = "kb_used")] kb_used: u64 }
+    struct Groups { #[serde(rename = "pg_stats")] entries: Vec<GroupEntry> }
+    struct GroupEntry { pgid: String, state: Option<String>, up: Vec<i32>, acting: Vec<i32> }
+}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Health {
@@ -97,36 +115,36 @@ impl State {
         let answers = with_finite_numbers(answers);
         let answers = serde_json::Deserializer::from_str(&answers).into_iter::<Value>();
         let answers: Vec<Value> = answers.collect::<Result<_, _>>().ok()?;
-        let [status, map, tree, monitors, machines, groups, keys] = &answers[..] else {
-            return None;
-        };
-        let checks = status["health"]["checks"].as_object().into_iter().flatten();
+        let [status, map, tree, monitors, machines, groups, keys] =
+            <[Value; 7]>::try_from(answers).ok()?;
+        let (status, map, tree) = (Status::from(status), OsdMap::from(map), Tree::from(tree));
+        let machines = serde_json::from_value(machines).ok()?;
+        let osds = map
+            .osds?
+            .into_iter()
+            .map(|entry| osd(entry, &tree, &machines));
+        let groups = Groups::from(groups).entries;
+        let groups = groups.iter().map(|entry| group(entry, &map.pools));
+        let checks = status.health.checks.into_iter();
         let ledger = keys[ledger::KEY].as_str().map(serde_json::from_str);
         Some(State {
-            health: match status["health"]["status"].as_str()? {
+            health: match status.health.status?.as_str() {
                 "HEALTH_OK" => Health::Ok,
                 "HEALTH_WARN" => Health::Warning,
                 _ => Health::Error,
             },
             warnings: checks
-                .map(|(name, it)| it["summary"]["message"].as_str().unwrap_or(name).to_owned())
+                .map(|(name, check)| check.summary.message.unwrap_or(name))
                 .collect(),
-            osds: map["osds"]
-                .as_array()?
-                .iter()
-                .map(|entry| osd(entry, tree, machines))
-                .collect::<Option<_>>()?,
-            monitors: monitors_of(monitors, status),
-            monitor_count: number(&status["monmap"]["num_mons"])?,
-            groups: array(&groups["pg_stats"])
-                .iter()
-                .map(|it| group(it, map))
-                .collect::<Option<_>>()?,
-            nearly_full: map["nearfull_ratio"].as_f64()?,
+            osds: osds.collect::<Option<_>>()?,
+            monitors: monitors_of(monitors, &status.quorum),
+            monitor_count: status.monmap.count?,
+            groups: groups.collect::<Option<_>>()?,
+            nearly_full: map.nearly_full?.as_f64()?,
             ledger: ledger.transpose().ok()?.unwrap_or_default(),
         })
         // A manager that has just started lists no placement groups.
-        .filter(|it| it.groups.is_empty() == array(&map["pools"]).is_empty())
+        .filter(|state| state.groups.is_empty() == map.pools.is_empty())
     }
 
     /// The OSDs that run on the node, and would move to another with their volumes.
@@ -181,74 +199,54 @@ fn with_finite_numbers(json: &str) -> String {
     valid
 }
 
-fn number<T: TryFrom<u64>>(value: &Value) -> Option<T> {
-    value.as_u64()?.try_into().ok()
-}
-
-fn osd(entry: &Value, tree: &Value, machines: &Value) -> Option<(OsdId, Osd)> {
-    let (id, mut buckets) = (&entry["osd"], array(&tree["nodes"]).iter());
-    let usage = buckets
-        .clone()
-        .find(|it| it["id"] == *id)
-        .unwrap_or(&Value::Null);
-    let host = buckets.find(|it| it["type"] == "host" && array(&it["children"]).contains(id));
-    let host = host
-        .and_then(|bucket| bucket["name"].as_str())
-        .unwrap_or_default();
-    let machine = machines
-        .as_object()?
-        .iter()
-        .find(|(_, ids)| array(ids).contains(id));
+fn osd(entry: OsdEntry, tree: &Tree, machines: &Hosts<OsdId>) -> Option<(OsdId, Osd)> {
+    let (id, mut buckets) = (entry.osd?, tree.nodes.iter());
+    let usage = buckets.clone().find(|bucket| bucket.id == Some(id.into()));
+    let host =
+        buckets.find(|bucket| bucket.r#type == "host" && bucket.children.contains(&id.into()));
+    let host = host.map_or("", |bucket| &bucket.name);
+    let machine = machines.iter().find(|(_, ids)| ids.contains(&id));
     let osd = Osd {
         host: host.to_owned(),
         runs_on: machine
             .map(|(name, _)| name.clone())
             .filter(|name| !is_host_of(host, name)),
-        uuid: entry["uuid"].as_str()?.to_owned(),
-        up: entry["up"] == 1,
-        out: entry["in"] == 0,
-        noout: array(&entry["state"]).iter().any(|it| it == "noout"),
-        size_kb: number(&usage["kb"]).unwrap_or_default(),
-        used_kb: number(&usage["kb_used"]).unwrap_or_default(),
+        uuid: entry.uuid?,
+        up: entry.up == 1,
+        out: entry.r#in == Some(0),
+        noout: entry.state.iter().any(|flag| flag == "noout"),
+        size_kb: usage.map_or(0, |bucket| bucket.kb),
+        used_kb: usage.map_or(0, |bucket| bucket.kb_used),
     };
-    Some((number(id)?, osd))
+    Some((id, osd))
 }
 
-fn monitors_of(hosts: &Value, status: &Value) -> BTreeMap<String, Monitor> {
-    let hosts = hosts.as_object().into_iter().flatten();
-    let all = hosts.flat_map(|(host, names)| array(names).iter().map(move |name| (host, name)));
-    all.filter_map(|(host, name)| {
-        let in_quorum = array(&status["quorum_names"]).contains(name);
-        Some((
-            name.as_str()?.to_owned(),
-            Monitor {
-                host: host.clone(),
-                in_quorum,
-            },
-        ))
-    })
-    .collect()
+fn monitors_of(hosts: Value, quorum: &[String]) -> BTreeMap<String, Monitor> {
+    let mut monitors = BTreeMap::new();
+    for (host, names) in serde_json::from_value::<Hosts<String>>(hosts).unwrap_or_default() {
+        for name in names {
+            let (host, in_quorum) = (host.clone(), quorum.contains(&name));
+            monitors.insert(name, Monitor { host, in_quorum });
+        }
+    }
+    monitors
 }
 
-fn group(entry: &Value, map: &Value) -> Option<PlacementGroup> {
-    let pool: u64 = entry["pgid"].as_str()?.split('.').next()?.parse().ok()?;
-    let pool = array(&map["pools"]).iter().find(|it| it["pool"] == pool)?;
-    let states = Vec::from_iter(entry["state"].as_str()?.split('+'));
+fn group(entry: &GroupEntry, pools: &[Pool]) -> Option<PlacementGroup> {
+    let id: u64 = entry.pgid.split('.').next()?.parse().ok()?;
+    let pool = pools.iter().find(|pool| pool.pool == Some(id))?;
+    let states = Vec::from_iter(entry.state.as_ref()?.split('+'));
     // An erasure-coded pool marks a missing OSD with the largest number.
-    let osds = |key: &str| {
-        Vec::from_iter(
-            array(&entry[key])
-                .iter()
-                .filter(|it| **it != i32::MAX)
-                .filter_map(number::<OsdId>),
-        )
+    let osds = |ids: &[i32]| {
+        let present = ids.iter().filter(|id| **id != i32::MAX);
+        Vec::from_iter(present.filter_map(|id| OsdId::try_from(*id).ok()))
     };
     Some(PlacementGroup {
         active: states.contains(&"active") && !states.contains(&"stale"),
         clean: states.contains(&"clean"),
-        acting: osds("acting"),
-        min_size: number(&pool["min_size"])?,
-        placed: osds("up").len() >= number(&pool["size"])?,
+        acting: osds(&entry.acting),
+        min_size: pool.min_size?,
+        placed: osds(&entry.up).len() >= pool.size?,
     })
 }
 
