@@ -11,6 +11,7 @@ use crate::haproxy::{Instance, stats};
 use crate::host::{routes, version};
 use crate::kube::kubeconfig;
 use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config};
+use crate::kube::testing::KUBECONFIG;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::{bootstrap_token, documents};
 use crate::observe::endpoint::sockets;
@@ -19,7 +20,7 @@ use crate::orders::install::packages::installed::Installed;
 use crate::runner::admission::{Decision, decide};
 use crate::state::fence::Fence;
 use crate::state::journal::{Entry, State};
-use crate::testing::fixtures::{balancer_with, frontend_to, node_at};
+use crate::testing::fixtures::{balancer_with, frontend_to, member_at, node_at};
 use proptest::prelude::*;
 use prost::Message;
 use quorate_proto::v1::order::Action;
@@ -28,10 +29,6 @@ use quorate_proto::{cidr, debian};
 use serde_json::json;
 use std::net::SocketAddr;
 
-const KUBECONFIG: &str = "apiVersion: v1\nclusters:\n- cluster:\n    certificate-authority-data: Y2E=\n    server: https://10.0.0.1:6443\n  \
-    name: kubernetes\ncontexts:\n- context:\n    cluster: kubernetes\n    user: admin\n  name: admin@kubernetes\n\
-    current-context: admin@kubernetes\nkind: Config\npreferences: {}\nusers:\n- name: admin\n  user:\n    \
-    client-certificate-data: Y3J0\n    client-key-data: a2V5\n";
 const SOCKETS: &str = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n   \
     1: 0B004D0A:9C40 32004D0A:192B 01 00000000:00000000 00:00000000 00000000     0        0 12 1\n   \
     0: 0000000000000000FFFF00000B004D0A:A000 0000000000000000FFFF000032004D0A:192B 01 0:0 00:0 0 0 0 21\n";
@@ -59,6 +56,28 @@ fn cluster() -> ClusterConfig {
 
 fn node(name: &str) -> NodeConfig {
     node_at(name, "10.0.0.1")
+}
+
+/// Everything that is rendered from the user's document, unless that is refused.
+fn rendered(document: String) -> Vec<String> {
+    const TOKEN: &str = "abcdef.0123456789abcdef";
+    let mut cluster = cluster();
+    cluster.kubeadm_documents.push(document);
+    let Ok(config) = Config::build(&cluster, &node("n1")) else {
+        return Vec::new();
+    };
+    let _ = (
+        config.etcd_data(),
+        config.version(),
+        config.control_plane_taints(),
+    );
+    vec![
+        config.for_init(),
+        config.for_certificates("/tmp/x"),
+        config.for_existing_etcd(&[member_at("n1", "https://10.0.0.1:2380")]),
+        config.for_cluster_objects(TOKEN),
+        config.for_join(TOKEN, &[]),
+    ]
 }
 
 /// An order with a sample of everything that an agent writes to disk.
@@ -167,20 +186,8 @@ proptest! {
     #[test]
     fn fuzz_kubeadm_documents(text in fuzz::damaged_text(&[DOCUMENTS])) {
         let _ = documents::parse(std::slice::from_ref(&text));
-        let cluster = ClusterConfig { kubeadm_documents: vec![text], ..cluster() };
-        if let Ok(config) = Config::build(&cluster, &node("n1")) {
-            let member = MemberAddress { name: "n1".into(), peer_url: "https://10.0.0.1:2380".into() };
-            let texts = [
-                config.for_init(),
-                config.for_certificates("/tmp/x"),
-                config.for_existing_etcd(&[member]),
-                config.for_cluster_objects("abcdef.0123456789abcdef"),
-                config.for_join("abcdef.0123456789abcdef", &[]),
-            ];
-            for text in texts {
-                prop_assert!(documents::parse(std::slice::from_ref(&text)).is_ok(), "{}", text);
-            }
-            let _ = (config.etcd_data(), config.version(), config.control_plane_taints());
+        for text in rendered(text) {
+            prop_assert!(documents::parse(std::slice::from_ref(&text)).is_ok(), "{}", text);
         }
     }
 
@@ -199,14 +206,7 @@ proptest! {
             value = format!("{{{key}: {value}}}");
         }
         let inner = &value[1..value.len() - 1];
-        let text = format!("{{apiVersion: kubeadm.k8s.io/v1beta4, kind: {kind}, {inner}}}");
-        let cluster = ClusterConfig { kubeadm_documents: vec![text], ..cluster() };
-        if let Ok(config) = Config::build(&cluster, &node("n1")) {
-            let member = MemberAddress { name: "n1".into(), peer_url: "https://10.0.0.1:2380".into() };
-            let _ = (config.for_init(), config.for_certificates("/tmp/x"), config.for_existing_etcd(&[member]));
-            let _ = (config.for_cluster_objects("abcdef.0123456789abcdef"), config.for_join("abcdef.0123456789abcdef", &[]));
-            let _ = (config.etcd_data(), config.control_plane_taints());
-        }
+        rendered(format!("{{apiVersion: kubeadm.k8s.io/v1beta4, kind: {kind}, {inner}}}"));
     }
 
     /// Names are validated when the cluster file is read. Even an unvalidated name must remain a single value of a single field.

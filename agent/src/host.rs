@@ -10,6 +10,7 @@ pub mod files;
 pub mod flags;
 pub mod kernel;
 pub mod key_pair;
+pub mod kubelet_settings;
 pub mod logs;
 pub mod machine;
 pub mod pending_reboot;

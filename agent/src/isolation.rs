@@ -14,6 +14,7 @@ pub mod service;
 mod witness;
 
 use crate::host::boot_clock;
+use crate::kube::api::kubelet_target;
 use crate::paths::Paths;
 use quorate_proto::check::{ok, warning};
 use quorate_proto::ports::WITNESS;
@@ -73,7 +74,7 @@ pub async fn check(paths: &Paths, node: &str) -> Option<Finding> {
             .next(format!("on {node}: systemctl status quorate-fence"));
         return Some(warning(CheckName::Fencing, problem));
     }
-    let closed = witness::unreachable(&policy, &requests::kubelet_target(paths).ok()?.tls).await;
+    let closed = witness::unreachable(&policy, &kubelet_target(paths).ok()?.tls).await;
     if closed.is_empty() {
         return Some(ok(CheckName::Fencing, "the node can fence itself"));
     }

@@ -169,23 +169,21 @@ pub fn is_interface_name(name: &str) -> bool {
 
 /// The configured virtual IP.
 pub fn address(paths: &Paths) -> Option<IpAddr> {
+    configured(paths, ADDRESS_LINE)?.parse().ok()
+}
+
+/// The rest of the configuration's first line with this prefix.
+fn configured(paths: &Paths, prefix: &str) -> Option<String> {
     let config = fs::read_to_string(paths.at(CONFIG_FILE)).ok()?;
-    let mut lines = config.lines();
-    lines
-        .find_map(|it| it.strip_prefix(ADDRESS_LINE))?
-        .parse()
-        .ok()
+    let value = config
+        .lines()
+        .find_map(|line| line.trim().strip_prefix(prefix));
+    value.map(str::to_owned)
 }
 
 /// The configured interface, if it was renamed, is down or has no address. keepalived then stays in its FAULT state.
 pub fn lost_interface(paths: &Paths, own: &[interfaces::Address]) -> Option<String> {
-    let config = fs::read_to_string(paths.at(CONFIG_FILE)).ok()?;
-    let name = config
-        .lines()
-        .find_map(|it| it.trim().strip_prefix("interface "))?;
-    own.iter()
-        .all(|it| it.interface != name)
-        .then(|| name.to_owned())
+    configured(paths, "interface ").filter(|name| own.iter().all(|own| own.interface != *name))
 }
 
 pub fn view(paths: &Paths) -> Option<VirtualIpView> {

@@ -206,11 +206,7 @@ pub fn drop_in(
         return None;
     }
     // From 2.1 on, the default way to pull knows neither credentials nor a second directory.
-    if generation
-        == (Generation::Two {
-            many_cni_folders: true,
-        })
-    {
+    if generation.is_2_1_or_later() {
         set(&mut settings, &["use_local_image_pull"], true);
     }
     let mut table = Table::new();
@@ -221,11 +217,12 @@ pub fn drop_in(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::fixtures::strings;
 
     #[test]
     fn a_mirror_gets_its_own_ca_and_keeps_its_path() {
         let registry = |mirrors: &[&str], ca: &str| Registry {
-            mirrors: mirrors.iter().map(|it| (*it).to_owned()).collect(),
+            mirrors: strings(mirrors),
             ca_pem: ca.to_owned(),
             ..Registry::default()
         };

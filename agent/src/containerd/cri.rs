@@ -7,6 +7,7 @@ use hyper_util::rt::TokioIo;
 use prost::Message;
 use quorate_proto::codec::SmallBufferCodec;
 use quorate_proto::kubeadm::CRI_SOCKET;
+use std::collections::HashMap;
 use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
@@ -17,7 +18,7 @@ use tonic::transport::{Channel, Endpoint};
 const IMAGE_STATUS: &str = "/runtime.v1.ImageService/ImageStatus";
 const PULL_IMAGE: &str = "/runtime.v1.ImageService/PullImage";
 const REMOVE_IMAGE: &str = "/runtime.v1.ImageService/RemoveImage";
-pub const LIST_CONTAINERS: &str = "/runtime.v1.RuntimeService/ListContainers";
+const LIST_CONTAINERS: &str = "/runtime.v1.RuntimeService/ListContainers";
 /// Registries fail now and then. A pull keeps the layers that an earlier attempt has completed.
 const PULL_ATTEMPTS: u32 = 3;
 const PULL_RETRY: Duration = Duration::from_secs(2);
@@ -47,10 +48,14 @@ struct Containers {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Container {
+pub(super) struct Container {
+    #[prost(string, tag = "1")]
+    pub id: String,
     /// The image's ID, or one of its names by digest.
     #[prost(string, tag = "5")]
-    image: String,
+    pub image: String,
+    #[prost(map = "string, string", tag = "9")]
+    pub annotations: HashMap<String, String>,
 }
 
 fn with_image(name: &str) -> WithImage {
@@ -82,6 +87,11 @@ impl Cri {
         Ok(status.image.is_some())
     }
 
+    pub(super) async fn containers(&mut self, within: Duration) -> Result<Vec<Container>, String> {
+        let Containers { containers } = self.call(LIST_CONTAINERS, (), within).await?;
+        Ok(containers)
+    }
+
     /// Removes an image with all its names, unless a container has it or one of the names is needed.
     pub async fn remove_if_unused(
         &mut self,
@@ -98,7 +108,7 @@ impl Cri {
         else {
             return Ok(());
         };
-        let Containers { containers } = self.call(LIST_CONTAINERS, (), within).await?;
+        let containers = self.containers(within).await?;
         let names = [tags, digests].concat();
         let is_used = containers
             .iter()

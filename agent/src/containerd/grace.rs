@@ -1,9 +1,7 @@
 //! Reads the containers' grace periods from the runtime, where the kubelet has noted them.
 
-use super::cri::{Cri, LIST_CONTAINERS};
+use super::cri::{Container, Cri};
 use crate::paths::Paths;
-use prost::Message;
-use std::collections::HashMap;
 use std::time::Duration;
 
 const ANNOTATION: &str = "io.kubernetes.pod.terminationGracePeriod";
@@ -15,32 +13,17 @@ const MIN_SECONDS: u64 = 2;
 /// What systemd gives a container when the machine shuts down.
 const MAX_SECONDS: u64 = 90;
 
-/// The CRI's `ListContainersResponse`.
-#[derive(Clone, PartialEq, Message)]
-pub struct GracePeriods {
-    #[prost(message, repeated, tag = "1")]
-    containers: Vec<Container>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Container {
-    #[prost(string, tag = "1")]
-    id: String,
-    #[prost(map = "string, string", tag = "9")]
-    annotations: HashMap<String, String>,
-}
+pub struct GracePeriods(Vec<Container>);
 
 impl GracePeriods {
     /// If the runtime does not answer, every container has the default.
     pub async fn read(paths: &Paths) -> Self {
-        let answer = Cri::new(paths)
-            .call(LIST_CONTAINERS, (), CALL_TIMEOUT)
-            .await;
-        answer.unwrap_or_default()
+        let containers = Cri::new(paths).containers(CALL_TIMEOUT).await;
+        GracePeriods(containers.unwrap_or_default())
     }
 
     pub fn of(&self, id: &str) -> Duration {
-        let container = self.containers.iter().find(|container| container.id == id);
+        let container = self.0.iter().find(|container| container.id == id);
         let seconds = container.and_then(|found| found.annotations.get(ANNOTATION)?.parse().ok());
         Duration::from_secs(
             seconds
@@ -60,10 +43,9 @@ mod tests {
         let containers = noted.map(|seconds| Container {
             id: seconds.to_owned(),
             annotations: [(ANNOTATION.to_owned(), seconds.to_owned())].into(),
+            ..Container::default()
         });
-        let periods = GracePeriods {
-            containers: containers.into(),
-        };
+        let periods = GracePeriods(containers.into());
         assert_eq!(noted.map(|id| periods.of(id).as_secs()), [2, 6, 90, 30]);
     }
 }

@@ -165,7 +165,8 @@ fn file(paths: &Paths) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::fake_coordinator;
+    use crate::testing::fake_coordinator::agent_identity;
+    use crate::testing::fixtures::ca;
     use crate::testing::temp_root::temp_paths;
     use std::time::Duration;
 
@@ -173,8 +174,7 @@ mod tests {
     fn shows_identity_link_and_orders() {
         let (_folder, paths) = temp_paths();
         assert!(Status::gather(&paths).expect("readable").is_none());
-        let identity =
-            fake_coordinator::agent_identity(&fake_coordinator::ca(), "n1", &["a:1", "b:1"]);
+        let identity = agent_identity(&ca(), "n1", &["a:1", "b:1"]);
         identity.save(&paths).expect("saved");
         let status = Status::gather(&paths).expect("readable").expect("enrolled");
         assert!(!status.is_connected());

@@ -165,9 +165,8 @@ fn authority_of(client_url: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::fixtures::leaf;
+    use crate::testing::fixtures::{ca, issue};
     use crate::testing::temp_root::{temp_paths, write_private};
-    use std::time::{Duration, SystemTime};
 
     #[test]
     fn parses_client_urls() {
@@ -188,10 +187,8 @@ mod tests {
 
     #[test]
     fn finds_the_credentials_of_either_distribution() {
-        let year = Duration::from_secs(365 * 24 * 3600);
-        let ca = quorate_pki::Ca::create("ca", year, SystemTime::now()).unwrap();
-        let leaf = leaf("client", &[], quorate_pki::Usage::Client, year);
-        let pair = ca.issue(&leaf, SystemTime::now()).unwrap();
+        let ca = ca();
+        let pair = issue(&ca, "client", &[], quorate_pki::Usage::Client);
         for (folder, ca_file, stem) in [
             ("/etc/quorate/etcd", "ca.crt", "client"),
             ("/etc/kubernetes", "etcd/ca.crt", "apiserver-etcd-client"),

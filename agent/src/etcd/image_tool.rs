@@ -129,10 +129,7 @@ async fn first_that_restores(from: &Path, to: &Path) -> Result<Restorer, Problem
         if !source.exists() {
             continue;
         }
-        std::fs::copy(&source, &program).map_err(|error| {
-            Problem::new(Code::File, format!("cannot copy etcd's tool: {error}"))
-                .at(source.display().to_string())
-        })?;
+        std::fs::copy(&source, &program).map_err(files::cannot("copy etcd's tool", &source))?;
         if let Ok(restorer) = Restorer::find(&[program]).await {
             return Ok(restorer);
         }

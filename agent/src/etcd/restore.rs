@@ -145,11 +145,8 @@ pub fn verified_snapshot(paths: &Paths, cluster: &str, id: &str) -> Result<Snaps
 }
 
 pub fn digest(path: &Path) -> Result<String, Problem> {
-    let fail = |error: std::io::Error| {
-        let problem = Problem::new(Code::File, format!("cannot read a snapshot: {error}"));
-        problem.at(path.display().to_string())
-    };
-    File::open(path).and_then(files::sha256).map_err(fail)
+    let digest = File::open(path).and_then(files::sha256);
+    digest.map_err(files::cannot("read a snapshot", path))
 }
 
 /// The subdirectory of the data directory that holds all of etcd's data.
@@ -214,14 +211,16 @@ mod tests {
 
     #[test]
     fn detects_restore_support_from_the_help_text() {
-        let output = |code, stdout: &str| Output::fake(code, stdout);
         let old = "restore <filename> --data-dir --name";
         let new = "restore <filename> --data-dir --bump-revision --mark-compacted";
         for (output, expected) in [
-            (output(0, old), Some(false)),
-            (output(0, new), Some(true)),
-            (output(1, new), None),
-            (output(0, "No help topic for 'snapshot restore'"), None),
+            (Output::fake(0, old), Some(false)),
+            (Output::fake(0, new), Some(true)),
+            (Output::fake(1, new), None),
+            (
+                Output::fake(0, "No help topic for 'snapshot restore'"),
+                None,
+            ),
         ] {
             assert_eq!(parse_help(&output), expected, "{output:?}");
         }

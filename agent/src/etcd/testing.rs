@@ -1,7 +1,7 @@
 //! Runs real etcd processes for tests. The members share a CA, and each has its own 127.x.y.z address.
 
 use super::EtcdAccess;
-use crate::testing::fixtures::leaf;
+use crate::testing::fixtures::{DAY, issue, member_at};
 use quorate_pki::{Ca, Usage};
 use quorate_proto::v1::MemberAddress;
 use std::collections::BTreeMap;
@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 pub const ETCD: &str = "/usr/bin/etcd";
-const HOUR: Duration = Duration::from_secs(3600);
 /// Far above what a start takes on a busy machine.
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
 
@@ -56,7 +55,7 @@ impl TestCluster {
         require_etcd();
         let mut cluster = TestCluster {
             folder: tempfile::tempdir().unwrap(),
-            signer: Ca::create("test etcd", HOUR, SystemTime::now()).unwrap(),
+            signer: Ca::create("test etcd", 10 * DAY, SystemTime::now()).unwrap(),
             network: unique_network(),
             members: BTreeMap::new(),
         };
@@ -66,23 +65,24 @@ impl TestCluster {
         cluster
     }
 
-    pub fn address(&self, number: u8) -> MemberAddress {
+    pub fn host(&self, number: u8) -> String {
         let (a, b) = self.network;
-        MemberAddress {
-            name: format!("n{number}"),
-            peer_url: format!("https://127.{a}.{b}.{number}:2380"),
-        }
+        format!("127.{a}.{b}.{number}")
+    }
+
+    pub fn address(&self, number: u8) -> MemberAddress {
+        let peer_url = format!("https://{}:2380", self.host(number));
+        member_at(&format!("n{number}"), &peer_url)
     }
 
     /// Starts a member's process. If `initial` lists more than one member, it joins their cluster.
     pub fn launch(&mut self, number: u8, initial: &[MemberAddress]) {
         let MemberAddress { name, peer_url } = self.address(number);
-        let address = host(&peer_url);
-        let home = self.folder.path().join(&name);
+        let address = self.host(number);
+        let home = self.home(number);
         fs::create_dir_all(&home).unwrap();
         // Members check each other's source address, which on loopback is the first one.
-        let leaf = leaf(&name, &[address.as_str(), "127.0.0.1"], Usage::Both, HOUR);
-        let pair = self.signer.issue(&leaf, SystemTime::now()).unwrap();
+        let pair = issue(&self.signer, &name, &[&address, "127.0.0.1"], Usage::Both);
         let file = |name: &str, text: &str| {
             let path = home.join(name);
             fs::write(&path, text).unwrap();
@@ -140,11 +140,9 @@ impl TestCluster {
 
     /// Access to a member, with a client certificate like the agent's.
     pub fn access(&self, number: u8) -> EtcdAccess {
-        let leaf = leaf("quorate-agent", &[], Usage::Client, HOUR);
-        let pair = self.signer.issue(&leaf, SystemTime::now()).unwrap();
-        let address = host(&self.address(number).peer_url);
+        let pair = issue(&self.signer, "quorate-agent", &[], Usage::Client);
         EtcdAccess::with_pem(
-            format!("{address}:2379"),
+            format!("{}:2379", self.host(number)),
             self.signer.cert_pem(),
             &pair.issued.cert_pem,
             &pair.key_pem,
@@ -173,11 +171,4 @@ impl Drop for Process {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
-}
-
-fn host(peer_url: &str) -> String {
-    peer_url
-        .trim_start_matches("https://")
-        .trim_end_matches(":2380")
-        .to_owned()
 }

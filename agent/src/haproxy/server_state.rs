@@ -20,11 +20,10 @@ const RUNNING: &str = "2";
 /// Saves the state before a reload. A failure is only logged; a server is then marked down at its first failed check.
 pub async fn save(paths: &Paths, instance: Instance, order: &ConfigureLoadBalancer) {
     let kept = match socket::send_command(paths, instance, "show servers state").await {
-        Ok(state) => files::write_atomic(
-            &paths.at(instance.state_file()),
-            with_new_servers_down(&unchanged_state(&state, order), order).as_bytes(),
-            0o644,
-        ),
+        Ok(state) => {
+            let state = with_new_servers_down(&unchanged_state(&state, order), order);
+            write(paths, instance, &state)
+        }
         Err(problem) => Err(problem),
     };
     if let Err(problem) = kept {
@@ -34,11 +33,11 @@ pub async fn save(paths: &Paths, instance: Instance, order: &ConfigureLoadBalanc
 
 /// Clears the state after the reload, so that a later start does not use stale health.
 pub fn clear(paths: &Paths, instance: Instance) -> Result<(), Problem> {
-    files::write_atomic(
-        &paths.at(instance.state_file()),
-        EMPTY_STATE.as_bytes(),
-        0o644,
-    )
+    write(paths, instance, EMPTY_STATE)
+}
+
+fn write(paths: &Paths, instance: Instance, state: &str) -> Result<(), Problem> {
+    files::write_atomic(&paths.at(instance.state_file()), state.as_bytes(), 0o644)
 }
 
 /// Keeps only the state of unchanged servers. Besides health, HAProxy would restore the old port in place of the configured one, and the

@@ -2,7 +2,7 @@
 
 use super::files;
 use crate::context::Context;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::Problem;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -64,10 +64,7 @@ pub fn back_up(context: &Context, file: &Path) -> Result<(), Problem> {
         return Ok(());
     }
     let backup = BackupKind::Permanent.path(file, last + 1);
-    std::fs::hard_link(file, &backup).map_err(|error| {
-        Problem::new(Code::File, format!("cannot back up a file: {error}"))
-            .at(file.display().to_string())
-    })?;
+    std::fs::hard_link(file, &backup).map_err(files::cannot("back up a file", file))?;
     files::flush(&backup)?;
     context.say(format!(
         "kept the previous {} as {}",
@@ -80,14 +77,12 @@ pub fn back_up(context: &Context, file: &Path) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::context::{FakeArtifacts, context};
-    use crate::testing::temp_root::mode;
+    use crate::testing::temp_root::{mode, temp_context};
 
     #[test]
     fn every_version_is_kept_once_with_its_mode() {
-        let folder = tempfile::tempdir().unwrap();
+        let (folder, context) = temp_context();
         let file = folder.path().join("fstab");
-        let (context, _) = context(FakeArtifacts::of(&[]));
         back_up(&context, &file).unwrap();
         for text in ["one", "two"] {
             files::write_atomic(&file, text.as_bytes(), 0o600).unwrap();
@@ -106,11 +101,11 @@ mod tests {
 
     #[test]
     fn a_symbolic_link_is_restored_as_a_link() {
-        let folder = tempfile::tempdir().unwrap();
+        let (folder, context) = temp_context();
         let file = folder.path().join("config.toml");
         std::fs::write(folder.path().join("managed.toml"), "mine").unwrap();
         std::os::unix::fs::symlink("managed.toml", &file).unwrap();
-        back_up(&context(FakeArtifacts::of(&[])).0, &file).unwrap();
+        back_up(&context, &file).unwrap();
         let restore = |text: &[u8]| BackupKind::Permanent.restore(&file, text, 0o644).unwrap();
         restore(b"generated");
         assert!(!file.is_symlink());

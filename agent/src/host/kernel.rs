@@ -1,9 +1,9 @@
 //! Loads the kernel modules and sets the sysctls that pod networking needs.
 
 use super::files::{self, write_config};
-use super::router_advertisements;
 use super::sysctl::set;
 use super::tool::Tool;
+use super::{machine, router_advertisements};
 use crate::context::Context;
 use crate::findings::{FindingName, is_ignored};
 use crate::paths::Paths;
@@ -89,9 +89,7 @@ pub fn not_persistent(paths: &Paths) -> Vec<String> {
             .any(|text| text.lines().any(is_wanted))
     };
     let mut lost = Vec::new();
-    let forwards = files::read_text(&paths.at("/proc/sys/net/ipv4/ip_forward"))
-        .is_ok_and(|it| it.trim() == "1");
-    if forwards
+    if machine::read_trimmed(paths, "/proc/sys/net/ipv4/ip_forward") == "1"
         && !is_configured(
             "/etc/sysctl.conf",
             "sysctl.d",
@@ -175,26 +173,24 @@ pub fn unavailable(module: Module) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::context::{FakeArtifacts, context_under};
-    use crate::testing::temp_root::{temp_paths, write_private};
+    use crate::testing::temp_root::{recorded_context, temp_paths, write_private};
 
-    fn host(keys: &[(&str, &str)]) -> tempfile::TempDir {
-        let (root, paths) = temp_paths();
-        write_private(&paths, "/proc/filesystems", "nodev\toverlay\n");
+    fn set_up(paths: &Paths, keys: &[(&str, &str)]) {
+        write_private(paths, "/proc/filesystems", "nodev\toverlay\n");
         for (key, value) in keys {
-            write_private(&paths, &format!("/proc/sys/{key}"), value);
+            write_private(paths, &format!("/proc/sys/{key}"), value);
         }
-        root
     }
 
     #[tokio::test]
     async fn sets_only_differing_values_and_is_idempotent() {
-        let root = host(&[
+        let (_root, context, said) = recorded_context();
+        let keys = [
             ("net/ipv4/ip_forward", "0\n"),
             ("net/bridge/bridge-nf-call-iptables", "1\n"),
             ("net/bridge/bridge-nf-call-ip6tables", "0\n"),
-        ]);
-        let (context, said) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        ];
+        set_up(&context.paths, &keys);
         prepare(&context, &[]).await.expect("first");
         assert_eq!(
             said.lines(),
@@ -211,25 +207,17 @@ mod tests {
 
     #[test]
     fn a_module_is_active_when_its_feature_is_present() {
-        let root = host(&[]);
-        let paths = Paths::under(root.path());
+        let (_root, paths) = temp_paths();
+        set_up(&paths, &[]);
         assert!(Module::Overlay.is_active(&paths));
         assert!(!Module::BridgeNetfilter.is_active(&paths));
-        let root = host(&[("net/bridge/bridge-nf-call-iptables", "0\n")]);
-        assert!(Module::BridgeNetfilter.is_active(&Paths::under(root.path())));
+        set_up(&paths, &[("net/bridge/bridge-nf-call-iptables", "0\n")]);
+        assert!(Module::BridgeNetfilter.is_active(&paths));
     }
 
     #[test]
-    fn a_check_is_ignored_by_name_in_any_case() {
+    fn the_advice_names_the_check_as_kubeadm_does() {
         let check = "FileContent--proc-sys-net-bridge-bridge-nf-call-iptables";
-        for (ignored, passes) in [
-            (vec![], false),
-            (vec!["Swap".to_owned()], false),
-            (vec!["ALL".to_owned()], true),
-            (vec!["Swap".to_owned(), check.to_lowercase()], true),
-        ] {
-            assert_eq!(is_ignored(&ignored, check), passes, "{ignored:?}");
-        }
         assert!(unavailable(Module::BridgeNetfilter).next.contains(check));
     }
 }

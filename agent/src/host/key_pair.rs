@@ -148,22 +148,18 @@ pub fn first_certificate(pem: &str) -> Option<CertificateInfo> {
 mod tests {
     use super::*;
     use crate::host::fault_injection;
-    use crate::testing::fixtures::leaf;
+    use crate::testing::fixtures::{self, ca};
     use crate::testing::temp_root::{mode, temp_paths};
-    use quorate_pki::{Ca, IssuedWithKey, Usage};
+    use quorate_pki::{IssuedWithKey, Usage};
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
     use std::panic::{AssertUnwindSafe, catch_unwind};
-    use std::time::{Duration, SystemTime};
 
-    const DAY: Duration = Duration::from_secs(24 * 3600);
     /// Two files are staged and then renamed.
     const EFFECTS: usize = 4;
 
     fn issue() -> IssuedWithKey {
-        let ca = Ca::create("ca", DAY, SystemTime::now()).unwrap();
-        let leaf = leaf("n1", &[], Usage::Server, DAY);
-        ca.issue(&leaf, SystemTime::now()).unwrap()
+        fixtures::issue(&ca(), "n1", &[], Usage::Server)
     }
 
     fn install(pair: &Pair, paths: &Paths, new: &IssuedWithKey) {
@@ -224,12 +220,7 @@ mod tests {
         let pair = Pair::new(paths.at(FOLDERS[2]), "peer");
         let (present, other) = (issue(), issue());
         install(&pair, &paths, &present);
-        files::write_atomic(
-            &pair.staged().certificate(),
-            other.issued.cert_pem.as_bytes(),
-            0o644,
-        )
-        .unwrap();
+        fs::write(pair.staged().certificate(), other.issued.cert_pem).unwrap();
         complete_all(&paths).unwrap();
         assert_eq!(pair.read().unwrap().0, present.issued.cert_pem);
         assert!(!has_interrupted(&paths));

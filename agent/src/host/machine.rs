@@ -1,7 +1,7 @@
 //! Reads the names and IDs by which the kernel and systemd identify this machine.
 
+use super::files;
 use crate::paths::Paths;
-use std::fs;
 
 pub fn hostname(paths: &Paths) -> String {
     read_trimmed(paths, "/proc/sys/kernel/hostname")
@@ -22,7 +22,5 @@ pub fn boot_id(paths: &Paths) -> String {
 
 /// Returns an empty string, which means unknown, if the file cannot be read.
 pub fn read_trimmed(paths: &Paths, path: &str) -> String {
-    fs::read_to_string(paths.at(path))
-        .map(|text| text.trim().to_owned())
-        .unwrap_or_default()
+    files::text_or_empty(&paths.at(path)).trim().to_owned()
 }

@@ -34,8 +34,7 @@ pub fn keep_accepting(context: &Context) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::context::{FakeArtifacts, context_under};
-    use crate::testing::temp_root::{temp_paths, write_private};
+    use crate::testing::temp_root::{recorded_context, write_private};
 
     #[test]
     fn only_interfaces_with_kernel_learned_routes_are_changed() {
@@ -46,8 +45,8 @@ mod tests {
                 "{NONE} 00 {NONE} 00 {router} 00000400 00000001 00000000 {flags} {interface:>8}\n"
             )
         };
-        let (_root, paths) = temp_paths();
-        let write = |path: &str, text: &str| write_private(&paths, path, text);
+        let (_root, context, said) = recorded_context();
+        let paths = &context.paths;
         // Two routes learned by the kernel, a static route, and one on an interface that a user-space program manages.
         let table = [
             route("00450003", "eth0.7"),
@@ -55,12 +54,11 @@ mod tests {
             route("00000003", "eth1"),
             route("00450003", "eth2"),
         ];
-        write(ROUTES, &table.concat());
+        write_private(paths, ROUTES, &table.concat());
         let location = |interface: &str| format!("/proc/sys/net/ipv6/conf/{interface}/accept_ra");
         for (interface, value) in [("eth0.7", "1\n"), ("eth1", "1\n"), ("eth2", "0\n")] {
-            write(&location(interface), value);
+            write_private(paths, &location(interface), value);
         }
-        let (context, said) = context_under(paths.clone(), FakeArtifacts::of(&[]));
         for _ in 0..2 {
             keep_accepting(&context).expect("kept");
             assert_eq!(said.lines().len(), 2, "{:?}", said.lines());

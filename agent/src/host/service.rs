@@ -4,7 +4,7 @@ use super::files;
 use super::tool::Tool;
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Slightly longer than systemd's own 90 s timeout for a start or stop, so that systemd's error is the one reported.
@@ -16,7 +16,12 @@ pub fn unit_file(paths: &Paths, unit: &str) -> PathBuf {
 
 /// Writes one of quorate's own units, and has systemd read it.
 pub async fn install(paths: &Paths, unit: &str, text: &str) -> Result<(), Problem> {
-    let wrote = files::write_if_changed(&unit_file(paths, unit), text.as_bytes(), 0o644)?;
+    install_at(&unit_file(paths, unit), unit, text).await
+}
+
+/// The same for a file elsewhere, such as a drop-in. It also reloads if an earlier run was interrupted after it wrote the file.
+pub async fn install_at(file: &Path, unit: &str, text: &str) -> Result<(), Problem> {
+    let wrote = files::write_if_changed(file, text.as_bytes(), 0o644)?;
     match wrote || property(unit, "NeedDaemonReload").await? == "yes" {
         true => daemon_reload().await,
         false => Ok(()),

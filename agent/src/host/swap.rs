@@ -155,8 +155,8 @@ fn noauto_entry(device: &str, options: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::context::{FakeArtifacts, context_under};
-    use crate::testing::temp_root::{mode, temp_context};
+    use crate::testing::fixtures::strings;
+    use crate::testing::temp_root::{mode, recorded_context, temp_context, write_private};
 
     #[test]
     fn swap_entries_stay_in_fstab_with_noauto() {
@@ -187,7 +187,7 @@ mod tests {
             ),
         ];
         for (before, active, after) in table {
-            let active: Vec<String> = active.iter().map(|it| (*it).to_owned()).collect();
+            let active = strings(active);
             assert_eq!(without_swap(before, &active), after, "{before:?}");
             let again = after.and_then(|after| without_swap(&after, &active));
             assert_eq!(again, None, "{before:?}");
@@ -204,17 +204,14 @@ mod tests {
 
     #[tokio::test]
     async fn fstab_is_backed_up_and_a_second_run_changes_nothing() {
-        let root = tempfile::tempdir().expect("folder");
-        let etc = root.path().join("etc");
-        std::fs::create_dir(&etc).expect("etc");
+        let (_root, context, said) = recorded_context();
         let table = "/dev/sda2 none swap sw 0 0\n";
-        std::fs::write(etc.join("fstab"), table).expect("write");
-        let (context, said) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        write_private(&context.paths, FSTAB, table);
         disable(&context).await.expect("first");
         let first = said.lines();
         disable(&context).await.expect("second");
         assert_eq!(said.lines(), first);
-        let backup = std::fs::read_to_string(etc.join("fstab.quorate-backup"));
+        let backup = files::read_text(&context.paths.at("/etc/fstab.quorate-backup"));
         assert_eq!(backup.expect("backup"), table);
     }
 

@@ -2,6 +2,7 @@
 //! starts in a frozen pod is frozen too.
 
 use crate::host::files::readable_entries;
+use crate::host::kubelet_settings;
 use crate::paths::Paths;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -39,8 +40,7 @@ pub fn of_pods(paths: &Paths) -> Option<BTreeMap<String, Cgroup>> {
 }
 
 pub fn are_turned_off(paths: &Paths) -> bool {
-    let config = fs::read_to_string(paths.at("/var/lib/kubelet/config.yaml")).unwrap_or_default();
-    crate::json::from_yaml::<serde_json::Value>(&config)["cgroupsPerQOS"] == false
+    kubelet_settings::read(paths).cgroups_per_qos == Some(false)
 }
 
 /// There are two after a change of the cgroup driver.

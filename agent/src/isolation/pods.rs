@@ -188,16 +188,8 @@ impl Pods {
         self.0.values().any(|entry| entry.state == state)
     }
 
-    pub fn is_exclusive(&self, uid: &str) -> bool {
-        self.0
-            .get(uid)
-            .is_some_and(|entry| entry.class == Class::Exclusive)
-    }
-
-    pub fn is_pinned(&self, uid: &str) -> bool {
-        self.0
-            .get(uid)
-            .is_some_and(|entry| entry.class == Class::Pinned)
+    pub fn is(&self, uid: &str, class: Class) -> bool {
+        self.0.get(uid).is_some_and(|entry| entry.class == class)
     }
 
     pub fn has_unknown(&self) -> bool {
@@ -261,6 +253,7 @@ mod tests {
 
     #[test]
     fn a_pod_is_thawed_only_if_it_can_have_no_successor() {
+        use PodState::{Frozen, Killed, Leaving, Running, Thawing};
         let kept = pod("StatefulSet", &json!({}), json!({}));
         let deleted = |grace| {
             let mut pod = kept.clone();
@@ -269,22 +262,12 @@ mod tests {
             vec![pod]
         };
         for (listed, is_tainted, movable, pinned) in [
-            (
-                vec![kept.clone()],
-                false,
-                PodState::Thawing,
-                PodState::Running,
-            ),
-            (
-                vec![kept.clone()],
-                true,
-                PodState::Frozen,
-                PodState::Running,
-            ),
-            (deleted(30), false, PodState::Thawing, PodState::Running),
-            (deleted(30), true, PodState::Killed, PodState::Leaving),
-            (deleted(0), false, PodState::Killed, PodState::Leaving),
-            (vec![], false, PodState::Killed, PodState::Leaving),
+            (vec![kept.clone()], false, Thawing, Running),
+            (vec![kept.clone()], true, Frozen, Running),
+            (deleted(30), false, Thawing, Running),
+            (deleted(30), true, Killed, Leaving),
+            (deleted(0), false, Killed, Leaving),
+            (vec![], false, Killed, Leaving),
         ] {
             for (pins, expected) in [(&[][..], movable), (&["a-b"], pinned)] {
                 let mut pods = isolated(&kept, pins);
@@ -292,10 +275,7 @@ mod tests {
                 assert!(pods.has(expected), "{pods:?} {listed:?} {is_tainted}");
                 let restored = std::slice::from_ref(&kept);
                 pods.reclaim(&pods.clone(), restored, false);
-                assert!(
-                    pods.has(PodState::Thawing) || pods.has(PodState::Running),
-                    "{pods:?}"
-                );
+                assert!(pods.has(Thawing) || pods.has(Running), "{pods:?}");
             }
         }
     }

@@ -82,17 +82,14 @@ fn contact_file(paths: &Paths) -> PathBuf {
 
 /// Returns `None` if there is no policy, or if the node has not joined or has left the cluster that set it.
 pub fn load(paths: &Paths) -> Result<Option<Policy>, Problem> {
-    let Some(bytes) = files::read_optional(&policy_file(paths))? else {
+    let stored = files::read_json::<Policy>(&policy_file(paths), |error| {
+        let what = format!("cannot parse the self-fencing policy: {error}");
+        Problem::new(Code::IsolationUnreadable, what)
+            .next("remove the file; the coordinator sends the policy again")
+    })?;
+    let Some(terms) = stored else {
         return Ok(None);
     };
-    let terms: Policy = serde_json::from_slice(&bytes).map_err(|error| {
-        Problem::new(
-            Code::IsolationUnreadable,
-            format!("cannot parse the self-fencing policy: {error}"),
-        )
-        .at(policy_file(paths).display().to_string())
-        .next("remove the file; the coordinator sends the policy again")
-    })?;
     let markers = markers::load(paths)?;
     let joined = !markers.finished.is_empty() || !markers.worker.is_empty() || is_rejoining(paths);
     Ok((joined && markers.cluster_id == terms.cluster).then_some(terms))
@@ -187,7 +184,7 @@ pub(super) mod tests {
         (root, paths)
     }
 
-    fn policy(fence_ms: u64, generation: u64) -> Isolation {
+    pub fn policy(fence_ms: u64, generation: u64) -> Isolation {
         Isolation {
             fence_ms,
             generation,

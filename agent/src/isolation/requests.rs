@@ -2,11 +2,9 @@
 
 use super::pods::{Listing, must_not_run_twice};
 use crate::kube::api::{Api, cached, conflict};
-use crate::kube::kubeconfig::Kubeconfig;
 use crate::kube::objects::nodes;
 use crate::kube::types::{Lease, Node, PersistentVolume, Pod, VolumeClaim};
 use crate::net::http::Target;
-use crate::paths::Paths;
 use jiff::Timestamp;
 use quorate_proto::v1::{Code, Endpoint, Problem};
 use rand::seq::SliceRandom;
@@ -19,16 +17,6 @@ use tokio::time::sleep;
 const STAGGER: Duration = Duration::from_millis(150);
 /// On a Node, when it last reclaimed its pods.
 const RECLAIMED: &str = "quorate.dev/pods-reclaimed";
-
-/// The kubelet's API server and credentials.
-pub fn kubelet_target(paths: &Paths) -> Result<Target, Problem> {
-    let config = Kubeconfig::read(&paths.kubernetes("kubelet.conf"))?;
-    let (host, port) = config
-        .endpoint()
-        .ok_or_else(|| Problem::new(Code::Kubeconfig, "no server is set").at("kubelet.conf"))?;
-    let tls = config.tls().map_err(|problem| problem.at("kubelet.conf"))?;
-    Ok(Target { host, port, tls })
-}
 
 /// Renews the node's Lease through the kubelet's server or any other, and returns the one that did it. The requests overlap, because a
 /// machine that has lost power never responds.
@@ -158,7 +146,7 @@ mod tests {
     #[tokio::test]
     async fn a_taint_that_was_decided_before_the_node_reclaimed_its_pods_fails() {
         let fake = FakeApi::start().await;
-        let (mut api, path) = (Api::new(&fake.paths).unwrap(), nodes::node_path("w1"));
+        let (mut api, path) = (fake.client(), nodes::node_path("w1"));
         fake.put(&path, json!({"metadata": {}}));
         let taint = || nodes::taint(&fake.get(&path).into()).unwrap();
         let outdated = taint();

@@ -2,11 +2,11 @@
 //! The first never waits for the network.
 
 use super::decide::{Action, Permit};
-use super::pods::PodState;
+use super::pods::{Class, PodState};
 use super::record::{self, Enforced, Policy, State};
 use super::{cgroups, requests, witness};
 use crate::host::{boot_clock, clock};
-use crate::kube::api::Api;
+use crate::kube::api::{Api, kubelet_target};
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes::FENCING_STOPPED;
 use crate::paths::Paths;
@@ -234,7 +234,7 @@ impl Service {
         if action == Action::Nothing && !has_frozen {
             return Ok(());
         }
-        let (node, kubelet) = (self.node()?, requests::kubelet_target(&self.paths)?);
+        let (node, kubelet) = (self.node()?, kubelet_target(&self.paths)?);
         let renew = async {
             let renewal = requests::renew(&kubelet, &policy.api_servers, &node);
             let renewed = timeout(CONTACT_TIMEOUT, renewal).await;
@@ -275,7 +275,7 @@ impl Service {
         loop {
             let mut left = cgroups::of_pods(&self.paths).unwrap_or_default();
             left.retain(|uid, cgroup| {
-                self.state.borrow().pods.is_exclusive(uid) && !cgroup.processes().is_empty()
+                self.state.borrow().pods.is(uid, Class::Exclusive) && !cgroup.processes().is_empty()
             });
             if left.is_empty() {
                 return;
@@ -290,10 +290,7 @@ impl Service {
     /// Tells the coordinator, through the Node, whether this service is stopped. The agent may be stopped too.
     async fn announce(&self, stopped: Option<Timestamp>) -> Result<()> {
         if self.policy().is_some() {
-            let (node, mut api) = (
-                self.node()?,
-                Api::at(requests::kubelet_target(&self.paths)?),
-            );
+            let (node, mut api) = (self.node()?, Api::at(kubelet_target(&self.paths)?));
             timeout(
                 CONTACT_TIMEOUT,
                 requests::annotate(&mut api, &node, FENCING_STOPPED, stopped),
@@ -322,11 +319,8 @@ impl Service {
     }
 
     async fn list_pods(&self) -> Result<()> {
-        let (node, mut api) = (
-            self.node()?,
-            Api::at(requests::kubelet_target(&self.paths)?),
-        );
-        let is_pinned = |uid: &str| self.state.borrow().pods.is_pinned(uid);
+        let (node, mut api) = (self.node()?, Api::at(kubelet_target(&self.paths)?));
+        let is_pinned = |uid: &str| self.state.borrow().pods.is(uid, Class::Pinned);
         let listing = timeout(LIST_TIMEOUT, requests::list(&mut api, &node, is_pinned)).await??;
         let cgroups = cgroups::of_pods(&self.paths).unwrap_or_default();
         let pods = &mut self.state.borrow_mut().pods;
@@ -338,22 +332,16 @@ impl Service {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::isolation::record::tests::{joined, policy};
     use quorate_proto::v1::Isolation;
 
     #[tokio::test]
     async fn a_restart_neither_extends_the_permit_nor_forgets_what_is_frozen() {
-        let (_root, paths) = record::tests::joined();
+        let (_root, paths) = joined();
         let cgroup = paths.at("/sys/fs/cgroup/kubepods/poda-b");
         std::fs::create_dir_all(&cgroup).unwrap();
         let frozen_at = |fence_ms, now_ms| {
-            record::apply_policy(
-                &paths,
-                &Isolation {
-                    fence_ms,
-                    ..Isolation::default()
-                },
-            )
-            .unwrap();
+            record::apply_policy(&paths, &policy(fence_ms, 0)).unwrap();
             Service::new(paths.clone()).tick(now_ms).unwrap();
             std::fs::read(cgroup.join("cgroup.freeze")).is_ok_and(|value| value == b"1")
         };
@@ -373,7 +361,7 @@ mod tests {
     #[tokio::test]
     async fn a_node_that_cannot_freeze_confirms_nothing_and_kills_only_if_it_has_confirmed() {
         for has_confirmed in [false, true] {
-            let (_root, paths) = record::tests::joined();
+            let (_root, paths) = joined();
             let cgroup = paths.at("/sys/fs/cgroup/kubepods/poda-b");
             let freezer = cgroup.join("cgroup.freeze");
             let mut pod = tokio::process::Command::new("sleep")
@@ -382,11 +370,7 @@ mod tests {
                 .unwrap();
             std::fs::create_dir_all(&cgroup).unwrap();
             std::fs::write(cgroup.join("cgroup.procs"), pod.id().unwrap().to_string()).unwrap();
-            let policy = Isolation {
-                fence_ms: 12_000,
-                ..Isolation::default()
-            };
-            record::apply_policy(&paths, &policy).unwrap();
+            record::apply_policy(&paths, &policy(12_000, 0)).unwrap();
             let service = Service::new(paths);
             if has_confirmed {
                 std::fs::write(&freezer, "0").unwrap();
@@ -404,13 +388,12 @@ mod tests {
     #[tokio::test]
     async fn heartbeats_permit_nothing_while_a_snapshot_is_restored() {
         for restoring in [false, true] {
-            let (_root, paths) = record::tests::joined();
+            let (_root, paths) = joined();
             std::fs::create_dir_all(paths.at("/sys/fs/cgroup/kubepods/poda-b")).unwrap();
             Service::new(paths.clone()).tick(100_000).unwrap();
             let policy = Isolation {
-                fence_ms: 12_000,
                 restoring,
-                ..Isolation::default()
+                ..policy(12_000, 0)
             };
             record::apply_policy(&paths, &policy).unwrap();
             let service = Service::new(paths.clone());

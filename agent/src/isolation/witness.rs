@@ -160,33 +160,23 @@ async fn hear(paths: Paths, policy: Policy, tcp: TcpStream) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::fixtures::leaf;
-    use quorate_pki::{Ca, Usage};
+    use crate::testing::fixtures::{ca, issue};
+    use crate::testing::temp_root::write_private;
+    use quorate_pki::Usage;
     use quorate_proto::v1::{Endpoint, Isolation};
-    use std::time::SystemTime;
 
     #[tokio::test]
     async fn a_witness_answers_a_kubelet_once_it_has_recorded_the_call() {
         let (_root, paths) = record::tests::joined();
-        let (day, now) = (Duration::from_secs(86_400), SystemTime::now());
-        let ca = Ca::create("kubernetes", day, now).unwrap();
-        let issue = |name, usage| {
-            ca.issue(&leaf(name, &["127.0.0.1"], usage, day), now)
-                .unwrap()
-        };
-        let server = issue("kube-apiserver", Usage::Server);
+        let ca = ca();
+        let server = issue(&ca, "kube-apiserver", &["127.0.0.1"], Usage::Server);
         for (file, text) in [
             ("manifests/kube-apiserver.yaml", ""),
             ("pki/ca.crt", ca.cert_pem()),
             ("pki/apiserver.crt", &server.issued.cert_pem),
             ("pki/apiserver.key", &server.key_pem),
         ] {
-            files::write_atomic(
-                &paths.kubernetes_folder().join(file),
-                text.as_bytes(),
-                0o600,
-            )
-            .unwrap();
+            write_private(&paths, &format!("/etc/kubernetes/{file}"), text);
         }
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -203,7 +193,7 @@ mod tests {
             record::load(&paths).unwrap().unwrap()
         };
         let answers = async |name, policy: &Policy| {
-            let client = issue(name, Usage::Client);
+            let client = issue(&ca, name, &["127.0.0.1"], Usage::Client);
             let tls = quorate_pki::client_config(&client.trusting(ca.cert_pem()));
             call(policy, &Arc::new(tls.unwrap()), port).await.is_ok()
         };

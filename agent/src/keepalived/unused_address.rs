@@ -69,20 +69,11 @@ mod tests {
             network: "10.0.0.1/24".parse().unwrap(),
         }];
         let silent = DialResult::NoResponse("no route to host".into());
+        let (vip, in_use) = ("10.0.0.100", "virtual-ip-in-use");
         for (ip, answer, mac, code) in [
-            ("10.0.0.100", &silent, None, "ok"),
-            (
-                "10.0.0.100",
-                &silent,
-                Some("02:00:00:00:00:01"),
-                "virtual-ip-in-use",
-            ),
-            (
-                "10.0.0.100",
-                &DialResult::Refused,
-                None,
-                "virtual-ip-in-use",
-            ),
+            (vip, &silent, None, "ok"),
+            (vip, &silent, Some("02:00:00:00:00:01"), in_use),
+            (vip, &DialResult::Refused, None, in_use),
             ("10.0.1.100", &silent, None, "virtual-ip-off-segment"),
         ] {
             let finding = evaluate(ip.parse().unwrap(), &own, answer, mac);

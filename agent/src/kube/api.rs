@@ -45,6 +45,16 @@ pub fn target(paths: &Paths) -> Result<Target, Problem> {
     Ok(Target { host, port, tls })
 }
 
+/// The kubelet's API server and credentials.
+pub fn kubelet_target(paths: &Paths) -> Result<Target, Problem> {
+    let config = Kubeconfig::read(&paths.kubernetes("kubelet.conf"))?;
+    let (host, port) = config
+        .endpoint()
+        .ok_or_else(|| Problem::new(Code::Kubeconfig, "no server is set").at("kubelet.conf"))?;
+    let tls = config.tls().map_err(|problem| problem.at("kubelet.conf"))?;
+    Ok(Target { host, port, tls })
+}
+
 /// Makes a request read from the API server's cache, which may be stale. A read from etcd would wait for a quorum.
 pub fn cached(path: &str) -> String {
     with_parameter(path, FROM_CACHE)
@@ -355,19 +365,12 @@ fn object_unless(expected: &[u16], path: &str, answer: Response) -> Result<Optio
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kube::testing::{FakeApi, response};
     use serde_json::json;
-
-    fn answer(status: u16, body: &'static str) -> Response {
-        Response {
-            status,
-            body: body.into(),
-            ..Response::default()
-        }
-    }
 
     #[test]
     fn an_error_includes_the_status_and_its_message() {
-        let read = |status, body| object_unless(&[], "/api", answer(status, body));
+        let read = |status, body| object_unless(&[], "/api", response(status, body));
         for (status, body, reason) in [
             (
                 403,
@@ -384,12 +387,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_list_is_read_to_its_last_page() {
-        let fake = crate::kube::testing::FakeApi::start().await;
+        let fake = FakeApi::start().await;
         let list = "/api/v1/namespaces/a/pods?fieldSelector=x";
         fake.put(list, json!({"metadata": {"continue": "b+="}, "items": [1]}));
         let second = format!("{list}&continue=b%2B%3D");
         fake.put(&second, json!({"metadata": {"continue": ""}, "items": [2]}));
-        let mut api = Api::new(&fake.paths).unwrap();
-        assert_eq!(api.list::<Value>(list).await.unwrap(), [1, 2]);
+        assert_eq!(fake.client().list::<Value>(list).await.unwrap(), [1, 2]);
     }
 }

@@ -5,7 +5,6 @@
 
 use super::evictions::{is_daemon, restarter};
 use super::types::{Pod, Propagation};
-use crate::json::array;
 
 #[derive(Default)]
 pub struct KeyUsers<'a> {
@@ -70,8 +69,8 @@ pub fn is_old(pod: &Pod, before: i64) -> bool {
 
 fn has_token(pod: &Pod) -> bool {
     let volumes = pod.spec.volumes.iter();
-    let mut sources = volumes.flat_map(|volume| array(&volume.projected["sources"]));
-    sources.any(|source| source["serviceAccountToken"].is_object())
+    let mut sources = volumes.flat_map(|volume| &volume.projected.sources);
+    sources.any(|source| source.service_account_token.is_some())
 }
 
 fn has_claim(pod: &Pod) -> bool {

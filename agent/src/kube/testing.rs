@@ -1,8 +1,10 @@
 //! A fake API server that keeps objects in memory, supports merge patches with resource versions, and requires mutual TLS.
 
+use super::api::Api;
 use crate::host::files;
+use crate::net::http;
 use crate::paths::Paths;
-use crate::testing::fixtures::leaf;
+use crate::testing::fixtures::{ca, issue};
 use crate::testing::temp_root::temp_paths;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -12,15 +14,34 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
-use quorate_pki::{Ca, Usage};
+use quorate_pki::Usage;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+/// As kubeadm writes it. The CA, the certificate and the key are `ca`, `crt` and `key`.
+pub const KUBECONFIG: &str = "apiVersion: v1
+clusters:
+- cluster:
+    certificate-authority-data: Y2E=
+    server: https://10.0.0.1:6443
+  name: kubernetes
+contexts:
+- context:
+    cluster: kubernetes
+    user: kubernetes-admin
+  name: kubernetes-admin@kubernetes
+current-context: kubernetes-admin@kubernetes
+kind: Config
+preferences: {}
+users:
+- name: kubernetes-admin
+  user:
+    client-certificate-data: Y3J0
+    client-key-data: a2V5
+";
 
 /// A hook that runs before each mutating request.
 pub type Before = Box<dyn FnMut(&Method, &str, &mut BTreeMap<String, Value>) + Send>;
@@ -36,13 +57,9 @@ impl FakeApi {
     /// Listens on the loopback address, and writes a control plane's kubeconfigs under `paths` that point to it.
     pub async fn start() -> Self {
         let (root, paths) = temp_paths();
-        let ca = Ca::create("kubernetes", DAY, SystemTime::now()).expect("CA");
-        let issue = |usage, names: &[&str]| {
-            let leaf = leaf("test", names, usage, DAY);
-            ca.issue(&leaf, SystemTime::now()).expect("issued")
-        };
-        let material = issue(Usage::Server, &["127.0.0.1"]).trusting(ca.cert_pem());
-        let client = issue(Usage::Client, &[]);
+        let ca = ca();
+        let material = issue(&ca, "test", &["127.0.0.1"], Usage::Server).trusting(ca.cert_pem());
+        let client = issue(&ca, "test", &[], Usage::Client);
         let mut config = quorate_pki::mutual_server_config(&material, None).expect("tls");
         config.alpn_protocols.clear();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
@@ -78,6 +95,10 @@ impl FakeApi {
             }
         });
         api
+    }
+
+    pub fn client(&self) -> Api {
+        Api::new(&self.paths).expect("kubeconfigs")
     }
 
     pub fn put(&self, path: &str, mut object: Value) {
@@ -219,6 +240,14 @@ pub fn merge(object: &mut Value, patch: &Value) {
         } else if let Some(map) = object.as_object_mut() {
             map.remove(key);
         }
+    }
+}
+
+pub fn response(status: u16, body: &'static str) -> http::Response {
+    http::Response {
+        status,
+        body: body.into(),
+        ..http::Response::default()
     }
 }
 

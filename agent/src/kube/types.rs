@@ -82,7 +82,7 @@ lenient_structs! {
         name: String,
         host_path: Option<HostPath>,
         persistent_volume_claim: Option<ClaimSource>,
-        projected: Value,
+        projected: Projected,
         ephemeral: Option<Value>,
         csi: Option<RemoteSource>,
         nfs: Option<RemoteSource>,
@@ -91,6 +91,8 @@ lenient_structs! {
         flex_volume: Option<RemoteSource>,
         vsphere_volume: Option<RemoteSource>,
     }
+    struct Projected { sources: Vec<Projection> }
+    struct Projection { service_account_token: Option<Value> }
     struct RemoteSource { read_only: bool }
     struct HostPath { path: String, r#type: String }
     struct ClaimSource { claim_name: String, read_only: bool }

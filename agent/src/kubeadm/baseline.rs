@@ -11,7 +11,6 @@ use crate::findings;
 use crate::host::files;
 use crate::paths::Paths;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{CheckName, Code, Problem};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -171,8 +170,8 @@ pub fn with_edits(
     )
     .map_err(|it| it.at(&file))?;
     for edit in &merged.overrides {
-        context.say(format!(
-            "{WARNING}a local edit wins over the security section: {file} {edit}"
+        context.warn(format!(
+            "a local edit wins over the security section: {file} {edit}"
         ));
     }
     if merged.conflicts.is_empty() {
@@ -183,7 +182,7 @@ pub fn with_edits(
         &context.cluster()?.ignore_preflight_errors,
         CheckName::LocalEdits,
     ) {
-        context.say(format!("{WARNING}replacing a local edit: {edits}"));
+        context.warn(format!("replacing a local edit: {edits}"));
         return Ok(merged.text);
     }
     Err(Problem::new(Code::UpdateRefused, "the update changes a field that was edited on the node")

@@ -13,6 +13,7 @@ use crate::kube::health::pod::LOOP_RESTARTS;
 use crate::kube::health::{blames_dependency, quote};
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -139,15 +140,7 @@ pub async fn pod_failure(context: &Context, pod: &str) -> Option<Problem> {
 
 /// The end of a static pod's log. A run that has only just begun may be about to crash like the one before, so that one's lines come first.
 pub fn last_lines(paths: &Paths, pod: &str) -> Vec<String> {
-    let read = |attempt| {
-        let page = logs::container(
-            paths,
-            Container::system(pod),
-            attempt,
-            Range::Last(LOG_LINES),
-        );
-        page.unwrap_or_default().lines
-    };
+    let read = |attempt| log_tail(paths, pod, attempt);
     let newest = read(Attempt::Newest);
     let is_young = newest
         .front()
@@ -159,6 +152,12 @@ pub fn last_lines(paths: &Paths, pod: &str) -> Vec<String> {
         .chain(newest)
         .map(|it| it.text)
         .collect()
+}
+
+fn log_tail(paths: &Paths, pod: &str, attempt: Attempt) -> VecDeque<Line> {
+    let (container, range) = (Container::system(pod), Range::Last(LOG_LINES));
+    let page = logs::container(paths, container, attempt, range);
+    page.unwrap_or_default().lines
 }
 
 /// Why the kubelet is not running. `None` if it runs, or if that cannot be determined.
@@ -220,20 +219,13 @@ async fn stopped(context: &Context, pod: &str) -> Option<StoppedPod> {
     if !manifest.exists() {
         return None;
     }
-    let container = Container::system(pod);
     // Read the log first, so that a run that starts between the two checks is not mistaken for one that has exited.
-    let newest = container.newest_attempt(&context.paths);
+    let newest = Container::system(pod).newest_attempt(&context.paths);
     if containers::is_running(pod).await.ok()? {
         return None;
     }
     let run = newest.map(|newest| {
-        let page = logs::container(
-            &context.paths,
-            container,
-            Attempt::Newest,
-            Range::Last(LOG_LINES),
-        );
-        let lines = page.unwrap_or_default().lines;
+        let lines = log_tail(&context.paths, pod, Attempt::Newest);
         Run {
             folder: newest.folder,
             restarts: newest.restarts.into(),

@@ -9,7 +9,6 @@ use crate::kube::types::Pod;
 use crate::paths::Paths;
 use crate::state::restored_keys;
 use quorate_proto::kubeadm::encryption;
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, FlagFile, FlagFileKind, Problem};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, VecDeque};
@@ -202,8 +201,8 @@ fn ensure_same_key(context: &Context, file: &FlagFile, present: &Path) -> Result
     let own = encryption::keys(&files::read(present)?).unwrap_or_default();
     let wanted = encryption::keys(&file.content).unwrap_or_default();
     for key in wanted.iter().skip(1).filter(|key| !own.contains(key)) {
-        context.say(format!(
-            "{WARNING}{} lacks the cluster's key {:?}, which older Secrets may need",
+        context.warn(format!(
+            "{} lacks the cluster's key {:?}, which older Secrets may need",
             file.path, key.name
         ));
     }

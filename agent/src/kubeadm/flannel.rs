@@ -167,7 +167,7 @@ mod tests {
     #[tokio::test]
     async fn a_flannel_that_runs_without_the_variable_is_noticed() {
         let fake = FakeApi::start().await;
-        let mut api = Api::new(&fake.paths).unwrap();
+        let mut api = fake.client();
         assert!(!runs_without_variable(&mut api).await.unwrap());
         for (yaml, expected) in [
             (daemon_set(""), true),
@@ -182,7 +182,7 @@ mod tests {
     #[tokio::test]
     async fn a_release_has_the_variable_until_the_user_chooses() {
         let fake = FakeApi::start().await;
-        let mut api = Api::new(&fake.paths).unwrap();
+        let mut api = fake.client();
         let mut object: Value = serde_saphyr::from_str(&daemon_set("")).unwrap();
         let workloads = Vec::from_iter(Workload::from_object(&object));
         for (flag, expected) in [

@@ -9,11 +9,12 @@ use super::layout::{KUBECONFIGS, SUPER_ADMIN};
 use super::trust;
 use crate::context::Context;
 use crate::host::{bundle, files, key_pair, service};
+use crate::kube::api;
 use crate::kube::kubeconfig::{Kubeconfig, with_pair_file, with_server};
 use crate::net::http::Target;
 use crate::paths::{KUBELET, Paths};
 use quorate_proto::kubeadm::LOCAL_PROXY;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::Problem;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -109,10 +110,7 @@ fn replace_symlink(link: &Path, target: &Path) -> Result<(), Problem> {
     files::remove(&fresh)?;
     symlink(target, &fresh)
         .and_then(|()| fs::rename(&fresh, link))
-        .map_err(|error| {
-            Problem::new(Code::File, format!("cannot create a symlink: {error}"))
-                .at(link.display().to_string())
-        })
+        .map_err(files::cannot("create a symlink", link))
 }
 
 /// Writes the kubelet's configuration, then starts and enables its unit.
@@ -164,37 +162,21 @@ pub fn node_name(paths: &Paths) -> Option<String> {
 
 /// The kubelet's API server and client credentials. `None` until kubelet.conf is usable.
 pub fn kubelet_target(paths: &Paths) -> Option<Target> {
-    let kubelet = Kubeconfig::read(&paths.kubernetes("kubelet.conf")).ok()?;
-    let (host, port) = kubelet.endpoint()?;
-    let tls = kubelet.tls().ok()?;
-    Some(Target { host, port, tls })
+    api::kubelet_target(paths).ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::temp_root::{mode, temp_paths};
-
-    const CONF: &str = "clusters:
-- cluster:
-    certificate-authority-data: Y2E=
-    server: https://10.0.0.1:6443
-  name: kubernetes
-contexts:
-- context: {cluster: kubernetes, user: system:node:cp1}
-  name: c
-current-context: c
-users:
-- name: system:node:cp1
-  user:
-    client-certificate-data: Y3J0Cg==
-    client-key-data: a2V5Cg==
-";
+    use crate::kube::kubeconfig::with_pair;
+    use crate::kube::testing::KUBECONFIG;
+    use crate::testing::temp_root::{mode, temp_paths, write_private};
 
     #[test]
     fn moves_the_pair_out_of_the_file_once() {
         let (_root, paths) = temp_paths();
-        files::write_atomic(&paths.kubernetes("kubelet.conf"), CONF.as_bytes(), 0o600).unwrap();
+        let conf = with_pair(KUBECONFIG, "crt\n", "key\n").unwrap();
+        write_private(&paths, "/etc/kubernetes/kubelet.conf", &conf);
 
         extract_client_pair(&paths).unwrap();
         let link = paths.kubelet("pki").join(CURRENT);

@@ -27,15 +27,10 @@ pub fn claim(context: &Context) -> Result<(), Problem> {
 /// Fails unless an earlier order has claimed this node for the cluster.
 pub fn require(context: &Context) -> Result<(), Problem> {
     let wanted = &context.cluster()?.id;
-    let recorded = markers::load(&context.paths)?;
-    if recorded.cluster_id == *wanted {
-        return Ok(());
+    match markers::load(&context.paths)?.cluster_id == *wanted {
+        true => Ok(()),
+        false => Err(markers::not_prepared()),
     }
-    Err(Problem::new(
-        Code::NotPrepared,
-        "this node has not been prepared for the cluster",
-    )
-    .because("an earlier step did not run, or the node has been reset since"))
 }
 
 /// Whether a file is at least as new as the node's copy of the cluster CA. An older one cannot have been created for this cluster.
@@ -142,22 +137,19 @@ mod tests {
     #[test]
     fn a_node_belongs_to_at_most_one_cluster() {
         let left = vec!["/etc/kubernetes/pki/ca.crt".to_owned()];
+        let foreign = "this node has files from a cluster that quorate did not create";
         for (present, leftovers, expected) in [
             ("", &[][..], None),
             ("a", &[], None),
             ("a", &left[..], None),
-            ("b", &[], Some("belongs to cluster b")),
-            ("b", &left, Some("belongs to cluster b")),
-            ("", &left, Some("quorate did not create")),
+            ("b", &[], Some("this node belongs to cluster b")),
+            ("b", &left, Some("this node belongs to cluster b")),
+            ("", &left, Some(foreign)),
         ] {
-            let problem = decide(present, "a", leftovers).err();
-            match expected {
-                None => assert_eq!(problem, None),
-                Some(text) => assert!(
-                    problem.unwrap().what.contains(text),
-                    "{present} {leftovers:?}"
-                ),
-            }
+            let what = decide(present, "a", leftovers)
+                .err()
+                .map(|problem| problem.what);
+            assert_eq!(what.as_deref(), expected, "{present} {leftovers:?}");
         }
     }
 

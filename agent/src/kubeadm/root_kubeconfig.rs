@@ -56,13 +56,12 @@ fn header(content: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::temp_root::{mode, temp_paths};
+    use crate::testing::temp_root::{mode, temp_paths, write_private};
     use std::fs;
     use std::os::unix::fs::symlink;
 
     fn set_admin(paths: &Paths, text: &str) {
-        let admin = paths.kubernetes("admin.conf");
-        files::write_atomic(&admin, text.as_bytes(), 0o600).unwrap();
+        write_private(paths, "/etc/kubernetes/admin.conf", text);
     }
 
     #[test]

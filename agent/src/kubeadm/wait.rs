@@ -3,17 +3,14 @@
 use super::crash_loop::{self, API_SERVER, ETCD};
 use super::kubelet::SERVING;
 use crate::context::Context;
-use crate::host::files;
-use crate::json::from_yaml;
+use crate::host::kubelet_settings;
 use crate::kube::api::{self, Api};
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes::node_path;
 use crate::kube::types::Node;
 use crate::net::forward;
 use crate::net::http::{Call, Connection, Response, Target};
-use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{Code, Problem};
-use serde_json::Value;
 use std::time::{Duration, Instant};
 
 /// A tenth of the API server's fastest start. The probes are cheap.
@@ -74,14 +71,8 @@ pub async fn api_ready(context: &Context) -> Result<(), Problem> {
     let what = "kube-apiserver on this node to become ready";
     until_started(context, what, &[ETCD, API_SERVER], async || {
         let answer = readyz(&target).await?;
-        match answer.success() {
-            true => Ok(()),
-            false => Err(Problem::new(
-                Code::NotReady,
-                format!("/readyz returned HTTP {}", answer.status),
-            )
-            .at(target.url())),
-        }
+        let otherwise = format!("/readyz returned HTTP {}", answer.status);
+        ready_if(answer.success(), &otherwise).map_err(|problem| problem.at(target.url()))
     })
     .await?;
     if context.has_external_balancer() {
@@ -126,26 +117,14 @@ pub async fn registered(context: &Context) -> Result<Node, Problem> {
 /// Waits until a kubelet that requests its serving certificate has one. Only logs and exec need it, so a timeout is a warning.
 pub async fn serving_certificate(context: &Context) {
     let paths = &context.paths;
-    let settings: Value =
-        from_yaml(&files::read_text(&paths.kubelet("config.yaml")).unwrap_or_default());
-    let has_it = async || match settings["serverTLSBootstrap"] != true
-        || paths.kubelet("pki").join(SERVING).exists()
-    {
-        true => Ok(()),
-        false => Err(Problem::new(
-            Code::NotReady,
-            "its request is not approved yet",
-        )),
+    let is_requested = kubelet_settings::read(paths).server_tls_bootstrap;
+    let has_it = async || {
+        let is_ready = !is_requested || paths.kubelet("pki").join(SERVING).exists();
+        ready_if(is_ready, "its request is not approved yet")
     };
-    if let Err(problem) = until(
-        context,
-        "the kubelet's serving certificate",
-        SERVING_TIMEOUT,
-        has_it,
-    )
-    .await
-    {
-        context.say(format!("{WARNING}{problem}"));
+    let what = "the kubelet's serving certificate";
+    if let Err(problem) = until(context, what, SERVING_TIMEOUT, has_it).await {
+        context.warn(problem);
     }
 }
 

@@ -159,30 +159,32 @@ pub async fn side_channel(identity: &AgentIdentity) -> Result<(String, Channel),
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::fake_coordinator::{Answers, Coordinator, agent_identity, ca};
+    use crate::testing::fake_coordinator::{Answers, Coordinator, agent_identity};
+    use crate::testing::fixtures::ca;
+
+    /// It trusts the coordinator, but another CA has signed its certificate.
+    fn untrusted(coordinator: &Coordinator) -> AgentIdentity {
+        let mut identity = agent_identity(&ca(), "n1", &[&coordinator.endpoint]);
+        identity.material.ca_bundle_pem = coordinator.ca.cert_pem().to_owned();
+        identity
+    }
 
     #[tokio::test]
     async fn each_dial_presents_the_current_certificate() {
-        let ours = Arc::new(ca());
-        let coordinator = Coordinator::start(Arc::clone(&ours), Answers::default()).await;
+        let coordinator = Coordinator::start(Answers::default()).await;
         let endpoint = &coordinator.endpoint;
-        let own = agent_identity(&ours, "n1", &[endpoint]).material;
-        let material = Arc::new(ArcSwap::from_pointee(own));
+        let material = Arc::new(ArcSwap::from_pointee(coordinator.identity().material));
         let dialer = Dialer::new(Arc::clone(&material));
         dialer.channel(endpoint).await.expect("let in");
-        let mut foreign = agent_identity(&ca(), "n1", &[endpoint]).material;
-        foreign.ca_bundle_pem = ours.cert_pem().to_owned();
-        material.store(foreign.into());
+        material.store(untrusted(&coordinator).material.into());
         dialer.channel(endpoint).await.expect_err("refused");
     }
 
     #[tokio::test]
     async fn a_rejected_certificate_suggests_enrolling_again() {
-        let ours = Arc::new(ca());
-        let coordinator = Coordinator::start(Arc::clone(&ours), Answers::default()).await;
-        let mut untrusted = agent_identity(&ca(), "n1", &[&coordinator.endpoint]);
-        untrusted.material.ca_bundle_pem = ours.cert_pem().to_owned();
-        let problem = side_channel(&untrusted).await.expect_err("refused").problem;
+        let coordinator = Coordinator::start(Answers::default()).await;
+        let refused = side_channel(&untrusted(&coordinator)).await;
+        let problem = refused.expect_err("refused").problem;
         assert_eq!(problem.code, "certificate-refused");
         assert!(problem.next.contains("enroll --force"), "{problem}");
     }

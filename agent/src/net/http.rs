@@ -242,13 +242,6 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
-    #[test]
-    fn brackets_ipv6_only() {
-        assert_eq!(authority("10.0.0.1", 6443), "10.0.0.1:6443");
-        assert_eq!(authority("fd00::1", 6443), "[fd00::1]:6443");
-        assert_eq!(authority("api.example", 1), "api.example:1");
-    }
-
     /// Sends one request to a server that gives these replies in turn.
     async fn get(replies: &[&'static str], within: Duration) -> Result<Response, Problem> {
         let replies = replies.to_vec();

@@ -2,6 +2,7 @@
 
 use crate::host::files::{nearest_existing, readable_entries};
 use crate::host::machine::{boot_id, hostname, machine_id, read_trimmed};
+use crate::host::routes::routes_v4;
 use crate::host::tool::Tool;
 use crate::keepalived;
 use crate::link::dial;
@@ -166,15 +167,9 @@ fn preferred_first(found: &[(String, IpAddr)], local: Option<IpAddr>, routes: &s
         "docker", "br-", "virbr", "lxdbr", "podman", "cni", "flannel", "cilium", "tunl", "kube-",
     ];
     let dialing = found.iter().find(|(_, address)| Some(*address) == local);
-    let defaults: Vec<&str> = routes
-        .lines()
-        .filter_map(
-            |line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-                [name, "00000000", _, _, _, _, _, "00000000", ..] => Some(name),
-                _ => None,
-            },
-        )
-        .collect();
+    let routes = routes_v4(routes);
+    let defaults = routes.iter().filter(|route| route.block.prefix_len() == 0);
+    let defaults = Vec::from_iter(defaults.map(|route| route.interface.as_str()));
     let mut ordered: Vec<&(String, IpAddr)> = found.iter().collect();
     ordered.sort_by_key(|(name, address)| {
         (
@@ -273,8 +268,8 @@ async fn version(paths: &Paths, name: &str, arguments: &[&str]) -> Option<String
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::files::{text_or_empty, write_atomic};
     use crate::testing::temp_root::{temp_paths, write_private};
-    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn mac_addresses_of_virtual_interfaces_are_ignored() {
@@ -341,14 +336,9 @@ mod tests {
                 "#!/bin/sh\necho x >> {}\necho Kubernetes {version}\n",
                 count.display()
             );
-            crate::host::files::write_atomic(&program, script.as_bytes(), 0o755).expect("written");
+            write_atomic(&program, script.as_bytes(), 0o755).expect("written");
         };
-        let asked = || {
-            fs::read_to_string(root.path().join("count"))
-                .unwrap_or_default()
-                .lines()
-                .count()
-        };
+        let asked = || text_or_empty(&root.path().join("count")).lines().count();
         install("v1.33.13");
         for _ in 0..3 {
             let found = version(&paths, "kubelet", &["--version"]).await;
@@ -358,7 +348,6 @@ mod tests {
         fs::remove_file(&program).expect("removed");
         assert_eq!(version(&paths, "kubelet", &["--version"]).await, None);
         install("v1.34.0");
-        fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("mode");
         let found = version(&paths, "kubelet", &["--version"]).await;
         assert_eq!(found.as_deref(), Some("v1.34.0"));
         assert_eq!(asked(), 2);

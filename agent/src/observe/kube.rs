@@ -3,7 +3,7 @@
 
 pub mod dns;
 
-use crate::json::from_bytes;
+use crate::json::{from_bytes, lenient_structs};
 use crate::kube::api;
 use crate::kube::kubelet_probe::kubelet_health;
 use crate::kube::objects::nodes::node_path;
@@ -22,6 +22,13 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_REASONS: usize = 4;
 const NODES: &str = "/api/v1/nodes?includeObject=None&resourceVersion=0";
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
+
+lenient_structs! {
+    struct Version { git_version: String }
+    struct Table { column_definitions: Vec<Column>, rows: Option<Vec<Row>> }
+    struct Column { name: String }
+    struct Row { cells: Vec<Value> }
+}
 
 /// Returns `None` if the node is not in a Kubernetes cluster. If `api_probe` is an error, the API server is not called.
 pub async fn view(
@@ -72,10 +79,7 @@ async fn query(paths: &Paths, view: &mut KubeView) -> Result<(), Problem> {
     }
     view.api_ready = true;
     let version = connection.call(Call::get("/version"), TIMEOUT).await?;
-    view.api_version = from_bytes::<Value>(&version.body)["gitVersion"]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned();
+    view.api_version = from_bytes::<Version>(&version.body).git_version;
     let call = Call {
         accept: TABLE,
         ..Call::get(NODES)
@@ -127,20 +131,16 @@ fn not_ready(answer: &Response) -> Problem {
 }
 
 /// Parses the API server's table of nodes. Returns `None` if the response is not such a table.
-fn nodes(table: &Value) -> Option<Vec<KubeNode>> {
-    let names: Vec<&str> = table["columnDefinitions"]
-        .as_array()?
-        .iter()
-        .filter_map(|column| column["name"].as_str())
-        .collect();
-    let column = |name: &str| names.iter().position(|it| *it == name);
+fn nodes(table: &Table) -> Option<Vec<KubeNode>> {
+    let columns = &table.column_definitions;
+    let column = |name: &str| columns.iter().position(|column| column.name == name);
     let (name, status) = (column("Name")?, column("Status")?);
     let version = column("Version")?;
     let addresses = [column("Internal-IP"), column("External-IP")];
-    let rows = table["rows"].as_array()?;
+    let rows = table.rows.as_ref()?;
     rows.iter()
         .map(|row| {
-            let cell = |index: usize| row["cells"][index].as_str();
+            let cell = |index: usize| row.cells.get(index)?.as_str();
             let words: Vec<&str> = cell(status)?.split(',').collect();
             Some(KubeNode {
                 name: cell(name)?.to_owned(),

@@ -5,7 +5,7 @@ use crate::host::files;
 use crate::link::outbox::Outbox;
 use crate::paths::Paths;
 use quorate_proto::sync::lock;
-use quorate_proto::v1::{Activity, Code, OrderProgress, Problem};
+use quorate_proto::v1::{Activity, OrderProgress, Problem};
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -93,13 +93,7 @@ impl FileProgress {
             .mode(0o600)
             .open(&path)
             .and_then(|file| Ok((file.metadata()?.len(), file)));
-        let (size, file) = opened.map_err(|error| {
-            Problem::new(
-                Code::File,
-                format!("cannot open the progress file: {error}"),
-            )
-            .at(path.display().to_string())
-        })?;
+        let (size, file) = opened.map_err(files::cannot("open the progress file", &path))?;
         Ok(FileProgress {
             inner: Mutex::new((file, size)),
         })

@@ -9,6 +9,8 @@ use crate::state::journal::State;
 use quorate_proto::v1::{Order, OrderResult, OrderStatus, Problem};
 use std::sync::{Arc, Weak};
 use tokio::sync::mpsc;
+use tokio_stream::StreamExt;
+use tokio_stream::wrappers::ReceiverStream;
 
 pub enum Work {
     Run(String),
@@ -54,14 +56,9 @@ pub fn is_queued(order: &Order) -> bool {
 }
 
 /// Runs queued orders one at a time, because they change the packages, services and certificates of the same machine.
-pub async fn run_units(runner: Weak<Runner>, first: Vec<Work>, mut queue: mpsc::Receiver<Work>) {
-    for work in first {
-        let Some(runner) = runner.upgrade() else {
-            return;
-        };
-        step(&runner, work).await;
-    }
-    while let Some(work) = queue.recv().await {
+pub async fn run_units(runner: Weak<Runner>, first: Vec<Work>, queue: mpsc::Receiver<Work>) {
+    let mut all = tokio_stream::iter(first).chain(ReceiverStream::new(queue));
+    while let Some(work) = all.next().await {
         let Some(runner) = runner.upgrade() else {
             return;
         };

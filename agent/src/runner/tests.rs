@@ -85,15 +85,12 @@ struct Agent {
 
 impl Node {
     async fn new() -> (Node, Coordinator) {
-        let ca = Arc::new(fake_coordinator::ca());
-        let coordinator = Coordinator::start(ca.clone(), Answers::default()).await;
-        let endpoints = vec![coordinator.endpoint.clone()];
-        let folder = tempfile::tempdir().expect("folder");
+        let coordinator = Coordinator::start(Answers::default()).await;
         let node = Node {
-            folder,
-            ca,
+            folder: tempfile::tempdir().expect("folder"),
+            ca: coordinator.ca.clone(),
             script: Arc::default(),
-            endpoints,
+            endpoints: vec![coordinator.endpoint.clone()],
         };
         (node, coordinator)
     }
@@ -188,13 +185,20 @@ impl Agent {
         let _ = self.link.await;
     }
 
-    fn problems(&self) -> Vec<String> {
+    /// The code of each disconnection, and the delay that followed it.
+    fn disconnections(&self) -> (Vec<String>, Vec<Duration>) {
         let states = self.states.lock().expect("lock");
-        let code = |state: &LinkState| match state {
-            LinkState::Disconnected { problem, .. } => Some(problem.code.clone()),
+        let ended = |state: &LinkState| match state {
+            LinkState::Disconnected { problem, again_in } => {
+                Some((problem.code.clone(), *again_in))
+            }
             LinkState::Connected { .. } => None,
         };
-        states.iter().filter_map(code).collect()
+        states.iter().filter_map(ended).unzip()
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.disconnections().0
     }
 }
 
@@ -310,7 +314,7 @@ async fn goodbye(session: &mut Session) -> Option<String> {
 
 async fn welcomed(coordinator: &mut Coordinator, epoch: u64) -> Session {
     let session = coordinator.session().await;
-    session.welcome(epoch).await;
+    session.welcome(epoch, &[]).await;
     session
 }
 

@@ -196,17 +196,18 @@ pub fn not_enrolled() -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::fake_coordinator;
+    use crate::testing::fake_coordinator::agent_identity;
+    use crate::testing::fixtures::ca;
     use crate::testing::temp_root::{mode, temp_paths};
 
     #[test]
     fn an_identity_is_replaced_atomically() {
         let (_folder, paths) = temp_paths();
-        let ca = fake_coordinator::ca();
+        let ca = ca();
         assert!(AgentIdentity::load(&paths).expect("readable").is_none());
-        let first = fake_coordinator::agent_identity(&ca, "n1", &["127.0.0.1:1"]);
+        let first = agent_identity(&ca, "n1", &["127.0.0.1:1"]);
         first.save(&paths).expect("saved");
-        let second = fake_coordinator::agent_identity(&ca, "n1", &["127.0.0.1:2"]);
+        let second = agent_identity(&ca, "n1", &["127.0.0.1:2"]);
         second.save(&paths).expect("saved again");
         let loaded = AgentIdentity::load(&paths)
             .expect("readable")
@@ -223,8 +224,8 @@ mod tests {
     #[test]
     fn a_partial_or_mismatched_identity_is_not_used() {
         let (_folder, paths) = temp_paths();
-        let ca = fake_coordinator::ca();
-        let first = fake_coordinator::agent_identity(&ca, "n1", &["127.0.0.1:1"]);
+        let ca = ca();
+        let first = agent_identity(&ca, "n1", &["127.0.0.1:1"]);
         first.save(&paths).expect("saved");
         // Simulate a crash during `save`.
         let fresh = sibling(&paths.identity());
@@ -232,7 +233,7 @@ mod tests {
         assert!(AgentIdentity::load(&paths).expect("readable").is_some());
         first.save(&paths).expect("leftovers do not block a save");
         // Replace the key with one that does not match the certificate.
-        let other = fake_coordinator::agent_identity(&ca, "n2", &["127.0.0.1:1"]);
+        let other = agent_identity(&ca, "n2", &["127.0.0.1:1"]);
         let key = paths.identity().join("key.pem");
         files::write_atomic(&key, other.material.key_pem.as_bytes(), 0o600).expect("written");
         let problem = AgentIdentity::load(&paths).expect_err("used");

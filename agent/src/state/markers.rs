@@ -24,6 +24,13 @@ pub fn update(paths: &Paths, change: impl FnOnce(&mut Markers)) -> Result<(), Pr
     files::write_atomic(&paths.markers(), &bytes, 0o600)
 }
 
+/// The problem of an order for a cluster that has not claimed this node.
+pub fn not_prepared() -> Problem {
+    let what = "this node has not been prepared for the cluster";
+    Problem::new(Code::NotPrepared, what)
+        .because("an earlier step did not run, or the node has been reset since")
+}
+
 /// Clears the `finished` marker. A node that starts with empty etcd data must be finished again, even if it was a member before.
 pub fn clear_finished(paths: &Paths) -> Result<(), Problem> {
     match load(paths)?.finished.is_empty() {

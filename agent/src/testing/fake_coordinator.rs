@@ -3,6 +3,7 @@
 mod tls;
 
 use crate::state::identity::AgentIdentity;
+use crate::testing::fixtures::{DAY, ca, strings};
 use quorate_pki::{Ca, Identity, KeyRequest, Leaf, Name, Role, Usage};
 use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::agent_server::{Agent, AgentServer};
@@ -25,11 +26,6 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// Longer than any step takes on a busy machine. A test that reaches this timeout has failed.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(20);
-const DAY: Duration = Duration::from_secs(24 * 3600);
-
-pub fn ca() -> Ca {
-    Ca::create("test CA", 10 * DAY, SystemTime::now()).expect("CA")
-}
 
 fn leaf(usage: Usage, role: Role, id: &str, validity: Duration) -> Leaf {
     Leaf {
@@ -60,11 +56,10 @@ pub fn agent_identity(ca: &Ca, id: &str, endpoints: &[&str]) -> AgentIdentity {
 pub fn identity_for(ca: &Ca, id: &str, endpoints: &[&str], validity: Duration) -> AgentIdentity {
     let request = KeyRequest::generate().expect("key");
     let granted = sign(ca, &request.csr_pem, id, validity);
-    let endpoints = endpoints.iter().map(|e| (*e).to_owned()).collect();
     AgentIdentity::assemble(
         id.to_owned(),
         id.to_owned(),
-        endpoints,
+        strings(endpoints),
         request.key_pem,
         granted,
     )
@@ -83,10 +78,17 @@ pub type Fetch = Arc<dyn Fn(FetchArtifactRequest) -> Vec<Result<Vec<u8>, Status>
 
 pub struct Coordinator {
     pub endpoint: String,
-    pub renewals: Arc<Mutex<Vec<String>>>,
-    pub enrollments: Arc<Mutex<Vec<(String, String)>>>,
+    pub ca: Arc<Ca>,
+    pub received: Arc<Mutex<Received>>,
     sessions: mpsc::Receiver<Session>,
     server: JoinHandle<()>,
+}
+
+#[derive(Default)]
+pub struct Received {
+    pub renewals: usize,
+    /// The token's secret and the certificate request of each.
+    pub enrollments: Vec<(String, String)>,
 }
 
 /// One agent's session as the coordinator sees it.
@@ -109,7 +111,11 @@ pub struct Answers {
 }
 
 impl Coordinator {
-    pub async fn start(ca: Arc<Ca>, answers: Answers) -> Self {
+    pub async fn start(answers: Answers) -> Self {
+        Coordinator::with_ca(Arc::new(ca()), answers).await
+    }
+
+    pub async fn with_ca(ca: Arc<Ca>, answers: Answers) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
         let endpoint = listener.local_addr().expect("address").to_string();
         let issued = ca
@@ -125,14 +131,12 @@ impl Coordinator {
             quorate_pki::mutual_server_config(&material, None)
         };
         let (sender, sessions) = mpsc::channel(16);
-        let renewals = Arc::new(Mutex::new(Vec::new()));
-        let enrollments = Arc::new(Mutex::new(Vec::new()));
+        let received = Arc::default();
         let service = Arc::new(Service {
             ca: ca.clone(),
             answers: Mutex::new(answers),
             sessions: sender,
-            renewals: renewals.clone(),
-            enrollments: enrollments.clone(),
+            received: Arc::clone(&received),
         });
         let incoming = accept(listener, config.expect("configuration"));
         let server = tokio::spawn(async move {
@@ -144,11 +148,16 @@ impl Coordinator {
         });
         Coordinator {
             endpoint,
-            renewals,
-            enrollments,
+            ca,
+            received,
             sessions,
             server,
         }
+    }
+
+    /// A new identity of the node n1 for this coordinator.
+    pub fn identity(&self) -> AgentIdentity {
+        agent_identity(&self.ca, "n1", &[&self.endpoint])
     }
 
     pub async fn session(&mut self) -> Session {
@@ -168,10 +177,12 @@ impl Session {
         sent.expect("agent is there");
     }
 
-    pub async fn welcome(&self, epoch: u64) {
+    pub async fn welcome(&self, epoch: u64, endpoints: &[&str]) {
         self.send(ToAgent::Welcome(Welcome {
             epoch,
             heartbeat_seconds: 1,
+            endpoints: strings(endpoints),
+            epoch_proof: epoch.to_be_bytes().to_vec(),
             ..Welcome::default()
         }))
         .await;
@@ -235,8 +246,7 @@ struct Service {
     ca: Arc<Ca>,
     answers: Mutex<Answers>,
     sessions: mpsc::Sender<Session>,
-    renewals: Arc<Mutex<Vec<String>>>,
-    enrollments: Arc<Mutex<Vec<(String, String)>>>,
+    received: Arc<Mutex<Received>>,
 }
 
 #[tonic::async_trait]
@@ -310,7 +320,7 @@ impl Agent for Service {
         request: Request<RenewRequest>,
     ) -> Result<Response<RenewResponse>, Status> {
         let csr = request.into_inner().csr_pem;
-        self.renewals.lock().expect("lock").push(csr.clone());
+        self.received.lock().expect("lock").renewals += 1;
         Ok(Response::new(sign(&self.ca, &csr, "n1", DAY)))
     }
 }
@@ -322,11 +332,8 @@ impl Enrollment for Service {
         request: Request<EnrollRequest>,
     ) -> Result<Response<EnrollResponse>, Status> {
         let request = request.into_inner();
-        let csr = request.csr_pem.clone();
-        self.enrollments
-            .lock()
-            .expect("lock")
-            .push((request.token_secret.clone(), csr));
+        let sent = (request.token_secret.clone(), request.csr_pem.clone());
+        self.received.lock().expect("lock").enrollments.push(sent);
         let mut answers = self.answers.lock().expect("lock");
         if let Some(status) = &answers.enroll {
             return Err(status.clone());

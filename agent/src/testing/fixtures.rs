@@ -2,11 +2,11 @@
 
 use crate::containerd::config::{Generation, Settings};
 use crate::kubeadm::config::Config;
-use quorate_pki::{Leaf, Name, Usage};
+use quorate_pki::{Ca, IssuedWithKey, Leaf, Name, Usage};
 use quorate_proto::v1::{
     Backend, ClusterConfig, ConfigureLoadBalancer, Frontend, HealthCheck, MemberAddress, NodeConfig,
 };
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 pub const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -19,6 +19,16 @@ pub fn leaf(common_name: &str, names: &[&str], usage: Usage, validity: Duration)
         names: names.iter().map(|it| Name::parse(it).unwrap()).collect(),
         ..Leaf::new(common_name, usage, validity)
     }
+}
+
+pub fn ca() -> Ca {
+    Ca::create("kubernetes", 10 * DAY, SystemTime::now()).unwrap()
+}
+
+/// A certificate that is valid for a day, with its key.
+pub fn issue(ca: &Ca, common_name: &str, names: &[&str], usage: Usage) -> IssuedWithKey {
+    let leaf = leaf(common_name, names, usage, DAY);
+    ca.issue(&leaf, SystemTime::now()).unwrap()
 }
 
 pub fn node_at(name: &str, address: &str) -> NodeConfig {

@@ -1,6 +1,6 @@
 //! A temporary root directory for tests. It is deleted when the returned `TempDir` is dropped.
 
-use super::context::{FakeArtifacts, context_under};
+use super::context::{FakeArtifacts, RecordedProgress, context_under};
 use crate::context::Context;
 use crate::host::files;
 use crate::paths::Paths;
@@ -16,8 +16,15 @@ pub fn temp_paths() -> (TempDir, Paths) {
 
 /// The context of an order without artifacts.
 pub fn temp_context() -> (TempDir, Context) {
+    let (root, context, _) = recorded_context();
+    (root, context)
+}
+
+/// The same, with what the order says.
+pub fn recorded_context() -> (TempDir, Context, RecordedProgress) {
     let (root, paths) = temp_paths();
-    (root, context_under(paths, FakeArtifacts::of(&[])).0)
+    let (context, said) = context_under(paths, FakeArtifacts::of(&[]));
+    (root, context, said)
 }
 
 /// Writes a file with mode 0600 at `path` under the root.

@@ -20,6 +20,7 @@ fn drop_ins(files: &[(&str, &str)]) -> BTreeMap<String, String> {
 
 #[test]
 fn the_generation_is_read_from_the_version() {
+    let two = |many_cni_folders| Some(Generation::Two { many_cni_folders });
     let table = [
         (
             "containerd github.com/containerd/containerd 1.6.20~ds1 1.6.20~ds1-1+deb12u3",
@@ -31,15 +32,11 @@ fn the_generation_is_read_from_the_version() {
         ),
         (
             "containerd github.com/containerd/containerd/v2 v2.0.5 fb4c30d",
-            Some(Generation::Two {
-                many_cni_folders: false,
-            }),
+            two(false),
         ),
         (
             "containerd github.com/containerd/containerd/v2 v2.1.4 75cb2b7",
-            Some(Generation::Two {
-                many_cni_folders: true,
-            }),
+            two(true),
         ),
         ("containerd containerd.io 1.5.9 x", None),
         ("containerd", None),

@@ -177,10 +177,8 @@ pub fn make_folder(paths: &Paths) -> Result<std::path::PathBuf, Problem> {
 /// Makes a key readable by etcd. Root remains its owner.
 pub fn let_etcd_read_key(key: &Path) -> Result<(), Problem> {
     set_etcd_group(key)?;
-    set_permissions(key, Permissions::from_mode(0o640)).map_err(|error| {
-        Problem::new(Code::File, format!("cannot set a file's mode: {error}"))
-            .at(key.display().to_string())
-    })
+    set_permissions(key, Permissions::from_mode(0o640))
+        .map_err(files::cannot("set a file's mode", key))
 }
 
 fn unusable(error: PkiError) -> Problem {

@@ -150,15 +150,10 @@ fn account() -> Result<Option<(Uid, Gid)>, Problem> {
     if !geteuid().is_root() {
         return Ok(None);
     }
-    let user = User::from_name(Instance::current().etcd_account())
-        .ok()
-        .flatten();
-    let group = Group::from_name(Instance::current().etcd_account())
-        .ok()
-        .flatten();
-    match (user, group) {
-        (Some(user), Some(group)) => Ok(Some((user.uid, group.gid))),
-        (None, _) | (_, None) => Err(Problem::new(
+    let name = Instance::current().etcd_account();
+    match (User::from_name(name), Group::from_name(name)) {
+        (Ok(Some(user)), Ok(Some(group))) => Ok(Some((user.uid, group.gid))),
+        _ => Err(Problem::new(
             Code::EtcdNotInstalled,
             "the etcd user or group does not exist on this node",
         )

@@ -257,14 +257,8 @@ mod tests {
     fn renders_the_bootstrap_member() {
         let address = "10.0.0.1".parse().unwrap();
         let initial = [member_at("n1", &peer_url(address))];
-        let text = render(
-            &cluster(),
-            &node_named("n1"),
-            address,
-            StartMode::New,
-            &initial,
-        )
-        .unwrap();
+        let node = node_named("n1");
+        let text = render(&cluster(), &node, address, StartMode::New, &initial).unwrap();
         assert!(text.contains("\nETCD_INITIAL_CLUSTER_STATE=new\n"));
         assert_eq!(identity(&text).unwrap().member, "first");
         assert_eq!(identity("ETCD_NAME=n1\n"), None);

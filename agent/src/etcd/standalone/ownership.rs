@@ -28,10 +28,5 @@ pub fn require(context: &Context) -> Result<(), Problem> {
     if markers::load(&context.paths)?.cluster_id == context.cluster()?.id {
         return Ok(());
     }
-    Err(Problem::new(
-        Code::NotPrepared,
-        "this node has not been prepared for the cluster",
-    )
-    .because("an earlier step did not run, or the node has been reset since")
-    .next("apply the cluster file again to run the missing step"))
+    Err(markers::not_prepared().next("apply the cluster file again to run the missing step"))
 }

@@ -70,12 +70,7 @@ pub async fn write_drop_in(paths: &Paths) -> Result<(), Problem> {
         Instance::Node => DROP_IN,
         Instance::Coordinator => COORDINATORS_UNIT,
     };
-    let changed = files::write_if_changed(&paths.at(DROP_IN_FILE), text.as_bytes(), 0o644)?;
-    // Also reload if an earlier run was interrupted after it wrote the file.
-    if changed || service::property(name(), "NeedDaemonReload").await? == "yes" {
-        service::daemon_reload().await?;
-    }
-    Ok(())
+    service::install_at(&paths.at(DROP_IN_FILE), name(), text).await
 }
 
 /// Enables and starts the unit with these options. It does not wait; see [`super::health`].

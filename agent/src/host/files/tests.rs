@@ -4,6 +4,8 @@ use super::*;
 use crate::paths::Paths;
 use crate::runner::sealed;
 use crate::state::journal::{Entry, State};
+use crate::testing::fake_coordinator::agent_identity;
+use crate::testing::fixtures::ca;
 use crate::testing::temp_root::mode;
 use quorate_proto::v1::{Order, OrderResult};
 use std::process::Command;
@@ -25,10 +27,8 @@ fn under_another_umask() {
     assert_eq!(mode(&probe), expected, "the umask must be in effect");
 
     let paths = Paths::under(root.path());
-    let ca = crate::testing::fake_coordinator::ca();
-    crate::testing::fake_coordinator::agent_identity(&ca, "n1", &["localhost:7443"])
-        .save(&paths)
-        .expect("saved");
+    let identity = agent_identity(&ca(), "n1", &["localhost:7443"]);
+    identity.save(&paths).expect("saved");
     let order = Order {
         id: ID.to_owned(),
         ..Order::default()

@@ -2,9 +2,10 @@
 
 use super::{MAX_LINES, Page, PageBuilder, Range};
 use crate::host::tool::Tool;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{Code, Problem};
 use serde_json::Value;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -18,10 +19,7 @@ pub enum Unit<'a> {
 
 pub async fn read(unit: Unit<'_>, range: Range<'_>) -> Result<Page, Problem> {
     let builder = Mutex::new(PageBuilder::new(range));
-    let on_line = |line: &str| {
-        let mut builder = builder.lock().unwrap_or_else(PoisonError::into_inner);
-        add_entry(&mut builder, line);
-    };
+    let on_line = |line: &str| add_entry(&mut lock(&builder), line);
     let output = Tool::new("journalctl")
         .args(arguments(unit, range))
         .timeout(TIMEOUT)
@@ -33,8 +31,7 @@ pub async fn read(unit: Unit<'_>, range: Range<'_>) -> Result<Page, Problem> {
         return Err(Problem::new(Code::LogUnreadable, "cannot read the journal")
             .because(output.stderr.trim()));
     }
-    let builder = builder.into_inner().unwrap_or_else(PoisonError::into_inner);
-    let mut page = builder.page;
+    let mut page = std::mem::take(&mut lock(&builder).page);
     if let Range::After(cursor) = range
         && page.cursor.is_empty()
     {

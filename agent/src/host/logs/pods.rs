@@ -4,6 +4,7 @@
 
 use super::{MAX_BYTES, Page, PageBuilder, Range};
 use crate::host::files::{read_at, readable_entries};
+use crate::host::kubelet_settings;
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
 use std::fs::{self, Metadata};
@@ -203,15 +204,8 @@ fn entries(folder: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
 
 /// The kubelet's `podLogsDir`.
 fn root(paths: &Paths) -> PathBuf {
-    #[derive(serde::Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    struct KubeletConfiguration {
-        pod_logs_dir: String,
+    match kubelet_settings::read(paths).pod_logs_dir.as_str() {
+        "" => paths.at("/var/log/pods"),
+        folder => paths.at(folder),
     }
-    let configured = fs::read_to_string(paths.at("/var/lib/kubelet/config.yaml"))
-        .ok()
-        .and_then(|text| serde_saphyr::from_str::<KubeletConfiguration>(&text).ok())
-        .map(|configuration| configuration.pod_logs_dir)
-        .filter(|folder| !folder.is_empty());
-    paths.at(configured.as_deref().unwrap_or("/var/log/pods"))
 }

@@ -1,11 +1,11 @@
 //! Queries the cluster DNS for the `kubernetes` Service, at the address that pods use.
 
 use super::workload::Workload;
+use crate::host::kubelet_settings;
 use crate::kube::api::{Api, cached, percent_encode};
 use crate::kube::types::{EndpointSlice, Port, Service};
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
-use serde_json::Value;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -88,10 +88,10 @@ pub fn service_name(paths: &Paths) -> String {
 
 /// The domain that the kubelet gives to pods.
 pub fn cluster_domain(paths: &Paths) -> String {
-    let text = std::fs::read_to_string(paths.at("/var/lib/kubelet/config.yaml"));
-    let config: Value = serde_saphyr::from_str(&text.unwrap_or_default()).unwrap_or_default();
-    let domain = config["clusterDomain"].as_str().filter(|it| !it.is_empty());
-    domain.unwrap_or("cluster.local").to_owned()
+    match kubelet_settings::read(paths).cluster_domain.as_str() {
+        "" => "cluster.local".to_owned(),
+        domain => domain.to_owned(),
+    }
 }
 
 pub fn service_address(service: &Service) -> Option<SocketAddr> {

@@ -236,12 +236,13 @@ fn finding(name: CheckName, (severity, problem): Verdict) -> Finding {
 mod tests {
     use super::*;
     use crate::kube::health::fixtures::{ago, crashing, pod, put_workload, running, waiting};
+    use crate::kube::health::workload::record_addons;
     use crate::kube::testing::FakeApi;
     use jiff::Timestamp;
     use serde_json::json;
 
     async fn found(api: &FakeApi, name: &str) -> (Severity, String) {
-        let mut client = Api::new(&api.paths).unwrap();
+        let mut client = api.client();
         let mut all = check_cluster(&mut client, &api.paths).await.unwrap();
         all.extend(check_node(&mut client, &api.paths, "n1").await.unwrap());
         let finding = all.into_iter().find(|it| it.name == name).unwrap();
@@ -291,23 +292,17 @@ mod tests {
 
     #[tokio::test]
     async fn the_log_of_a_chart_with_values_is_not_reported() {
-        let (api, web) = (
-            FakeApi::start().await,
-            Workload::system(Controller::Deployment, "web"),
-        );
+        let api = FakeApi::start().await;
+        let web = Workload::system(Controller::Deployment, "web");
         put_workload(&api, &web, &[crashing(3)]);
-        let mut client = Api::new(&api.paths).unwrap();
         let chart = workload::Addon {
             has_values: true,
             workloads: vec![web],
             ..Default::default()
         };
-        workload::record_addons(&mut client, &[chart])
-            .await
-            .unwrap();
-        let (mut all, mut each) = check_cluster_and_addons(&mut client, &api.paths)
-            .await
-            .unwrap();
+        record_addons(&mut api.client(), &[chart]).await.unwrap();
+        let found = check_cluster_and_addons(&mut api.client(), &api.paths).await;
+        let (mut all, mut each) = found.unwrap();
         assert_eq!(
             [all.pop(), each.pop()].map(|found| found.unwrap().problem.unwrap().cause),
             [LOG_WITHHELD; 2]
@@ -318,28 +313,22 @@ mod tests {
     async fn addons_kube_proxy_and_controllers_are_reported_when_they_are_down() {
         let api = FakeApi::start().await;
         let addon = Workload::system(Controller::DaemonSet, "cni");
-        let mut client = Api::new(&api.paths).unwrap();
         let applied = workload::Addon {
             name: "cni".to_owned(),
             applied: true,
             workloads: vec![addon.clone()],
             ..Default::default()
         };
-        workload::record_addons(&mut client, &[applied])
-            .await
-            .unwrap();
+        record_addons(&mut api.client(), &[applied]).await.unwrap();
         let scheduler = "/api/v1/namespaces/kube-system/pods/kube-scheduler-n1";
         for (container, expected) in [
             (running(60), Severity::Ok),
             (crashing(3), Severity::Fatal),
             (waiting("ErrImagePull"), Severity::Fatal),
         ] {
-            put_workload(&api, &addon, &[running(60), container.clone()]);
-            put_workload(
-                &api,
-                &Workload::kube_proxy(),
-                &[running(60), container.clone()],
-            );
+            for workload in [&addon, &Workload::kube_proxy()] {
+                put_workload(&api, workload, &[running(60), container.clone()]);
+            }
             api.put(scheduler, pod("kube-scheduler-n1", container));
             for name in ["Addons", "KubeProxy", "Scheduler"] {
                 assert_eq!(found(&api, name).await.0, expected, "{name}");

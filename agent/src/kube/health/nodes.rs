@@ -151,7 +151,7 @@ mod tests {
     #[tokio::test]
     async fn a_failed_sandbox_counts_against_its_node_until_a_later_pod_starts() {
         let fake = FakeApi::start().await;
-        let mut api = Api::new(&fake.paths).unwrap();
+        let mut api = fake.client();
         fake.put(
             WAITING,
             json!({"items": [pod("a", waiting("ContainerCreating"))]}),

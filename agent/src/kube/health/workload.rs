@@ -3,6 +3,7 @@
 use super::pod::{FailureKind, PodFailure, PodHealth, State, failure_in_events};
 use super::quote;
 use crate::host::logs::redact;
+use crate::json::lenient_structs;
 use crate::kube::api::{Api, cached, percent_encode};
 use crate::kube::types::{
     ConditionType, ConfigMap, Event, Operator, Pod, Selector, WorkloadObject,
@@ -49,6 +50,11 @@ impl fmt::Display for Workload {
     }
 }
 
+lenient_structs! {
+    struct ManifestObject { api_version: Option<String>, kind: Option<Controller>, metadata: ManifestMetadata }
+    struct ManifestMetadata { namespace: Option<String>, name: Option<String> }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rollout {
     pub desired: u64,
@@ -85,20 +91,16 @@ impl Workload {
 
     /// The workload that an object of a manifest defines, if it is one.
     pub fn from_object(object: &Value) -> Option<Self> {
+        let header = ManifestObject::deserialize(object).ok()?;
         // Custom resources of other API groups reuse these kinds.
-        if object["apiVersion"]
-            .as_str()
-            .is_some_and(|it| !it.starts_with("apps/"))
-        {
-            return None;
-        }
-        let namespace = object["metadata"]["namespace"]
-            .as_str()
-            .filter(|it| !it.is_empty());
+        let is_built_in = header
+            .api_version
+            .is_none_or(|version| version.starts_with("apps/"));
+        let namespace = header.metadata.namespace.filter(|name| !name.is_empty());
         Some(Workload {
-            kind: Controller::deserialize(&object["kind"]).ok()?,
-            namespace: namespace.unwrap_or("default").to_owned(),
-            name: object["metadata"]["name"].as_str()?.to_owned(),
+            kind: header.kind.filter(|_| is_built_in)?,
+            namespace: namespace.unwrap_or_else(|| "default".to_owned()),
+            name: header.metadata.name?,
         })
     }
 
@@ -122,10 +124,7 @@ impl Workload {
         if rollout.updated && rollout.pods.len() as u64 >= rollout.desired {
             return None;
         }
-        let (namespace, uid) = (percent_encode(&self.namespace), &rollout.uid);
-        let path = format!(
-            "/api/v1/namespaces/{namespace}/events?fieldSelector=involvedObject.uid%3D{uid}"
-        );
+        let path = events_path(&percent_encode(&self.namespace), &rollout.uid);
         let mut events: Vec<Event> = api.list(&path).await.ok()?;
         events.retain(|event| event.reason.ends_with("Create"));
         let newest = events
@@ -261,6 +260,10 @@ fn selector(selector: &Selector) -> String {
     labels.chain(expressions).collect::<Vec<_>>().join(",")
 }
 
+fn events_path(namespace: &str, uid: &str) -> String {
+    format!("/api/v1/namespaces/{namespace}/events?fieldSelector=involvedObject.uid%3D{uid}")
+}
+
 /// Reads pod objects, and looks up in their events why containers are not being created.
 pub async fn read_pods(api: &mut Api, objects: &[Pod]) -> Result<Vec<PodHealth>, Problem> {
     let now = Timestamp::now();
@@ -270,10 +273,7 @@ pub async fn read_pods(api: &mut Api, objects: &[Pod]) -> Result<Vec<PodHealth>,
         .collect();
     let creating = pods.iter_mut().filter(|it| it.state == State::Creating);
     for pod in creating.take(PODS_EXPLAINED) {
-        let (namespace, uid) = (&pod.namespace, &pod.uid);
-        let path = format!(
-            "/api/v1/namespaces/{namespace}/events?fieldSelector=involvedObject.uid%3D{uid}"
-        );
+        let path = events_path(&pod.namespace, &pod.uid);
         if let Some(failure) = failure_in_events(&api.list(&path).await?) {
             pod.state = State::Failing(failure);
         }
@@ -311,27 +311,16 @@ pub async fn log_lines(
 
 pub fn explain(pod: &PodHealth, failure: &PodFailure, lines: &[String]) -> Problem {
     let name = format!("pod {}/{}", pod.namespace, pod.name);
+    let cannot_start = |what| (Code::PodCannotStart, what);
     let (code, what) = match &failure.kind {
         FailureKind::Crash { container, .. } => (
             Code::CrashLoop,
             format!("container {container} of {name} is in a crash loop"),
         ),
-        FailureKind::Image => (
-            Code::PodCannotStart,
-            format!("the image of {name} cannot be pulled"),
-        ),
-        FailureKind::Create => (
-            Code::PodCannotStart,
-            format!("a container of {name} cannot be created"),
-        ),
-        FailureKind::Mount => (
-            Code::PodCannotStart,
-            format!("a volume of {name} cannot be mounted"),
-        ),
-        FailureKind::Sandbox => (
-            Code::PodCannotStart,
-            format!("the sandbox of {name} cannot be created"),
-        ),
+        FailureKind::Image => cannot_start(format!("the image of {name} cannot be pulled")),
+        FailureKind::Create => cannot_start(format!("a container of {name} cannot be created")),
+        FailureKind::Mount => cannot_start(format!("a volume of {name} cannot be mounted")),
+        FailureKind::Sandbox => cannot_start(format!("the sandbox of {name} cannot be created")),
     };
     let next = if failure.kind == FailureKind::Image {
         "correct the image name, or add the image with `quorate artifacts add`, then apply the cluster file again"
@@ -451,7 +440,7 @@ mod tests {
         let object = json!({"metadata": {"uid": "u"}, "status": {"desiredNumberScheduled": 3}});
         let rollout = Rollout::read(Controller::DaemonSet, &object.into());
         let problem = rollout
-            .problem(&mut Api::new(&fake.paths).unwrap(), &Workload::kube_proxy())
+            .problem(&mut fake.client(), &Workload::kube_proxy())
             .await;
         assert_eq!(problem.cause, "FailedCreate: violates PodSecurity");
     }

@@ -22,9 +22,8 @@ pub struct Copies {
 impl Copies {
     /// Empty if the file is unreadable, or from another cluster.
     pub fn load(paths: &Paths, cluster_id: &str) -> Self {
-        let bytes = files::read(&paths.state().join(FILE)).unwrap_or_default();
-        match serde_json::from_slice::<Copies>(&bytes) {
-            Ok(stored) if stored.cluster_id == cluster_id => stored,
+        match files::read_valid_json::<Copies>(&paths.state().join(FILE)) {
+            Ok(Some(stored)) if stored.cluster_id == cluster_id => stored,
             Ok(_) | Err(_) => Copies {
                 cluster_id: cluster_id.to_owned(),
                 ..Copies::default()

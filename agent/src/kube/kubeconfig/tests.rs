@@ -1,27 +1,7 @@
 //! Tests reading and editing kubeconfigs, both generated and hand-written.
 
 use super::*;
-
-const FILE: &str = "apiVersion: v1
-clusters:
-- cluster:
-    certificate-authority-data: Y2E=
-    server: https://10.0.0.1:6443
-  name: kubernetes
-contexts:
-- context:
-    cluster: kubernetes
-    user: kubernetes-admin
-  name: kubernetes-admin@kubernetes
-current-context: kubernetes-admin@kubernetes
-kind: Config
-preferences: {}
-users:
-- name: kubernetes-admin
-  user:
-    client-certificate-data: Y3J0
-    client-key-data: a2V5
-";
+use crate::kube::testing::KUBECONFIG as FILE;
 
 #[test]
 fn reads_the_current_context() {
@@ -104,10 +84,6 @@ fn changes_the_current_contexts_server_only() {
     assert!(with_endpoint("users: []", "https://lb:6443").is_err());
 }
 
-fn with_external_pair() -> String {
-    with_pair_file(FILE, "/nonexistent/p.pem")
-}
-
 #[test]
 fn replaces_server_and_pair() {
     let moved = with_server(FILE, "https://lb:6443");
@@ -120,7 +96,7 @@ fn replaces_server_and_pair() {
         ("new crt", "new key")
     );
     assert_eq!(config.server, "https://10.0.0.1:6443");
-    assert!(with_pair(&with_external_pair(), "a", "b").is_err());
+    assert!(with_pair(&with_pair_file(FILE, "/nonexistent/p.pem"), "a", "b").is_err());
     let filed = with_pair_file(FILE, "/p.pem");
     assert!(filed.ends_with("    client-certificate: /p.pem\n    client-key: /p.pem\n"));
     assert_eq!(filed.lines().count(), FILE.lines().count());

@@ -112,6 +112,7 @@ fn parse(object: &ConfigMap) -> Result<Value, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::fixtures::strings;
 
     /// As kubeadm 1.33 writes it.
     const TEXT: &str = "apiServer:
@@ -133,10 +134,6 @@ networking:
 
     fn object(text: &str) -> ConfigMap {
         json!({"metadata": {"resourceVersion": "7"}, "data": {KEY: text}}).into()
-    }
-
-    fn strings(texts: &[&str]) -> Vec<String> {
-        texts.iter().map(|it| (*it).to_owned()).collect()
     }
 
     #[test]

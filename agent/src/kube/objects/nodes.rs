@@ -146,7 +146,7 @@ mod tests {
     #[tokio::test]
     async fn reads_heartbeats_readiness_and_pod_counts() {
         let fake = crate::kube::testing::FakeApi::start().await;
-        let mut api = Api::new(&fake.paths).unwrap();
+        let mut api = fake.client();
         let ready = json!({"type": "Ready", "status": "Unknown", "lastHeartbeatTime": "1970-01-01T00:00:01Z"});
         let node =
             json!({"status": {"conditions": [{"type": "DiskPressure", "status": "True"}, ready]}});

@@ -1,7 +1,7 @@
 //! Golden and table tests of kubeadm's configuration.
 
 use super::*;
-use crate::testing::fixtures::{member_at, node_at};
+use crate::testing::fixtures::{member_at, node_at, strings};
 use quorate_proto::kubeadm::CRI_SOCKET;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::Endpoint;
@@ -31,7 +31,7 @@ fn default_config() -> Config {
 
 fn with_documents(texts: &[&str]) -> Result<Config, Problem> {
     let cluster = ClusterConfig {
-        kubeadm_documents: texts.iter().map(|text| (*text).to_owned()).collect(),
+        kubeadm_documents: strings(texts),
         ..cluster()
     };
     Config::build(&cluster, &node())
@@ -158,38 +158,22 @@ fn ipv6_is_bracketed_where_a_port_follows() {
     let init = parsed(&config.for_init());
     let joining = parsed(&config.for_existing_etcd(&[member]));
     let worker = parsed(&config.for_join("abcdef.0123456789abcdef", &[]));
-    let registration = "/nodeRegistration/kubeletExtraArgs/0";
     let node_ip = json!({"name": "node-ip", "value": "fd00::11"});
-    let members = json!({"name": "initial-cluster", "value": "cp1=https://[fd00::11]:2380"});
-    for (document, field, expected) in [
-        (
-            &init[0],
-            "/localAPIEndpoint/advertiseAddress",
-            json!("fd00::11"),
-        ),
-        (&init[0], registration, node_ip.clone()),
-        (&init[1], "/controlPlaneEndpoint", json!("[fd00::50]:8443")),
-        (
-            &init[1],
-            "/apiServer/certSANs",
-            json!(["fd00::50", "fd00::51"]),
-        ),
-        (&init[1], "/networking/podSubnet", json!("fd00:10:244::/56")),
-        (
-            &init[1],
-            "/networking/serviceSubnet",
-            json!("fd00:10:96::/112"),
-        ),
-        (&joining[1], "/etcd/local/extraArgs/0", members),
-        (&worker[0], registration, node_ip),
-        (
-            &worker[0],
-            "/discovery/bootstrapToken/apiServerEndpoint",
-            json!("[fd00::50]:8443"),
-        ),
-    ] {
-        assert_eq!(document.pointer(field), Some(&expected), "{field}");
+    for document in [&init[0], &worker[0]] {
+        assert_eq!(document["nodeRegistration"]["kubeletExtraArgs"][0], node_ip);
     }
+    assert_eq!(init[0]["localAPIEndpoint"]["advertiseAddress"], "fd00::11");
+    assert_eq!(init[1]["controlPlaneEndpoint"], "[fd00::50]:8443");
+    assert_eq!(
+        init[1]["apiServer"]["certSANs"],
+        json!(["fd00::50", "fd00::51"])
+    );
+    assert_eq!(init[1]["networking"]["podSubnet"], "fd00:10:244::/56");
+    assert_eq!(init[1]["networking"]["serviceSubnet"], "fd00:10:96::/112");
+    let members = json!({"name": "initial-cluster", "value": "cp1=https://[fd00::11]:2380"});
+    assert_eq!(joining[1]["etcd"]["local"]["extraArgs"][0], members);
+    let discovery = &worker[0]["discovery"]["bootstrapToken"];
+    assert_eq!(discovery["apiServerEndpoint"], "[fd00::50]:8443");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests downloads over real mTLS from a coordinator that disconnects, sends wrong data, or counts requests.
 
 use super::*;
-use crate::testing::fake_coordinator::{self, Answers, Coordinator, soon};
+use crate::testing::fake_coordinator::{Answers, Coordinator, soon};
 use crate::testing::temp_root::temp_paths;
 use sha2::{Digest as _, Sha256};
 use std::fs;
@@ -27,15 +27,12 @@ async fn fixture(serve: fn(usize, usize) -> Chunks) -> Fixture {
         serve(usize::try_from(request.offset).expect("small"), seen.len())
     };
     let (folder, paths) = temp_paths();
-    let ca = Arc::new(fake_coordinator::ca());
     let answers = Answers {
         fetch: Some(Arc::new(fetch)),
         ..Answers::default()
     };
-    let coordinator = Coordinator::start(ca.clone(), answers).await;
-    fake_coordinator::agent_identity(&ca, "n1", &[&coordinator.endpoint])
-        .save(&paths)
-        .expect("saved");
+    let coordinator = Coordinator::start(answers).await;
+    coordinator.identity().save(&paths).expect("saved");
     Fixture {
         _folder: folder,
         artifacts: ArtifactClient::new(paths),
@@ -66,6 +63,13 @@ impl Fixture {
         soon("the artifact", self.artifacts.fetch(&artifact(&content()))).await
     }
 
+    /// Fetches the artifact, which must have the right content.
+    async fn fetched(&self) -> PathBuf {
+        let file = self.fetch().await.expect("fetched");
+        assert_eq!(fs::read(&file).expect("read"), content());
+        file
+    }
+
     /// The offsets that the coordinator was asked for.
     fn offsets(&self) -> Vec<u64> {
         self.offsets.lock().expect("lock").clone()
@@ -85,9 +89,8 @@ async fn an_interrupted_download_resumes() {
     .await;
     let received = || fixture.artifacts.received(&artifact(&content()));
     assert_eq!(received(), 0);
-    let file = fixture.fetch().await.expect("fetched");
+    let file = fixture.fetched().await;
     assert_eq!(received(), content().len() as u64);
-    assert_eq!(fs::read(&file).expect("read"), content());
     assert!(file.ends_with("files/tool_1.0_amd64.deb"));
     assert_eq!(fixture.offsets(), [0, 150_000]);
     // The second fetch is served from the cache.
@@ -106,8 +109,7 @@ async fn a_digest_mismatch_is_retried_once() {
         chunks(&answer[from..])
     })
     .await;
-    let file = fixture.fetch().await.expect("fetched");
-    assert_eq!(fs::read(file).expect("read"), content());
+    fixture.fetched().await;
     assert_eq!(fixture.offsets(), [0, 0]);
 }
 
@@ -133,8 +135,7 @@ async fn a_cached_file_that_a_power_cut_has_damaged_is_downloaded_again() {
     let fixture = fixture(|from, _| chunks(&content()[from..])).await;
     let file = fixture.fetch().await.expect("fetched");
     fs::write(&file, vec![0; content().len()]).expect("written");
-    let file = fixture.fetch().await.expect("fetched");
-    assert_eq!(fs::read(file).expect("read"), content());
+    fixture.fetched().await;
     assert_eq!(fixture.offsets(), [0, 0]);
 }
 
@@ -186,7 +187,5 @@ async fn retries_while_the_coordinator_has_too_many_downloads() {
         _ => [vec![Ok(Vec::new())], chunks(&content())].concat(),
     })
     .await;
-    let wanted = artifact(&content());
-    let file = fixture.artifacts.fetch(&wanted).await.expect("fetched");
-    assert_eq!(fs::read(file).expect("read"), content());
+    fixture.fetched().await;
 }

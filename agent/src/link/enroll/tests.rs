@@ -1,11 +1,10 @@
 //! Tests enrollment against a real TLS server: what is sent, when, and what is stored.
 
 use super::*;
-use crate::testing::fake_coordinator::{self, Answers, Coordinator, soon};
+use crate::testing::fake_coordinator::{Answers, Coordinator, soon};
 use crate::testing::temp_root::temp_paths;
 use prost::Message;
 use quorate_proto::v1::Code;
-use std::sync::Arc;
 
 const SECRET: &str = "c2VjcmV0LXNlY3JldC1zZWNyZXQ";
 
@@ -29,20 +28,19 @@ fn token(node: &str) -> JoinToken {
 }
 
 async fn fixture(answers: Answers) -> Fixture {
-    let folder = tempfile::tempdir().expect("folder");
-    let ca = Arc::new(fake_coordinator::ca());
+    let (folder, paths) = temp_paths();
     let answers = Answers {
         enrollment: true,
         ..answers
     };
-    let coordinator = Coordinator::start(ca.clone(), answers).await;
+    let coordinator = Coordinator::start(answers).await;
     let token = JoinToken {
-        pin: ca.spki_pin(),
+        pin: coordinator.ca.spki_pin(),
         enroll: coordinator.endpoint.clone(),
         ..token("node-1")
     };
     Fixture {
-        paths: Paths::under(folder.path()),
+        paths,
         _folder: folder,
         coordinator,
         token,
@@ -64,7 +62,8 @@ impl Fixture {
     }
 
     fn sent(&self) -> Vec<(String, String)> {
-        self.coordinator.enrollments.lock().expect("lock").clone()
+        let received = self.coordinator.received.lock().expect("lock");
+        received.enrollments.clone()
     }
 }
 

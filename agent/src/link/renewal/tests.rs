@@ -1,14 +1,14 @@
 //! Tests when the certificate is renewed, and that the new one is used and stored.
 
 use super::*;
-use crate::testing::fake_coordinator::{self, Answers, Coordinator, soon};
+use crate::testing::fake_coordinator::{Answers, Coordinator, identity_for, soon};
+use crate::testing::fixtures::ca;
 use crate::testing::temp_root::temp_paths;
 
 #[test]
 fn renewal_is_due_after_two_thirds_of_the_lifetime() {
-    let ca = fake_coordinator::ca();
     let hour = Duration::from_secs(3600);
-    let identity = fake_coordinator::identity_for(&ca, "n1", &["a:1"], 3 * hour);
+    let identity = identity_for(&ca(), "n1", &["a:1"], 3 * hour);
     let at = |after: Duration| step(&identity, 0.5, identity.not_before + after, None);
     assert_eq!(at(Duration::ZERO), Step::Wait(LONGEST_WAIT));
     // The certificate may be backdated, so compute the due time from its validity period.
@@ -28,15 +28,10 @@ fn renewal_is_due_after_two_thirds_of_the_lifetime() {
 #[tokio::test]
 async fn renewal_uses_a_new_key_and_triggers_a_reconnect() {
     let (_folder, paths) = temp_paths();
-    let ca = Arc::new(fake_coordinator::ca());
-    let coordinator = Coordinator::start(ca.clone(), Answers::default()).await;
+    let coordinator = Coordinator::start(Answers::default()).await;
     // The certificate is backdated, so two thirds of this short lifetime have already passed.
-    let old = fake_coordinator::identity_for(
-        &ca,
-        "n1",
-        &[&coordinator.endpoint],
-        Duration::from_secs(30),
-    );
+    let lifetime = Duration::from_secs(30);
+    let old = identity_for(&coordinator.ca, "n1", &[&coordinator.endpoint], lifetime);
     old.save(&paths).expect("saved");
     let material = Arc::new(ArcSwap::from_pointee(old.material.clone()));
     let (redial, mut redialled) = watch::channel(());
@@ -53,7 +48,7 @@ async fn renewal_uses_a_new_key_and_triggers_a_reconnect() {
     soon("the renewal", redialled.changed())
         .await
         .expect("renewed");
-    assert_eq!(coordinator.renewals.lock().expect("lock").len(), 1);
+    assert_eq!(coordinator.received.lock().expect("lock").renewals, 1);
     let stored = AgentIdentity::load(&paths)
         .expect("readable")
         .expect("there");
@@ -85,7 +80,7 @@ async fn renewal_uses_a_new_key_and_triggers_a_reconnect() {
     soon("the requested renewal", redialled.changed())
         .await
         .expect("renewed");
-    assert_eq!(coordinator.renewals.lock().expect("lock").len(), 2);
+    assert_eq!(coordinator.received.lock().expect("lock").renewals, 2);
     stop.cancel();
     soon("the end", running).await.expect("no panic");
 }

@@ -104,12 +104,7 @@ pub fn node_sources(paths: &Paths) -> Vec<Source> {
 
 fn kubeadm_sources(paths: &Paths) -> Vec<Source> {
     let pki = paths.pki();
-    let leaves = KUBEADM.map(|(name, kind, ca)| Source {
-        key: KeyLocation::File(pki.join(format!("{name}.key"))),
-        ca: Some(pki.join(ca)),
-        renewable: true,
-        ..source(paths, pki.join(format!("{name}.crt")), kind)
-    });
+    let leaves = KUBEADM.map(|(name, kind, ca)| leaf(paths, &pki, name, kind, ca));
     let cas = CAS.map(|name| source(paths, pki.join(name), "ca"));
     let kubeconfigs = KUBECONFIGS.map(|name| Source {
         key: KeyLocation::Kubeconfig,
@@ -124,45 +119,41 @@ fn kubeadm_sources(paths: &Paths) -> Vec<Source> {
 fn kubelet_sources(paths: &Paths) -> Vec<Source> {
     let folder = paths.at(KUBELET);
     let ca = Some(paths.kubernetes("pki/ca.crt"));
-    let client = Source {
-        key: KeyLocation::SameFile,
+    let signed = |key, path, kind| Source {
+        key,
         ca: ca.clone(),
-        ..source(
-            paths,
-            folder.join("kubelet-client-current.pem"),
-            "kubelet-client",
-        )
+        ..source(paths, path, kind)
     };
+    let current = folder.join("kubelet-client-current.pem");
+    let client = signed(KeyLocation::SameFile, current, "kubelet-client");
     let issued = folder.join("kubelet-server-current.pem");
     let serving = match issued.exists() {
-        true => Source {
-            key: KeyLocation::SameFile,
-            ca,
-            ..source(paths, issued, "kubelet-serving")
-        },
+        true => signed(KeyLocation::SameFile, issued, "kubelet-serving"),
         false => Source {
             key: KeyLocation::File(folder.join("kubelet.key")),
             ..source(paths, folder.join("kubelet.crt"), "kubelet-serving")
         },
     };
-    let embedded = Source {
-        key: KeyLocation::Kubeconfig,
-        ca: client.ca.clone(),
-        ..source(paths, paths.kubernetes("kubelet.conf"), "kubelet-client")
-    };
+    let kubeconfig = paths.kubernetes("kubelet.conf");
+    let embedded = signed(KeyLocation::Kubeconfig, kubeconfig, "kubelet-client");
     vec![client, embedded, serving]
 }
 
 fn etcd_sources(paths: &Paths) -> Vec<Source> {
     let folder = paths.etcd_pki();
-    let leaves = ETCD.map(|(name, kind)| Source {
-        key: KeyLocation::File(folder.join(format!("{name}.key"))),
-        ca: Some(folder.join("ca.crt")),
-        renewable: true,
-        ..source(paths, folder.join(format!("{name}.crt")), kind)
-    });
+    let leaves = ETCD.map(|(name, kind)| leaf(paths, &folder, name, kind, "ca.crt"));
     let ca = source(paths, folder.join("ca.crt"), "ca");
     leaves.into_iter().chain([ca]).collect()
+}
+
+/// A renewable pair in the directory of its CA.
+fn leaf(paths: &Paths, folder: &Path, name: &str, kind: &'static str, ca: &str) -> Source {
+    Source {
+        key: KeyLocation::File(folder.join(format!("{name}.key"))),
+        ca: Some(folder.join(ca)),
+        renewable: true,
+        ..source(paths, folder.join(format!("{name}.crt")), kind)
+    }
 }
 
 fn source(paths: &Paths, path: PathBuf, kind: &'static str) -> Source {

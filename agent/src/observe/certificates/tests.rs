@@ -2,20 +2,12 @@
 
 use super::*;
 use crate::host::files;
-use crate::testing::fixtures::leaf;
+use crate::testing::fixtures::{self, ca};
 use crate::testing::temp_root::{temp_paths, write_private};
 use quorate_pki::{Ca, Usage};
-use std::time::{Duration, SystemTime};
-
-const DAY: Duration = Duration::from_secs(24 * 3600);
-
-fn ca() -> Ca {
-    Ca::create("kubernetes", 10 * DAY, SystemTime::now()).unwrap()
-}
 
 fn issue(ca: &Ca) -> (String, String) {
-    let leaf = leaf("n1", &["10.0.0.1"], Usage::Both, DAY);
-    let pair = ca.issue(&leaf, SystemTime::now()).unwrap();
+    let pair = fixtures::issue(ca, "n1", &["10.0.0.1"], Usage::Both);
     (pair.issued.cert_pem, pair.key_pem.as_str().to_owned())
 }
 

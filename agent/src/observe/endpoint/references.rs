@@ -149,8 +149,7 @@ fn list_files(folder: &Path, suffix: &str) -> Vec<PathBuf> {
 mod tests {
     use super::*;
     use crate::kube::testing::kubeconfig_for;
-    use crate::testing::context::{FakeArtifacts, context_under};
-    use crate::testing::temp_root::{temp_paths, write_private};
+    use crate::testing::temp_root::{temp_context, temp_paths, write_private};
     use EndpointRefKind::{Follows, Local, Outside};
 
     #[test]
@@ -218,17 +217,16 @@ mod tests {
     /// An order that is interrupted between the write and the restart must be repeated, although the file has the endpoint.
     #[test]
     fn a_pending_kubelet_restart_is_reported() {
-        let (_root, paths) = temp_paths();
-        let file = paths.at("/etc/kubernetes/kubelet.conf");
+        let (_root, context) = temp_context();
+        let file = context.paths.at("/etc/kubernetes/kubelet.conf");
         files::write_atomic(&file, kubeconfig_for("https://lb:6443").as_bytes(), 0o600).unwrap();
-        let held = |paths: &Paths| -> Vec<String> {
-            let (found, _) = find(paths, None, &[]);
+        let held = || -> Vec<String> {
+            let (found, _) = find(&context.paths, None, &[]);
             let follows = found.iter().filter(|it| it.kind() == Follows);
             follows.map(|it| it.value.clone()).collect()
         };
-        assert_eq!(held(&paths), ["lb:6443"]);
-        let (context, _) = context_under(paths.clone(), FakeArtifacts::of(&[]));
+        assert_eq!(held(), ["lb:6443"]);
         pending_restarts::record(&context, [file.as_path()].into_iter()).unwrap();
-        assert_eq!(held(&paths), ["lb:6443", RESTART_PENDING]);
+        assert_eq!(held(), ["lb:6443", RESTART_PENDING]);
     }
 }

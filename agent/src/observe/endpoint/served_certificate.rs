@@ -41,9 +41,8 @@ mod tests {
     #[tokio::test]
     async fn probes_a_member_that_requires_a_client_certificate() {
         let cluster = TestCluster::start().await;
-        let access = cluster.access(1);
-        let (host, port) = access.authority().rsplit_once(':').unwrap();
-        let location = (host.to_owned(), port.parse().unwrap());
+        let location = (cluster.host(1), 2379);
+        let host = location.0.as_str();
         let serving = view(Some(&location), None).await.unwrap().unwrap();
         assert_eq!(serving.names, [host, "127.0.0.1"]);
         assert_eq!(serving.fingerprint.len(), 64);
@@ -56,9 +55,7 @@ mod tests {
     #[tokio::test]
     async fn a_probe_causes_no_warning_in_the_etcd_log() {
         let cluster = TestCluster::start().await;
-        let access = cluster.access(1);
-        let (host, port) = access.authority().rsplit_once(':').unwrap();
-        let location = (host.to_owned(), port.parse().unwrap());
+        let (access, location) = (cluster.access(1), (cluster.host(1), 2379));
         let log = cluster.home(1).join("log");
         let rejected = || {
             std::fs::read_to_string(&log)

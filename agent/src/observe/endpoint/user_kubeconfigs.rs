@@ -107,17 +107,13 @@ fn read(file: &Path) -> Option<Zeroizing<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kube::kubeconfig::{with_ca, with_server};
+    use crate::kube::testing::KUBECONFIG;
     use crate::testing::temp_root::{temp_paths, write_private};
-    use base64::Engine;
-    use base64::engine::general_purpose::STANDARD;
     use std::os::unix::fs::symlink;
 
     fn config(ca: &str, server: &str) -> String {
-        let data = STANDARD.encode(ca);
-        format!(
-            "clusters:\n- cluster:\n    server: {server}\n    certificate-authority-data: {data}\n  name: c\n\
-            contexts:\n- context: {{cluster: c, user: u}}\n  name: x\ncurrent-context: x\n"
-        )
+        with_ca(&with_server(KUBECONFIG, server), ca)
     }
 
     #[tokio::test]

@@ -1,15 +1,8 @@
 //! Tests the parsing of responses in the format of a real API server.
 
 use super::*;
+use crate::kube::testing::response;
 use serde_json::json;
-
-fn answer(status: u16, body: &'static str) -> Response {
-    Response {
-        status,
-        body: body.into(),
-        ..Response::default()
-    }
-}
 
 fn table(rows: &[[&str; 5]]) -> Value {
     let columns = ["Name", "Status", "Version", "Internal-IP", "External-IP"];
@@ -30,7 +23,7 @@ fn reads_the_table_of_nodes() {
             "192.0.2.1",
         ],
     ]);
-    let nodes = nodes(&table).unwrap();
+    let nodes = nodes(&table.into()).unwrap();
     let first = KubeNode {
         name: "cp1".to_owned(),
         ready: true,
@@ -51,7 +44,7 @@ fn a_response_without_a_table_is_not_an_empty_list() {
         json!({"columnDefinitions": [], "rows": []}),
         Value::Null,
     ] {
-        assert_eq!(nodes(&other), None, "{other}");
+        assert_eq!(nodes(&other.clone().into()), None, "{other}");
     }
 }
 
@@ -70,10 +63,10 @@ fn reports_why_a_node_is_not_ready() {
 
 #[test]
 fn names_the_checks_that_fail() {
-    let problem = not_ready(&answer(
+    let problem = not_ready(&response(
         500,
         "[+]ping ok\n[-]etcd failed: reason withheld\n[-]poststarthook/x failed: reason withheld\nreadyz check failed\n",
     ));
     assert_eq!(problem.cause, "failed checks: etcd, poststarthook/x");
-    assert_eq!(not_ready(&answer(401, "")).cause, "");
+    assert_eq!(not_ready(&response(401, "")).cause, "");
 }

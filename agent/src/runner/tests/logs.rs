@@ -22,8 +22,7 @@ async fn logs_are_read_while_an_order_runs_and_are_not_journaled() {
     let record = "2026-01-01T00:00:00Z stderr F started with --token=abc\n";
     std::fs::write(folder.join("0.log"), record).unwrap();
     let agent = node.start().await;
-    let mut session = coordinator.session().await;
-    session.welcome(1).await;
+    let mut session = welcomed(&mut coordinator, 1).await;
     let after_hello = |message| (!matches!(message, FromAgent::Hello(_))).then_some(message);
     let first = session.next(after_hello).await;
     assert_eq!(first, Some(FromAgent::Features(Features { logs: true })));

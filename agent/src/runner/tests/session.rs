@@ -153,21 +153,12 @@ async fn waits_as_long_as_a_busy_coordinator_requests() {
         busy: vec![status],
         ..Answers::default()
     };
-    let mut coordinator = Coordinator::start(node.ca.clone(), busy).await;
+    let mut coordinator = Coordinator::with_ca(node.ca.clone(), busy).await;
     node.endpoints = vec![coordinator.endpoint.clone()];
     let agent = node.start().await;
     let _session = coordinator.session().await;
-    let waits: Vec<Duration> = agent
-        .states
-        .lock()
-        .expect("lock")
-        .iter()
-        .filter_map(|state| match state {
-            LinkState::Disconnected { again_in, .. } => Some(*again_in),
-            LinkState::Connected { .. } => None,
-        })
-        .collect();
-    assert_eq!(agent.problems(), ["coordinator-busy"]);
+    let (problems, waits) = agent.disconnections();
+    assert_eq!(problems, ["coordinator-busy"]);
     assert!(waits[0] >= Duration::from_millis(300));
 }
 

@@ -7,18 +7,7 @@ const OLD: u64 = 1_700_000_000;
 const NEW: u64 = 1_700_000_900 << EPOCH_RESTORE_SHIFT | 1_700_000_901;
 
 async fn second(node: &Node) -> Coordinator {
-    Coordinator::start(node.ca.clone(), Answers::default()).await
-}
-
-async fn welcome(session: &Session, epoch: u64, endpoints: &[&str]) {
-    let welcome = Welcome {
-        epoch,
-        heartbeat_seconds: 1,
-        endpoints: endpoints.iter().map(|it| (*it).to_owned()).collect(),
-        epoch_proof: epoch.to_be_bytes().to_vec(),
-        ..Welcome::default()
-    };
-    session.send(ToAgent::Welcome(welcome)).await;
+    Coordinator::with_ca(node.ca.clone(), Answers::default()).await
 }
 
 #[tokio::test]
@@ -27,8 +16,9 @@ async fn an_announced_address_is_dialled_when_the_first_is_gone() {
     let mut other = second(&node).await;
     let _agent = node.start().await;
     let mut session = first.session().await;
-    let announced = [other.endpoint.clone(), first.endpoint.clone()];
-    welcome(&session, OLD, &announced.each_ref().map(String::as_str)).await;
+    session
+        .welcome(OLD, &[&other.endpoint, &first.endpoint])
+        .await;
     session.deliver(&short_at_epoch(1, OLD), &[]).await;
     assert_eq!(accepted(&mut session).await, id(1));
     first.stop();
@@ -36,7 +26,7 @@ async fn an_announced_address_is_dialled_when_the_first_is_gone() {
     // The result is sent to the coordinator's new address.
     let mut session = other.session().await;
     assert!(!session.hello.epoch_only);
-    welcome(&session, OLD + 1, &[]).await;
+    session.welcome(OLD + 1, &[]).await;
     assert_eq!(status(&session.done().await), OrderStatus::Succeeded);
 }
 
@@ -45,8 +35,7 @@ async fn the_old_coordinator_is_notified_and_refused() {
     let (mut node, mut old) = Node::new().await;
     let mut new = second(&node).await;
     let agent = node.start().await;
-    let mut session = old.session().await;
-    welcome(&session, OLD, &[]).await;
+    let mut session = welcomed(&mut old, OLD).await;
     session.deliver(&short_at_epoch(1, OLD), &[]).await;
     session.done().await;
     agent.kill().await;
@@ -55,7 +44,7 @@ async fn the_old_coordinator_is_notified_and_refused() {
     let agent = node.start().await;
     let mut session = new.session().await;
     assert_eq!(session.hello.highest_epoch, OLD);
-    welcome(&session, NEW, &[]).await;
+    session.welcome(NEW, &[]).await;
     // The agent runs orders from the new coordinator while it notifies the old one.
     session.deliver(&short_at_epoch(2, NEW), &[]).await;
     assert_eq!(status(&session.done().await), OrderStatus::Succeeded);
@@ -71,7 +60,7 @@ async fn the_old_coordinator_is_notified_and_refused() {
     drop(session);
     let mut stale = old.session().await;
     assert!(!stale.hello.epoch_only);
-    welcome(&stale, OLD + 100, &[]).await;
+    stale.welcome(OLD + 100, &[]).await;
     stale.try_deliver(&short_at_epoch(3, OLD + 100)).await;
     assert!(accepts_nothing(&mut stale).await);
     assert!(agent.problems().contains(&"stale-coordinator".to_owned()));

@@ -102,9 +102,7 @@ pub fn unfinished(paths: &Paths) -> Result<Vec<String>, Problem> {
 }
 
 pub(super) fn write(folder: &Path, entry: &Entry) -> Result<(), Problem> {
-    let bytes = serde_json::to_vec(entry)
-        .map_err(|error| unusable(folder, &format!("cannot serialize the order: {error}")))?;
-    files::write_atomic(&path_of(folder, &entry.order.id), &bytes, 0o600)
+    files::write_json(&path_of(folder, &entry.order.id), entry)
 }
 
 pub(super) fn find(file: &Path) -> Result<FileContent, Problem> {

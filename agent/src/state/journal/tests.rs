@@ -13,12 +13,11 @@ struct Fixture {
     paths: Paths,
 }
 
-fn fixture() -> Fixture {
-    let (folder, paths) = temp_paths();
-    Fixture {
-        _folder: folder,
-        paths,
-    }
+/// An open, empty journal.
+fn empty() -> (Fixture, Journal) {
+    let (_folder, paths) = temp_paths();
+    let journal = Journal::open(&paths).expect("opened").journal;
+    (Fixture { _folder, paths }, journal)
 }
 
 fn order(number: u32) -> Order {
@@ -67,16 +66,14 @@ impl Fixture {
 
 /// An open journal that has accepted order 1.
 fn with_one_order() -> (Fixture, Journal) {
-    let fixture = fixture();
-    let mut journal = fixture.open().journal;
+    let (fixture, mut journal) = empty();
     journal.accept(order(1), false).expect("accepted");
     (fixture, journal)
 }
 
 #[test]
 fn each_state_survives_a_restart() {
-    let fixture = fixture();
-    let mut journal = fixture.open().journal;
+    let (fixture, mut journal) = empty();
     for number in 1..=4 {
         journal
             .accept(order(number), number == 2)
@@ -159,8 +156,7 @@ fn an_interrupted_write_is_cleaned_up() {
 
 #[test]
 fn results_are_kept_for_a_week_after_acknowledgement() {
-    let fixture = fixture();
-    let mut journal = fixture.open().journal;
+    let (fixture, mut journal) = empty();
     for number in 1..=3 {
         journal.accept(order(number), false).expect("accepted");
         journal.finish(result(number)).expect("finished");
@@ -175,8 +171,7 @@ fn results_are_kept_for_a_week_after_acknowledgement() {
 
 #[test]
 fn a_full_journal_never_drops_an_unacknowledged_result() {
-    let fixture = fixture();
-    let mut journal = fixture.open().journal;
+    let (_fixture, mut journal) = empty();
     let limit = u32::try_from(MAX_ENTRIES).expect("small");
     for number in 1..=limit {
         journal.accept(order(number), false).expect("accepted");
@@ -192,8 +187,7 @@ fn a_full_journal_never_drops_an_unacknowledged_result() {
 
 #[test]
 fn a_sealed_result_is_not_resent() {
-    let fixture = fixture();
-    let mut journal = fixture.open().journal;
+    let (fixture, mut journal) = empty();
     let mut export = order(1);
     export.action = Some(Action::ExportJoinMaterial(ExportJoinMaterial::default()));
     journal.accept(export, false).expect("accepted");
@@ -233,6 +227,6 @@ fn a_read_error_does_not_quarantine_the_file() {
 
 #[test]
 fn invalid_ids_are_rejected() {
-    let fixture = fixture();
+    let (fixture, _journal) = empty();
     assert!(read(&fixture.paths, "../../marks").is_err());
 }

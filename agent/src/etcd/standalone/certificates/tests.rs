@@ -62,12 +62,7 @@ fn issues_and_reissues_a_members_certificates() {
     ensure(&paths, &ca, &one, &node_named("n1"), new_address).unwrap();
     let moved = read("server.crt");
     assert_ne!(moved, before);
-    files::write_atomic(
-        &folder.join("server.key"),
-        read("peer.key").as_bytes(),
-        0o640,
-    )
-    .unwrap();
+    std::fs::write(folder.join("server.key"), read("peer.key")).unwrap();
     ensure(&paths, &ca, &one, &node_named("n1"), new_address).unwrap();
     assert_ne!(read("server.crt"), moved);
 }
