@@ -1,9 +1,11 @@
 //! The cluster file that an import builds.
 
-use super::{Format, secrets, source};
+use super::source::{self, Source};
+use super::{Format, secrets};
 use crate::spec::address::{bracketed, placeholder};
 use crate::spec::export::field;
 use crate::spec::file::Role;
+use quorate_proto::kubeadm::documents::Kind;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -21,9 +23,6 @@ const FIELDS: [&str; 11] = [
     "proxy",
     "registries",
 ];
-pub const CLUSTER: (&str, &str) = ("kubeadm.k8s.io/v1beta4", "ClusterConfiguration");
-pub const KUBELET: (&str, &str) = ("kubelet.config.k8s.io/v1beta1", "KubeletConfiguration");
-pub const KUBE_PROXY: (&str, &str) = ("kubeproxy.config.k8s.io/v1alpha1", "KubeProxyConfiguration");
 
 #[derive(Default)]
 pub struct Draft {
@@ -46,39 +45,43 @@ pub struct Node {
 }
 
 impl Draft {
-    /// Sets a field of the cluster file, unless the value is absent.
-    pub fn set(&mut self, path: &[&str], value: Option<impl Into<Value>>) {
-        set(&mut self.fields, path, value);
+    /// Sets the field at a JSON pointer in the cluster file, unless the value is absent.
+    pub fn set(&mut self, pointer: &str, value: Option<impl Into<Value>>) {
+        set(&mut self.fields, pointer, value);
+    }
+
+    /// Moves texts from the source into the cluster file. Each pair has the pointers in both.
+    pub fn take_texts(&mut self, source: &mut Source, fields: &[(&str, &str)]) {
+        for (from, to) in fields {
+            self.set(to, source.text(from));
+        }
     }
 
     /// Keeps the items that an earlier document has given.
-    pub fn set_list(&mut self, path: &[&str], mut items: Vec<String>) {
-        let earlier = source::take_list(&mut self.fields, &format!("/{}", path.join("/")));
+    pub fn set_list(&mut self, pointer: &str, mut items: Vec<String>) {
+        let earlier = source::take_list(&mut self.fields, pointer);
         items.retain(|it| !earlier.contains(it));
-        self.set(
-            path,
-            Some([earlier, items].concat()).filter(|it| !it.is_empty()),
-        );
+        self.set(pointer, filled([earlier, items].concat()));
     }
 
     pub fn set_endpoint(&mut self, host: &str, port: &str) {
-        self.set(&["endpoint"], Some(format!("{}:{port}", bracketed(host))));
+        self.set("/endpoint", Some(format!("{}:{port}", bracketed(host))));
     }
 
     /// Sets a field in one of kubeadm's documents, unless the value is absent.
-    pub fn configure(
-        &mut self,
-        (version, kind): (&str, &str),
-        path: &[&str],
-        value: Option<impl Into<Value>>,
-    ) {
-        if value.is_some() && self.documents.iter().all(|it| it["kind"] != kind) {
-            self.documents
-                .push(json!({"apiVersion": version, "kind": kind}));
+    pub fn configure(&mut self, kind: Kind, pointer: &str, value: Option<impl Into<Value>>) {
+        let has_kind = |document: &Value| document["kind"] == kind.name();
+        if value.is_some() && !self.documents.iter().any(has_kind) {
+            self.documents.push(kind.document());
         }
-        if let Some(document) = self.documents.iter_mut().find(|it| it["kind"] == kind) {
-            set(document, path, value);
+        if let Some(document) = self.documents.iter_mut().find(|one| has_kind(one)) {
+            set(document, pointer, value);
         }
+    }
+
+    pub fn set_arguments(&mut self, component: &str, arguments: Vec<Value>) {
+        let pointer = format!("/{component}/extraArgs");
+        self.configure(Kind::Cluster, &pointer, filled(arguments));
     }
 
     /// Returns whether there is such a node. Case does not matter, because Kubernetes names nodes in lower case.
@@ -109,8 +112,8 @@ impl Draft {
     /// Makes the control planes the load balancers that share this address.
     pub fn set_virtual_ip(&mut self, address: &str) {
         self.set_endpoint(address, "8443");
-        self.set(&["loadBalancer", "mode"], Some("managed"));
-        self.set(&["loadBalancer", "virtualIP"], Some(address));
+        self.set("/loadBalancer/mode", Some("managed"));
+        self.set("/loadBalancer/virtualIP", Some(address));
         for node in self
             .nodes
             .iter_mut()
@@ -134,17 +137,11 @@ impl Draft {
             .as_str()
             .unwrap_or("default")
             .to_lowercase();
-        self.set(&["name"], Some(name));
-        self.set(&["distribution"], Some("kubeadm"));
-        self.set(
-            &["nodes"],
-            Some(Vec::from_iter(self.nodes.iter().map(Node::fields))),
-        );
+        self.set("/name", Some(name));
+        self.set("/distribution", Some("kubeadm"));
+        self.fields["nodes"] = self.nodes.iter().map(Node::fields).collect();
         let documents = std::mem::take(&mut self.documents);
-        self.set(
-            &["kubernetes", "config"],
-            Some(documents).filter(|it| !it.is_empty()),
-        );
+        self.set("/kubernetes/config", filled(documents));
         let mut removed = Vec::new();
         secrets::remove(&mut self.fields, "", &mut removed);
         self.to_do.extend(
@@ -198,16 +195,12 @@ impl Draft {
 impl Node {
     fn fields(&self) -> Value {
         let mut node = json!({"name": self.name.to_lowercase(), "roles": self.roles});
-        set(&mut node, &["address"], self.address.clone());
+        set(&mut node, "/address", self.address.clone());
         let labels = source::map(self.labels.clone()).into_iter();
         for (key, value) in labels {
-            set(
-                &mut node,
-                &["labels", &key],
-                Some(source::scalar(&value).unwrap_or_default()),
-            );
+            node["labels"][key] = json!(source::scalar(&value).unwrap_or_default());
         }
-        set(&mut node, &["taints"], self.taints.clone());
+        set(&mut node, "/taints", self.taints.clone());
         node
     }
 }
@@ -228,10 +221,15 @@ fn write(key: &str, value: &Value) -> String {
     format!("nodes:\n{}", String::from_iter(nodes.iter().map(item)))
 }
 
-fn set(document: &mut Value, path: &[&str], value: Option<impl Into<Value>>) {
+fn set(document: &mut Value, pointer: &str, value: Option<impl Into<Value>>) {
     if let Some(value) = value {
-        *path.iter().fold(document, |it, key| &mut it[key]) = value.into();
+        let keys = pointer.split('/').skip(1);
+        *keys.fold(document, |outer, key| &mut outer[key]) = value.into();
     }
+}
+
+fn filled<T>(list: Vec<T>) -> Option<Vec<T>> {
+    (!list.is_empty()).then_some(list)
 }
 
 /// What `quorate plan` would say about the file itself.

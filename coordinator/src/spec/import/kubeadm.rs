@@ -7,15 +7,12 @@ use crate::spec::file::Role;
 use serde_json::{Value, json};
 
 /// The fields of a ClusterConfiguration that are fields of the cluster file.
-const FIELDS: [(&str, &[&str]); 5] = [
-    ("/clusterName", &["name"]),
-    ("/kubernetesVersion", &["version"]),
-    ("/networking/podSubnet", &["kubernetes", "podSubnet"]),
-    (
-        "/networking/serviceSubnet",
-        &["kubernetes", "serviceSubnet"],
-    ),
-    ("/networking/dnsDomain", &["kubernetes", "dnsDomain"]),
+const FIELDS: [(&str, &str); 5] = [
+    ("/clusterName", "/name"),
+    ("/kubernetesVersion", "/version"),
+    ("/networking/podSubnet", "/kubernetes/podSubnet"),
+    ("/networking/serviceSubnet", "/kubernetes/serviceSubnet"),
+    ("/networking/dnsDomain", "/kubernetes/dnsDomain"),
 ];
 const NAME: &str = "/nodeRegistration/name";
 const ADDRESSES: [&str; 3] = [
@@ -38,17 +35,15 @@ pub fn convert(source: &mut Source, draft: &mut Draft) {
 }
 
 fn cluster(source: &mut Source, draft: &mut Draft) -> Value {
-    for (pointer, path) in FIELDS {
-        draft.set(path, source.text(pointer));
-    }
+    draft.take_texts(source, &FIELDS);
     if let Some(endpoint) = source.text("/controlPlaneEndpoint") {
-        draft.set(&["endpoint"], Some(endpoint));
+        draft.set("/endpoint", Some(endpoint));
         draft.to_do.push(
             "If the endpoint is your own load balancer, set loadBalancer.mode to external."
                 .to_owned(),
         );
     }
-    draft.set_list(&["certificateNames"], source.list("/apiServer/certSANs"));
+    draft.set_list("/certificateNames", source.list("/apiServer/certSANs"));
     let external = source.take("/etcd/external");
     std::mem::replace(&mut source.value, json!({"etcd": {"external": external}}))
 }
@@ -104,7 +99,7 @@ fn node(source: &mut Source, draft: &mut Draft) -> Value {
             .to_owned(),
     );
     draft.set_list(
-        &["ignorePreflightErrors"],
+        "/ignorePreflightErrors",
         source.list("/nodeRegistration/ignorePreflightErrors"),
     );
     let socket = source

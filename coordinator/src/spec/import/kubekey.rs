@@ -1,8 +1,9 @@
 //! KubeKey's `config-sample.yaml`, in the versions v1alpha1 and v1alpha2.
 
-use super::draft::{CLUSTER, Draft, KUBE_PROXY, KUBELET, Node};
+use super::draft::{Draft, Node};
 use super::source::{self, Source};
 use crate::spec::file::Role;
+use quorate_proto::kubeadm::documents::Kind;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
@@ -12,42 +13,28 @@ const GROUPS: [(&str, Role); 4] = [
     ("worker", Role::Worker),
     ("etcd", Role::Etcd),
 ];
+const FIELDS: [(&str, &str); 4] = [
+    ("/metadata/name", "/name"),
+    ("/spec/kubernetes/version", "/version"),
+    ("/spec/network/kubePodsCIDR", "/kubernetes/podSubnet"),
+    ("/spec/network/kubeServiceCIDR", "/kubernetes/serviceSubnet"),
+];
 
 pub fn convert(source: &mut Source, draft: &mut Draft) -> Result<(), Problem> {
-    draft.set(&["name"], source.text("/metadata/name"));
-    draft.set(&["version"], source.text("/spec/kubernetes/version"));
+    draft.take_texts(source, &FIELDS);
     nodes(source, draft)?;
     endpoint(source, draft);
     let domain = source.first(&["/spec/kubernetes/dnsDomain", "/spec/kubernetes/clusterName"]);
-    draft.set(&["kubernetes", "dnsDomain"], domain);
-    draft.set(
-        &["kubernetes", "podSubnet"],
-        source.text("/spec/network/kubePodsCIDR"),
-    );
-    draft.set(
-        &["kubernetes", "serviceSubnet"],
-        source.text("/spec/network/kubeServiceCIDR"),
-    );
+    draft.set("/kubernetes/dnsDomain", domain);
     draft.network = source.text("/spec/network/plugin");
-    draft.set_list(
-        &["registries", "docker.io", "mirrors"],
-        source.list("/spec/registry/registryMirrors"),
-    );
-    draft.configure(
-        KUBELET,
-        &["maxPods"],
-        source.take("/spec/kubernetes/maxPods"),
-    );
-    draft.configure(
-        KUBE_PROXY,
-        &["mode"],
-        source.text("/spec/kubernetes/proxyMode"),
-    );
-    draft.configure(
-        KUBE_PROXY,
-        &["iptables", "masqueradeAll"],
-        source.flag("/spec/kubernetes/masqueradeAll"),
-    );
+    let mirrors = source.list("/spec/registry/registryMirrors");
+    draft.set_list("/registries/docker.io/mirrors", mirrors);
+    let max_pods = source.take("/spec/kubernetes/maxPods");
+    draft.configure(Kind::Kubelet, "/maxPods", max_pods);
+    let mode = source.text("/spec/kubernetes/proxyMode");
+    draft.configure(Kind::KubeProxy, "/mode", mode);
+    let masquerades = source.flag("/spec/kubernetes/masqueradeAll");
+    draft.configure(Kind::KubeProxy, "/iptables/masqueradeAll", masquerades);
     for (list, component) in [
         ("apiserverArgs", "apiServer"),
         ("controllerManagerArgs", "controllerManager"),
@@ -55,11 +42,7 @@ pub fn convert(source: &mut Source, draft: &mut Draft) -> Result<(), Problem> {
     ] {
         let arguments = source.list(&format!("/spec/kubernetes/{list}"));
         let arguments = Vec::from_iter(arguments.iter().map(|it| argument(it)));
-        draft.configure(
-            CLUSTER,
-            &[component, "extraArgs"],
-            Some(arguments).filter(|it| !it.is_empty()),
-        );
+        draft.set_arguments(component, arguments);
     }
     // quorate does these anyway.
     source.take_if("/spec/kubernetes/containerManager", "containerd");
@@ -133,7 +116,7 @@ pub fn set_endpoint(
 ) {
     source.take_if(port, 6443);
     draft.set(
-        &["loadBalancer", "nodeLocal"],
+        "/loadBalancer/nodeLocal",
         (balancer == Balancer::Haproxy).then_some(true),
     );
     match (balancer, host) {
@@ -147,7 +130,7 @@ pub fn set_endpoint(
                 .iter()
                 .any(|it| it.address.as_ref() == Some(&host));
             draft.set_endpoint(&host, &source.text(port).unwrap_or("6443".to_owned()));
-            draft.set(&["loadBalancer", "mode"], (!is_node).then_some("external"));
+            draft.set("/loadBalancer/mode", (!is_node).then_some("external"));
         }
         (Balancer::Haproxy | Balancer::None, None) => {}
     }
@@ -166,7 +149,7 @@ fn endpoint(source: &mut Source, draft: &mut Draft) {
     set_endpoint(source, draft, balancer, host, &at("port"));
     let mut names = source.list("/spec/kubernetes/apiserverCertExtraSans");
     names.extend(domain.filter(|it| !names.contains(it)));
-    draft.set_list(&["certificateNames"], names);
+    draft.set_list("/certificateNames", names);
 }
 
 /// From `name=value` or `--name=value`.

@@ -1,10 +1,11 @@
 //! KubeKey 4's `inventory.yaml` and `config.yaml`.
 
-use super::draft::{CLUSTER, Draft, KUBE_PROXY, KUBELET, Node};
+use super::draft::{Draft, Node};
 use super::inventory::{Groups, Mention};
 use super::kubekey::{self, Balancer};
 use super::source::{self, Source};
 use crate::spec::file::Role;
+use quorate_proto::kubeadm::documents::Kind;
 use serde_json::{Value, json};
 
 const GROUPS: [(&str, Role); 3] = [
@@ -12,22 +13,22 @@ const GROUPS: [(&str, Role); 3] = [
     ("kube_worker", Role::Worker),
     ("etcd", Role::Etcd),
 ];
-const FIELDS: [(&str, &[&str]); 5] = [
-    ("/spec/kubernetes/cluster_name", &["name"]),
-    ("/spec/kubernetes/kube_version", &["version"]),
-    ("/spec/cni/pod_cidr", &["kubernetes", "podSubnet"]),
-    ("/spec/cni/service_cidr", &["kubernetes", "serviceSubnet"]),
-    ("/spec/dns/domain", &["kubernetes", "dnsDomain"]),
+const FIELDS: [(&str, &str); 5] = [
+    ("/spec/kubernetes/cluster_name", "/name"),
+    ("/spec/kubernetes/kube_version", "/version"),
+    ("/spec/cni/pod_cidr", "/kubernetes/podSubnet"),
+    ("/spec/cni/service_cidr", "/kubernetes/serviceSubnet"),
+    ("/spec/dns/domain", "/kubernetes/dnsDomain"),
 ];
 const KUBELET_FIELDS: [(&str, &str); 4] = [
-    ("max_pods", "maxPods"),
-    ("pod_pids_limit", "podPidsLimit"),
-    ("container_log_max_size", "containerLogMaxSize"),
-    ("container_log_max_files", "containerLogMaxFiles"),
+    ("max_pods", "/maxPods"),
+    ("pod_pids_limit", "/podPidsLimit"),
+    ("container_log_max_size", "/containerLogMaxSize"),
+    ("container_log_max_files", "/containerLogMaxFiles"),
 ];
 
 pub fn inventory(source: &mut Source, mentions: &[Mention], draft: &mut Draft) {
-    draft.set(&["name"], source.text("/metadata/name"));
+    draft.set("/name", source.text("/metadata/name"));
     let mut groups = Groups {
         mentions: mentions.to_vec(),
         ..Groups::default()
@@ -70,21 +71,16 @@ pub fn inventory(source: &mut Source, mentions: &[Mention], draft: &mut Draft) {
 
 /// It refers to the nodes, so it follows the inventory.
 pub fn config(source: &mut Source, draft: &mut Draft) {
-    for (pointer, path) in FIELDS {
-        draft.set(path, source.text(pointer));
-    }
+    draft.take_texts(source, &FIELDS);
     draft.network = source.text("/spec/cni/type");
     let mirrors = source.list("/spec/cri/registry/mirrors");
-    draft.set_list(&["registries", "docker.io", "mirrors"], mirrors);
+    draft.set_list("/registries/docker.io/mirrors", mirrors);
     for (name, field) in KUBELET_FIELDS {
         let value = source.take(&format!("/spec/kubernetes/kubelet/{name}"));
-        draft.configure(KUBELET, &[field], value);
+        draft.configure(Kind::Kubelet, field, value);
     }
-    draft.configure(
-        KUBE_PROXY,
-        &["mode"],
-        source.text("/spec/kubernetes/kube_proxy/mode"),
-    );
+    let mode = source.text("/spec/kubernetes/kube_proxy/mode");
+    draft.configure(Kind::KubeProxy, "/mode", mode);
     for (name, component) in [
         ("apiserver", "apiServer"),
         ("controller_manager", "controllerManager"),
@@ -97,8 +93,7 @@ pub fn config(source: &mut Source, draft: &mut Draft) {
         let arguments = Vec::from_iter(given.filter_map(|(name, value)| {
             Some(json!({"name": name, "value": source::text(value, "")?}))
         }));
-        let arguments = Some(arguments).filter(|it| !it.is_empty());
-        draft.configure(CLUSTER, &[component, "extraArgs"], arguments);
+        draft.set_arguments(component, arguments);
     }
     endpoint(source, draft);
     if source.take_if("/spec/etcd/deployment_type", "internal") {
@@ -124,5 +119,5 @@ fn endpoint(source: &mut Source, draft: &mut Draft) {
     kubekey::set_endpoint(source, draft, balancer, host, &at("port"));
     let mut names = source.list("/spec/kubernetes/apiserver/certSANs");
     names.extend(source.text(&at("host")).filter(|it| !names.contains(it)));
-    draft.set_list(&["certificateNames"], names);
+    draft.set_list("/certificateNames", names);
 }

@@ -1,9 +1,10 @@
 //! A kubespray inventory, with the variables that the file itself sets.
 
-use super::draft::{Draft, KUBE_PROXY, Node};
+use super::draft::{Draft, Node};
 use super::inventory::{Groups, Mention};
 use super::source::{self, Source};
 use crate::spec::file::Role;
+use quorate_proto::kubeadm::documents::Kind;
 use quorate_proto::v1::Problem;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -20,13 +21,13 @@ const GROUPS: [(&str, Role); 7] = [
 ];
 /// The groups whose variables apply to the whole cluster, with the weakest first.
 const WHOLE_CLUSTER: [&str; 3] = ["all", "k8s-cluster", "k8s_cluster"];
-const FIELDS: [(&str, &[&str]); 6] = [
-    ("kube_version", &["version"]),
-    ("cluster_name", &["kubernetes", "dnsDomain"]),
-    ("kube_pods_subnet", &["kubernetes", "podSubnet"]),
-    ("kube_service_addresses", &["kubernetes", "serviceSubnet"]),
-    ("http_proxy", &["proxy", "http"]),
-    ("https_proxy", &["proxy", "https"]),
+const FIELDS: [(&str, &str); 6] = [
+    ("/vars/kube_version", "/version"),
+    ("/vars/cluster_name", "/kubernetes/dnsDomain"),
+    ("/vars/kube_pods_subnet", "/kubernetes/podSubnet"),
+    ("/vars/kube_service_addresses", "/kubernetes/serviceSubnet"),
+    ("/vars/http_proxy", "/proxy/http"),
+    ("/vars/https_proxy", "/proxy/https"),
 ];
 
 #[derive(Default)]
@@ -91,23 +92,19 @@ pub fn convert(
 }
 
 fn settings(source: &mut Source, draft: &mut Draft) {
-    for (variable, path) in FIELDS {
-        draft.set(path, source.text(&format!("/vars/{variable}")));
-    }
+    draft.take_texts(source, &FIELDS);
     draft.network = source.text("/vars/kube_network_plugin");
-    draft.configure(KUBE_PROXY, &["mode"], source.text("/vars/kube_proxy_mode"));
-    draft.set_list(
-        &["proxy", "noProxy"],
-        source.list("/vars/additional_no_proxy"),
-    );
+    let mode = source.text("/vars/kube_proxy_mode");
+    draft.configure(Kind::KubeProxy, "/mode", mode);
+    draft.set_list("/proxy/noProxy", source.list("/vars/additional_no_proxy"));
     let mut names = source.list("/vars/supplementary_addresses_in_ssl_keys");
     names.extend(source.text("/vars/apiserver_loadbalancer_domain_name"));
-    draft.set_list(&["certificateNames"], names);
+    draft.set_list("/certificateNames", names);
     let external = "/vars/loadbalancer_apiserver/address";
     let is_local = source
         .flag("/vars/loadbalancer_apiserver_localhost")
         .unwrap_or(source.value.pointer(external).is_none());
-    draft.set(&["loadBalancer", "nodeLocal"], is_local.then_some(true));
+    draft.set("/loadBalancer/nodeLocal", is_local.then_some(true));
     let has_virtual_ip = source.value.pointer("/vars/kube_vip_address").is_some()
         && source.flag("/vars/kube_vip_enabled") == Some(true);
     if has_virtual_ip && let Some(address) = source.text("/vars/kube_vip_address") {
@@ -116,7 +113,7 @@ fn settings(source: &mut Source, draft: &mut Draft) {
     } else if let Some(address) = source.text(external) {
         let port = source.text("/vars/loadbalancer_apiserver/port");
         draft.set_endpoint(&address, port.as_deref().unwrap_or("6443"));
-        draft.set(&["loadBalancer", "mode"], Some("external"));
+        draft.set("/loadBalancer/mode", Some("external"));
     }
 }
 

@@ -1,7 +1,8 @@
 //! A kURL Installer. It lists add-ons and settings, but no machines.
 
-use super::draft::{Draft, KUBELET};
+use super::draft::Draft;
 use super::source::Source;
+use quorate_proto::kubeadm::documents::Kind;
 
 /// Each pod network, with its field for the size of the pod subnet.
 const NETWORKS: [(&str, &str); 3] = [
@@ -12,23 +13,23 @@ const NETWORKS: [(&str, &str); 3] = [
 
 pub fn convert(source: &mut Source, draft: &mut Draft) {
     draft.set(
-        &["name"],
+        "/name",
         source.first(&["/spec/kubernetes/clusterName", "/metadata/name"]),
     );
-    draft.set(&["version"], source.text("/spec/kubernetes/version"));
+    draft.set("/version", source.text("/spec/kubernetes/version"));
     source.take("/spec/kubernetes/HACluster");
     if let Some(endpoint) = source.text("/spec/kubernetes/loadBalancerAddress") {
-        draft.set(&["endpoint"], Some(endpoint));
-        draft.set(&["loadBalancer", "mode"], Some("external"));
+        draft.set("/endpoint", Some(endpoint));
+        draft.set("/loadBalancer/mode", Some("external"));
     }
     let is_internal = source.flag("/spec/ekco/enableInternalLoadBalancer");
-    draft.set(&["loadBalancer", "nodeLocal"], is_internal.filter(|it| *it));
+    draft.set("/loadBalancer/nodeLocal", is_internal.filter(|it| *it));
     let services = subnet(
         source,
         "/spec/kubernetes/serviceCIDR",
         "/spec/kubernetes/serviceCidrRange",
     );
-    draft.set(&["kubernetes", "serviceSubnet"], services);
+    draft.set("/kubernetes/serviceSubnet", services);
     for (network, range) in NETWORKS {
         if source.take(&format!("/spec/{network}/version")).is_some() {
             draft.network = Some(network.to_owned());
@@ -38,19 +39,19 @@ pub fn convert(source: &mut Source, draft: &mut Draft) {
             &format!("/spec/{network}/podCIDR"),
             &format!("/spec/{network}/{range}"),
         );
-        draft.set(&["kubernetes", "podSubnet"], pods);
+        draft.set("/kubernetes/podSubnet", pods);
     }
     for (name, field) in [
-        ("maxPodsPerNode", "maxPods"),
-        ("containerLogMaxSize", "containerLogMaxSize"),
-        ("containerLogMaxFiles", "containerLogMaxFiles"),
+        ("maxPodsPerNode", "/maxPods"),
+        ("containerLogMaxSize", "/containerLogMaxSize"),
+        ("containerLogMaxFiles", "/containerLogMaxFiles"),
     ] {
         let value = source.take(&format!("/spec/kubernetes/{name}"));
-        draft.configure(KUBELET, &[field], value);
+        draft.configure(Kind::Kubelet, field, value);
     }
-    draft.set(&["proxy", "http"], source.text("/spec/kurl/proxyAddress"));
+    draft.set("/proxy/http", source.text("/spec/kurl/proxyAddress"));
     draft.set_list(
-        &["proxy", "noProxy"],
+        "/proxy/noProxy",
         source.list("/spec/kurl/additionalNoProxyAddresses"),
     );
     draft
