@@ -83,6 +83,14 @@ impl Source {
         }
     }
 
+    /// `None` for an add-on that is downloaded.
+    pub fn path(&self) -> Option<&str> {
+        let Location::Path(path) = &self.location else {
+            return None;
+        };
+        Some(path)
+    }
+
     /// The last part of the path, URL or repository.
     pub fn base_name(&self) -> &str {
         let (Location::Path(whole)
@@ -247,11 +255,9 @@ pub fn resolve(
 
 pub fn content(source: &Source, attachments: &BTreeMap<String, String>) -> Result<String, String> {
     let key = source.key();
-    let content = attachments.get(&key).ok_or_else(|| match source.location {
-        Location::Path(_) => not_sent(&key),
-        Location::Url { .. } | Location::Repository { .. } | Location::Registry { .. } => {
-            format!("{key} is not among the artifacts; add it: quorate artifacts pull -f FILE")
-        }
+    let content = attachments.get(&key).ok_or_else(|| match source.path() {
+        Some(path) => not_sent(path),
+        None => format!("{key} is not among the artifacts; add it: quorate artifacts pull -f FILE"),
     })?;
     let bytes = match source.is_chart {
         true => BASE64
@@ -260,15 +266,12 @@ pub fn content(source: &Source, attachments: &BTreeMap<String, String>) -> Resul
         false => content.clone().into_bytes(),
     };
     let actual = format!("sha256:{}", hex::encode(Sha256::digest(bytes)));
-    match &source.location {
-        Location::Url { digest, .. } if *digest != actual => {
-            Err(format!("{key} has the digest {actual}, not {digest}"))
-        }
-        Location::Url { .. }
-        | Location::Path(_)
-        | Location::Repository { .. }
-        | Location::Registry { .. } => Ok(content.clone()),
+    if let Location::Url { digest, .. } = &source.location
+        && *digest != actual
+    {
+        return Err(format!("{key} has the digest {actual}, not {digest}"));
     }
+    Ok(content.clone())
 }
 
 fn not_sent(path: &str) -> String {

@@ -1,5 +1,6 @@
 //! Compares a new cluster file with the current one. Changes that `apply` cannot make are rejected with the command that can.
 
+use super::address::host_port;
 use super::kubeadm::managed;
 use super::{Spec, SpecNode, subnets};
 use quorate_proto::kubeadm::documents::parse;
@@ -101,15 +102,11 @@ fn of_cluster(old: &ClusterConfig, new: &ClusterConfig) -> Vec<Problem> {
         ));
     }
     if old.endpoint != new.endpoint {
-        let text = |e: &Option<quorate_proto::v1::Endpoint>| {
-            e.as_ref()
-                .map(super::address::host_port)
-                .unwrap_or_default()
-        };
+        let [before, after] = [old, new].map(|cluster| cluster.endpoint.as_ref().map(host_port));
         refusals.push(fixed(
             "endpoint",
-            &text(&old.endpoint),
-            &text(&new.endpoint),
+            &before.unwrap_or_default(),
+            &after.unwrap_or_default(),
             "keep the current endpoint in the file; to change it: quorate endpoint rotate --cluster NAME HOST:PORT",
         ));
     }

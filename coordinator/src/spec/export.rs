@@ -9,7 +9,7 @@ mod tests;
 mod yaml;
 
 use super::address::{host_port, parse_endpoint, parse_host};
-use super::file::{self, ClusterFile, Role};
+use super::file::{self, ClusterFile, Role, is_blank};
 use super::resolve::{Examined, default_host, examine};
 use super::{Spec, SpecNode};
 use quorate_proto::v1::{Endpoint, NodeConfig, Problem};
@@ -89,14 +89,8 @@ fn changed_fields(file: &ClusterFile, spec: &Spec) -> Vec<(&'static str, Value)>
     }
     let endpoint = match &file.endpoint {
         Some(text) => parse_endpoint(text, spec.api_port()).ok(),
-        None => {
-            default_host(spec.nodes.iter(), spec.mode, spec.virtual_ip.as_deref()).map(|host| {
-                Endpoint {
-                    host,
-                    port: spec.api_port().into(),
-                }
-            })
-        }
+        None => default_host(spec.nodes.iter(), spec.mode, spec.virtual_ip.as_deref())
+            .map(|host| Endpoint::new(host, spec.api_port().into())),
     };
     if endpoint != spec.cluster.endpoint {
         changed.push((
@@ -167,10 +161,6 @@ fn block(text: &str, key: &str) -> Option<Range<usize>> {
         at = end;
     }
     found
-}
-
-fn is_blank(line: &str) -> bool {
-    line.trim().is_empty() || line.trim_start().starts_with('#')
 }
 
 /// Keeps the text of each node that is still in the cluster, with the comments above it.

@@ -484,11 +484,14 @@ impl Role {
     }
 }
 
+pub(super) fn is_blank(line: &str) -> bool {
+    line.trim().is_empty() || line.trim_start().starts_with('#')
+}
+
 /// Strips a trailing `---` that is followed only by comments, so that it does not start a second document.
 pub fn without_empty_documents(mut text: &str) -> &str {
-    let is_empty = |line: &str| line.trim().is_empty() || line.trim_start().starts_with('#');
     while let Some((before, rest)) = text.rsplit_once("\n---")
-        && rest.lines().all(is_empty)
+        && rest.lines().all(is_blank)
     {
         text = &text[..=before.len()];
     }

@@ -8,6 +8,7 @@ pub mod convert;
 pub mod managed;
 pub mod schema;
 
+use super::syntax::items;
 use quorate_proto::kubeadm::documents::Kind;
 use quorate_proto::v1::{Code, Problem};
 use serde_json::Value;
@@ -39,6 +40,11 @@ fn argument_lists(kind: Kind) -> &'static [&'static str] {
         Kind::Init | Kind::Join => &[KUBELET],
         Kind::Kubelet | Kind::KubeProxy => &[],
     }
+}
+
+/// The arguments in one such list.
+fn arguments_in<'a>(document: &'a Value, list: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+    document.pointer(list).into_iter().flat_map(items)
 }
 
 const API_SERVER: &str = "/apiServer/extraArgs";

@@ -56,10 +56,10 @@ pub fn generate(section: &Security, texts: &[String]) -> Result<Generated, Field
     }
     // Pods reach an API server through its Service until kube-proxy has noticed that it stops.
     if shutdown_delay::split(texts).1.is_none() {
-        it.argument(API_SERVER, shutdown_delay::FLAG, "3s");
+        it.api_server(shutdown_delay::FLAG, "3s");
     }
     if section.encrypt_secrets {
-        it.argument(API_SERVER, "encryption-provider-config", ENCRYPTION_CONFIG);
+        it.api_server("encryption-provider-config", ENCRYPTION_CONFIG);
     }
     if section.audit_log {
         it.audit_log();
@@ -77,19 +77,14 @@ pub fn generate(section: &Security, texts: &[String]) -> Result<Generated, Field
         it.kubelet("seccompDefault", json!(true));
     }
     if section.pod_security != PodSecurity::Privileged {
-        it.argument(
-            API_SERVER,
+        it.api_server(
             "admission-control-config-file",
             &section.pod_security.config(),
         );
     }
     if section.profile == Profile::Cis {
-        it.argument(
-            API_SERVER,
-            "service-account-extend-token-expiration",
-            "false",
-        );
-        it.argument(API_SERVER, "tls-cipher-suites", &CIPHERS.join(","));
+        it.api_server("service-account-extend-token-expiration", "false");
+        it.api_server("tls-cipher-suites", &CIPHERS.join(","));
         it.kubelet("tlsCipherSuites", json!(CIPHERS));
     }
     Ok(Generated {
@@ -100,11 +95,7 @@ pub fn generate(section: &Security, texts: &[String]) -> Result<Generated, Field
 
 impl Builder {
     fn audit_log(&mut self) {
-        if self.argument(
-            API_SERVER,
-            "audit-log-path",
-            &format!("{AUDIT_FOLDER}/audit.log"),
-        ) {
+        if self.api_server("audit-log-path", &format!("{AUDIT_FOLDER}/audit.log")) {
             // A later document replaces the whole list.
             let own = self
                 .user_field(Kind::Cluster, "/apiServer/extraVolumes")
@@ -115,13 +106,13 @@ impl Builder {
             }
             self.cluster[API_SERVER]["extraVolumes"] = json!(volumes);
         }
-        self.argument(API_SERVER, "audit-policy-file", AUDIT_POLICY);
+        self.api_server("audit-policy-file", AUDIT_POLICY);
         for (name, value) in [
             ("audit-log-maxage", "30"),
             ("audit-log-maxbackup", "10"),
             ("audit-log-maxsize", "100"),
         ] {
-            self.argument(API_SERVER, name, value);
+            self.api_server(name, value);
         }
     }
 
@@ -134,12 +125,15 @@ impl Builder {
             self.overridden
                 .push("KubeletConfiguration tlsCertFile".to_owned());
         } else if self.kubelet("serverTLSBootstrap", json!(true)) {
-            self.argument(
-                API_SERVER,
+            self.api_server(
                 "kubelet-certificate-authority",
                 &format!("{CERTIFICATES}/ca.crt"),
             );
         }
+    }
+
+    fn api_server(&mut self, name: &str, value: &str) -> bool {
+        self.argument(API_SERVER, name, value)
     }
 
     /// Returns whether the argument gets this value.

@@ -1,6 +1,7 @@
 //! Command-line arguments and kube-proxy modes that kubeadm accepts and that keep a component from running.
 
-use super::{API_SERVER, CONTROLLERS, Findings, KUBELET, SCHEDULER, argument_lists, dotted, text};
+use super::{API_SERVER, CONTROLLERS, Findings, KUBELET, SCHEDULER};
+use super::{argument_lists, arguments_in, dotted, text};
 use quorate_proto::kubeadm::documents::Kind;
 use serde_json::Value;
 
@@ -17,8 +18,7 @@ pub fn check(kind: Kind, document: &Value, driver: Option<&str>, findings: &mut 
         findings.mistake(kind, "mode", &what, "use iptables, ipvs or nftables");
     }
     for list in argument_lists(kind) {
-        let arguments = document.pointer(list).and_then(Value::as_array);
-        for argument in arguments.into_iter().flatten() {
+        for argument in arguments_in(document, list) {
             if let Some(name) = argument["name"].as_str()
                 && let Some((what, next)) = mistake(list, name, &text(&argument["value"]), driver)
             {

@@ -4,7 +4,7 @@
 //! documents stay valid when the endpoint changes. A conflicting value is an error.
 
 use super::{API_SERVER, CONTROLLERS, ETCD, Findings, KUBELET};
-use super::{argument_lists, dotted, take, text};
+use super::{argument_lists, arguments_in, dotted, take, text};
 use crate::spec::{address, subnets};
 use quorate_proto::kubeadm::documents::Kind;
 use quorate_proto::kubeadm::{API_PORT, CRI_SOCKET};
@@ -254,12 +254,7 @@ impl ManagedFields<'_> {
             return findings.mistake(kind, "clusterDNS", &what, next);
         }
         let listed = document["clusterDNS"].as_array().into_iter().flatten();
-        let flags = document
-            .pointer(KUBELET)
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten();
-        let flags = flags
+        let flags = arguments_in(document, KUBELET)
             .filter(|it| it["name"] == "cluster-dns")
             .map(|it| (name(KUBELET, Some("cluster-dns")), &it["value"]));
         for (field, value) in listed.map(|it| ("clusterDNS".to_owned(), it)).chain(flags) {
@@ -286,8 +281,7 @@ fn listeners(kind: Kind, document: &Value) -> Vec<(String, String)> {
         }
     }
     for list in argument_lists(kind) {
-        let arguments = document.pointer(list).and_then(Value::as_array);
-        for argument in arguments.into_iter().flatten() {
+        for argument in arguments_in(document, list) {
             let flag = argument["name"].as_str().unwrap_or_default();
             if flag == "address" || flag.ends_with("bind-address") || flag.starts_with("listen-") {
                 found.push((name(list, Some(flag)), text(&argument["value"])));

@@ -3,6 +3,7 @@
 use super::nodes::is_reachable;
 use super::{Resolver, SpecNode};
 use crate::spec::file::Mode;
+use crate::spec::subnets::has_address;
 use quorate_proto::cidr;
 use quorate_proto::v1::ClusterConfig;
 use std::net::IpAddr;
@@ -48,18 +49,14 @@ impl Resolver<'_> {
         address: Option<&str>,
         cluster: &ClusterConfig,
     ) {
-        let Some(ip) = address.and_then(|it| it.parse::<IpAddr>().ok()) else {
+        let Some(ip) = address else {
             return;
         };
         for (field, subnets) in [
             ("podSubnet", &cluster.pod_subnet),
             ("serviceSubnet", &cluster.service_subnet),
         ] {
-            if subnets
-                .split(',')
-                .filter_map(cidr::parse)
-                .any(|it| it.contains(&ip))
-            {
+            if has_address(subnets, ip) {
                 self.report(
                     VIRTUAL_IP,
                     format!(

@@ -342,14 +342,8 @@ fn a_dns_address_outside_the_service_subnet_gets_a_warning() {
         ),
         (format!("{KUBEADM}{flag}"), 1),
     ] {
-        let file = cluster_file("v1.33.13", json!({"config": config}));
-        let examined = examine(&file.to_string(), &BTreeMap::new(), &|_| None).unwrap();
-        let outside = Vec::from_iter(
-            examined
-                .warnings
-                .iter()
-                .filter(|it| it.contains("outside of")),
-        );
+        let (_, mut outside) = accepted(&config);
+        outside.retain(|warning| warning.contains("outside of"));
         assert_eq!(outside.len(), expected, "{config}: {outside:?}");
         assert!(
             outside.iter().all(|it| it.contains("10.3.0.10")),
