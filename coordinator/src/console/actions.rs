@@ -3,7 +3,7 @@
 mod request;
 
 use super::page::{Page, PageError, Shown};
-use super::session::Session;
+use super::session::{Session, answer};
 use super::view::*;
 use crate::text::group_by;
 use askama::Template;
@@ -90,29 +90,29 @@ async fn describe(session: &Session, call: Call) -> Result<Plan, PageError> {
     let mut api = session.api();
     Ok(match call {
         Call::Maintenance(request) => {
-            let it = api.plan_maintenance(request).await?.into_inner();
+            let it = answer(api.plan_maintenance(request)).await?;
             Plan {
                 nothing_to_do: it.nodes.is_empty(),
                 ..plan!(it, { cluster, stages, warnings, refusals })
             }
         }
         Call::Removal(request) => {
-            let it = api.plan_removal(request).await?.into_inner();
+            let it = answer(api.plan_removal(request)).await?;
             plan!(it, { cluster, stages, quorum, warnings, refusals })
         }
         Call::EndpointRotation(request) => {
-            let it = api.plan_rotation(request).await?.into_inner();
+            let it = answer(api.plan_rotation(request)).await?;
             plan!(it, { cluster, revision, stages, warnings, refusals, nothing_to_do })
         }
         Call::Upgrade(request) => {
-            let it = api.plan(request).await?.into_inner();
+            let it = answer(api.plan(request)).await?;
             Plan {
                 summary: it.changes,
                 ..plan!(it, { cluster, revision, stages, quorum, warnings, refusals, nothing_to_do })
             }
         }
         Call::Repair(request) => {
-            let it = api.plan_repair(request).await?.into_inner();
+            let it = answer(api.plan_repair(request)).await?;
             Plan {
                 nothing_to_do: it.cures.is_empty(),
                 ..plan!(it, { cluster, stages, warnings, refusals })
@@ -120,7 +120,7 @@ async fn describe(session: &Session, call: Call) -> Result<Plan, PageError> {
         }
         Call::Coordinators(mut request) => {
             request.dry_run = true;
-            let it = api.change_coordinators(request).await?.into_inner();
+            let it = answer(api.change_coordinators(request)).await?;
             Plan {
                 nothing_to_do: it.changes.is_empty(),
                 summary: it.changes,
@@ -139,10 +139,7 @@ async fn describe(session: &Session, call: Call) -> Result<Plan, PageError> {
             &["This saves a snapshot of etcd on up to two members. The cluster keeps serving."],
         ),
         Call::Cancellation(request) => {
-            let shown = api
-                .show_operation(ShowOperationRequest { id: request.id })
-                .await?
-                .into_inner();
+            let shown = answer(api.show_operation(ShowOperationRequest { id: request.id })).await?;
             let operation = shown.operation.unwrap_or_default();
             let lines = [
                 "Waits and retries stop, and no further step starts.",
@@ -191,12 +188,7 @@ pub async fn run(
         }
         Call::Renewal(request) => api.renew_cluster_certificates(request).await?,
         Call::Snapshot(request) => {
-            let problem = api
-                .create_snapshot(request)
-                .await?
-                .into_inner()
-                .problems
-                .pop();
+            let problem = answer(api.create_snapshot(request)).await?.problems.pop();
             return match problem {
                 Some(it) => Err(Problem::new(
                     Code::SnapshotIncomplete,

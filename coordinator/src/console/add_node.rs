@@ -1,7 +1,7 @@
 //! Adds nodes: asks for their role, shows the line to paste, and follows the machines that use it.
 
 use super::page::{Page, Shown};
-use super::session::Session;
+use super::session::{Session, answer};
 use super::view::*;
 use askama::Template;
 use axum::extract::{Form, Path};
@@ -19,16 +19,13 @@ struct Choose {
 impl Choose {
     /// The roles as the cluster file names them, their label, and what they are for.
     fn roles(&self) -> Vec<(&str, &str, &str)> {
-        let (kubernetes, balanced) = (
-            self.cluster.is_kubernetes(),
-            !self.cluster.load_balancers.is_empty(),
-        );
-        let own_etcd = !kubernetes
-            || self
-                .cluster
-                .nodes
-                .iter()
-                .any(|it| it.roles.contains("etcd"));
+        let ClusterStatus {
+            nodes,
+            load_balancers,
+            ..
+        } = &self.cluster;
+        let (kubernetes, balanced) = (self.cluster.is_kubernetes(), !load_balancers.is_empty());
+        let own_etcd = !kubernetes || nodes.iter().any(|node| node.roles.contains("etcd"));
         let all = [
             (kubernetes, ("worker", "Worker", "Runs your pods.")),
             (
@@ -113,7 +110,7 @@ pub async fn create(
         count: *count,
         ..CreateTokenRequest::default()
     };
-    let token = session.api().create_token(request).await?.into_inner();
+    let token = answer(session.api().create_token(request)).await?;
     // The coordinator has accepted each of these values, so none needs quoting.
     let mut command = format!("quorate token create --cluster {cluster} --role {roles}");
     command.extend((!zone.is_empty()).then(|| format!(" --zone {zone}")));
@@ -136,13 +133,9 @@ struct Joins {
 }
 
 pub async fn progress(session: Session, Path(id): Path<String>) -> Shown {
-    let tokens = session
-        .api()
-        .list_tokens(ListTokensRequest::default())
-        .await?
-        .into_inner()
-        .tokens;
-    let token = tokens
+    let listed = answer(session.api().list_tokens(ListTokensRequest::default())).await?;
+    let token = listed
+        .tokens
         .into_iter()
         .find(|it| it.id == id)
         .ok_or_else(|| Problem::new(Code::MissingToken, "there is no such token"))?;

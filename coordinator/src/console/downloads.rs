@@ -1,7 +1,7 @@
 //! The files that a browser can download. They are posted for, because each is audited.
 
 use super::page::PageError;
-use super::session::Session;
+use super::session::{Session, answer};
 use crate::clock;
 use crate::text::kubeconfig::{self, Credentials};
 use axum::body::Body;
@@ -29,7 +29,7 @@ pub async fn kubeconfig(
         user: user.clone(),
         validity_seconds: KUBECONFIG_SECONDS,
     };
-    let signed = session.api().sign_user(request).await?.into_inner();
+    let signed = answer(session.api().sign_user(request)).await?;
     let credentials = Credentials::new(user, key, signed)?;
     let name = format!("{}.kubeconfig", credentials.cluster);
     Ok(attachment(&name, kubeconfig::text(&credentials).into()))
@@ -49,7 +49,7 @@ pub async fn support_bundle(
         cluster,
         nodes: Vec::new(),
     };
-    let chunks = session.api().support_bundle(request).await?.into_inner();
+    let chunks = answer(session.api().support_bundle(request)).await?;
     let name = format!("support-bundle-{}.tar.gz", clock::compact(clock::unix_ms()));
     let body = Body::from_stream(chunks.map(|it| it.map(|it| it.data)));
     Ok(attachment(&name, body))

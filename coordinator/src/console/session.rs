@@ -65,13 +65,12 @@ impl Session {
             cluster: cluster.to_owned(),
             ..StatusRequest::default()
         };
-        Ok(self.api().status(request).await?.into_inner())
+        answer(self.api().status(request)).await
     }
 
     pub async fn coordinators(&self) -> Result<Vec<CoordinatorInfo>, PageError> {
-        let request = ListCoordinatorsRequest {};
-        let listed = self.api().list_coordinators(request).await?;
-        Ok(listed.into_inner().coordinators)
+        let listed = answer(self.api().list_coordinators(ListCoordinatorsRequest {})).await?;
+        Ok(listed.coordinators)
     }
 
     /// The status of a cluster, and the coordinator's notices.
@@ -83,22 +82,26 @@ impl Session {
     }
 
     pub async fn application(&self) -> Result<ApplicationStatus, PageError> {
-        let status = self
-            .api()
-            .show_application(ShowApplicationRequest::default())
-            .await?
-            .into_inner();
-        let missing =
-            || Problem::new(Code::MissingPage, "this coordinator has no application").into();
-        Some(status)
-            .filter(|status| !status.name.is_empty())
-            .ok_or_else(missing)
+        let status = answer(self.api().show_application(ShowApplicationRequest {})).await?;
+        if status.name.is_empty() {
+            return Err(
+                Problem::new(Code::MissingPage, "this coordinator has no application").into(),
+            );
+        }
+        Ok(status)
     }
 
     /// Only decides what pages offer. The call itself is checked like any other.
     pub fn may(&self, method: &str) -> bool {
         may_call(self.identity.role, method)
     }
+}
+
+/// Waits for a call of the API, and returns its message.
+pub async fn answer<T>(
+    call: impl Future<Output = tonic::Result<tonic::Response<T>>>,
+) -> Result<T, PageError> {
+    Ok(call.await?.into_inner())
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for Session {

@@ -3,7 +3,7 @@
 //! The script posts these forms and shows a failure in place, so no answer repeats what was typed.
 
 use crate::console::page::{Page, PageError, Shown};
-use crate::console::session::Session;
+use crate::console::session::{Session, answer};
 use crate::console::view::*;
 use crate::form::{self, Field, Kind};
 use askama::Template;
@@ -290,12 +290,8 @@ pub async fn save_settings(
             .insert(chart.chart.clone(), patch.to_string());
     }
     if problems.is_empty() {
-        problems = session
-            .api()
-            .configure_application(request)
-            .await?
-            .into_inner()
-            .problems;
+        let configured = answer(session.api().configure_application(request)).await?;
+        problems = configured.problems;
     }
     if problems.is_empty() {
         return Ok(Redirect::to(REVIEW).into_response());

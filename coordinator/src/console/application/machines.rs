@@ -2,7 +2,7 @@
 
 use crate::config::CONSOLE_OFFSET;
 use crate::console::page::{Page, PageError, Shown};
-use crate::console::session::Session;
+use crate::console::session::{Session, answer};
 use crate::console::view::*;
 use askama::Template;
 use axum::http::Method;
@@ -24,7 +24,7 @@ pub async fn add(session: Session, method: Method) -> Shown {
             count: 2,
             ..Default::default()
         };
-        token = Some(session.api().create_token(request).await?.into_inner());
+        token = Some(answer(session.api().create_token(request)).await?);
     }
     Page::new(
         "High availability",
@@ -69,17 +69,9 @@ struct Links {
 pub async fn sign_in(session: Session) -> Shown {
     let mut links = Vec::new();
     for (node, address) in consoles(&session).await? {
-        let link = session
-            .api()
-            .open_console(OpenConsoleRequest {})
-            .await?
-            .into_inner()
-            .link;
-        links.push((
-            node,
-            address,
-            link.rsplit('#').next().unwrap_or_default().to_owned(),
-        ));
+        let opened = answer(session.api().open_console(OpenConsoleRequest {})).await?;
+        let token = opened.link.rsplit('#').next().unwrap_or_default();
+        links.push((node, address, token.to_owned()));
     }
     Page::new("Sign in on each machine", &Links { links })
 }

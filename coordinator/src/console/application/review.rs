@@ -1,7 +1,7 @@
 //! Shows the checks and the plan of an installation, an update or the step to high availability, and starts it.
 
 use crate::console::page::{Page, PageError, Shown};
-use crate::console::session::Session;
+use crate::console::session::{Session, answer};
 use crate::console::view::*;
 use askama::Template;
 use axum::extract::{Form, Query};
@@ -38,11 +38,7 @@ impl Options {
             true => request.load_balancer = self.address.clone(),
             false => request.virtual_ip = self.address.clone(),
         }
-        Ok(session
-            .api()
-            .deploy_application(request)
-            .await?
-            .into_inner())
+        answer(session.api().deploy_application(request)).await
     }
 }
 
@@ -118,13 +114,8 @@ pub async fn plan(session: Session, Query(mut options): Query<Options>) -> Shown
 }
 
 pub async fn run(session: Session, Form(options): Form<Options>) -> Result<Redirect, PageError> {
-    match options
-        .deploy(&session, false)
-        .await?
-        .refusals
-        .into_iter()
-        .next()
-    {
+    let begun = options.deploy(&session, false).await?;
+    match begun.refusals.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
         None => Ok(Redirect::to("/application")),
     }

@@ -1,7 +1,7 @@
 //! The audit log.
 
 use crate::console::page::{Page, Shown};
-use crate::console::session::Session;
+use crate::console::session::{Session, answer};
 use crate::console::view::*;
 use askama::Template;
 use axum::extract::Query;
@@ -30,12 +30,8 @@ pub async fn all(session: Session, Query(Search { text }): Query<Search>) -> Sho
     } else {
         u32::MAX
     };
-    let mut entries = session
-        .api()
-        .list_audit(ListAuditRequest { limit })
-        .await?
-        .into_inner()
-        .entries;
+    let request = ListAuditRequest { limit };
+    let mut entries = answer(session.api().list_audit(request)).await?.entries;
     let wanted = text.trim().to_lowercase();
     entries.retain(|it| {
         [&it.who, &it.what, &it.detail]

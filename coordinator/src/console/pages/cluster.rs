@@ -2,9 +2,9 @@
 
 use crate::console::drawing::{self, Drawing};
 use crate::console::page::{Page, Shown};
-use crate::console::session::Session;
+use crate::console::session::{Session, answer};
 use crate::console::view::*;
-use crate::text::causes;
+use crate::text::{causes, group_by};
 use askama::Template;
 use axum::extract::Path;
 use quorate_proto::v1::*;
@@ -68,26 +68,21 @@ impl Cluster {
 
 pub async fn one(session: Session, Path(name): Path<String>) -> Shown {
     let (cluster, notices) = session.cluster(&name).await?;
-    let listed = session
-        .api()
-        .list_snapshots(ListSnapshotsRequest {
-            cluster: name.clone(),
-        })
-        .await?;
-    let mut snapshots: Vec<(SnapshotInfo, Vec<String>)> = Vec::new();
-    for line in listed.into_inner().snapshots {
-        let info = line.snapshot.unwrap_or_default();
-        match snapshots.iter_mut().find(|it| it.0.id == info.id) {
-            Some((_, nodes)) => nodes.push(line.node),
-            None => snapshots.push((info, vec![line.node])),
-        }
-    }
-    snapshots.truncate(SNAPSHOTS_SHOWN);
+    let request = ListSnapshotsRequest {
+        cluster: name.clone(),
+    };
+    let listed = answer(session.api().list_snapshots(request)).await?;
+    let info = |line: &SnapshotLine| line.snapshot.clone().unwrap_or_default();
+    let snapshots = group_by(&listed.snapshots, |line| info(line).id).into_iter();
+    let snapshots = snapshots.take(SNAPSHOTS_SHOWN).map(|(_, copies)| {
+        let nodes = copies.iter().map(|line| line.node.clone());
+        (info(copies[0]), nodes.collect())
+    });
     let page = Cluster {
         notices,
         etcd: cluster.etcd.clone().unwrap_or_default(),
         certificates: cluster.own_certificates.clone().unwrap_or_default(),
-        snapshots,
+        snapshots: snapshots.collect(),
         drawing: drawing::of(&cluster),
         causes: causes::ranked(&cluster.conditions).0,
         checks_itself: cluster.nodes.len() <= MAX_NODES_CHECKED,
@@ -108,16 +103,12 @@ struct Checks {
 }
 
 pub async fn checks(session: Session, Path(cluster): Path<String>) -> Shown {
-    let lines = session
-        .api()
-        .check(CheckRequest {
-            // An open page asks every minute.
-            without_pods: true,
-            cluster: cluster.clone(),
-        })
-        .await?
-        .into_inner()
-        .lines;
+    let request = CheckRequest {
+        // An open page asks every minute.
+        without_pods: true,
+        cluster: cluster.clone(),
+    };
+    let lines = answer(session.api().check(request)).await?.lines;
     let passing = lines.iter().filter(|line| line.passes()).count();
     let (causes, more) = causes::ranked(&lines);
     let page = Checks {

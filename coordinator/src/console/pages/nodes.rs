@@ -1,7 +1,7 @@
 //! The list of nodes, a node, and its logs.
 
 use crate::console::page::{Page, Shown};
-use crate::console::session::Session;
+use crate::console::session::{Session, answer};
 use crate::console::view::{self, *};
 use askama::Template;
 use axum::extract::{Path, Query};
@@ -84,7 +84,7 @@ pub async fn all(session: Session, Query(filter): Query<Filter>) -> Shown {
         page_size: PAGE_SIZE,
         page_token: filter.after.clone(),
     };
-    let listed = session.api().list_nodes(request).await?.into_inner();
+    let listed = answer(session.api().list_nodes(request)).await?;
     let clusters = session.status("").await?.clusters;
     let statuses: HashMap<_, _> = clusters
         .iter()
@@ -159,19 +159,13 @@ impl NodePage {
 }
 
 pub async fn one(session: Session, Path(name): Path<String>, Query(log): Query<Log>) -> Shown {
-    let listed = session
-        .api()
-        .list_nodes(ListNodesRequest {
-            name: name.clone(),
-            ..Default::default()
-        })
-        .await?;
-    let enrolled = listed
-        .into_inner()
-        .nodes
-        .into_iter()
-        .filter(|it| it.name == name)
-        .min_by_key(|it| it.revoked);
+    let request = ListNodesRequest {
+        name: name.clone(),
+        ..Default::default()
+    };
+    let listed = answer(session.api().list_nodes(request)).await?;
+    let named = listed.nodes.into_iter().filter(|node| node.name == name);
+    let enrolled = named.min_by_key(|node| node.revoked);
     let Some(info) = enrolled else {
         return Err(
             Problem::new(Code::MissingNode, "no machine has enrolled under this name")
@@ -180,16 +174,11 @@ pub async fn one(session: Session, Path(name): Path<String>, Query(log): Query<L
                 .into(),
         );
     };
-    let status = match info.cluster.as_str() {
-        "" => None,
-        cluster => session
-            .cluster(cluster)
-            .await?
-            .0
-            .nodes
-            .into_iter()
-            .find(|it| it.name == name),
+    let nodes = match info.cluster.as_str() {
+        "" => Vec::new(),
+        cluster => session.cluster(cluster).await?.0.nodes,
     };
+    let status = nodes.into_iter().find(|node| node.name == name);
     let page = NodePage {
         node: Node::new(info, status),
         log,
@@ -212,13 +201,7 @@ pub async fn logs(session: Session, Path(node): Path<String>, Query(log): Query<
         previous: log.previous,
         ..Default::default()
     };
-    let page = session
-        .api()
-        .read_logs(request)
-        .await?
-        .into_inner()
-        .message()
-        .await?;
-    let lines = page.unwrap_or_default().lines;
+    let mut pages = answer(session.api().read_logs(request)).await?;
+    let lines = pages.message().await?.unwrap_or_default().lines;
     Page::new("Logs", &Logs { lines })
 }

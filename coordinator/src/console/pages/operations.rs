@@ -2,7 +2,7 @@
 
 use crate::clock;
 use crate::console::page::{Page, Shown};
-use crate::console::session::Session;
+use crate::console::session::{Session, answer};
 use crate::console::timeline::{self, Timeline};
 use crate::console::view::{self, *};
 use askama::Template;
@@ -18,12 +18,8 @@ struct Operations {
 }
 
 pub async fn all(session: Session) -> Shown {
-    let mut operations = session
-        .api()
-        .list_operations(ListOperationsRequest {})
-        .await?
-        .into_inner()
-        .operations;
+    let listed = answer(session.api().list_operations(ListOperationsRequest {})).await?;
+    let mut operations = listed.operations;
     operations.truncate(SHOWN);
     Page::live("Operations", &Operations { operations })
 }
@@ -39,11 +35,8 @@ struct Operation {
 }
 
 pub async fn one(session: Session, Path(id): Path<String>) -> Shown {
-    let shown = session
-        .api()
-        .show_operation(ShowOperationRequest { id: id.clone() })
-        .await?
-        .into_inner();
+    let request = ShowOperationRequest { id: id.clone() };
+    let shown = answer(session.api().show_operation(request)).await?;
     let operation = shown.operation.clone().unwrap_or_default();
     let (mut progress, mut waits) = (Vec::new(), Vec::new());
     if operation.finished_unix_ms == 0 {
@@ -51,16 +44,9 @@ pub async fn one(session: Session, Path(id): Path<String>) -> Shown {
         if let Ok(cluster) = session.cluster(&operation.cluster).await {
             waits = cluster.0.waiting_on;
         }
-        let events = session
-            .api()
-            .watch_operation(WatchOperationRequest { id, changes: true })
-            .await?;
-        progress = events
-            .into_inner()
-            .message()
-            .await?
-            .unwrap_or_default()
-            .nodes;
+        let request = WatchOperationRequest { id, changes: true };
+        let mut events = answer(session.api().watch_operation(request)).await?;
+        progress = events.message().await?.unwrap_or_default().nodes;
     }
     let timeline = timeline::of(&operation, &shown.steps, &progress, clock::unix_ms());
     let title = format!("{} of {}", operation.kind, operation.cluster);
