@@ -148,14 +148,8 @@ impl<'a, T> Table<'a, T> {
         if style.color {
             table.enforce_styling();
         }
-        let title = |column: &&Column| {
-            let styled = comfy_table::Cell::new(column.title);
-            if style.color {
-                styled.add_attribute(Attribute::Dim)
-            } else {
-                styled
-            }
-        };
+        let tone = if style.color { Tone::Dim } else { Tone::Plain };
+        let title = |column: &&Column| styled(&Cell::new(tone, column.title));
         table.set_header(visible.iter().map(title));
         let room = path_width(&visible, style);
         for row in 0..self.rows.len() {
