@@ -2,8 +2,7 @@
 //! this module only finds the paths.
 
 use super::{bundle, files};
-use crate::spec::INSTALLER;
-use crate::spec::addons::{self, Location};
+use crate::spec::{INSTALLER, addons, items};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
@@ -28,43 +27,31 @@ pub fn path_fields(text: &str) -> Vec<PathField> {
     let text = crate::spec::file::without_empty_documents(text);
     let value: Value = serde_saphyr::from_str(text).unwrap_or_default();
     let mut found = Vec::new();
-    for (pointer, field) in [
-        ("/kubernetes/addons", "kubernetes.addons"),
-        ("/kubernetes/configFiles", "kubernetes.configFiles"),
-    ] {
-        let list = value.pointer(pointer).and_then(Value::as_array);
-        for (at, path) in list.into_iter().flatten().enumerate() {
-            let field = format!("{field}[{at}]");
-            found.extend(path_field(field.clone(), path.get("path").unwrap_or(path)));
-            let values = &path["valuesFiles"];
-            let values = values
-                .as_array()
-                .map_or(std::slice::from_ref(values), Vec::as_slice);
-            found.extend(
-                values
-                    .iter()
-                    .filter_map(|it| path_field(format!("{field}.valuesFiles"), it)),
-            );
+    let mut add = |field: String, path: &Value| {
+        let path = path.as_str().map(str::to_owned);
+        found.extend(path.map(|path| PathField { field, path }));
+    };
+    let kubernetes = &value["kubernetes"];
+    for list in ["addons", "configFiles"] {
+        for (at, entry) in items(&kubernetes[list]).enumerate() {
+            let (field, values) = (format!("kubernetes.{list}[{at}]"), &entry["valuesFiles"]);
+            add(field.clone(), entry.get("path").unwrap_or(entry));
+            for path in items(values).chain([values]) {
+                add(format!("{field}.valuesFiles"), path);
+            }
         }
     }
-    let drop_ins = value
-        .pointer("/kubernetes/containerd/dropIns")
-        .and_then(Value::as_object);
+    let drop_ins = kubernetes["containerd"]["dropIns"].as_object();
     for (name, path) in drop_ins.into_iter().flatten() {
-        found.extend(path_field(
-            format!("kubernetes.containerd.dropIns.{name}"),
-            path,
-        ));
+        add(format!("kubernetes.containerd.dropIns.{name}"), path);
     }
-    let files = value["files"].as_array();
-    for (at, file) in files.into_iter().flatten().enumerate() {
-        found.extend(path_field(format!("files[{at}].source"), &file["source"]));
+    for (at, file) in items(&value["files"]).enumerate() {
+        add(format!("files[{at}].source"), &file["source"]);
     }
     for (host, registry) in value["registries"].as_object().into_iter().flatten() {
-        let fields = ["ca", "passwordFile"].iter();
-        found.extend(
-            fields.filter_map(|it| path_field(format!("registries.{host}.{it}"), &registry[it])),
-        );
+        for field in ["ca", "passwordFile"] {
+            add(format!("registries.{host}.{field}"), &registry[field]);
+        }
     }
     for field in [
         "install.apt.key",
@@ -72,14 +59,9 @@ pub fn path_fields(text: &str) -> Vec<PathField> {
         "backups.s3.secretAccessKeyFile",
     ] {
         let path = field.split('.').fold(&value, |value, name| &value[name]);
-        found.extend(path_field(field.to_owned(), path));
+        add(field.to_owned(), path);
     }
     found
-}
-
-fn path_field(field: String, path: &Value) -> Option<PathField> {
-    let path = path.as_str()?.to_owned();
-    Some(PathField { field, path })
 }
 
 /// Reads the files that `text` references, relative to `folder`. Reports every missing file, not only the first.
@@ -120,12 +102,12 @@ pub fn collect_over(
         }
     }
     for source in addons::sources(&text).iter().filter(|it| it.is_chart) {
-        if let Location::Path(path) = &source.location
+        if let Some(path) = source.path()
             && !attachments.contains_key(path)
             && !path.starts_with(INSTALLER)
         {
             match read_chart(&folder.join(path)) {
-                Ok(archive) => attachments.extend(source.attachment(archive).map(|it| (path.clone(), it))),
+                Ok(archive) => attachments.extend(source.attachment(archive).map(|it| (path.to_owned(), it))),
                 Err(error) => problems.push(
                     Problem::new(Code::FileUnreadable, format!("cannot read the chart {}: {error}", folder.join(path).display()))
                         .at(format!("{label}, kubernetes.addons"))
@@ -202,6 +184,7 @@ pub fn check_size(request: &PlanRequest, label: &str) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::fixtures::assert_contains;
 
     const FILE: &str = "
 name: prod
@@ -217,6 +200,16 @@ install:
 nodes:
   - {name: cp1, roles: [control-plane]}
 ";
+
+    /// Collects the files that `text` references from a directory that has `files`.
+    fn collected(text: &str, files: &[(&str, &str)]) -> Result<PlanRequest, Vec<Problem>> {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::create_dir(folder.path().join("sub")).unwrap();
+        for (name, content) in files {
+            std::fs::write(folder.path().join(name), content).unwrap();
+        }
+        collect(text.into(), folder.path(), "prod.yaml")
+    }
 
     #[test]
     fn malformed_files_have_no_paths() {
@@ -234,31 +227,22 @@ nodes:
 
     #[test]
     fn paths_are_relative_to_the_cluster_file() {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::create_dir(folder.path().join("sub")).unwrap();
-        for name in [
+        let names = [
             "cni.yaml",
             "sub/metrics.yaml",
             "kubelet.yaml",
             "mirror.toml",
             "k8s.asc",
-        ] {
-            std::fs::write(folder.path().join(name), format!("content of {name}")).unwrap();
-        }
-        let request = collect(FILE.into(), folder.path(), "prod.yaml").unwrap();
+        ];
+        let request = collected(FILE, &names.map(|name| (name, name))).unwrap();
         assert_eq!(request.file, FILE);
-        assert_eq!(
-            request.attachments["sub/metrics.yaml"],
-            "content of sub/metrics.yaml"
-        );
+        assert_eq!(request.attachments["sub/metrics.yaml"], "sub/metrics.yaml");
         assert_eq!(request.attachments.len(), 5);
     }
 
     #[test]
     fn reports_every_missing_file_with_its_field() {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("cni.yaml"), "x").unwrap();
-        let problems = collect(FILE.into(), folder.path(), "prod.yaml").unwrap_err();
+        let problems = collected(FILE, &[("cni.yaml", "x")]).unwrap_err();
         let fields: Vec<&str> = problems.iter().map(|p| p.r#where.as_str()).collect();
         assert_eq!(
             fields,
@@ -269,28 +253,21 @@ nodes:
                 "prod.yaml, install.apt.key"
             ]
         );
-        assert!(
-            problems[0].what.contains("sub/metrics.yaml"),
-            "{}",
-            problems[0].what
-        );
+        assert_contains(&problems[0].what, "sub/metrics.yaml");
     }
 
     #[test]
     fn a_url_in_place_of_a_path_names_the_field_for_it() {
-        let folder = tempfile::tempdir().unwrap();
         let text = "kubernetes: {addons: ['https://example.org/cni.yaml']}";
-        let problems = collect(text.into(), folder.path(), "f").unwrap_err();
+        let problems = collected(text, &[]).unwrap_err();
         assert!(problems[0].next.contains("`url: URL`"), "{}", problems[0]);
     }
 
     #[test]
     fn oversized_request_names_the_largest_file() {
-        let folder = tempfile::tempdir().unwrap();
+        let [a, b] = [1, 3].map(|mebibytes| "x".repeat(mebibytes << 20));
         let text = "kubernetes: {addons: [a, b]}";
-        std::fs::write(folder.path().join("a"), "x".repeat(1024 * 1024)).unwrap();
-        std::fs::write(folder.path().join("b"), "x".repeat(3 * 1024 * 1024)).unwrap();
-        let problems = collect(text.into(), folder.path(), "f").unwrap_err();
+        let problems = collected(text, &[("a", &a), ("b", &b)]).unwrap_err();
         assert_eq!(problems[0].code, "file-too-large");
         assert!(problems[0].cause.contains("b (3 MiB)"), "{}", problems[0]);
     }

@@ -34,19 +34,6 @@ impl ContextPaths {
             system: PathBuf::from(SYSTEM_CONTEXT),
         }
     }
-
-    fn candidates(&self) -> Vec<PathBuf> {
-        match &self.explicit {
-            Some(path) => vec![path.clone()],
-            None => {
-                let own = self.config_home.as_ref();
-                own.map(|home| home.join("quorate/context.yaml"))
-                    .into_iter()
-                    .chain([self.system.clone()])
-                    .collect()
-            }
-        }
-    }
 }
 
 pub fn load(paths: &ContextPaths) -> Outcome<ContextFile> {
@@ -54,11 +41,14 @@ pub fn load(paths: &ContextPaths) -> Outcome<ContextFile> {
 }
 
 pub fn find(paths: &ContextPaths) -> Outcome<PathBuf> {
-    let candidates = paths.candidates();
-    for path in &candidates {
-        if path.exists() || paths.explicit.is_some() {
-            return Ok(path.clone());
-        }
+    if let Some(path) = &paths.explicit {
+        return Ok(path.clone());
+    }
+    let home = paths.config_home.iter();
+    let mut candidates = Vec::from_iter(home.map(|home| home.join("quorate/context.yaml")));
+    candidates.push(paths.system.clone());
+    if let Some(path) = candidates.iter().find(|path| path.exists()) {
+        return Ok(path.clone());
     }
     let tried: Vec<String> = candidates.iter().map(|p| p.display().to_string()).collect();
     Err(Problem::new(Code::ContextMissing, "no context file found")
@@ -100,11 +90,16 @@ mod tests {
         }
     }
 
+    fn save(context: &ContextFile, path: &Path) {
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, context.to_file_text().as_bytes()).unwrap();
+    }
+
     #[test]
     fn round_trips_in_the_released_format() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("context.yaml");
-        std::fs::write(&path, sample().to_file_text().as_bytes()).unwrap();
+        save(&sample(), &path);
         let paths = ContextPaths {
             explicit: Some(path),
             ..ContextPaths::default()
@@ -143,18 +138,13 @@ key_pem: |
         let missing = load(&paths).unwrap_err();
         assert_eq!(missing.problems[0].code, "context-missing");
         assert!(missing.problems[0].r#where.contains("system.yaml"));
-        std::fs::write(&paths.system, sample().to_file_text().as_bytes()).unwrap();
+        save(&sample(), &paths.system);
         assert_eq!(load(&paths).unwrap().name, "lab");
-        std::fs::create_dir_all(home.join("quorate")).unwrap();
         let own = ContextFile {
             name: "own".into(),
             ..sample()
         };
-        std::fs::write(
-            home.join("quorate/context.yaml"),
-            own.to_file_text().as_bytes(),
-        )
-        .unwrap();
+        save(&own, &home.join("quorate/context.yaml"));
         assert_eq!(load(&paths).unwrap().name, "own");
     }
 

@@ -14,5 +14,5 @@ pub mod registry;
 pub mod render;
 pub mod repository;
 #[cfg(test)]
-mod tests;
+pub mod tests;
 pub mod tool;

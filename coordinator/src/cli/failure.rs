@@ -39,6 +39,21 @@ impl Failure {
         Failure::new(Exit::Refused, problem)
     }
 
+    /// A problem that was found on this machine, with the exit code that it would have in a response.
+    pub fn classified(problem: Problem) -> Self {
+        Failure::new(Exit::of(tonic::Code::Unknown, &problem), problem)
+    }
+
+    pub fn amend(mut self, change: impl FnMut(&mut Problem)) -> Self {
+        self.problems.iter_mut().for_each(change);
+        self
+    }
+
+    /// The command has stopped waiting for something that continues.
+    pub fn still_running(code: Code, what: &str, next: &str) -> Self {
+        Failure::new(Exit::StillRunning, Problem::new(code, what).next(next))
+    }
+
     pub fn usage(what: &str, next: &str) -> Self {
         Failure::new(Exit::Usage, Problem::new(Code::Usage, what).next(next))
     }
@@ -61,6 +76,12 @@ impl Failure {
 impl From<Problem> for Failure {
     fn from(problem: Problem) -> Self {
         Failure::new(Exit::Failure, problem)
+    }
+}
+
+impl From<Vec<Problem>> for Failure {
+    fn from(problems: Vec<Problem>) -> Self {
+        Failure::all(Exit::Failure, problems)
     }
 }
 
@@ -97,11 +118,7 @@ pub fn render(failure: &Failure, verbose: bool, style: &Style) -> String {
 pub fn problem_lines(problem: &Problem, indent: &str, style: &Style) -> String {
     let mut out = String::new();
     for (at, line) in problem.what.lines().map(clean).enumerate() {
-        if at > 0 {
-            out.push_str(indent);
-        }
-        out.push_str(&line);
-        out.push('\n');
+        out += &format!("{}{line}\n", if at == 0 { "" } else { indent });
     }
     for (label, text) in [
         ("where: ", &problem.r#where),
@@ -110,10 +127,7 @@ pub fn problem_lines(problem: &Problem, indent: &str, style: &Style) -> String {
     ] {
         for (at, line) in text.lines().map(clean).enumerate() {
             let label = if at == 0 { label } else { "       " };
-            out.push_str(indent);
-            out.push_str(&style.paint(Tone::Dim, label));
-            out.push_str(&line);
-            out.push('\n');
+            out += &format!("{indent}{}{line}\n", style.paint(Tone::Dim, label));
         }
     }
     out

@@ -2,6 +2,7 @@
 
 mod endpoint;
 
+pub use crate::engine::tests::assert_contains;
 pub use endpoint::*;
 
 use quorate_proto::v1::*;
@@ -104,10 +105,8 @@ pub fn status() -> StatusResponse {
         phase: phase.into(),
         version: "v1.33.13".into(),
         ready: phase == "ready",
-        ready_unknown: false,
         detail: detail.into(),
-        last_seen_unix_ms: 0,
-        cordoned: false,
+        ..ClusterNodeStatus::default()
     };
     let member = |id, name: &str, leader, learner, lag| EtcdRow {
         id,
@@ -204,42 +203,30 @@ pub fn status() -> StatusResponse {
 }
 
 pub fn check() -> CheckResponse {
-    let line =
-        |category: &str, node: &str, name: &str, severity: Severity, problem: Option<Problem>| {
-            CheckLine {
-                caused_by: String::new(),
-                category: category.into(),
-                node: node.into(),
-                finding: Some(Finding {
-                    name: name.into(),
-                    severity: severity as i32,
-                    problem,
-                    cure: String::new(),
-                }),
-            }
+    let line = |node: &str, name: &str, severity: Severity, problem: Option<Problem>| {
+        let finding = Finding {
+            name: name.into(),
+            severity: severity as i32,
+            problem,
+            cure: String::new(),
         };
+        node_line(node, finding)
+    };
+    let taken = Problem::unlisted("port", "port 6443 is taken").at("cp3");
+    let swap = Problem::unlisted("swap", "swap is on");
     let clock = Problem::new(Code::Clock, "the clock is 3s ahead")
         .because("no time synchronisation runs")
         .next("on cp2: timedatectl set-ntp true");
     CheckResponse {
         lines: vec![
-            line("cluster", "prod", "EtcdQuorum", Severity::Ok, None),
-            line("node", "cp1", "Agent", Severity::Ok, None),
-            line("node", "cp2", "ClockOffset", Severity::Warning, Some(clock)),
-            line(
-                "node",
-                "cp3",
-                "Port-6443",
-                Severity::Fatal,
-                Some(Problem::unlisted("port", "port 6443 is taken").at("cp3")),
-            ),
-            line(
-                "node",
-                "cp3",
-                "Swap",
-                Severity::Ignored,
-                Some(Problem::unlisted("swap", "swap is on")),
-            ),
+            CheckLine {
+                category: "cluster".into(),
+                ..line("prod", "EtcdQuorum", Severity::Ok, None)
+            },
+            line("cp1", "Agent", Severity::Ok, None),
+            line("cp2", "ClockOffset", Severity::Warning, Some(clock)),
+            line("cp3", "Port-6443", Severity::Fatal, Some(taken)),
+            line("cp3", "Swap", Severity::Ignored, Some(swap)),
         ],
     }
 }
@@ -312,17 +299,19 @@ pub fn operations() -> ListOperationsResponse {
     }
 }
 
-#[track_caller]
-pub fn assert_contains(text: &str, part: &str) {
-    assert!(text.contains(part), "{part:?} is not in:\n{text}");
-}
-
 pub fn progress(node: &str, phase: &str, detail: &str) -> NodeProgress {
     NodeProgress {
         node: node.into(),
         phase: phase.into(),
         detail: detail.into(),
         ..NodeProgress::default()
+    }
+}
+
+pub fn event(nodes: &[NodeProgress]) -> OperationEvent {
+    OperationEvent {
+        nodes: nodes.to_vec(),
+        ..OperationEvent::default()
     }
 }
 

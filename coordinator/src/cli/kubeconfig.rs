@@ -145,7 +145,6 @@ fn put(config: &mut Map<String, Value>, list: &str, entry: Value) -> Result<(), 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use data_encoding::BASE64;
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
 

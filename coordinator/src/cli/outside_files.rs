@@ -9,7 +9,7 @@ use super::failure::{Failure, Outcome};
 use super::streams::Streams;
 use super::{confirm, files};
 use crate::context_file::ContextFile;
-use crate::spec::addons::{self, Location};
+use crate::spec::addons::{self, Source};
 use crate::text::clean;
 use quorate_proto::v1::{Code, Problem};
 use std::path::{Component, Path};
@@ -19,15 +19,9 @@ const NOTE: &str = "# Check the paths in this file, then delete this line. It wa
 
 /// The text of an export that is probably saved in `folder`. `other_author` is empty if the user has applied it.
 pub fn with_note(text: &str, other_author: &str, folder: &Path) -> String {
-    let lines = text
-        .split_inclusive('\n')
-        .filter(|it| !it.starts_with(NOTE));
-    let text = String::from_iter(lines);
-    match other_author.is_empty()
-        || !references(&text)
-            .iter()
-            .any(|it| is_sensitive(folder, &it.path))
-    {
+    let lines = text.split_inclusive('\n');
+    let text = String::from_iter(lines.filter(|line| !line.starts_with(NOTE)));
+    match other_author.is_empty() || sensitive(&text, folder).is_empty() {
         true => text,
         false => format!("{NOTE}{}\n{text}", clean(other_author)),
     }
@@ -37,10 +31,7 @@ pub fn with_note(text: &str, other_author: &str, folder: &Path) -> String {
 /// the command continue: `--yes` accepts a plan, and is given before anyone has seen them.
 pub fn review(streams: &Streams, text: &str, folder: &Path, label: &str) -> Outcome<()> {
     let mut listed = String::new();
-    for PathField { field, path } in references(text)
-        .iter()
-        .filter(|it| is_sensitive(folder, &it.path))
-    {
+    for PathField { field, path } in &sensitive(text, folder) {
         let content = files::read_text(&folder.join(path), MAX_FILE_BYTES).unwrap_or_default();
         // Only an admin sets `files`, and may want to give the nodes a context.
         if !field.starts_with("files[") && serde_saphyr::from_str::<ContextFile>(&content).is_ok() {
@@ -81,20 +72,15 @@ pub fn review(streams: &Streams, text: &str, folder: &Path, label: &str) -> Outc
     Err(Failure::new(Exit::Usage, problem))
 }
 
-fn references(text: &str) -> Vec<PathField> {
-    let charts = addons::sources(text)
-        .into_iter()
-        .filter_map(|it| match it.location {
-            Location::Path(path) if it.is_chart => Some(PathField {
-                field: "kubernetes.addons".to_owned(),
-                path,
-            }),
-            Location::Path(_)
-            | Location::Url { .. }
-            | Location::Repository { .. }
-            | Location::Registry { .. } => None,
-        });
-    path_fields(text).into_iter().chain(charts).collect()
+fn sensitive(text: &str, folder: &Path) -> Vec<PathField> {
+    let sources = addons::sources(text);
+    let charts = sources.iter().filter(|source| source.is_chart);
+    let charts = charts.filter_map(Source::path).map(|path| PathField {
+        field: "kubernetes.addons".to_owned(),
+        path: path.to_owned(),
+    });
+    let all = path_fields(text).into_iter().chain(charts);
+    all.filter(|one| is_sensitive(folder, &one.path)).collect()
 }
 
 /// The directory may be the user's home, so being inside it is not enough.

@@ -77,7 +77,7 @@ fn outdated_coordinator() -> Problem {
 }
 
 macro_rules! list {
-    ($request:ty, $response:ty, $items:ident, $is_filtered:expr) => {
+    ($request:ty, $response:ty, $items:ident, $($is_filtered:tt)+) => {
         impl Paged for $response {
             type Request = $request;
 
@@ -101,30 +101,26 @@ macro_rules! list {
             }
 
             fn is_filtered(&self) -> bool {
-                let is_filtered: fn(&$response) -> bool = $is_filtered;
-                is_filtered(self)
+                self.$($is_filtered)+
             }
         }
     };
 }
 
 // Joining keeps the counts of the first page.
-list!(ListNodesRequest, ListNodesResponse, nodes, |page| page
-    .counts
-    .is_some());
-list!(ListTokensRequest, ListTokensResponse, tokens, |page| page
-    .chosen);
+list!(ListNodesRequest, ListNodesResponse, nodes, counts.is_some());
+list!(ListTokensRequest, ListTokensResponse, tokens, chosen);
 list!(
     ListCertificatesRequest,
     ListCertificatesResponse,
     certificates,
-    |page| page.chosen
+    chosen
 );
 list!(
     ShowCertificatesRequest,
     ShowCertificatesResponse,
     certificates,
-    |page| page.chosen
+    chosen
 );
 
 impl Paged for StatusResponse {

@@ -1,7 +1,6 @@
 //! The text of the starter file that `quorate cluster init` writes (pure).
 
-use super::exit::Exit;
-use super::failure::{Failure, Outcome};
+use super::failure::Outcome;
 use crate::artifacts::Platform;
 use crate::spec::address::bracketed;
 use crate::spec::export::{field, node_item};
@@ -67,16 +66,10 @@ pub fn text(starter: &Starter<'_>) -> Outcome<String> {
     };
     let item = |it| node_item(it, Role::ControlPlane, "  ");
     text.extend(nodes.iter().map(item));
+    text += &subnets(starter)?;
     // The rest is not made of the user's arguments, and refers to files.
-    if let Err(problems) = crate::spec::resolve::resolve(
-        &(text.clone() + &subnets(starter)?),
-        &BTreeMap::new(),
-        &|_| None,
-    ) {
-        return Err(Failure::all(Exit::Failure, problems));
-    }
+    crate::spec::resolve::resolve(&text, &BTreeMap::new(), &|_| None)?;
     Ok(text
-        + &subnets(starter)?
         + &addons(starter)
         + &install(starter)
         + if nodes.len() >= 3 { DEAD_NODES } else { "" }
@@ -315,22 +308,12 @@ mod tests {
     #[test]
     fn the_file_is_valid_in_any_network() {
         let names = ["a", "b", "c"];
-        assert_eq!(
-            resolved(&names, "10.100.0.", Some("10.100.0.9"))
-                .cluster
-                .service_subnet,
-            "172.30.0.0/16"
-        );
-        assert_eq!(
-            resolved(&names, "10.244.0.", None).cluster.pod_subnet,
-            "172.29.0.0/16"
-        );
-        assert_eq!(
-            resolved(&names, "fd00::", Some("fd00::9"))
-                .virtual_ip
-                .unwrap(),
-            "fd00::9"
-        );
+        let among_services = resolved(&names, "10.100.0.", Some("10.100.0.9"));
+        assert_eq!(among_services.cluster.service_subnet, "172.30.0.0/16");
+        let among_pods = resolved(&names, "10.244.0.", None);
+        assert_eq!(among_pods.cluster.pod_subnet, "172.29.0.0/16");
+        let ipv6 = resolved(&names, "fd00::", Some("fd00::9"));
+        assert_eq!(ipv6.virtual_ip.unwrap(), "fd00::9");
     }
 
     #[test]

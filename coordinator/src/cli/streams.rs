@@ -27,10 +27,10 @@ pub struct Streams {
     pub verbose: bool,
 }
 
-pub struct Stream {
-    pub writer: Mutex<Box<dyn Write + Send>>,
-    pub color: bool,
-    pub width: Option<u16>,
+struct Stream {
+    writer: Mutex<Box<dyn Write + Send>>,
+    color: bool,
+    width: Option<u16>,
 }
 
 impl Streams {
@@ -62,10 +62,19 @@ impl Streams {
     }
 
     #[cfg(test)]
-    pub fn of_test(out: Stream, err: Stream, input: &'static str) -> Self {
+    pub fn of_test(
+        [out, err]: [Box<dyn Write + Send>; 2],
+        width: Option<u16>,
+        input: &'static str,
+    ) -> Self {
+        let stream = |writer, width| Stream {
+            writer: Mutex::new(writer),
+            color: false,
+            width,
+        };
         Streams {
-            out,
-            err,
+            out: stream(out, width),
+            err: stream(err, None),
             input: Mutex::new(Box::new(input.as_bytes())),
             interactive: !input.is_empty(),
             live: false,
@@ -174,12 +183,8 @@ mod tests {
         }
     }
 
-    fn to(writer: impl Write + Send + 'static) -> Stream {
-        Stream {
-            writer: Mutex::new(Box::new(writer)),
-            color: false,
-            width: None,
-        }
+    fn streams(out: impl Write + Send + 'static, input: &'static str) -> Streams {
+        Streams::of_test([Box::new(out), Box::new(io::sink())], None, input)
     }
 
     #[test]
@@ -188,15 +193,14 @@ mod tests {
             (ErrorKind::BrokenPipe, Exit::Ok, 0),
             (ErrorKind::StorageFull, Exit::Failure, 1),
         ] {
-            let streams = Streams::of_test(to(Broken(kind)), to(io::sink()), "");
-            let failure = streams.print("x").unwrap_err();
+            let failure = streams(Broken(kind), "").print("x").unwrap_err();
             assert_eq!((failure.exit, failure.problems.len()), (exit, problems));
         }
     }
 
     #[test]
     fn answers_are_bounded_and_may_be_missing() {
-        let streams = |input| Streams::of_test(to(io::sink()), to(io::sink()), input);
+        let streams = |input| streams(io::sink(), input);
         assert_eq!(streams(" yes \nmore").prompt("?").unwrap(), "yes");
         assert_eq!(streams("").prompt("?").unwrap(), "");
         let long: &'static str = Box::leak("y".repeat(5000).into_boxed_str());

@@ -70,16 +70,11 @@ impl<'a> Watcher<'a> {
 
         match self.watch(view, detach).await? {
             Stop::Finished(operation) => Ok(self.report(&operation)),
-            Stop::TimedOut => {
-                let failure = Problem::new(
-                    Code::TimeUp,
-                    "timed out waiting for the operation, which is still running",
-                );
-                Err(Failure::new(
-                    Exit::StillRunning,
-                    failure.next(self.watch_command()),
-                ))
-            }
+            Stop::TimedOut => Err(Failure::still_running(
+                Code::TimeUp,
+                "timed out waiting for the operation, which is still running",
+                &self.watch_command(),
+            )),
             Stop::Detached => {
                 self.api.streams.alert(&format!(
                     "Detached. The operation is still running: {}",

@@ -2,7 +2,7 @@
 
 use super::{FileArgs, OutputArgs};
 use crate::artifacts::Platform;
-use crate::cli::download::{distribution::RELEASES, helm};
+use crate::cli::download::{distribution::parse_platform, helm};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
@@ -72,20 +72,4 @@ pub struct DownloadArgs {
     /// Where to download Helm if there are charts and it is not in PATH
     #[arg(long, value_name = "URL", default_value = helm::DOWNLOADS)]
     pub helm_downloads: String,
-}
-
-pub fn parse_platform(text: &str) -> Result<Platform, String> {
-    let releases = RELEASES.map(|it| it.0);
-    match text.split_once('/') {
-        Some((release, architecture @ ("amd64" | "arm64"))) if releases.contains(&release) => {
-            Ok(Platform {
-                release: release.to_owned(),
-                architecture: architecture.to_owned(),
-            })
-        }
-        Some(_) | None => Err(format!(
-            "expected one of {}, followed by /amd64 or /arm64",
-            releases.join(", ")
-        )),
-    }
 }

@@ -20,8 +20,6 @@ pub enum DrillCommand {
         node: Option<String>,
         #[command(flatten)]
         down: DownArgs,
-        #[command(flatten)]
-        drill: DrillArgs,
     },
     /// Simulate the crash of a managed load balancer
     LoadBalancer {
@@ -29,8 +27,6 @@ pub enum DrillCommand {
         node: Option<String>,
         #[command(flatten)]
         down: DownArgs,
-        #[command(flatten)]
-        drill: DrillArgs,
     },
     /// Simulate the crash of a node, including its pods
     Node {
@@ -38,8 +34,6 @@ pub enum DrillCommand {
         node: String,
         #[command(flatten)]
         down: DownArgs,
-        #[command(flatten)]
-        drill: DrillArgs,
     },
     /// Cut a node off from the network by silently dropping its packets
     Network {
@@ -47,8 +41,6 @@ pub enum DrillCommand {
         node: String,
         #[command(flatten)]
         down: DownArgs,
-        #[command(flatten)]
-        drill: DrillArgs,
     },
     /// Cut off the node of a pod that writes to a new volume, and time until it writes elsewhere
     ///
@@ -80,6 +72,8 @@ pub struct DownArgs {
     /// Duration of the outage, from 5s to 2m
     #[arg(long = "for", value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     pub time: Duration,
+    #[command(flatten)]
+    pub drill: DrillArgs,
 }
 
 /// Flags of every drill.

@@ -1,7 +1,8 @@
 //! Arguments of `installer` and `application`.
 
-use super::{DownloadArgs, OutputArgs, WatchArgs, parse_platform};
+use super::{DownloadArgs, OutputArgs, WatchArgs};
 use crate::artifacts::Platform;
+use crate::cli::download::distribution::parse_platform;
 use clap::{Args, Subcommand};
 use std::net::IpAddr;
 use std::path::PathBuf;

@@ -301,14 +301,13 @@ impl<'a> Application<'a> {
             () = watch::interrupt() => {}
             () = sleep(args.timeout.unwrap_or(change::MAX_WAIT)) => {}
         }
-        let problem = Problem::new(Code::WatchLost, "stopped watching; the change continues");
-        Err(Failure::new(
-            Exit::StillRunning,
-            problem.next("quorate application status"),
-        ))
+        let what = "stopped watching; the change continues";
+        let next = "quorate application status";
+        Err(Failure::still_running(Code::WatchLost, what, next))
     }
 
     async fn show_steps(&self, progress: ProgressMode) -> Outcome<()> {
+        let streams = self.api.streams;
         let (mut shown, mut heard) = (BTreeSet::new(), Instant::now());
         loop {
             sleep(POLL).await;
@@ -320,14 +319,12 @@ impl<'a> Application<'a> {
                 let Some(problem) = status.failure else {
                     return Ok(());
                 };
-                self.api.streams.print_error(&problem.into());
+                streams.print_error(&problem.into());
                 let (title, version) = (&status.title, &status.version);
                 if status.state.parse() == Ok(ApplicationState::Ready) {
-                    self.api
-                        .streams
-                        .alert(&clean(&format!("{title} {version} is running.")));
+                    streams.alert(&clean(&format!("{title} {version} is running.")));
                 } else if !version.is_empty() {
-                    self.api.streams.alert(&clean(&format!(
+                    streams.alert(&clean(&format!(
                         "{title} is not known to be ready: quorate application status"
                     )));
                 }
@@ -339,7 +336,7 @@ impl<'a> Application<'a> {
                 .filter(|step| step.state.parse() == Ok(StepState::Running))
             {
                 if shown.insert(step.description.clone()) {
-                    self.api.streams.note(clean(&step.description));
+                    streams.note(clean(&step.description));
                 }
                 if !step.operation.is_empty() && shown.insert(step.operation.clone()) {
                     let args = WatchArgs {

@@ -6,16 +6,15 @@ use crate::artifacts::find_addon;
 use crate::cli::args::{ApplyArgs, Format, PlanArgs};
 use crate::cli::attachments::{self, MAX_FILE_BYTES};
 use crate::cli::connect::{Api, Client, LONG};
-use crate::cli::download::{self, cache::Cache};
+use crate::cli::download::{self, cache::Cache, registry::Registries};
 use crate::cli::exit::{self, Exit};
-use crate::cli::failure::{Failure, Outcome};
+use crate::cli::failure::Outcome;
 use crate::cli::files;
 use crate::cli::output::show;
 use crate::cli::outside_files;
 use crate::cli::render::Show;
 use crate::cli::streams::Streams;
-use crate::spec::addons::{self, Location};
-use crate::spec::import;
+use crate::spec::{addons, import};
 use crate::text::clean_path;
 use quorate_proto::v1::{ApplyRequest, Code, PlanRequest, Problem};
 use std::collections::BTreeMap;
@@ -76,7 +75,7 @@ pub async fn apply(session: &Session<'_>, args: ApplyArgs) -> Outcome<Exit> {
 /// Downloads the add-ons that are neither local files nor among the artifacts. The coordinator itself never downloads anything.
 pub async fn download_addons(api: &Api<'_>, request: &mut PlanRequest) -> Outcome<()> {
     let mut sources = addons::sources(&request.file);
-    sources.retain(|it| !matches!(it.location, Location::Path(_)));
+    sources.retain(|source| source.path().is_none());
     // A backup brings its add-ons, unless the file now asks for other content.
     sources.retain(|source| addons::content(source, &request.attachments).is_err());
     for source in &sources {
@@ -88,7 +87,7 @@ pub async fn download_addons(api: &Api<'_>, request: &mut PlanRequest) -> Outcom
     }
     if !sources.is_empty() {
         let cache = Cache::of_user(api.streams)?;
-        let registries = download::addons::registries(&cache, request);
+        let registries = Registries::new(&cache, request);
         download::addons::attach(&registries, request, &sources).await.map_err(|problem| Problem {
             next: format!("{}\nfor an air gap, run on a connected machine: quorate artifacts pull -f FILE -o BUNDLE", problem.next),
             ..problem
@@ -99,22 +98,18 @@ pub async fn download_addons(api: &Api<'_>, request: &mut PlanRequest) -> Outcom
 
 /// Returns the text of a file or, for `-`, of standard input, and its name for messages.
 pub fn read_text(streams: &Streams, path: &Path) -> Outcome<(String, String)> {
-    let from_input = path == Path::new("-");
-    let label = if from_input {
-        "standard input".to_owned()
-    } else {
-        path.display().to_string()
-    };
-    let text = if from_input {
-        let bytes = streams.read_input(MAX_FILE_BYTES + 1).map_err(|error| {
-            Problem::new(Code::InputFailed, error.to_string()).at(label.clone())
+    if path != Path::new("-") {
+        let text = files::read_text(path, MAX_FILE_BYTES).map_err(|problem| {
+            problem.next("specify a cluster file; see quorate-cluster-file(5)")
         })?;
-        files::decode(bytes, MAX_FILE_BYTES).map_err(|problem| problem.at(label.clone()))?
-    } else {
-        let read = files::read_text(path, MAX_FILE_BYTES);
-        read.map_err(|problem| problem.next("specify a cluster file; see quorate-cluster-file(5)"))?
-    };
-    Ok((text, label))
+        return Ok((text, path.display().to_string()));
+    }
+    let label = "standard input";
+    let text = streams
+        .read_input(MAX_FILE_BYTES + 1)
+        .map_err(|error| Problem::new(Code::InputFailed, error.to_string()))
+        .and_then(|bytes| files::decode(bytes, MAX_FILE_BYTES));
+    Ok((text.map_err(|problem| problem.at(label))?, label.to_owned()))
 }
 
 pub fn read(streams: &Streams, path: &Path) -> Outcome<PlanRequest> {
@@ -144,6 +139,5 @@ pub fn read_over(
         Some(_) | None => Path::new("."),
     };
     outside_files::review(streams, &text, folder, &label)?;
-    attachments::collect_over(known, text, folder, &label)
-        .map_err(|problems| Failure::all(Exit::Failure, problems))
+    Ok(attachments::collect_over(known, text, folder, &label)?)
 }

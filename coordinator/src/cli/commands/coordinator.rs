@@ -179,12 +179,7 @@ pub async fn settled(api: &Api<'_>, timeout: Duration) -> Outcome<ListCoordinato
         }
         sleep(POLL).await;
     }
-    let late = Problem::new(
-        Code::TimeUp,
-        "timed out waiting for the change, which continues",
-    );
-    Err(Failure::new(
-        Exit::StillRunning,
-        late.next("quorate coordinator list"),
-    ))
+    let what = "timed out waiting for the change, which continues";
+    let next = "quorate coordinator list";
+    Err(Failure::still_running(Code::TimeUp, what, next))
 }

@@ -2,7 +2,7 @@
 
 use super::change::Change;
 use super::{Session, resolve_cluster};
-use crate::cli::args::{DrillArgs, DrillCommand};
+use crate::cli::args::{DownArgs, DrillCommand};
 use crate::cli::connect::{Client, LONG};
 use crate::cli::exit::Exit;
 use crate::cli::failure::Outcome;
@@ -13,17 +13,12 @@ use std::time::Duration;
 
 pub async fn run(session: &Session<'_>, command: DrillCommand) -> Outcome<Exit> {
     let mut class = None;
+    let outage = |part, node, down: DownArgs| (part, node, down.time, down.drill);
     let (part, subject, time, args) = match command {
-        DrillCommand::ControlPlane { node, down, drill } => {
-            (DrillPart::ControlPlane, node, down.time, drill)
-        }
-        DrillCommand::LoadBalancer { node, down, drill } => {
-            (DrillPart::LoadBalancer, node, down.time, drill)
-        }
-        DrillCommand::Node { node, down, drill } => (DrillPart::Node, Some(node), down.time, drill),
-        DrillCommand::Network { node, down, drill } => {
-            (DrillPart::Network, Some(node), down.time, drill)
-        }
+        DrillCommand::ControlPlane { node, down } => outage(DrillPart::ControlPlane, node, down),
+        DrillCommand::LoadBalancer { node, down } => outage(DrillPart::LoadBalancer, node, down),
+        DrillCommand::Node { node, down } => outage(DrillPart::Node, Some(node), down),
+        DrillCommand::Network { node, down } => outage(DrillPart::Network, Some(node), down),
         DrillCommand::Volume {
             node,
             storage_class,
@@ -35,7 +30,7 @@ pub async fn run(session: &Session<'_>, command: DrillCommand) -> Outcome<Exit> 
         }
         DrillCommand::Pod { pod, drill } => (DrillPart::Pod, Some(pod), Duration::ZERO, drill),
     };
-    let request = DrillRequest {
+    let mut request = DrillRequest {
         part: part as i32,
         subject: subject.unwrap_or_default(),
         seconds: units::seconds(time),
@@ -43,10 +38,6 @@ pub async fn run(session: &Session<'_>, command: DrillCommand) -> Outcome<Exit> 
         accept_downtime: args.accept_downtime,
         ..DrillRequest::default()
     };
-    drill(session, request, args).await
-}
-
-async fn drill(session: &Session<'_>, mut request: DrillRequest, args: DrillArgs) -> Outcome<Exit> {
     let streams = session.streams;
     let api = &session.open().await?;
     request.cluster = resolve_cluster(api, args.cluster.cluster).await?;

@@ -104,13 +104,12 @@ async fn upload(api: &Api<'_>, local: &LocalArtifact) -> Outcome<()> {
     Ok(())
 }
 
-fn locate(mut failure: Failure, path: &Path) -> Failure {
-    for problem in &mut failure.problems {
+fn locate(failure: Failure, path: &Path) -> Failure {
+    failure.amend(|problem| {
         if problem.r#where.is_empty() {
             problem.r#where = path.display().to_string();
         }
-    }
-    failure
+    })
 }
 
 /// Sends the header and then the content. A read error cuts the stream short, so that the coordinator rejects it.

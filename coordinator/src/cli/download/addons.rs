@@ -1,10 +1,9 @@
 //! Downloads the add-ons that a cluster file names by a URL, a chart repository or a registry.
 
-use super::cache::{self, Cache, failed};
+use super::cache::{self, failed};
 use super::registry::Registries;
 use crate::cli::attachments;
 use crate::spec::addons::{Location, Source};
-use crate::spec::{access, file};
 use quorate_proto::v1::{PlanRequest, Problem};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -23,14 +22,6 @@ struct Entry {
     version: String,
     digest: String,
     urls: Vec<String>,
-}
-
-/// With the settings of the cluster file. If those are invalid, that is reported when the file is resolved.
-pub fn registries<'a>(cache: &'a Cache<'a>, request: &PlanRequest) -> Registries<'a> {
-    let access = file::parse(&request.file)
-        .ok()
-        .and_then(|it| access::resolve(&it, &request.attachments).ok());
-    Registries::new(cache, access.unwrap_or_default().registries)
 }
 
 /// Adds the sources to the request. Returns them as files that are named as artifacts are.

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 /// The releases, with their code names.
-pub const RELEASES: [(&str, &str); 6] = [
+const RELEASES: [(&str, &str); 6] = [
     ("debian-11", "bullseye"),
     ("debian-12", "bookworm"),
     ("debian-13", "trixie"),
@@ -16,6 +16,22 @@ pub const RELEASES: [(&str, &str); 6] = [
     ("ubuntu-24.04", "noble"),
     ("ubuntu-26.04", "resolute"),
 ];
+
+pub fn parse_platform(text: &str) -> Result<Platform, String> {
+    let releases = RELEASES.map(|it| it.0);
+    match text.split_once('/') {
+        Some((release, architecture @ ("amd64" | "arm64"))) if releases.contains(&release) => {
+            Ok(Platform {
+                release: release.to_owned(),
+                architecture: architecture.to_owned(),
+            })
+        }
+        Some(_) | None => Err(format!(
+            "expected one of {}, followed by /amd64 or /arm64",
+            releases.join(", ")
+        )),
+    }
+}
 
 /// The name and the text of a file in apt's `sources.list.d`.
 pub type SourceFile = (String, String);
@@ -153,12 +169,7 @@ mod tests {
             own_release: "ubuntu-24.04".into(),
             own_sources: vec![("sources.list".into(), own)],
         };
-        let (release, architecture) = platform.split_once('/').unwrap();
-        let platform = Platform {
-            release: release.into(),
-            architecture: architecture.into(),
-        };
-        let files = mirrors.sources(&platform).unwrap();
+        let files = mirrors.sources(&parse_platform(platform).unwrap()).unwrap();
         let lines = files.iter().flat_map(|it| it.1.lines());
         String::from_iter(lines.filter_map(|it| it.strip_prefix("URIs: ")))
     }

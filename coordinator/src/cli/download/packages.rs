@@ -193,7 +193,7 @@ pub async fn kubeadm_images(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::streams::Streams;
+    use crate::cli::download::{distribution, tests::cache};
     use sha2::{Digest, Sha256};
 
     /// Runs this machine's apt, with only a directory as its source.
@@ -211,18 +211,14 @@ mod tests {
         fs::write(folder.path().join("Packages"), index).unwrap();
         fs::write(folder.path().join("a.deb"), content).unwrap();
         let line = format!("deb [trusted=yes] file:{} /\n", folder.path().display());
-        let platform = Platform {
-            release: "debian-12".into(),
-            architecture: "arm64".into(),
-        };
+        let platform = distribution::parse_platform("debian-12/arm64").unwrap();
         let mirrors = Mirrors {
             named: &[],
             keyring: None,
             own_release: platform.release.clone(),
             own_sources: vec![("local.list".into(), line)],
         };
-        let streams = Streams::of_process(true, true, false);
-        let cache = Cache::open(&streams, folder.path().join("cache")).unwrap();
+        let cache = cache(folder.path());
         let (extra, wanted) = (None, ["open-iscsi".to_owned()]);
         let files = download(&cache, &Sources { extra, mirrors }, &platform, &wanted).await;
         assert_eq!(fs::read_to_string(&files.unwrap()[0]).unwrap(), content);

@@ -2,7 +2,7 @@
 
 use super::cache::{Body, CONNECT_TIMEOUT, Cache, READ_TIMEOUT, failed};
 use crate::artifacts::oci::Document;
-use crate::spec::split_url;
+use crate::spec::{access, file, split_url};
 use crate::text::error_chain;
 use data_encoding::BASE64;
 use oci_client::client::{
@@ -15,7 +15,7 @@ use oci_client::manifest::{
 };
 use oci_client::secrets::RegistryAuth;
 use oci_client::{Client, Reference};
-use quorate_proto::v1::{Problem, Registry};
+use quorate_proto::v1::{PlanRequest, Problem, Registry};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::cell::RefCell;
@@ -46,10 +46,13 @@ pub struct Repository<'a> {
 }
 
 impl<'a> Registries<'a> {
-    pub fn new(cache: &'a Cache<'a>, settings: BTreeMap<String, Registry>) -> Self {
+    /// With the settings of the cluster file. If those are invalid, that is reported when the file is resolved.
+    pub fn new(cache: &'a Cache<'a>, request: &PlanRequest) -> Self {
+        let file = file::parse(&request.file).ok();
+        let access = file.and_then(|file| access::resolve(&file, &request.attachments).ok());
         Registries {
             cache,
-            settings,
+            settings: access.unwrap_or_default().registries,
             unreachable: RefCell::default(),
         }
     }

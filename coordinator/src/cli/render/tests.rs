@@ -20,6 +20,13 @@ const WIDE: Style = Style {
     ..STYLE
 };
 
+fn terminal(width: u16) -> Style {
+    Style {
+        width: Some(width),
+        ..STYLE
+    }
+}
+
 #[test]
 fn plan() {
     assert_eq!(
@@ -59,8 +66,8 @@ Availability  tolerates 0 failures
 }
 
 #[test]
-fn empty_plan() {
-    let plan = PlanResponse {
+fn empty_and_refused_plans() {
+    let mut plan = PlanResponse {
         cluster: "prod".into(),
         revision: 3,
         nothing_to_do: true,
@@ -70,20 +77,10 @@ fn empty_plan() {
         plan.table(&STYLE),
         "Plan for prod (revision 3)\n✓ Nothing to do.\n"
     );
-}
-
-#[test]
-fn refused_plan() {
-    let plan = PlanResponse {
-        cluster: "prod".into(),
-        revision: 3,
-        refusals: vec![
-            Problem::new(Code::RefusedOmission, "cp3 is not in the file")
-                .at("cluster file, nodes")
-                .next("put it back"),
-        ],
-        ..PlanResponse::default()
-    };
+    let refusal = Problem::new(Code::RefusedOmission, "cp3 is not in the file")
+        .at("cluster file, nodes")
+        .next("put it back");
+    (plan.refusals, plan.nothing_to_do) = (vec![refusal], false);
     assert_eq!(
         plan.table(&STYLE),
         "\

@@ -55,21 +55,13 @@ async fn paths_from_another_user_need_the_users_own_answer() {
         let mut plan = plan_request(file);
         plan.attachments
             .insert(path.to_owned(), format!("{path} {author}"));
-        let expected_revision = cli
-            .engine
-            .plan(author, plan.clone())
-            .await
-            .unwrap()
-            .revision;
+        let planned = cli.engine.plan(author, plan.clone()).await.unwrap();
         let request = ApplyRequest {
             plan: Some(plan),
-            expected_revision,
+            expected_revision: planned.revision,
         };
-        done(
-            &cli.engine,
-            &cli.engine.apply(author, request).await.unwrap().operation,
-        )
-        .await;
+        let started = cli.engine.apply(author, request).await.unwrap();
+        done(&cli.engine, &started.operation).await;
         let exported = cli.run(0, "cluster export c").await.out;
         cli.write("work/c.yaml", &exported);
         exported
@@ -84,14 +76,8 @@ async fn paths_from_another_user_need_the_users_own_answer() {
                 .err_has(&format!("registries.r.example.passwordFile: {path}"));
         }
         cli.input(1, "apply --yes -f @work/c.yaml", "n\n").await;
-        assert_eq!(
-            list_operations(&cli.engine)
-                .await
-                .iter()
-                .filter(|it| it.ordered_by == "admin/root")
-                .count(),
-            0
-        );
+        let operations = list_operations(&cli.engine).await;
+        assert!(operations.iter().all(|one| one.ordered_by != "admin/root"));
     }
     cli.input(0, "apply --yes -f @work/c.yaml", "y\n").await;
     let access = cluster_record(&cli.engine).spec.access;

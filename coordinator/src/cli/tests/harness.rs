@@ -4,7 +4,7 @@ pub use crate::engine::tests::*;
 
 use crate::cli::args::Cli;
 use crate::cli::context::ContextPaths;
-use crate::cli::streams::{Stream, Streams};
+use crate::cli::streams::Streams;
 use crate::cli::{finish, run};
 use crate::context_file::ContextFile;
 use crate::engine::Engine;
@@ -214,8 +214,8 @@ impl Harness {
     /// Streams that read `input`, and the captures of their standard output and standard error.
     pub fn streams(&self, input: &'static str) -> (Streams, [Capture; 2]) {
         let (out, err) = (Capture::default(), Capture::default());
-        let streams = Streams::of_test(out.stream(self.width), err.stream(None), input);
-        (streams, [out, err])
+        let writers: [Box<dyn Write + Send>; 2] = [Box::new(out.clone()), Box::new(err.clone())];
+        (Streams::of_test(writers, self.width, input), [out, err])
     }
 
     async fn execute(&self, line: &str, streams: &Streams) -> u8 {
@@ -236,14 +236,6 @@ impl Harness {
 pub struct Capture(Arc<Mutex<Vec<u8>>>);
 
 impl Capture {
-    fn stream(&self, width: Option<u16>) -> Stream {
-        Stream {
-            writer: Mutex::new(Box::new(self.clone())),
-            color: false,
-            width,
-        }
-    }
-
     pub fn text(&self) -> String {
         String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
     }

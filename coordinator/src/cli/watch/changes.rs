@@ -64,14 +64,7 @@ pub fn without_numbers(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::fixtures::progress;
-
-    fn event(nodes: &[NodeProgress]) -> OperationEvent {
-        OperationEvent {
-            nodes: nodes.to_vec(),
-            ..OperationEvent::default()
-        }
-    }
+    use crate::cli::fixtures::{event, progress};
 
     #[test]
     fn reports_only_changed_nodes() {

@@ -86,8 +86,7 @@ fn text(phase: &str, detail: &str) -> String {
 mod tests {
     use super::super::changes::Changes;
     use super::*;
-    use crate::cli::fixtures::progress;
-    use quorate_proto::v1::OperationEvent;
+    use crate::cli::fixtures::{event, progress};
 
     /// Each event lists nodes as name, phase and detail. An empty one ends the operation.
     fn printed(events: &[&[(&str, &str, &str)]]) -> Vec<String> {
@@ -96,10 +95,7 @@ mod tests {
             let nodes = nodes
                 .iter()
                 .map(|&(node, phase, detail)| progress(node, phase, detail));
-            let event = OperationEvent {
-                nodes: nodes.collect(),
-                ..OperationEvent::default()
-            };
+            let event = event(&Vec::from_iter(nodes));
             lines.of("prod", &changes.take(&event, 0), event.nodes.is_empty())
         };
         events.iter().flat_map(of_event).collect()

@@ -22,6 +22,7 @@ use crate::text::{clean, clean_path};
 use quorate_proto::releases::{self, Minor, parse_version};
 use quorate_proto::v1::{Code, PlanRequest, Problem};
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
@@ -36,7 +37,7 @@ pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
             .map_err(|it| with_next(it, "to write a bundle instead: -o FILE"))?;
     }
     let cache = Cache::of_user(streams)?;
-    let registries = addons::registries(&cache, &request);
+    let registries = Registries::new(&cache, &request);
     let sources = spec::addons::sources(&request.file);
     let mut found = Found::default();
     for path in addons::attach(&registries, &mut request, &sources).await? {
@@ -155,12 +156,8 @@ impl Found {
     }
 }
 
-fn with_next(mut failure: Failure, next: &str) -> Failure {
-    failure
-        .problems
-        .iter_mut()
-        .for_each(|it| it.next = format!("{}\n{next}", it.next).trim().to_owned());
-    failure
+fn with_next(failure: Failure, next: &str) -> Failure {
+    failure.amend(|problem| problem.next = format!("{}\n{next}", problem.next).trim().to_owned())
 }
 
 /// No artifact depends on a node's address, so one that is not in the file is made up.
@@ -169,10 +166,8 @@ pub fn resolve(request: &PlanRequest) -> Outcome<Spec> {
         .map(|it| it.nodes)
         .unwrap_or_default();
     let address = |name: &str| placeholder(nodes.iter().position(|it| it.name == name)?);
-    let examined = spec::resolve::examine(&request.file, &request.attachments, &address);
-    Ok(examined
-        .map_err(|problems| Failure::all(Exit::Failure, problems))?
-        .spec)
+    let examined = spec::resolve::examine(&request.file, &request.attachments, &address)?;
+    Ok(examined.spec)
 }
 
 async fn platforms(
@@ -263,31 +258,21 @@ async fn add_packages(
         architecture: packages::own_platform().architecture,
         ..platform.clone()
     };
-    let mut files = Vec::from_iter(
-        found
-            .0
-            .iter()
-            .filter(|it| it.artifact.architecture == own.architecture)
-            .map(|it| it.path.clone()),
-    );
-    if !platforms
+    let is_own = |architecture: &String| *architecture == own.architecture;
+    let files = if platforms.iter().any(|one| is_own(&one.architecture)) {
+        let all = found.0.iter();
+        let usable = all.filter(|local| is_own(&local.artifact.architecture));
+        usable.map(|local| local.path.clone()).collect()
+    } else {
+        wanted.retain(|package| package.starts_with("kubeadm="));
+        packages::download(cache, &sources, &own, &wanted).await?
+    };
+    let is_kubeadm = |name: &OsStr| name.as_encoded_bytes().starts_with(b"kubeadm_");
+    let kubeadm = files
         .iter()
-        .any(|it| it.architecture == own.architecture)
-    {
-        wanted.retain(|it| it.starts_with("kubeadm="));
-        files = packages::download(cache, &sources, &own, &wanted).await?;
-    }
-    let kubeadm = files.iter().find(|it| {
-        it.file_name()
-            .is_some_and(|it| it.as_encoded_bytes().starts_with(b"kubeadm_"))
-    });
-    packages::kubeadm_images(
-        cache,
-        kubeadm
-            .ok_or_else(|| Problem::new(Code::PackageMissing, "apt has not downloaded kubeadm"))?,
-        version,
-    )
-    .await
+        .find(|file| file.file_name().is_some_and(is_kubeadm))
+        .ok_or_else(|| Problem::new(Code::PackageMissing, "apt has not downloaded kubeadm"))?;
+    packages::kubeadm_images(cache, kubeadm, version).await
 }
 
 /// An image whose tag kubeadm chooses gets it from `defaults`.

@@ -13,9 +13,8 @@ use crate::cli::commands::{Session, apply, list_artifacts, list_nodes};
 use crate::cli::connect::{Api, Client};
 use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
-use crate::spec::addons::{self, Location};
 use crate::spec::file::Role;
-use crate::spec::{charts, relocate};
+use crate::spec::{addons, charts, relocate};
 use crate::text::clean;
 use crate::text::units::rfc3339;
 use quorate_proto::kubeadm::encryption;
@@ -149,12 +148,7 @@ fn texts(
     for source in addons::sources(&request.file) {
         let content = addons.remove(&source.key()).unwrap_or_default();
         // A URL may hold a password.
-        let name = match &source.location {
-            Location::Path(path) => path.as_str(),
-            Location::Url { .. } | Location::Repository { .. } | Location::Registry { .. } => {
-                source.base_name()
-            }
-        };
+        let name = source.path().unwrap_or(source.base_name());
         match source.is_chart {
             true => texts.extend(
                 charts::texts(&content)

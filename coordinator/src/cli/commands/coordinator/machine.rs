@@ -47,7 +47,7 @@ pub async fn recover(streams: &Streams, yes: bool) -> Outcome<Exit> {
     let state_dir = &config.state_dir;
     let local = as_owner(state_dir, survivor::check(state_dir))
         .await
-        .map_err(|it| Failure::new(Exit::of(tonic::Code::Unknown, &it), suggest_root(it)))?;
+        .map_err(|problem| Failure::classified(suggest_root(problem)))?;
     let warning = "This machine becomes the only coordinator. Running operations are abandoned, and the very last changes may be lost.\n\
                    Run this on one survivor only. The other coordinators are removed when their machines return.";
     confirm::typed(streams, warning, &local.node, yes)?;

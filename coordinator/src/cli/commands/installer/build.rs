@@ -9,7 +9,6 @@ use crate::cli::commands::artifacts::{self, pull};
 use crate::cli::download::{
     addons, cache::Cache, helm, packages::own_platform, registry::Registries,
 };
-use crate::cli::exit::Exit;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::files::{self, PrivateFile};
 use crate::cli::streams::Streams;
@@ -17,7 +16,6 @@ use crate::cli::{attachments, outside_files, progress};
 use crate::engine::state::{desired, images};
 use crate::files::problem;
 use crate::installer::{self, SigningKey};
-use crate::spec::addons::Location;
 use crate::spec::{self, Spec};
 use crate::text::{clean, clean_path, units::bytes, yaml::to_yaml};
 use quorate_proto::coordinators::PACKAGE;
@@ -48,7 +46,7 @@ pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outco
     let mut build = Build::new(args, cache).await?;
 
     let request = collect(streams, cluster.clone(), &cluster_path)?;
-    let registries = addons::registries(cache, &request);
+    let registries = Registries::new(cache, &request);
     let (mut spec, request) = build.resolve(&registries, request, &cluster_path).await?;
     if spec.manifests.is_empty() {
         return Err(invalid(
@@ -63,12 +61,7 @@ pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outco
     build
         .add_charts(&recipe, &registries, &mut release, &mut spec)
         .await
-        .map_err(|mut failure| {
-            for problem in &mut failure.problems {
-                problem.r#where = problem.r#where.replace("kubernetes.addons", "charts");
-            }
-            failure
-        })?;
+        .map_err(renaming("kubernetes.addons", "charts"))?;
     build.add_artifacts(&registries, spec).await?;
     release.artifacts = build.artifacts(&Platform::default());
     let size = write(
@@ -85,6 +78,11 @@ pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outco
     Ok(())
 }
 
+/// The resolver names places in a cluster file, which the vendor knows under other names.
+fn renaming(from: &str, to: &str) -> impl Fn(Failure) -> Failure {
+    move |failure| failure.amend(|problem| problem.r#where = problem.r#where.replace(from, to))
+}
+
 /// The cluster as it is first installed, with the files beside `path`.
 fn collect(streams: &Streams, mut cluster: Value, path: &Path) -> Outcome<PlanRequest> {
     cluster["nodes"] = json!([{"name": "first", "roles": ["control-plane", "worker"]}]);
@@ -94,8 +92,7 @@ fn collect(streams: &Streams, mut cluster: Value, path: &Path) -> Outcome<PlanRe
         clean_path(path),
     );
     outside_files::review(streams, &text, &folder, &label)?;
-    attachments::collect(text, &folder, &label)
-        .map_err(|problems| Failure::all(Exit::Failure, problems))
+    Ok(attachments::collect(text, &folder, &label)?)
 }
 
 impl<'a> Build<'a> {
@@ -145,7 +142,7 @@ impl<'a> Build<'a> {
         path: &Path,
     ) -> Outcome<(Spec, PlanRequest)> {
         let mut sources = spec::addons::sources(&request.file);
-        sources.retain(|source| !matches!(source.location, Location::Path(_)));
+        sources.retain(|source| source.path().is_none());
         for source in sources {
             let mut given = self.found.0.iter();
             if let Some(local) = given
@@ -163,12 +160,8 @@ impl<'a> Build<'a> {
                 addons::attach(registries, &mut request, &[source]).await?;
             }
         }
-        let mut spec = pull::resolve(&request).map_err(|mut failure| {
-            for problem in &mut failure.problems {
-                problem.r#where = problem.r#where.replace("cluster file", &clean_path(path));
-            }
-            failure
-        })?;
+        let mut spec =
+            pull::resolve(&request).map_err(renaming("cluster file", &clean_path(path)))?;
         for addon in &mut spec.manifests {
             if let Some(chart) = &mut addon.chart {
                 let inlined = schemas::inline(self.cache, chart, self.args.offline).await;

@@ -33,10 +33,6 @@ const TOKEN_SECONDS: u32 = 600;
 /// A bare machine cannot know whether the application is installed on another.
 const NEW_INSTALLATION: &str = "This file starts a new installation. To add this machine to an existing one, use its console instead.\nFor a link to it, run this on its first machine: sudo quorate console";
 
-fn failure(problem: Problem) -> Failure {
-    Failure::new(Exit::of(tonic::Code::Unknown, &problem), problem)
-}
-
 fn open(
     streams: &Streams,
     label: &str,
@@ -53,7 +49,7 @@ pub fn verify(streams: &Streams, path: &Path, expected: &VendorArgs) -> Outcome<
     let verified = verified.map_err(|problem| problem.at(path.display().to_string()))?;
     let release = &verified.release;
     if let Some(key) = &expected.vendor {
-        installer::check_vendor(release, key.trim()).map_err(failure)?;
+        installer::check_vendor(release, key.trim()).map_err(Failure::classified)?;
     }
     streams.note(clean(&format!(
         "{} {} is intact, and signed with {}.",
@@ -90,9 +86,12 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
             .map(locate)
             .collect(),
     };
-    let lock = is_local.then(machine::lock).transpose().map_err(failure)?;
+    let lock = is_local
+        .then(machine::lock)
+        .transpose()
+        .map_err(Failure::classified)?;
     if is_local && !machine::has_coordinator() {
-        let address = machine.check(args.address).map_err(failure)?;
+        let address = machine.check(args.address).map_err(Failure::classified)?;
         streams.alert(NEW_INSTALLATION);
         if args.deploy.dry_run {
             streams.print(&format!(
@@ -123,7 +122,7 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
             Code::RefusedInstaller,
             "a dry run would alter the change that waits in the console",
         );
-        return Err(failure(
+        return Err(Failure::refused(
             problem.next("drop that first: quorate application apply --discard"),
         ));
     }

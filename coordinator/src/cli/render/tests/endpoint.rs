@@ -70,10 +70,7 @@ prod  10.0.0.20:6443, managed externally
         text.ends_with("\n✓ 5 references: 2 in-line, 1 local, 1 earlier, 1 outside\n"),
         "{text}"
     );
-    let narrow = fixtures::endpoint().table(&Style {
-        width: Some(60),
-        ..STYLE
-    });
+    let narrow = fixtures::endpoint().table(&terminal(60));
     assert_contains(
         &narrow,
         "  cp1        …ntroller-manager.conf  10.0.0.11:6443  local\n",
@@ -136,10 +133,7 @@ fn many_nodes_share_a_line() {
 #[test]
 fn certificates() {
     assert_eq!(
-        fixtures::certificates().table(&Style {
-            width: Some(120),
-            ..STYLE
-        }),
+        fixtures::certificates().table(&terminal(120)),
         "\
 CLUSTER  NODE         KIND                LOCATION                                    EXPIRES   ISSUER      STATE
 prod     cp1          api-server          /etc/kubernetes/pki/apiserver.crt           in 3d     kubernetes  ends-soon
@@ -157,10 +151,7 @@ prod     cp2          etcd-peer           /etc/kubernetes/pki/etcd/peer.crt     
 × 5 certificates, 3 not ok; earliest expiry: 2026-11-19T01:43:00Z
 "
     );
-    let narrow = fixtures::certificates().table(&Style {
-        width: Some(80),
-        ..STYLE
-    });
+    let narrow = fixtures::certificates().table(&terminal(80));
     assert!(!narrow.contains("ISSUER"), "{narrow}");
     assert!(
         narrow.lines().all(|line| line.chars().count() <= 80),

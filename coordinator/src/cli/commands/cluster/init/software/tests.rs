@@ -1,11 +1,9 @@
 //! Asks a local web server that is laid out as Kubernetes' repository is.
 
 use super::*;
-use crate::cli::streams::Streams;
+use crate::cli::download::tests::{cache, web_server};
 use crate::spec::apt::tests::{EXPIRED, OTHER, RENEWED};
 use std::collections::BTreeMap;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
 
 /// 2026-12-28.
 const NOW: u64 = 1_798_416_000;
@@ -29,21 +27,12 @@ async fn serve(key: &str) -> String {
         all.insert(format!("{folder}/Packages"), index);
         all.insert(format!("{folder}/Release.key"), key.to_owned());
     }
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            let mut request = [0; 1024];
-            let read = stream.read(&mut request).await.unwrap();
-            let request = String::from_utf8_lossy(&request[..read]);
-            let found = all.get(request.split(' ').nth(1).unwrap());
-            // The project's server answers with 403 for a file that it does not have.
-            let (status, body) = found.map_or((403, ""), |it| (200, it.as_str()));
-            let response = format!("HTTP/1.1 {status} x\r\nconnection: close\r\n\r\n{body}");
-            stream.write_all(response.as_bytes()).await.unwrap();
-        }
+    let address = web_server(usize::MAX, move |_, request| {
+        let found = all.get(request.split(' ').nth(1).unwrap());
+        // The project's server answers with 403 for a file that it does not have.
+        found.map_or((403, String::new()), |body| (200, body.clone()))
     });
-    format!("http://{address}/core:/stable:/v1.33/deb/")
+    format!("http://{}/core:/stable:/v1.33/deb/", address.await)
 }
 
 /// Returns the version, and the repository unless the result is a file for an air gap.
@@ -52,9 +41,7 @@ async fn choose(
     uri: &str,
     version: Option<&str>,
 ) -> Result<(String, Option<String>), Problem> {
-    let streams = Streams::of_process(true, true, false);
-    let cache = Cache::open(&streams, folder.join("cache"))?;
-    let wanted = Wanted::parse(version)?;
+    let (cache, wanted) = (cache(folder), Wanted::parse(version)?);
     let (version, software) = from_repository(&cache, Some(uri), wanted, folder, NOW).await?;
     Ok(match software {
         Software::Repository { repository, .. } => (text(version), Some(repository)),
