@@ -28,8 +28,7 @@ pub fn steps(cx: Inputs<'_>, out_of_balancers: &BTreeSet<NodeName>) -> Vec<Step>
         let subject = step.subject();
         // These are due at any time, and do not depend on the step that the node has given up.
         let is_upkeep = images::is_import(step) || matches!(step, Step::ApproveServing { .. });
-        !facts.is_running(step.kind(), subject)
-            && facts.backoff(step.kind(), subject, cx.now).is_none()
+        facts.may_try(step.kind(), subject, cx.now)
             && (facts.failed(subject).is_none() || is_upkeep)
     });
     limits::apply(facts, steps)

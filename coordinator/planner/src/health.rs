@@ -173,7 +173,7 @@ pub fn presence(facts: &Facts, node: &DesiredNode) -> Presence {
     };
     let of_cluster = markers.ca || markers.bootstrapped || markers.prepared || markers.finished;
     let runs_balancer = (node.balancer && known.balancer.known().is_some_and(|it| it.running))
-        || known.local_proxy.known().is_some_and(Option::is_some);
+        || known.proxy().is_some();
     match known.etcd_running {
         _ if of_cluster || markers.worker || runs_balancer => Presence::Present,
         Observed::Known(true) => Presence::Present,

@@ -124,11 +124,17 @@ impl Planned<'_> {
         }
     }
 
+    /// The same for every node with a step that will not be retried.
+    fn outcome_of_failures(self, cx: Inputs<'_>, progressing: bool) -> Outcome {
+        let failed = BTreeSet::from_iter(cx.facts.failed_nodes());
+        self.outcome(cx, progressing, failed)
+    }
+
     /// The outcome of an operation that removes an etcd member.
     fn removal_outcome(self, cx: Inputs<'_>) -> Outcome {
         let locked = cx.facts.membership_lock.is_some()
             || matches!(self.membership, MembershipDecision::Begin(..));
-        self.outcome(cx, locked, BTreeSet::from_iter(cx.facts.failed_nodes()))
+        self.outcome_of_failures(cx, locked)
     }
 
     /// The outcome of an operation that replaces certificates.
@@ -136,11 +142,7 @@ impl Planned<'_> {
         let reconnecting = |wait: &WaitReason| matches!(wait, WaitReason::Reconnecting(_));
         let progressing =
             self.decision.advance.is_some() || self.decision.waits.iter().any(reconnecting);
-        self.outcome(
-            cx,
-            progressing,
-            BTreeSet::from_iter(cx.facts.failed_nodes()),
-        )
+        self.outcome_of_failures(cx, progressing)
     }
 
     /// Like [`Self::report_waits`], for nodes that stay: their drains and leadership transfers are no part of a removal.

@@ -311,10 +311,7 @@ impl<'a> Case<'a> {
         let Inputs { facts, desired, .. } = self.cx;
         self.give_way()?;
         unless((agenda.operation.is_some() || !agenda.steps.is_empty()).then_some(Hold::Busy))?;
-        let running = facts
-            .running
-            .iter()
-            .find(|run| run.kind == StepKind::Repair);
+        let running = facts.running_step(StepKind::Repair);
         unless(running.map(|run| WaitReason::StepRunning(run.on.clone())))?;
         let mut first_hold: Option<Hold> = None;
         for node in self.nodes() {

@@ -68,10 +68,6 @@ fn is_unused(facts: &Facts, node: &NodeName) -> bool {
 
 /// Whether the node's proxy runs and reaches an API server.
 pub fn forwards(facts: &Facts, node: &NodeName) -> bool {
-    let proxy = facts
-        .node(node)
-        .local_proxy
-        .known()
-        .and_then(Option::as_ref);
+    let proxy = facts.node(node).proxy();
     proxy.is_some_and(|it| it.running && !it.up.is_empty())
 }

@@ -31,13 +31,9 @@ pub fn steps(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Step> {
     let due = objects(facts, desired, now)
         .into_iter()
         .filter(|(_, fate)| fate.is_due());
-    let startable = |name: &NodeName| {
-        !facts.is_running(StepKind::DeleteNode, name)
-            && facts.backoff(StepKind::DeleteNode, name, now).is_none()
-    };
     let names: Vec<&NodeName> = due
         .map(|(name, _)| name)
-        .filter(|name| startable(name))
+        .filter(|name| facts.may_try(StepKind::DeleteNode, name, now))
         .take(MAX_ORDERS_PER_NODE)
         .collect();
     if names.is_empty() || !desired.has_kubernetes() {

@@ -2,12 +2,9 @@
 
 use crate::model::{DesiredNode, DesiredState, Facts, NodeName, Step, VirtualIpState};
 
-fn state(facts: &Facts, node: &DesiredNode) -> Option<VirtualIpState> {
-    Some(facts.node(&node.name).balancer.known()?.virtual_ip)
-}
-
 pub fn holders<'a>(facts: &Facts, desired: &'a DesiredState) -> Vec<&'a DesiredNode> {
-    let holds = |node: &&DesiredNode| state(facts, node) == Some(VirtualIpState::Holder);
+    let holds =
+        |node: &&DesiredNode| facts.node(&node.name).virtual_ip() == Some(VirtualIpState::Holder);
     desired.balancers().filter(holds).collect()
 }
 
@@ -21,7 +18,7 @@ pub fn awaits_peers(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -
         known.connected && outdated && facts.failed(&peer.name).is_none()
     };
     desired.virtual_ip.is_some()
-        && state(facts, node) == Some(VirtualIpState::Off)
+        && facts.node(&node.name).virtual_ip() == Some(VirtualIpState::Off)
         && desired.balancers().any(is_outdated)
 }
 
@@ -43,7 +40,7 @@ pub fn unproven<'a>(
 
 /// The probes start as soon as keepalived runs everywhere, because nodes that depend on the address would fail with less to say.
 pub fn verification(facts: &Facts, desired: &DesiredState) -> Vec<Step> {
-    let runs = |node| state(facts, node).is_some_and(|it| it != VirtualIpState::Off);
+    let runs = |node: &DesiredNode| facts.node(&node.name).runs_keepalived();
     let connected = |name: &&NodeName| facts.node(name).connected;
     let mut balancers = desired
         .balancers()

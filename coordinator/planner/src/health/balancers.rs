@@ -7,7 +7,7 @@ pub fn forwarding(cx: Inputs<'_>) -> impl Iterator<Item = (&NodeName, &BalancerF
     let all = cx.desired.nodes.iter().flat_map(move |node| {
         let known = cx.facts.node(&node.name);
         let balancer = known.balancer.known().filter(|_| node.balancer);
-        let proxy = known.local_proxy.known().and_then(Option::as_ref);
+        let proxy = known.proxy();
         balancer.into_iter().chain(proxy).map(|it| (&node.name, it))
     });
     all.filter(|(_, it)| it.running && !it.retired)

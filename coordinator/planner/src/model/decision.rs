@@ -26,9 +26,7 @@ impl<'a> Inputs<'a> {
     /// Whether the step is neither running nor in backoff, and its node has not failed permanently.
     pub fn can_start(&self, step: &Step) -> bool {
         let (kind, subject) = (step.kind(), step.subject());
-        !self.facts.is_running(kind, subject)
-            && self.facts.backoff(kind, subject, self.now).is_none()
-            && self.facts.failed(subject).is_none()
+        self.facts.may_try(kind, subject, self.now) && self.facts.failed(subject).is_none()
     }
 }
 

@@ -317,6 +317,21 @@ impl NodeFacts {
     pub fn is_unreported(&self) -> bool {
         self.connected && self.markers.known().is_none()
     }
+
+    /// Its node-local proxy, if it is known to have one.
+    pub fn proxy(&self) -> Option<&BalancerFacts> {
+        self.local_proxy.known()?.as_ref()
+    }
+
+    /// Its part in the virtual IP, or `None` if that is unknown.
+    pub fn virtual_ip(&self) -> Option<VirtualIpState> {
+        Some(self.balancer.known()?.virtual_ip)
+    }
+
+    pub fn runs_keepalived(&self) -> bool {
+        self.virtual_ip()
+            .is_some_and(|state| state != VirtualIpState::Off)
+    }
 }
 
 impl Facts {
@@ -422,6 +437,11 @@ impl Facts {
             remaining_ms,
             last_error: failure.last_error.clone(),
         })
+    }
+
+    /// Whether this step is neither running nor in backoff.
+    pub fn may_try(&self, kind: StepKind, subject: &NodeName, now: Time) -> bool {
+        !self.is_running(kind, subject) && self.backoff(kind, subject, now).is_none()
     }
 
     /// The subject of each step that will not be retried.

@@ -11,11 +11,11 @@
 mod tests;
 
 use super::{Operation, Planned};
+use crate::controllers::virtual_ip;
 use crate::health::{self, balancers, reachable};
 use crate::model::{
     Advance, BalancerFacts, Balancing, Capability, Decision, DesiredNode, DesiredState, Drill,
-    DrillTarget, Facts, Inputs, NodeName, Outcome, Step, StepKind, StoragePurpose, VirtualIpState,
-    WaitReason,
+    DrillTarget, Facts, Inputs, NodeName, Outcome, Step, StepKind, StoragePurpose, WaitReason,
 };
 use crate::safety::{self, storage};
 
@@ -187,22 +187,16 @@ fn downtime(
     let forwards = |it: &DesiredNode| {
         it.name != node.name
             && health::forwards(facts, it)
-            && (!floats || virtual_ip(facts, it) != VirtualIpState::Off)
+            && (!floats || facts.node(&it.name).runs_keepalived())
     };
     let balances = desired.balancing == Balancing::Managed && takes_balancer(drill, node);
     (balances && !desired.balancers().any(forwards))
         .then(|| WaitReason::LastBalancer(node.name.clone()))
 }
 
-fn virtual_ip(facts: &Facts, node: &DesiredNode) -> VirtualIpState {
-    let balancer = facts.node(&node.name).balancer.known();
-    balancer.map_or(VirtualIpState::Off, |it| it.virtual_ip)
-}
-
 /// The load balancer that has the virtual IP.
 pub fn virtual_ip_holder(facts: &Facts, desired: &DesiredState) -> Option<NodeName> {
-    let holds = |it: &&DesiredNode| virtual_ip(facts, it) == VirtualIpState::Holder;
-    desired.balancers().find(holds).map(|it| it.name.clone())
+    Some(virtual_ip::holders(facts, desired).first()?.name.clone())
 }
 
 /// The node whose loss affects clients most, which is etcd's leader.

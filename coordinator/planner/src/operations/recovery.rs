@@ -18,7 +18,6 @@ use crate::model::{
 };
 use crate::rollout::{self, Batch, NodeState, Rollout};
 use crate::safety::outage::Outage;
-use std::collections::BTreeSet;
 
 impl Operation for Recovery {
     fn next(&self, cx: Inputs<'_>) -> Decision {
@@ -50,11 +49,7 @@ impl Operation for Recovery {
     fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
         let progressing = !matches!(planned.membership, MembershipDecision::Wait(_))
             || planned.decision.is_complete();
-        Some(planned.outcome(
-            cx,
-            progressing,
-            BTreeSet::from_iter(cx.facts.failed_nodes()),
-        ))
+        Some(planned.outcome_of_failures(cx, progressing))
     }
 }
 

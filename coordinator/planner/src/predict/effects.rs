@@ -216,17 +216,13 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
         }
         Step::ConfigureNode { node, via } => {
             let want = markers(node).configure.unwrap_or_default();
-            let node = node.clone();
             edit(facts, via, |_, markers| {
-                markers.configured.insert(node, want);
+                markers.configured.insert(node.clone(), want);
             });
         }
-        Step::DeleteNode { node, via, .. } => {
-            let node = node.clone();
-            edit(facts, via, |_, markers| {
-                markers.configured.remove(&node);
-            });
-        }
+        Step::DeleteNode { node, via, .. } => edit(facts, via, |_, markers| {
+            markers.configured.remove(node);
+        }),
         Step::Adopt { node } => {
             facts.unadopted.remove(node);
             let member = desired.node(node).is_some_and(|it| it.control_plane);

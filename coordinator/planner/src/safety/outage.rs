@@ -6,7 +6,7 @@ use super::{can_stop, can_vote, other_live_voters, quorum, removal_blockers};
 use crate::health::{self, balancers, reachable};
 use crate::model::{
     ActiveOperation, BalancerFacts, DesiredNode, DesiredState, EtcdPlacement, Facts, Inputs,
-    MaintenanceStage, Member, NodeName, VirtualIpState, WaitReason,
+    MaintenanceStage, Member, NodeName, WaitReason,
 };
 
 /// What goes down on a node. In each case, no other server may be in the middle of a step that disrupts it.
@@ -281,8 +281,7 @@ pub fn downtime(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Op
         return Some(WaitReason::NodeIsEndpoint(node.name.clone()));
     }
     let takes_over = |other: &DesiredNode| {
-        let balancer = facts.node(&other.name).balancer.known();
-        let stands_by = balancer.is_some_and(|it| it.virtual_ip != VirtualIpState::Off);
+        let stands_by = facts.node(&other.name).runs_keepalived();
         other.name != node.name && health::forwards(facts, other) && stands_by
     };
     let is_last = match desired.virtual_ip.as_ref() == Some(host) {

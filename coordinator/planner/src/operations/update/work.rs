@@ -63,8 +63,7 @@ impl<'a> Work<'a> {
 }
 
 fn is_too_old(facts: &Facts, node: &NodeName) -> bool {
-    let known = facts.node(node);
-    known.connected && known.missing_capabilities.contains(&Capability::Update)
+    facts.node(node).connected && !facts.is_able(node, Capability::Update)
 }
 
 /// Nothing is rolled out while a control plane cannot take part, because everything else follows the control planes.

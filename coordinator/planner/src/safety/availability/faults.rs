@@ -47,13 +47,13 @@ pub fn balancers_in(
 ) -> Vec<NodeName> {
     let names = desired.balancers().map(|it| &it.name);
     names
-        .filter(|name| facts.node(name).balancer.known().map(|it| it.virtual_ip) == state)
+        .filter(|name| facts.node(name).virtual_ip() == state)
         .cloned()
         .collect()
 }
 
 fn lacks_proxy(facts: &Facts, node: &DesiredNode) -> bool {
-    let proxy = facts.node(&node.name).local_proxy.known();
-    let runs = proxy.and_then(Option::as_ref).is_some_and(|it| it.running);
+    let proxy = facts.node(&node.name).proxy();
+    let runs = proxy.is_some_and(|proxy| proxy.running);
     !runs && node.runs_workloads() && health::joined(facts, node)
 }

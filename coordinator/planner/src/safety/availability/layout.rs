@@ -3,7 +3,6 @@
 use crate::health;
 use crate::model::{
     Balancing, CoordinatorFacts, DesiredNode, DesiredState, Facts, NodeName, Observed,
-    VirtualIpState,
 };
 use crate::safety::quorum;
 use std::collections::{BTreeMap, BTreeSet};
@@ -196,8 +195,7 @@ fn serving(desired: &DesiredState, around: &Surroundings, facts: Option<&Facts>)
 fn carries(facts: &Facts, desired: &DesiredState, host: &Host, node: &DesiredNode) -> bool {
     let known = facts.node(&node.name);
     if *host == Host::VirtualIp {
-        let state = known.balancer.known().map(|it| it.virtual_ip);
-        health::forwards(facts, node) && state.is_some_and(|it| it != VirtualIpState::Off)
+        health::forwards(facts, node) && known.runs_keepalived()
     } else if node.balancer && desired.balancing == Balancing::Managed {
         health::forwards(facts, node)
     } else if node.control_plane {
