@@ -63,9 +63,7 @@ pub fn desired(members: usize) -> DesiredState {
         operation: None,
         suspended_endpoint_rotation: None,
         dead_nodes: DeadNodeSettings::default(),
-
         storage: false,
-
         orphans_after_ms: crate::membership::orphans::DEFAULT_DELAY_MS,
         update: DesiredUpdate::default(),
     }
@@ -143,33 +141,45 @@ pub fn prepared_node() -> NodeFacts {
     node
 }
 
-/// A running load balancer with these backends.
-pub fn balancer_node(backends: &[&str]) -> NodeFacts {
-    let mut node = prepared_node();
-    node.balancer = Observed::Known(BalancerFacts {
+pub fn as_worker(mut node: NodeFacts) -> NodeFacts {
+    markers_mut(&mut node).worker = true;
+    node
+}
+
+/// A running HAProxy that has the desired configuration, with the backends that it lists and those that are up.
+pub fn haproxy(listed: &[&str], up: &[&str]) -> Observed<BalancerFacts> {
+    Observed::Known(BalancerFacts {
         running: true,
         current: true,
-        members: names(backends),
+        members: names(listed),
+        up: names(up),
         ..BalancerFacts::default()
-    });
-    node
+    })
+}
+
+/// A running load balancer with these backends.
+pub fn balancer_node(backends: &[&str]) -> NodeFacts {
+    NodeFacts {
+        balancer: haproxy(backends, &[]),
+        ..prepared_node()
+    }
 }
 
 pub fn member_node(bootstrap_node: bool) -> NodeFacts {
     let mut node = prepared_node();
     node.etcd_running = Observed::Known(true);
     node.api_ready = Observed::Known(true);
-    if let Observed::Known(markers) = &mut node.markers {
-        markers.ca = bootstrap_node;
-        markers.bootstrapped = bootstrap_node;
-        markers.finished = true;
-    }
+    let markers = markers_mut(&mut node);
+    (markers.ca, markers.bootstrapped) = (bootstrap_node, bootstrap_node);
+    markers.finished = true;
     node
 }
 
 /// A cluster of healthy voters that has long been stable.
 pub fn healthy(voters: usize) -> Facts {
-    let mut facts = Facts {
+    let node = |n| (desired_node(n).name, member_node(n == 1));
+    Facts {
+        nodes: (1..=voters).map(node).collect(),
         bootstrap_node: Some(name("n1")),
         etcd: EtcdFacts {
             list: MemberList::Known((1..=voters).map(voter).collect()),
@@ -177,13 +187,7 @@ pub fn healthy(voters: usize) -> Facts {
             ..EtcdFacts::default()
         },
         ..Facts::default()
-    };
-    for n in 1..=voters {
-        facts
-            .nodes
-            .insert(name(&format!("n{n}")), member_node(n == 1));
     }
-    facts
 }
 
 pub fn worker(n: usize) -> DesiredNode {
@@ -226,6 +230,17 @@ pub fn removal(node: &str) -> Removal {
     Removal::new(name(node), "id".into())
 }
 
+/// The reboot of one node, whose boot ID was "boot" at the request.
+pub fn reboot(node: &str, stage: MaintenanceStage) -> ActiveOperation {
+    let node = MaintainedNode {
+        name: name(node),
+        boot_id: "boot".into(),
+        stage,
+        agent_package: String::new(),
+    };
+    ActiveOperation::Maintenance(NodeMaintenance::new(Maintenance::Reboot, vec![vec![node]]))
+}
+
 /// The membership lock, taken just now for node `n`.
 pub fn lock(kind: ChangeKind, n: usize) -> MembershipChange {
     MembershipChange::new(kind, &name(&format!("n{n}")), &peer_url(n), NOW)
@@ -262,6 +277,17 @@ pub fn failure(node: &str, kind: StepKind, attempts: u32) -> StepFailure {
         retry_at: NOW,
         permanent: false,
     }
+}
+
+/// Adds a node to the cluster file, and what is `known` of it to the facts.
+pub fn add_node(
+    facts: &mut Facts,
+    desired: &mut DesiredState,
+    node: DesiredNode,
+    known: NodeFacts,
+) {
+    facts.nodes.insert(node.name.clone(), known);
+    desired.nodes.push(node);
 }
 
 pub fn node_mut<'a>(facts: &'a mut Facts, node: &str) -> &'a mut NodeFacts {
@@ -319,12 +345,40 @@ pub fn decide(facts: &Facts, desired: &DesiredState, now: Time) -> Decision {
     operations::active(cx).next(cx)
 }
 
-pub fn controller_steps(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Step> {
-    controllers::steps(inputs(facts, desired, now), &BTreeSet::new())
+pub fn controller_steps(facts: &Facts, desired: &DesiredState) -> Vec<Step> {
+    controllers::steps(inputs(facts, desired, NOW), &BTreeSet::new())
+}
+
+pub fn outcome(facts: &Facts, desired: &DesiredState) -> Outcome {
+    round::next(facts, desired, NOW).outcome
+}
+
+pub fn stuck_on(node: &str) -> Outcome {
+    Outcome::Stuck(vec![name(node)])
 }
 
 pub fn next_membership(facts: &Facts, desired: &DesiredState, now: Time) -> MembershipDecision {
     round::next(facts, desired, now).membership
+}
+
+/// The removal that begins: its kind, the member, whether the member must be unstarted, and whether it votes.
+pub fn begun_removal(
+    facts: &Facts,
+    desired: &DesiredState,
+) -> Option<(ChangeKind, u64, bool, bool)> {
+    let MembershipDecision::Begin(change, step) = next_membership(facts, desired, NOW) else {
+        return None;
+    };
+    let MembershipStep::Remove {
+        member,
+        unstarted,
+        voter,
+        ..
+    } = step
+    else {
+        return None;
+    };
+    Some((change.kind, member, unstarted, voter.is_some()))
 }
 
 /// The debug form of a reason with bare node names, such as "Offline(n1)".

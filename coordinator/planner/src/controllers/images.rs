@@ -89,7 +89,6 @@ pub fn before_membership_change(
 mod tests {
     use crate::model::*;
     use crate::predict::unroll;
-    use crate::round;
     use crate::testing::*;
 
     fn with_new_images(members: usize) -> DesiredState {
@@ -111,7 +110,7 @@ mod tests {
     fn running_control_planes_import_new_archives_in_turn_unless_their_agent_is_too_old() {
         let (mut facts, desired) = (healthy(3), with_new_images(3));
         node_mut(&mut facts, "n3").missing_capabilities = [Capability::Images].into();
-        assert_eq!(round::next(&facts, &desired, NOW).outcome, Outcome::Working);
+        assert_eq!(outcome(&facts, &desired), Outcome::Working);
         let stages = unroll(&facts, &desired, NOW).into_iter();
         let steps = Vec::from_iter(stages.map(|stage| stage.steps));
         assert_eq!(steps, [[import("n1")], [import("n2")]]);

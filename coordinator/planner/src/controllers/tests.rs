@@ -1,7 +1,6 @@
 use super::limits::*;
 use super::nodes::{Gate, preflight_gate};
 use crate::model::*;
-use crate::round;
 use crate::testing::*;
 
 const WORKERS: usize = MAX_PARALLEL_INSTALLS + 1;
@@ -14,15 +13,14 @@ fn large_cluster(joined: bool) -> (Facts, DesiredState) {
         node.markers.configure = Some(Digest("labels".into()));
         let mut known = installed_node();
         markers_mut(&mut known).worker = joined;
-        facts.nodes.insert(node.name.clone(), known);
-        desired.nodes.push(node);
+        add_node(&mut facts, &mut desired, node, known);
     }
     (facts, desired)
 }
 
 /// Starts one round's steps and checks that no more of this kind follow. Returns the number of this kind, and the total.
 fn start_round(facts: &mut Facts, desired: &DesiredState, kind: StepKind) -> (usize, usize) {
-    let now = controller_steps(facts, desired, NOW);
+    let now = controller_steps(facts, desired);
     facts.running = now
         .iter()
         .map(|step| RunningStep {
@@ -31,7 +29,7 @@ fn start_round(facts: &mut Facts, desired: &DesiredState, kind: StepKind) -> (us
             subject: step.subject().clone(),
         })
         .collect();
-    let again = controller_steps(facts, desired, NOW);
+    let again = controller_steps(facts, desired);
     assert!(again.iter().all(|step| step.kind() != kind), "{again:?}");
     let of_kind = now.iter().filter(|step| step.kind() == kind).count();
     (of_kind, now.len())
@@ -43,7 +41,7 @@ fn orders_per_node_are_limited() {
     let (labels, all) = start_round(&mut facts, &desired, StepKind::ConfigureNode);
     assert_eq!((labels, all), (MAX_ORDERS_PER_NODE, MAX_ORDERS_PER_NODE));
     facts.running.truncate(MAX_ORDERS_PER_NODE - 1);
-    assert_eq!(controller_steps(&facts, &desired, NOW).len(), 1);
+    assert_eq!(controller_steps(&facts, &desired).len(), 1);
 }
 
 #[test]
@@ -52,10 +50,10 @@ fn parallel_joins_are_limited() {
     let (joins, _) = start_round(&mut facts, &desired, StepKind::JoinWorker);
     assert_eq!(joins, MAX_PARALLEL_JOINS);
     facts.running.truncate(MAX_PARALLEL_JOINS - 3);
-    assert_eq!(controller_steps(&facts, &desired, NOW).len(), 3);
+    assert_eq!(controller_steps(&facts, &desired).len(), 3);
     let others = (facts.nodes.len()..2_000).map(|n| (name(&format!("other{n}")), fresh_node()));
     facts.nodes.extend(others);
-    let steps = controller_steps(&facts, &desired, NOW);
+    let steps = controller_steps(&facts, &desired);
     assert_eq!(steps.len(), 103, "a tenth of a large cluster");
 }
 
@@ -81,7 +79,7 @@ fn the_bootstrap_node_is_not_prepared_to_join_while_the_list_is_unknown() {
         ..Markers::default()
     };
     node_mut(&mut facts, "n1").markers = Observed::Known(markers);
-    assert_eq!(controller_steps(&facts, &desired, NOW), []);
+    assert_eq!(controller_steps(&facts, &desired), []);
 }
 
 /// An installation left by an earlier cluster does not show that the machine suits this one.
@@ -100,7 +98,7 @@ fn installed_machines_pass_preflight_before_the_bootstrap() {
             nodes: nodes.into(),
             ..Facts::default()
         };
-        controller_steps(&facts, &desired, NOW)
+        controller_steps(&facts, &desired)
     };
     let examine = [Step::Preflight { node: name("n2") }];
     let form = [Step::CreateCa { node: name("n1") }];
@@ -134,7 +132,7 @@ fn only_a_node_with_state_of_this_cluster_is_reset() {
         (reconnecting_node(), false),
     ] {
         facts.nodes.insert(name("n3"), found);
-        let steps = controller_steps(&facts, &desired, NOW);
+        let steps = controller_steps(&facts, &desired);
         assert_eq!(steps.contains(&reset), resets, "{steps:?}");
     }
 }
@@ -149,7 +147,7 @@ fn a_bootstrap_node_that_is_missing_from_the_record_is_recorded_again() {
     };
     facts.nodes.insert(name("n3"), fresh_node());
     let forms = |facts: &Facts| -> Vec<NodeName> {
-        let steps = controller_steps(facts, &desired, NOW);
+        let steps = controller_steps(facts, &desired);
         let bootstrap_lock = steps.iter().filter(|it| it.kind() == StepKind::CreateCa);
         bootstrap_lock.map(|it| it.subject().clone()).collect()
     };
@@ -172,24 +170,39 @@ fn a_pending_csr_does_not_unsettle_the_cluster() {
         ..Default::default()
     };
     facts.objects = Observed::Known(objects);
-    let now = controller_steps(&facts, &desired, NOW);
+    let now = controller_steps(&facts, &desired);
     assert!(matches!(now[..], [Step::ApproveServing { .. }]), "{now:?}");
-    let round = round::next(&facts, &desired, NOW);
-    assert_eq!(round.outcome, Outcome::Settled);
+    assert_eq!(outcome(&facts, &desired), Outcome::Settled);
     assert_eq!(crate::predict::unroll(&facts, &desired, NOW), []);
 }
 
 #[test]
 fn an_apply_waits_until_the_external_balancer_is_verified() {
-    let outcome = |facts: &Facts, desired: &DesiredState| round::next(facts, desired, NOW).outcome;
     let (mut facts, mut desired) = (healthy(3), desired(3));
     desired.balancing = Balancing::External;
     assert_eq!(outcome(&facts, &desired), Outcome::Settled);
     facts.verify_balancer = true;
     assert_eq!(outcome(&facts, &desired), Outcome::Working);
+    let steps = crate::round::next(&facts, &desired, NOW).steps;
+    assert_eq!(kinds(&steps), [StepKind::Probe; 3]);
+    // The probe is retried for as long as health checks may take to admit a new backend, but not forever.
+    let all = ["n1", "n2", "n3"];
+    for (attempts, expected) in [
+        (MAX_PROBES - 1, Outcome::Working),
+        (MAX_PROBES, Outcome::Stuck(all.map(name).into())),
+    ] {
+        let failed = all.map(|node| failure(node, StepKind::Probe, attempts));
+        facts.failures = failed.into_iter().collect();
+        assert_eq!(outcome(&facts, &desired), expected);
+    }
+    facts.failures.clear();
+    // No probe runs while a control plane is still joining, since the probe would not reach it.
+    let mut growing = desired.clone();
+    growing.nodes.push(desired_node(4));
+    assert!(!kinds(&controller_steps(&facts, &growing)).contains(&StepKind::Probe));
     // A member that was just promoted is not known to serve yet.
     members_mut(&mut facts)[2].health = Observed::Unknown;
-    assert_eq!(controller_steps(&facts, &desired, NOW), []);
+    assert_eq!(controller_steps(&facts, &desired), []);
     assert_eq!(outcome(&facts, &desired), Outcome::Working);
     facts.probed = names(&["n1", "n2", "n3"]);
     assert_eq!(outcome(&facts, &desired), Outcome::Settled);
@@ -201,10 +214,7 @@ fn one_worker_probes_a_load_balancer_that_its_backends_cannot_verify() {
     (desired.balancing, facts.verify_balancer) = (Balancing::External, true);
     facts.probed = names(&["n1", "n2", "n3"]);
     for node in [worker(4), worker(5)] {
-        let mut known = installed_node();
-        markers_mut(&mut known).worker = true;
-        facts.nodes.insert(node.name.clone(), known);
-        desired.nodes.push(node);
+        add_node(&mut facts, &mut desired, node, as_worker(installed_node()));
     }
     let left = |facts: &Facts| super::balancer::unproven(facts, &desired).count();
     assert_eq!(left(&facts), 0);
@@ -235,7 +245,7 @@ fn labels_can_be_reverted_and_removed() {
             let configured = &mut markers_mut(node_mut(&mut facts, &node.name.0)).configured;
             configured.extend(marker.map(|it| (of.clone(), digest(it))));
         }
-        let now = controller_steps(&facts, &desired, NOW);
+        let now = controller_steps(&facts, &desired);
         let expected = through.map(|via| Step::ConfigureNode {
             node: of.clone(),
             via: name(via),
@@ -266,15 +276,12 @@ fn add_ons_move_to_another_control_plane_only_once_the_first_is_unreachable() {
     desired.manifests = Some(Digest("add-ons".into()));
     facts.running = vec![running("n1", StepKind::ApplyManifests)].into();
     node_mut(&mut facts, "n1").api_ready = Observed::Known(false);
-    assert_eq!(controller_steps(&facts, &desired, NOW), []);
+    assert_eq!(controller_steps(&facts, &desired), []);
 
     let n1 = node_mut(&mut facts, "n1");
     (n1.connected, n1.last_seen) = (false, ago(UNREACHABLE_AFTER_MS + 1));
-    let via = name("n2");
-    assert_eq!(
-        controller_steps(&facts, &desired, NOW),
-        [Step::ApplyManifests { via }]
-    );
+    let moved = Step::ApplyManifests { via: name("n2") };
+    assert_eq!(controller_steps(&facts, &desired), [moved]);
 }
 
 #[test]
@@ -284,7 +291,7 @@ fn a_survivor_of_a_recovery_is_reset_only_if_it_cannot_rejoin_as_it_is() {
         facts.nodes.insert(name("n2"), member_node(false));
         (facts.dirty, facts.survivors) = (names(&["n2"]), names(&["n2"]));
         change(&mut facts);
-        let steps = controller_steps(&facts, &desired, NOW);
+        let steps = controller_steps(&facts, &desired);
         steps
             .iter()
             .find(|step| step.subject().0 == "n2")

@@ -1,8 +1,6 @@
 use super::*;
 use crate::controllers::external_etcd::{client_url, join_step, removal_blockers};
-use crate::model::{
-    ActiveOperation, Capability, DesiredState, EtcdPlacement, Facts, Formation, Observed, Outcome,
-};
+use crate::model::*;
 use crate::testing::*;
 
 /// n1 to n3 hold etcd, and n4 and n5 are control planes that have been installed.
@@ -47,26 +45,28 @@ fn prepare(node: &str, from: &str) -> Result<Option<Step>, WaitReason> {
     }))
 }
 
-fn follow(node: &str) -> Vec<Step> {
-    vec![Step::SetEtcdServers { node: name(node) }]
+fn restarts(facts: &Facts, desired: &DesiredState) -> String {
+    brief_decision(&next(inputs(facts, desired, NOW)))
+}
+
+/// What the join of the control plane waits for.
+#[track_caller]
+fn awaited(facts: &Facts, desired: &DesiredState, node: &str) -> String {
+    brief(&join(facts, desired, node).unwrap_err())
 }
 
 #[test]
 fn an_apply_ends_when_the_first_control_plane_has_failed() {
     let ((mut facts, desired), kind) = (installed(), StepKind::Prepare);
     fail(&mut facts, "n4", kind, kind.properties().max_attempts);
-    let outcome = crate::round::next(&facts, &desired, NOW).outcome;
-    assert_eq!(outcome, Outcome::Stuck(vec![name("n4")]));
+    assert_eq!(outcome(&facts, &desired), stuck_on("n4"));
 }
 
 #[test]
 fn only_the_first_control_plane_creates_the_kubernetes_cas() {
     let (mut facts, desired) = installed();
     assert_eq!(join(&facts, &desired, "n4"), prepare("n4", "n1"));
-    assert_eq!(
-        join(&facts, &desired, "n5"),
-        Err(WaitReason::ApiNotReady(name("n4")))
-    );
+    assert_eq!(awaited(&facts, &desired, "n5"), "ApiNotReady(n4)");
     markers_mut(node_mut(&mut facts, "n4")).finished = true;
     assert_eq!(join(&facts, &desired, "n5"), prepare("n5", "n4"));
 }
@@ -75,13 +75,10 @@ fn only_the_first_control_plane_creates_the_kubernetes_cas() {
 fn the_cas_are_not_created_while_they_may_exist() {
     let (mut facts, desired) = installed();
     node_mut(&mut facts, "n5").markers = Observed::Unknown;
-    assert_eq!(
-        join(&facts, &desired, "n4"),
-        Err(WaitReason::StateUnknown(name("n5")))
-    );
+    assert_eq!(awaited(&facts, &desired, "n4"), "StateUnknown(n5)");
     let (mut facts, desired) = installed();
     facts.formation = Formation::ApiFormed;
-    assert_eq!(join(&facts, &desired, "n4"), Err(WaitReason::NoCaSource));
+    assert_eq!(awaited(&facts, &desired, "n4"), "NoCaSource");
 }
 
 #[test]
@@ -98,13 +95,8 @@ fn a_second_set_of_cas_is_discarded() {
 #[test]
 fn an_old_agent_does_not_join() {
     let (mut facts, desired) = installed();
-    node_mut(&mut facts, "n4")
-        .missing_capabilities
-        .insert(Capability::ExternalEtcd);
-    assert!(matches!(
-        join(&facts, &desired, "n4"),
-        Err(WaitReason::AgentTooOld { .. })
-    ));
+    node_mut(&mut facts, "n4").missing_capabilities = [Capability::ExternalEtcd].into();
+    assert!(awaited(&facts, &desired, "n4").starts_with("AgentTooOld"));
 }
 
 #[test]
@@ -112,17 +104,9 @@ fn api_servers_follow_one_at_a_time_and_out_of_the_balancers() {
     let (facts, desired) = using(&[1, 2, 3]);
     assert!(next(inputs(&facts, &desired, NOW)).is_idle());
     let (mut facts, desired) = using(&[1, 2]);
-    let decision = next(inputs(&facts, &desired, NOW));
-    assert_eq!(
-        (decision.steps, decision.out_of_balancers),
-        (follow("n4"), names(&["n4"]))
-    );
+    assert_eq!(restarts(&facts, &desired), "out(n4) SetEtcdServers(n4)");
     facts.running.push(running("n4", StepKind::SetEtcdServers));
-    let decision = next(inputs(&facts, &desired, NOW));
-    assert_eq!(
-        (decision.steps, decision.out_of_balancers),
-        (vec![], names(&["n4"]))
-    );
+    assert_eq!(restarts(&facts, &desired), "out(n4) StepRunning(n4)");
 }
 
 #[test]
@@ -151,7 +135,7 @@ fn a_restart_waits_while_the_operation_has_another_control_plane_out() {
 fn an_api_server_that_is_down_goes_first() {
     let (mut facts, desired) = using(&[1, 2]);
     node_mut(&mut facts, "n5").api_ready = Observed::Known(false);
-    assert_eq!(next(inputs(&facts, &desired, NOW)).steps, follow("n5"));
+    assert_eq!(restarts(&facts, &desired), "out(n5) SetEtcdServers(n5)");
 }
 
 #[test]

@@ -55,9 +55,9 @@ mod tests {
     #[test]
     fn only_an_adopted_cluster_settles_without_an_agent() {
         let (mut facts, desired, _) = being_adopted();
-        assert_eq!(round::next(&facts, &desired, NOW).outcome, Outcome::Settled);
+        assert_eq!(outcome(&facts, &desired), Outcome::Settled);
         facts.unadopted.clear();
-        assert_eq!(round::next(&facts, &desired, NOW).outcome, Outcome::Working);
+        assert_eq!(outcome(&facts, &desired), Outcome::Working);
     }
 
     #[test]

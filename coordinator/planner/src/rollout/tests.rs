@@ -56,9 +56,8 @@ impl Rollout for Reboot {
 /// The control planes n1 to n3, behind the load balancer n8.
 fn cluster() -> (Facts, DesiredState) {
     let (mut facts, mut desired) = (healthy(3), kubeadm(3));
-    desired.nodes.push(balancer(8));
-    let backends = balancer_node(&["n1", "n2", "n3"]);
-    facts.nodes.insert(name("n8"), backends);
+    let known = balancer_node(&["n1", "n2", "n3"]);
+    add_node(&mut facts, &mut desired, balancer(8), known);
     for node in facts.nodes.values_mut() {
         node.node_ready = Observed::Known(true);
     }
@@ -67,7 +66,7 @@ fn cluster() -> (Facts, DesiredState) {
 }
 
 fn set_backends(facts: &mut Facts, nodes: &[&str]) {
-    node_mut(facts, "n8").balancer = balancer_node(nodes).balancer;
+    node_mut(facts, "n8").balancer = haproxy(nodes, &[]);
 }
 
 fn summary(reboot: &Reboot, facts: &Facts, desired: &DesiredState) -> String {

@@ -63,9 +63,7 @@ fn a_fresh_cluster_is_planned_to_its_end() {
 fn the_first_join_does_not_wait_for_the_others_to_be_prepared() {
     let (mut facts, mut desired) = two_and_a_joiner();
     facts.nodes.insert(name("n3"), fresh_node());
-    facts.nodes.insert(name("n4"), prepared_node());
-
-    desired.nodes.push(desired_node(4));
+    add_node(&mut facts, &mut desired, desired_node(4), prepared_node());
     match next_membership(&facts, &desired, NOW) {
         MembershipDecision::Begin(change, MembershipStep::Add { .. }) => {
             assert_eq!(change.node, name("n4"))
@@ -86,7 +84,7 @@ fn one_fatal_preflight_stops_installs_everywhere() {
     }
     let round = round::next(&facts, &desired, NOW);
     assert_eq!(round.steps, vec![], "nothing is touched");
-    assert!(matches!(round.outcome, Outcome::Stuck(nodes) if nodes == vec![name("n1")]));
+    assert_eq!(round.outcome, stuck_on("n1"));
 }
 
 #[test]
@@ -96,8 +94,7 @@ fn a_bootstrap_node_that_fails_before_the_bootstrap_ends_the_apply() {
         (facts.nodes.values_mut()).for_each(|it| *it = installed_node());
         facts.bootstrap_node = recorded.then(|| name("n1"));
         fail(&mut facts, "n1", kind, kind.properties().max_attempts);
-        let outcome = round::next(&facts, &desired, NOW).outcome;
-        assert_eq!(outcome, Outcome::Stuck(vec![name("n1")]), "{kind:?}");
+        assert_eq!(outcome(&facts, &desired), stuck_on("n1"), "{kind:?}");
     }
 }
 
@@ -105,14 +102,11 @@ fn a_bootstrap_node_that_fails_before_the_bootstrap_ends_the_apply() {
 fn a_failed_load_balancer_ends_the_apply_that_a_worker_waits_in() {
     let (mut facts, mut desired) = (healthy(3), kubeadm(3));
     desired.balancing = Balancing::Managed;
-    desired.nodes.extend([worker(4), balancer(8)]);
-    facts
-        .nodes
-        .extend(["n4", "n8"].map(|it| (name(it), installed_node())));
+    add_node(&mut facts, &mut desired, worker(4), installed_node());
+    add_node(&mut facts, &mut desired, balancer(8), installed_node());
     let kind = StepKind::ConfigureBalancer;
     fail(&mut facts, "n8", kind, kind.properties().max_attempts);
-    let outcome = round::next(&facts, &desired, NOW).outcome;
-    assert_eq!(outcome, Outcome::Stuck(vec![name("n8")]));
+    assert_eq!(outcome(&facts, &desired), stuck_on("n8"));
 }
 
 #[test]
@@ -122,9 +116,9 @@ fn an_apply_waits_for_the_first_backend() {
     desired.nodes.push(balancer(8));
     facts.verify_balancer = true;
     node_mut(&mut facts, "n1").api_ready = Observed::Known(false);
-    for (backends, outcome) in [(&[][..], Outcome::Working), (&["n1"], Outcome::Settled)] {
+    for (backends, expected) in [(&[][..], Outcome::Working), (&["n1"], Outcome::Settled)] {
         facts.nodes.insert(name("n8"), balancer_node(backends));
-        assert_eq!(round::next(&facts, &desired, NOW).outcome, outcome);
+        assert_eq!(outcome(&facts, &desired), expected);
     }
 }
 
@@ -252,11 +246,12 @@ fn a_foreign_learner_is_left_alone_until_it_is_proven_dead() {
         "{drop:?}"
     );
     node_mut(&mut facts, "n3").etcd_running = Observed::Unknown;
-    let unsure = next_membership(&facts, &desired, NOW.plus(DEFAULT_DELAY_MS));
-    assert!(
-        matches!(unsure, MembershipDecision::Wait(_)),
-        "unknown is not dead: {unsure:?}"
-    );
+    // Unknown is not dead.
+    assert_waits(next_membership(
+        &facts,
+        &desired,
+        NOW.plus(DEFAULT_DELAY_MS),
+    ));
 }
 
 /// The learner appeared after the join took the lock, and could never be removed while the lock is held.
@@ -317,11 +312,9 @@ fn a_second_cluster_is_never_bootstrapped() {
 fn the_load_balancer_follows_its_members() {
     let (mut facts, mut desired) = two_and_a_joiner();
     desired.balancing = Balancing::Managed;
-    desired.distribution = Distribution::Etcd;
-    desired.nodes.push(balancer(8));
     let mut node = prepared_node();
     node.balancer = Observed::Known(BalancerFacts::default());
-    facts.nodes.insert(name("n8"), node);
+    add_node(&mut facts, &mut desired, balancer(8), node);
     let steps = round::next(&facts, &desired, NOW).steps;
     let expected = Step::ConfigureBalancer {
         node: name("n8"),

@@ -24,18 +24,11 @@ fn protective_work_gives_way_to_an_operation_only_for_a_while() {
     use Work::*;
     let mut facts = healthy(3);
     facts.untidy_ceph = Some(name("n1"));
+    let works = [Snapshot, Backup, Renewal, CephCleanup, Defragmentation];
     let after = |ms| {
-        let due = backlog(
-            &[Snapshot, Backup, Renewal, CephCleanup, Defragmentation],
-            ms,
-        );
-        agenda(
-            &facts,
-            &Backlog {
-                operation_runs: true,
-                ..due
-            },
-        )
+        let mut due = backlog(&works, ms);
+        due.operation_runs = true;
+        agenda(&facts, &due)
     };
     assert_eq!(after(PATIENCE_MS - 1).postponed.len(), 5);
     let late = after(PATIENCE_MS);

@@ -13,8 +13,7 @@ fn cluster() -> (Facts, DesiredState) {
     desired.dead_nodes.after_ms = AFTER;
     let mut facts = healthy(3);
     for n in 4..=5 {
-        desired.nodes.push(worker(n));
-        facts.nodes.insert(name(&format!("n{n}")), prepared_node());
+        add_node(&mut facts, &mut desired, worker(n), prepared_node());
     }
     for known in facts.nodes.values_mut() {
         known.node_ready = Observed::Known(true);
@@ -77,16 +76,7 @@ fn a_node_that_quorate_reboots_has_five_more_minutes() {
         (MaintenanceStage::Rebooting, 299_000, false),
         (MaintenanceStage::Rebooting, 300_000, true),
     ] {
-        let node = MaintainedNode {
-            name: name("n5"),
-            boot_id: "1".into(),
-            agent_package: String::new(),
-            stage,
-        };
-        desired.operation = Some(ActiveOperation::Maintenance(NodeMaintenance::new(
-            Maintenance::Reboot,
-            vec![vec![node]],
-        )));
+        desired.operation = Some(reboot("n5", stage));
         let steps = next(&facts, &desired, NOW.plus(later_ms)).steps;
         assert_eq!(steps == [taint("n5")], is_dead, "{stage:?} {later_ms}");
     }
@@ -217,11 +207,8 @@ fn a_silent_control_plane_does_not_run_the_step() {
     dies(&mut facts, "n5");
     life(&mut facts, "n1").silent_since = Observed::Known(Some(NOW));
     let steps = next(&facts, &desired, NOW).steps;
-    let via = Step::TaintNode {
-        node: name("n5"),
-        via: name("n2"),
-    };
-    assert_eq!(steps, [via]);
+    let (node, via) = (name("n5"), name("n2"));
+    assert_eq!(steps, [Step::TaintNode { node, via }]);
 }
 
 #[test]

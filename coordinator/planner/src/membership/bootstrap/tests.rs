@@ -1,7 +1,6 @@
 use super::*;
 use crate::membership::{self, join};
 use crate::model::*;
-use crate::round;
 use crate::testing::*;
 
 /// A node that has been silent for longer than an agent needs to reconnect to a restarted coordinator.
@@ -29,7 +28,7 @@ fn first(node: NodeFacts, bootstrap_node: Option<&str>, may_hold: &[&str]) -> Fa
 
 fn creates_cas(facts: &Facts) -> bool {
     let step = Step::CreateCa { node: name("n1") };
-    controller_steps(facts, &desired(3), NOW).contains(&step)
+    controller_steps(facts, &desired(3)).contains(&step)
 }
 
 fn next(facts: &Facts) -> MembershipDecision {
@@ -172,7 +171,7 @@ fn everything_waits_for_an_unfinished_bootstrap() {
     let markers = markers_mut(node_mut(&mut facts, "n1"));
     (markers.finished, markers.bootstrapped, markers.ca) = (false, true, true);
     let finish = [Step::Finish { node: name("n1") }];
-    let steps = controller_steps(&facts, &desired, NOW);
+    let steps = controller_steps(&facts, &desired);
     assert_eq!(steps, finish, "no add-ons yet");
 
     let mut replaced = desired.clone();
@@ -180,13 +179,12 @@ fn everything_waits_for_an_unfinished_bootstrap() {
         replacement: Some(name("n2")),
         ..removal("n1")
     }));
-    assert_eq!(controller_steps(&facts, &replaced, NOW), finish);
+    assert_eq!(controller_steps(&facts, &replaced), finish);
 
     facts.membership_lock = Some(started_join(2, NOW));
     facts.failures.push(StepFailure {
         permanent: true,
         ..failure("n1", StepKind::Finish, 1)
     });
-    let outcome = round::next(&facts, &desired, NOW).outcome;
-    assert_eq!(outcome, Outcome::Stuck(vec![name("n1")]));
+    assert_eq!(outcome(&facts, &desired), stuck_on("n1"));
 }

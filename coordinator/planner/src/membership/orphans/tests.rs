@@ -53,22 +53,6 @@ fn requested(voters: usize) -> DesiredState {
     desired
 }
 
-/// The removal that begins: its kind, the member, whether the member must be unstarted, and whether it votes.
-fn begun(facts: &Facts, desired: &DesiredState) -> Option<(ChangeKind, u64, bool, bool)> {
-    match next_membership(facts, desired, NOW) {
-        MembershipDecision::Begin(
-            change,
-            MembershipStep::Remove {
-                member,
-                unstarted,
-                voter,
-                ..
-            },
-        ) => Some((change.kind, member, unstarted, voter.is_some())),
-        _ => None,
-    }
-}
-
 #[test]
 fn only_an_old_unstarted_orphan_is_removed_automatically() {
     const OLD: u64 = DEFAULT_DELAY_MS;
@@ -90,7 +74,7 @@ fn only_an_old_unstarted_orphan_is_removed_automatically() {
     ] {
         let facts = responding(answer, voters, orphan(learner, started, age));
         let row = format!("{answer} of {voters}, learner {learner}, started {started}, {age} ms");
-        assert_eq!(begun(&facts, &desired(voters)), expected, "{row}");
+        assert_eq!(begun_removal(&facts, &desired(voters)), expected, "{row}");
     }
 }
 
@@ -105,7 +89,7 @@ fn any_orphan_that_the_quorum_does_not_need_is_removed_on_request() {
         (3, 1, false, None), // only 1 of the 3 remaining voters responds
     ] {
         let facts = responding(answer, voters, orphan(learner, true, 0));
-        let actual = begun(&facts, &requested(voters));
+        let actual = begun_removal(&facts, &requested(voters));
         assert_eq!(actual, expected, "{answer} of {voters}");
     }
     // A leader is removed too. The agent that removes it transfers the leadership first.
@@ -113,7 +97,7 @@ fn any_orphan_that_the_quorum_does_not_need_is_removed_on_request() {
     for member in members_mut(&mut facts).iter_mut().take(3) {
         known_mut(&mut member.health).leader = id;
     }
-    assert_eq!(begun(&facts, &requested(3)), gone(true));
+    assert_eq!(begun_removal(&facts, &requested(3)), gone(true));
 }
 
 /// The previous coordinator began the join after the backup from which this one was restored.
@@ -158,7 +142,7 @@ fn an_unstarted_voter_is_removed_if_its_agent_sees_no_etcd() {
             ..voter(3)
         };
         change(&mut facts);
-        assert_eq!(begun(&facts, &desired(3)), expected, "{what}");
+        assert_eq!(begun_removal(&facts, &desired(3)), expected, "{what}");
     };
     check("no etcd runs there", dropped, |_| {});
     check("it was added a moment ago", None, |f| {
@@ -183,9 +167,9 @@ fn an_old_agent_removes_no_orphan_automatically() {
     };
     let mut facts = with(3, orphan(false, false, DEFAULT_DELAY_MS));
     old(&mut facts);
-    assert_eq!(begun(&facts, &desired(3)), None);
+    assert_eq!(begun_removal(&facts, &desired(3)), None);
     // At the operator's request a started member may be removed too.
-    assert!(begun(&facts, &requested(3)).is_some());
+    assert!(begun_removal(&facts, &requested(3)).is_some());
     let mut facts = healthy(3);
     old(&mut facts);
     let blank = OrphanedNode::default();
@@ -217,13 +201,10 @@ fn an_orphan_removal_resumes_or_releases_the_lock() {
         MembershipDecision::Complete(node.clone())
     );
     let mut failed = started();
-    let mut refusal = failure(&node.0, StepKind::RemoveMember, MAX_ATTEMPTS);
-    refusal.last_error.clear();
-    failed.failures.push(refusal);
+    fail(&mut failed, &node.0, StepKind::RemoveMember, MAX_ATTEMPTS);
     assert_eq!(next(&mut failed, &requested(3)), release);
     failed.membership_lock = None;
-    let round = round::next(&failed, &requested(3), NOW);
-    assert!(matches!(round.outcome, Outcome::Stuck(_)), "{round:?}");
+    assert_eq!(outcome(&failed, &requested(3)), stuck_on(&node.0));
 }
 
 #[test]

@@ -20,16 +20,9 @@ fn cluster() -> (Facts, DesiredState) {
     desired.balancing = Balancing::Managed;
     desired.endpoint.address = address("api.example", 2379);
     for n in [7, 8] {
-        let balancer = balancer(n);
         let mut known = prepared_node();
-        known.balancer = Observed::Known(BalancerFacts {
-            running: true,
-            members: names(&["n1", "n2", "n3"]),
-            up: [name("n1")].into(),
-            ..BalancerFacts::default()
-        });
-        facts.nodes.insert(balancer.name.clone(), known);
-        desired.nodes.push(balancer);
+        known.balancer = haproxy(&["n1", "n2", "n3"], &["n1"]);
+        add_node(&mut facts, &mut desired, balancer(n), known);
     }
     (facts, desired)
 }
@@ -41,10 +34,7 @@ fn each_rule_blocks_a_drill() {
     use WaitReason::{LastBalancer, MemberListUnknown, NodeIsEndpoint, NodeLost, Offline};
     let dead: Edit = |f, _| health_mut(f, 1).serving = false;
     let own: Edit = |_, i| i.endpoint.address.host = "10.0.0.7".into();
-    let lone: Edit = |f, _| {
-        let other = node_mut(f, "n8");
-        other.balancer = Observed::Known(BalancerFacts::default());
-    };
+    let lone: Edit = |f, _| known_mut(&mut node_mut(f, "n8").balancer).running = false;
     let first: Edit = |_, i| {
         i.balancing = Balancing::None;
         i.endpoint.address.host = "10.0.0.1".into();

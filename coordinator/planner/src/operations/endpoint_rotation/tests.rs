@@ -34,6 +34,19 @@ fn steps(facts: &Facts, desired: &DesiredState) -> Vec<StepKind> {
     kinds(&next(facts, desired, NOW).steps)
 }
 
+/// The steps in all stages of the rotation's plan.
+fn planned(facts: &Facts, desired: &DesiredState) -> Vec<Step> {
+    let stages = predict::unroll_endpoint_rotation(facts, desired, NOW);
+    stages.into_iter().flat_map(|stage| stage.steps).collect()
+}
+
+#[track_caller]
+fn assert_advances(facts: &Facts, desired: &DesiredState, stage: EndpointRotationStage) {
+    let decision = next(facts, desired, NOW);
+    assert_eq!(decision.steps, []);
+    assert_eq!(decision.advance, Some(Advance::To(stage)));
+}
+
 /// The same cluster, at the start of a rotation from the load balancer n9 to `host`.
 fn leaving_n9(desired: &DesiredState, host: &str, external: bool) -> DesiredState {
     let mut desired = desired.clone();
@@ -54,15 +67,12 @@ fn rotation_mut(desired: &mut DesiredState) -> &mut EndpointRotation {
 /// Three control planes, and workers from n4 on. All use the first node's address, and the rotation has just begun.
 fn cluster(workers: usize) -> (Facts, DesiredState) {
     let (mut facts, mut desired) = (healthy(3), kubeadm(3));
-    desired.nodes.extend((4..4 + workers).map(worker));
     desired.endpoint.address = address("10.0.0.1");
     let (from, to) = (address("10.0.0.1"), address("lb"));
     let rotation = rotation(from, to, EndpointRotationStage::Accept);
     desired.operation = Some(ActiveOperation::EndpointRotation(rotation));
     for n in 4..4 + workers {
-        let mut node = fresh_node();
-        markers_mut(&mut node).worker = true;
-        facts.nodes.insert(name(&format!("n{n}")), node);
+        add_node(&mut facts, &mut desired, worker(n), as_worker(fresh_node()));
     }
     let old = address("10.0.0.1").to_string();
     for (name, node) in &mut facts.nodes {
@@ -148,10 +158,7 @@ fn a_rollback_undoes_a_step_that_was_running() {
         (rotation.stage, &rotation.target),
         (EndpointRotationStage::Drop, &address("10.0.0.1"))
     );
-    assert_eq!(
-        next(&facts, &desired, NOW).advance,
-        Some(Advance::To(EndpointRotationStage::Retire))
-    );
+    assert_advances(&facts, &desired, EndpointRotationStage::Retire);
     facts.running = vec![running("n1", StepKind::SetSans)].into();
     assert_eq!(next(&facts, &desired, NOW).advance, None);
     facts.running.clear();
@@ -225,8 +232,7 @@ fn switching() -> (Facts, DesiredState) {
 #[test]
 fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
     let (facts, desired) = soaking();
-    let drop = Some(Advance::To(EndpointRotationStage::Drop));
-    assert_eq!(next(&facts, &desired, NOW).advance, drop);
+    assert_advances(&facts, &desired, EndpointRotationStage::Drop);
 
     let mut early = facts.clone();
     early.old_endpoint_unused_since = Some(ago(SOAK_MS - 1));
@@ -247,8 +253,8 @@ fn the_drop_waits_for_the_soak_and_for_unreachable_nodes() {
     let mut requested = desired.clone();
     let rotation = rotation_mut(&mut requested);
     (rotation.without_absent, rotation.skip_soak) = (true, true);
-    assert_eq!(next(&away, &requested, NOW).advance, drop);
-    assert_eq!(next(&dialed, &requested, NOW).advance, drop);
+    assert_advances(&away, &requested, EndpointRotationStage::Drop);
+    assert_advances(&dialed, &requested, EndpointRotationStage::Drop);
 }
 
 #[test]
@@ -274,8 +280,7 @@ fn kube_proxy_waits_for_the_last_kubelet() {
 #[test]
 fn joins_wait_for_a_rotation() {
     let (mut facts, mut desired) = cluster(0);
-    desired.nodes.push(desired_node(9));
-    facts.nodes.insert(name("n9"), prepared_node());
+    add_node(&mut facts, &mut desired, joiner(), prepared_node());
     let round = round::next(&facts, &desired, NOW);
     assert_eq!(
         round.membership.waits(),
@@ -287,35 +292,4 @@ fn joins_wait_for_a_rotation() {
         next_membership(&facts, &desired, NOW),
         MembershipDecision::Begin(..)
     ));
-}
-
-#[test]
-fn an_external_load_balancer_is_probed_with_bounded_retries() {
-    let (mut facts, mut desired) = (healthy(3), desired(3));
-    desired.balancing = Balancing::External;
-    assert_eq!(round::next(&facts, &desired, NOW).outcome, Outcome::Settled);
-    facts.verify_balancer = true;
-    let round = round::next(&facts, &desired, NOW);
-    assert_eq!(kinds(&round.steps), [StepKind::Probe; 3]);
-    assert_eq!(round.outcome, Outcome::Working);
-    // The probe is retried for as long as health checks may take to admit a new backend, but not forever.
-    let all = ["n1", "n2", "n3"].map(name);
-    for (attempts, outcome) in [
-        (MAX_PROBES - 1, Outcome::Working),
-        (MAX_PROBES, Outcome::Stuck(all.to_vec())),
-    ] {
-        let tried = |subject: &NodeName| StepFailure {
-            last_error: "the endpoint never leads to n3".into(),
-            ..failure(&subject.0, StepKind::Probe, attempts)
-        };
-        facts.failures = all.iter().map(tried).collect();
-        assert_eq!(round::next(&facts, &desired, NOW).outcome, outcome);
-    }
-    facts.failures.clear();
-    facts.probed = all.into();
-    assert_eq!(round::next(&facts, &desired, NOW).outcome, Outcome::Settled);
-    // No probe runs while a control plane is still joining, since the probe would not reach it.
-    facts.probed.clear();
-    desired.nodes.push(desired_node(4));
-    assert!(!kinds(&round::next(&facts, &desired, NOW).steps).contains(&StepKind::Probe));
 }

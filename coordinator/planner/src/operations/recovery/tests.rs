@@ -137,9 +137,7 @@ fn each_rule_applies() {
         "complete",
         |f, r| {
             r.forced = true;
-            let mut orphan = voter(9);
-            (orphan.learner, orphan.name) = (true, None);
-            f.etcd.list = MemberList::Known(vec![voter(1), orphan]);
+            f.etcd.list = MemberList::Known(vec![voter(1), learner(9, false)]);
         },
     );
 }
@@ -149,6 +147,5 @@ fn a_permanent_failure_ends_the_recovery() {
     let (mut facts, mut recovery) = (lost(), recovery());
     stopped(&mut facts, &mut recovery, "n2");
     fail(&mut facts, "n1", StepKind::Recover, MAX_ATTEMPTS);
-    let round = next_round(&facts, &recovery);
-    assert_eq!(round.outcome, Outcome::Stuck(vec![name("n1")]));
+    assert_eq!(next_round(&facts, &recovery).outcome, stuck_on("n1"));
 }

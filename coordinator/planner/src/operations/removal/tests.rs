@@ -24,8 +24,7 @@ fn cluster(distribution: Distribution, pool: &[&str]) -> (Facts, DesiredState) {
     let mut desired = desired(3);
     (desired.distribution, desired.balancing) = (distribution, Balancing::Managed);
     desired.operation = Some(ActiveOperation::Removal(removal("n3")));
-    desired.nodes.push(balancer(8));
-    facts.nodes.insert(name("n8"), balancer_node(pool));
+    add_node(&mut facts, &mut desired, balancer(8), balancer_node(pool));
     (facts, desired)
 }
 
@@ -54,10 +53,8 @@ fn planned(stages: &[predict::Stage]) -> Vec<StepKind> {
 }
 
 fn removes(facts: &Facts, desired: &DesiredState) -> bool {
-    matches!(next_membership(facts, desired, NOW),
-        MembershipDecision::Begin(change, MembershipStep::Remove { member: 3, voter: Some(_), .. })
-            if change.kind == ChangeKind::Remove
-    )
+    let begun = begun_removal(facts, desired);
+    matches!(begun, Some((ChangeKind::Remove, 3, _, true)))
 }
 
 /// Only idle progress is debounced, and a removal has a short wait after most of its steps.
@@ -197,13 +194,8 @@ fn a_node_is_removed_with_its_learner() {
     removal_mut(&mut desired).dead = true;
     disconnect(&mut facts, "n3");
     members_mut(&mut facts)[2] = learner(3, true);
-    let membership = next_membership(&facts, &desired, NOW);
-    let removed = matches!(
-        &membership,
-        MembershipDecision::Begin(change, MembershipStep::Remove { member: 3, voter: None, .. })
-            if change.kind == ChangeKind::Remove
-    );
-    assert!(removed, "{membership:?}");
+    let learner = (ChangeKind::Remove, 3, false, false);
+    assert_eq!(begun_removal(&facts, &desired), Some(learner));
 }
 
 /// In each row one precondition is unknown or false, and no step starts.
@@ -273,10 +265,12 @@ fn a_dead_node_is_not_drained_stopped_or_reset() {
 #[test]
 fn removing_a_worker_or_a_load_balancer_changes_no_membership() {
     let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
-    desired.nodes.push(worker(5));
-    let mut node = prepared_node();
-    known_mut(&mut node.markers).worker = true;
-    facts.nodes.insert(name("n5"), node);
+    add_node(
+        &mut facts,
+        &mut desired,
+        worker(5),
+        as_worker(prepared_node()),
+    );
     for (node, expected) in [
         (
             "n5",
@@ -312,10 +306,7 @@ fn the_lock_is_released_when_the_removal_is_cancelled_or_fails() {
     fail(&mut refused, "n3", StepKind::RemoveMember, MAX_ATTEMPTS);
     assert_eq!(next_membership(&refused, &desired, NOW), release);
     refused.membership_lock = None;
-    assert_eq!(
-        round::next(&refused, &desired, NOW).outcome,
-        Outcome::Stuck(vec![name("n3")])
-    );
+    assert_eq!(outcome(&refused, &desired), stuck_on("n3"));
     members_mut(&mut facts).pop();
     assert_eq!(
         next_membership(&facts, &desired, NOW),
@@ -343,7 +334,7 @@ fn a_cluster_is_not_bootstrapped_again_after_a_removal() {
     // The same holds while the member list is unknown.
     facts.etcd.list = MemberList::Unknown;
     let round = round::next(&facts, &desired, NOW);
-    assert!(matches!(round.membership, MembershipDecision::Wait(_)));
+    assert_waits(round.membership);
     let made = round.steps.iter().any(|it| it.kind() == StepKind::CreateCa);
     assert!(!made, "{:?}", round.steps);
 }

@@ -111,7 +111,7 @@ fn an_expired_node_that_fails_does_not_block_the_others() {
     }
     let round = round::next(&facts, &desired, NOW);
     assert!(!round.operation.is_complete());
-    assert_eq!(round.outcome, Outcome::Stuck(vec![name("n1")]));
+    assert_eq!(round.outcome, stuck_on("n1"));
 }
 
 /// Only an observed expiry counts, and such a node goes before those that would wait for it.

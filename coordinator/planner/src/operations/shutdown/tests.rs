@@ -23,12 +23,7 @@ fn cluster() -> (Facts, DesiredState) {
         node.balancer = Observed::Known(BalancerFacts::default());
         known_mut(&mut node.markers).claimed = true;
     }
-    node_mut(&mut facts, "n4").balancer = Observed::Known(BalancerFacts {
-        running: true,
-        current: true,
-        up: [name("n1")].into(),
-        ..BalancerFacts::default()
-    });
+    node_mut(&mut facts, "n4").balancer = haproxy(&[], &["n1"]);
     markers_mut(node_mut(&mut facts, "n5")).worker = true;
     (facts, desired)
 }
@@ -75,20 +70,7 @@ fn done(facts: &Facts, desired: &DesiredState, wanted: ShutdownTarget, now: Time
     assert_eq!(round.membership, MembershipDecision::Settled);
     assert_eq!(round.steps, round.operation.steps);
     assert_eq!(round.dead, Dead::default());
-    let step = |step: &Step| {
-        let verbs = [
-            (StepKind::StopNode, "stop"),
-            (StepKind::StartNode, "start"),
-            (StepKind::Reset, "reset"),
-        ];
-        let verb = verbs.iter().find(|(kind, _)| *kind == step.kind());
-        let (_, verb) = verb.unwrap_or_else(|| panic!("{step:?}"));
-        format!("{verb} {}", step.subject())
-    };
-    let steps = round.operation.steps.iter().map(step);
-    let waits = round.operation.waits.iter().map(brief);
-    let end = round.operation.is_complete().then(|| "complete".to_owned());
-    steps.chain(waits).chain(end).collect::<Vec<_>>().join(" ")
+    brief_decision(&round.operation)
 }
 
 #[test]
@@ -99,9 +81,11 @@ fn each_rule_of_a_stop_applies() {
         let actual = done(&facts, &desired, ShutdownTarget::Stopped, NOW);
         assert_eq!(actual, expected, "{what}");
     };
-    check("workers first", "stop n5", |_| {});
-    check("then load balancers", "stop n4", |f| set(f, "n5", true));
-    check("then members from the end", "stop n3", |f| {
+    check("workers first", "StopNode(n5)", |_| {});
+    check("then load balancers", "StopNode(n4)", |f| {
+        set(f, "n5", true)
+    });
+    check("then members from the end", "StopNode(n3)", |f| {
         set_all(f, &["n5", "n4"], true)
     });
     check("one after the other", "StepRunning(n3)", |f| {
@@ -110,19 +94,21 @@ fn each_rule_of_a_stop_applies() {
     });
     check(
         "the first of the file last, without a quorum",
-        "stop n1",
+        "StopNode(n1)",
         |f| set_all(f, &["n5", "n4", "n3", "n2"], true),
     );
     check("all are down", "complete", |f| set_all(f, &ALL, true));
     check("the state of a node is unknown", "StateUnknown(n5)", |f| {
         node_mut(f, "n5").markers = Observed::Unknown
     });
-    check("an unreachable node is not waited for", "stop n4", |f| {
-        disconnect(f, "n5")
-    });
+    check(
+        "an unreachable node is not waited for",
+        "StopNode(n4)",
+        |f| disconnect(f, "n5"),
+    );
     check(
         "another step on an unreachable node is not waited for",
-        "stop n4",
+        "StopNode(n4)",
         |f| {
             disconnect(f, "n5");
             f.running.push(running("n5", StepKind::Install));
@@ -133,7 +119,7 @@ fn each_rule_of_a_stop_applies() {
         "Reconnecting(n5)",
         |f| *node_mut(f, "n5") = reconnecting_node(),
     );
-    check("somebody started its etcd by hand", "stop n2", |f| {
+    check("somebody started its etcd by hand", "StopNode(n2)", |f| {
         set_all(f, &ALL, true);
         node_mut(f, "n2").etcd_running = Observed::Known(true);
     });
@@ -171,15 +157,16 @@ fn each_rule_of_a_forget_applies() {
         let actual = done(&facts, &desired, ShutdownTarget::Forgotten, now);
         assert_eq!(actual, expected, "{what}");
     };
-    check("all at once", NOW, "reset n1 reset n2 reset n3", |_| {});
-    check("only dirty nodes are reset", NOW, "reset n2", |f| {
+    let all = "Reset(n1) Reset(n2) Reset(n3)";
+    check("all at once", NOW, all, |_| {});
+    check("only dirty nodes are reset", NOW, "Reset(n2)", |f| {
         f.dirty = [name("n2")].into()
     });
     check("no node is dirty", NOW, "complete", |f| f.dirty.clear());
     check(
         "one holds nothing of the cluster",
         NOW,
-        "reset n2 reset n3",
+        "Reset(n2) Reset(n3)",
         |f| node_mut(f, "n1").markers = Observed::Known(Markers::default()),
     );
     check(

@@ -8,16 +8,13 @@ const THREE: [&str; 3] = ["n1", "n2", "n3"];
 /// An update that has begun, on three control planes behind the load balancer n8, and on the workers n4 to n6.
 fn updating() -> (Facts, DesiredState) {
     let (mut facts, mut desired) = (healthy(3), kubeadm(3));
-    for n in 4..=6 {
-        let mut node = prepared_node();
-        markers_mut(&mut node).worker = true;
-        facts.nodes.insert(worker(n).name, node);
-        desired.nodes.push(worker(n));
+    for node in (4..=6).map(worker) {
+        add_node(&mut facts, &mut desired, node, as_worker(prepared_node()));
     }
     for node in facts.nodes.values_mut() {
         markers_mut(node).update_prepared = true;
     }
-    desired.nodes.push(balancer(8));
+    add_node(&mut facts, &mut desired, balancer(8), prepared_node());
     desired.balancing = Balancing::Managed;
     (desired.update.active, desired.update.begun) = (true, true);
     set_backends(&mut facts, &THREE, &THREE);
@@ -25,9 +22,7 @@ fn updating() -> (Facts, DesiredState) {
 }
 
 fn set_backends(facts: &mut Facts, listed: &[&str], up: &[&str]) {
-    let mut node = balancer_node(listed);
-    known_mut(&mut node.balancer).up = names(up);
-    facts.nodes.insert(name("n8"), node);
+    node_mut(facts, "n8").balancer = haproxy(listed, up);
 }
 
 /// Makes each change on top of the earlier ones, and compares the decision after it.

@@ -2,16 +2,6 @@
 
 use super::*;
 
-fn reboot(node: &str) -> ActiveOperation {
-    let node = MaintainedNode {
-        name: name(node),
-        boot_id: "boot".into(),
-        stage: MaintenanceStage::Drained,
-        agent_package: String::new(),
-    };
-    ActiveOperation::Maintenance(NodeMaintenance::new(Maintenance::Reboot, vec![vec![node]]))
-}
-
 /// The operations that are about to take n3 down, each with its outage and the step that would do it.
 const OPERATIONS: [(Outage, StepKind, Edit); 6] = [
     (Outage::Update, StepKind::UpdateControlPlane, |_, d| {
@@ -28,7 +18,7 @@ const OPERATIONS: [(Outage, StepKind, Edit); 6] = [
             accept_downtime: false,
         },
         StepKind::Reboot,
-        |_, d| d.operation = Some(reboot("n3")),
+        |_, d| d.operation = Some(reboot("n3", MaintenanceStage::Drained)),
     ),
     (Outage::Restart, StepKind::Renew, |_, d| {
         let (since_unix, nodes) = (100, names(&["n3"]));
@@ -101,10 +91,7 @@ fn each_operation_that_stops_the_leader_hands_the_leadership_over_first() {
 #[test]
 fn a_node_that_reboots_by_itself_during_its_drain_is_not_left_cordoned() {
     let (mut facts, mut desired) = (healthy(3), kubeadm(3));
-    desired.operation = Some(reboot("n3"));
-    if let Some(ActiveOperation::Maintenance(it)) = &mut desired.operation {
-        it.batches[0][0].stage = MaintenanceStage::Pending;
-    }
+    desired.operation = Some(reboot("n3", MaintenanceStage::Pending));
     let third = node_mut(&mut facts, "n3");
     third.boot_id = Observed::Known("next".into());
     (third.kubelet_healthy, third.node_ready) = (Observed::Known(true), Observed::Known(true));

@@ -16,11 +16,10 @@ fn cluster() -> (Facts, DesiredState) {
         node.zone = Some(zone.into());
     }
     for (n, state) in [(4, VirtualIpState::Holder), (5, VirtualIpState::Standby)] {
-        let mut node = balancer_node(&["n1"]);
-        let running = known_mut(&mut node.balancer);
-        (running.up, running.virtual_ip) = (names(&["n1"]), state);
-        facts.nodes.insert(balancer(n).name, node);
-        desired.nodes.push(balancer(n));
+        let mut known = prepared_node();
+        known.balancer = haproxy(&["n1"], &["n1"]);
+        known_mut(&mut known.balancer).virtual_ip = state;
+        add_node(&mut facts, &mut desired, balancer(n), known);
     }
     desired.balancing = Balancing::Managed;
     desired.virtual_ip = Some(VIRTUAL_IP.into());

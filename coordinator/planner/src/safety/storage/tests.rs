@@ -46,21 +46,16 @@ fn summary(decision: Option<Decision>) -> String {
 /// The summary of the decision about n3. With the check turned off there must be no decision.
 #[track_caller]
 fn decision(facts: &Facts) -> String {
-    let mut desired = desired(3);
-    assert_eq!(
-        check(
-            inputs(facts, &desired, NOW),
-            &name("n3"),
-            StoragePurpose::Stop
-        ),
-        None
-    );
-    desired.storage = true;
-    summary(check(
-        inputs(facts, &desired, NOW),
-        &name("n3"),
-        StoragePurpose::Stop,
-    ))
+    let ask = |storage| {
+        let desired = DesiredState {
+            storage,
+            ..desired(3)
+        };
+        let cx = inputs(facts, &desired, NOW);
+        check(cx, &name("n3"), StoragePurpose::Stop)
+    };
+    assert_eq!(ask(false), None);
+    summary(ask(true))
 }
 
 #[test]
@@ -108,10 +103,7 @@ fn no_answer_counts_as_a_refusal() {
 fn an_approval_holds_only_for_its_purpose() {
     let mut facts = answered(StorageVerdict::Approved, 0);
     assert_eq!(decision(&facts), "open");
-    facts
-        .storage
-        .iter_mut()
-        .for_each(|it| it.purpose = StoragePurpose::Ask);
+    facts.storage.as_mut().unwrap().purpose = StoragePurpose::Ask;
     assert_eq!(decision(&facts), "ask through n1");
 }
 

@@ -16,7 +16,7 @@ fn the_unstarted_learner_of_a_silent_node_is_dropped() {
         };
         facts.nodes.insert(name("n3"), gone);
         change(&mut facts);
-        assert_eq!(begun(&facts, &desired(3)), expected, "{what}");
+        assert_eq!(begun_removal(&facts, &desired(3)), expected, "{what}");
     };
     check("its machine is gone", dropped, |_| {});
     check("it was added a moment ago", None, |f| {

@@ -8,19 +8,13 @@ fn a_rotation_works_without_cluster_info() {
     known_mut(&mut facts.objects).info_signed = false;
     assert_eq!(steps(&facts, &desired), [StepKind::UpdateEndpointObjects]);
     known_mut(&mut facts.objects).info.clear();
-    let decision = next(&facts, &desired, NOW);
-    assert_eq!(decision.steps, vec![]);
-    assert_eq!(
-        decision.advance,
-        Some(Advance::To(EndpointRotationStage::Drop))
-    );
+    assert_advances(&facts, &desired, EndpointRotationStage::Drop);
 }
 
 #[test]
 fn a_rotation_can_move_away_from_a_dead_load_balancer() {
     let (mut facts, mut desired) = cluster(0);
-    desired.nodes.push(balancer(9));
-    facts.nodes.insert(name("n9"), fresh_node());
+    add_node(&mut facts, &mut desired, balancer(9), fresh_node());
     disconnect(&mut facts, "n9");
     let begins = |host: &str, external: bool| {
         let desired = leaving_n9(&desired, host, external);
@@ -36,11 +30,10 @@ fn a_rotation_can_move_away_from_a_dead_load_balancer() {
 fn a_rotation_can_move_away_from_a_broken_load_balancer() {
     let (mut facts, mut desired) = cluster(0);
     for n in [8, 9] {
-        desired.nodes.push(balancer(n));
         let mut node = balancer_node(&["n1", "n2", "n3"]);
         let haproxy = known_mut(&mut node.balancer);
         (haproxy.running, haproxy.current) = (n == 8, n == 8);
-        facts.nodes.insert(name(&format!("n{n}")), node);
+        add_node(&mut facts, &mut desired, balancer(n), node);
     }
     let waits = |facts: &Facts, host: &str, external: bool| {
         let desired = leaving_n9(&desired, host, external);
@@ -78,10 +71,5 @@ fn names_that_agents_always_keep_do_not_block_the_drop() {
     (rotation.previous, rotation.stage) = (None, EndpointRotationStage::Drop);
     rotation.drop = kept.map(str::to_owned).into();
     add_to_certificates(&mut facts, &kept);
-    let decision = next(&facts, &desired, NOW);
-    assert_eq!(decision.steps, vec![]);
-    assert_eq!(
-        decision.advance,
-        Some(Advance::To(EndpointRotationStage::Retire))
-    );
+    assert_advances(&facts, &desired, EndpointRotationStage::Retire);
 }

@@ -5,13 +5,8 @@ use super::*;
 #[test]
 fn a_proxy_that_uses_the_old_address_is_restarted() {
     let (mut facts, mut desired) = soaking();
-    let rotation = rotation_mut(&mut desired);
-    rotation.rolling_back = true;
-    let settled = next(&facts, &desired, NOW);
-    assert_eq!(
-        settled.advance,
-        Some(Advance::To(EndpointRotationStage::Drop))
-    );
+    rotation_mut(&mut desired).rolling_back = true;
+    assert_advances(&facts, &desired, EndpointRotationStage::Drop);
     facts.stale_proxies.insert(name("n5"));
     let restarted = Step::RestartProxies {
         via: name("n1"),
@@ -21,9 +16,8 @@ fn a_proxy_that_uses_the_old_address_is_restarted() {
     assert_eq!(decision.steps, vec![restarted.clone()]);
     assert_eq!(decision.advance, None);
     // It is restarted only once.
-    let stages = predict::unroll_endpoint_rotation(&facts, &desired, NOW);
-    let steps = stages.iter().flat_map(|stage| &stage.steps);
-    assert_eq!(steps.filter(|it| **it == restarted).count(), 1);
+    let steps = planned(&facts, &desired);
+    assert_eq!(steps.iter().filter(|step| **step == restarted).count(), 1);
 }
 
 #[test]

@@ -5,12 +5,10 @@ use super::*;
 #[test]
 fn a_control_plane_without_the_new_name_is_no_backend() {
     let (mut facts, mut desired) = soaking();
-    desired.nodes.push(balancer(9));
     let all = ["n1", "n2", "n3"];
-    let mut balancer = installed_node();
-    balancer.balancer = balancer_node(&all).balancer;
-    known_mut(&mut balancer.balancer).up = names(&all);
-    facts.nodes.insert(name("n9"), balancer);
+    let mut known = installed_node();
+    known.balancer = haproxy(&all, &all);
+    add_node(&mut facts, &mut desired, balancer(9), known);
     let pool = |facts: &Facts| {
         round::next(facts, &desired, NOW)
             .steps
@@ -95,7 +93,7 @@ fn a_briefly_silent_control_plane_is_not_unreachable() {
     let mut accept = desired.clone();
     rotation_mut(&mut accept).stage = EndpointRotationStage::Accept;
     facts.probed.clear();
-    assert!(!predict::unroll_endpoint_rotation(&facts, &accept, NOW).is_empty());
+    assert_ne!(planned(&facts, &accept), []);
 }
 
 #[test]
@@ -104,29 +102,21 @@ fn a_repair_leaves_kubeadms_original_proxies_alone() {
     let rotation = rotation_mut(&mut desired);
     (rotation.previous, rotation.target) = (None, address("10.0.0.1"));
     rotation.without_absent = true;
-    assert_eq!(
-        predict::unroll_endpoint_rotation(&facts, &desired, NOW),
-        vec![]
-    );
+    assert_eq!(planned(&facts, &desired), []);
     facts.missed_endpoint_rotation.insert(name("n4"));
-    let stages = predict::unroll_endpoint_rotation(&facts, &desired, NOW);
     let restarted = Step::RestartProxies {
         via: name("n1"),
         nodes: [name("n4")].into(),
     };
-    assert_eq!(
-        stages.iter().flat_map(|it| &it.steps).collect::<Vec<_>>(),
-        [&restarted]
-    );
+    assert_eq!(planned(&facts, &desired), [restarted]);
 }
 
 /// No other node is installed during a rotation.
 #[test]
 fn a_load_balancer_that_came_back_empty_is_reinstalled() {
     let (mut facts, mut desired) = cluster(1);
-    desired.nodes.extend([worker(5), balancer(6)]);
-    for n in [5, 6] {
-        facts.nodes.insert(name(&format!("n{n}")), fresh_node());
+    for node in [worker(5), balancer(6)] {
+        add_node(&mut facts, &mut desired, node, fresh_node());
     }
     let checked: Vec<_> = round::next(&facts, &desired, NOW)
         .steps

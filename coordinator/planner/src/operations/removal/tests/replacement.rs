@@ -6,8 +6,7 @@ use crate::membership::removal::RECOVERS_WITHIN_MS;
 /// The fresh machine n4 is to replace n3.
 fn replacing() -> (Facts, DesiredState) {
     let (mut facts, mut desired) = cluster(Distribution::Etcd, &["n1", "n2", "n3"]);
-    desired.nodes.push(desired_node(4));
-    facts.nodes.insert(name("n4"), fresh_node());
+    add_node(&mut facts, &mut desired, desired_node(4), fresh_node());
     removal_mut(&mut desired).replacement = Some(name("n4"));
     (facts, desired)
 }
@@ -43,16 +42,15 @@ fn a_node_returns_to_the_load_balancer_only_if_that_does_not_reach_its_replaceme
     for (up, out) in [(&["n1", "n4"][..], &["n3"][..]), (&["n1"], &[])] {
         let (mut facts, mut desired) = replacing();
         node_mut(&mut facts, "n4").markers = Observed::Unknown;
-        node_mut(&mut facts, "n8").balancer = Observed::Known(BalancerFacts {
-            running: true,
-            members: names(&["n1", "n2", "n4"]),
-            up: names(up),
-            ..BalancerFacts::default()
-        });
+        node_mut(&mut facts, "n8").balancer = haproxy(&["n1", "n2", "n4"], up);
         assert_eq!(decide(&facts, &desired, NOW).out_of_balancers, names(out));
         // This one would be left without the new node too.
-        desired.nodes.push(balancer(9));
-        facts.nodes.insert(name("n9"), balancer_node(&["n3"]));
+        add_node(
+            &mut facts,
+            &mut desired,
+            balancer(9),
+            balancer_node(&["n3"]),
+        );
         assert_eq!(decide(&facts, &desired, NOW).out_of_balancers, names(&[]));
     }
 }

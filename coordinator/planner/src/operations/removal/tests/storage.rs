@@ -41,10 +41,8 @@ fn the_check_precedes_the_leadership_transfer_and_the_member_removal() {
 #[test]
 fn the_check_precedes_the_deletion_of_a_dead_worker() {
     let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
-    desired.nodes.push(worker(5));
-    let mut node = prepared_node();
-    node.connected = false;
-    facts.nodes.insert(name("n5"), node);
+    add_node(&mut facts, &mut desired, worker(5), prepared_node());
+    disconnect(&mut facts, "n5");
     desired.operation = Some(ActiveOperation::Removal(removal("n5")));
     removal_mut(&mut desired).dead = true;
     let proceeds = (vec![StepKind::DeleteNode], false);

@@ -10,9 +10,10 @@ fn each_rule_of_a_start_applies() {
         let actual = done(&facts, &desired, ShutdownTarget::Running, now);
         assert_eq!(actual, expected, "{what}");
     };
-    let members = "start n1 start n2 start n3";
+    let members = "StartNode(n1) StartNode(n2) StartNode(n3)";
     check("all members at once", NOW, members, |_| {});
-    check("only reachable ones", NOW, "start n1 start n3", |f| {
+    let reachable = "StartNode(n1) StartNode(n3)";
+    check("only reachable ones", NOW, reachable, |f| {
         disconnect(f, "n2")
     });
     let alone: fn(&mut Facts) = |f| {
@@ -32,10 +33,10 @@ fn each_rule_of_a_start_applies() {
     check(
         "it is awaited until the deadline",
         LATER,
-        "start n4",
+        "StartNode(n4)",
         ailing,
     );
-    check("then load balancers", NOW, "start n4", |f| {
+    check("then load balancers", NOW, "StartNode(n4)", |f| {
         set_all(f, &["n1", "n2", "n3"], false)
     });
     check(
@@ -47,7 +48,7 @@ fn each_rule_of_a_start_applies() {
             known_mut(&mut node_mut(f, "n4").balancer).up.clear();
         },
     );
-    check("then workers", NOW, "start n5", |f| {
+    check("then workers", NOW, "StartNode(n5)", |f| {
         set_all(f, &["n1", "n2", "n3", "n4"], false)
     });
     check("which must become Ready", NOW, "NodeNotReady(n5)", |f| {
