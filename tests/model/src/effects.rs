@@ -179,11 +179,7 @@ impl<X> Model<X> {
                 run.exported = Some(material);
             }
             Effect::MarkIfFirst(digest) => {
-                if run
-                    .material
-                    .as_ref()
-                    .is_some_and(|it| !it.files.contains_key("sa.key"))
-                {
+                if run.sealed("sa.key").is_none() && run.material.is_some() {
                     digest.clone_into(&mut node.markers.ca);
                 }
             }
@@ -351,17 +347,9 @@ impl<X> Model<X> {
             Effect::WriteFiles(None) => {}
             Effect::WriteFiles(Some(order)) => {
                 for file in &order.files {
-                    let content = run
-                        .material
-                        .as_ref()
-                        .and_then(|it| it.files.get(&file.path));
-                    require(
-                        content.is_some(),
-                        "order-malformed",
-                        "a file has no content",
-                    )?;
-                    node.files
-                        .extend(content.map(|it| (file.path.clone(), it.clone())));
+                    let missing = || Problem::unlisted("order-malformed", "a file has no content");
+                    let content = run.sealed(&file.path).ok_or_else(missing)?;
+                    node.files.insert(file.path.clone(), content.to_vec());
                 }
                 node.markers.files.clone_from(&order.digest);
             }
@@ -413,8 +401,7 @@ impl<X> Model<X> {
             Effect::Defragment => (node.wear.fragmented, node.wear.full) = (false, false),
             Effect::RequestKubeletCertificate => run.result.csr_pem = "simulated".to_owned(),
             Effect::RenewKubeletCertificate => {
-                let is_signed = (run.material.as_ref())
-                    .is_some_and(|it| it.files.contains_key(KUBELET_CERTIFICATE));
+                let is_signed = run.sealed(KUBELET_CERTIFICATE).is_some();
                 require(
                     is_signed || !node.wear.kubelet_expired,
                     "not-signed",
@@ -440,8 +427,10 @@ impl<X> Model<X> {
                 node.markers.configured_nodes.remove(&order.name);
             }
             Effect::Reboot(boot_id) => node.boots += u32::from(node.boots.to_string() == boot_id),
-            Effect::Cordon(target) => api.cordon(target),
-            Effect::Uncordon(target) => api.uncordon(target),
+            Effect::Cordon(target) => api.change(target, |object| object.node.unschedulable = true),
+            Effect::Uncordon(target) => {
+                api.change(target, |object| object.node.unschedulable = false)
+            }
             Effect::EvictPods(target) => {
                 api.evict_pods(target)?;
                 api.evicted.insert(target.to_owned());
@@ -454,12 +443,8 @@ impl<X> Model<X> {
             }
             Effect::ForgetEvicted => api.evicted.clear(),
             Effect::Taint(order) => api.taint(order)?,
-            Effect::ForceDeletePods(target) => {
-                if let Some(object) = api.nodes.get_mut(target) {
-                    object.pods = 0;
-                }
-            }
-            Effect::Untaint(target) => api.untaint(target),
+            Effect::ForceDeletePods(target) => api.change(target, |object| object.pods = 0),
+            Effect::Untaint(target) => api.change(target, |object| object.tainted = false),
         }
         Ok(())
     }

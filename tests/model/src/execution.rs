@@ -45,6 +45,11 @@ impl<'a> Execution<'a> {
         (self.result, self.exported)
     }
 
+    /// A file of the secret that was delivered with the order.
+    pub(crate) fn sealed(&self, name: &str) -> Option<&[u8]> {
+        Some(self.material.as_ref()?.files.get(name)?)
+    }
+
     pub(crate) fn unknown_node(&self) -> Problem {
         Problem::new(Code::NotFoundNode, "the model has no such node").at(self.node)
     }

@@ -109,15 +109,10 @@ impl Api {
         Ok(())
     }
 
-    pub(crate) fn cordon(&mut self, name: &str) {
+    /// Changes the Node, if it exists.
+    pub(crate) fn change(&mut self, name: &str, change: impl FnOnce(&mut NodeObject)) {
         if let Some(object) = self.nodes.get_mut(name) {
-            object.node.unschedulable = true;
-        }
-    }
-
-    pub(crate) fn uncordon(&mut self, name: &str) {
-        if let Some(object) = self.nodes.get_mut(name) {
-            object.node.unschedulable = false;
+            change(object);
         }
     }
 
@@ -148,12 +143,6 @@ impl Api {
         }
         object.tainted = true;
         Ok(())
-    }
-
-    pub(crate) fn untaint(&mut self, name: &str) {
-        if let Some(object) = self.nodes.get_mut(name) {
-            object.tainted = false;
-        }
     }
 }
 

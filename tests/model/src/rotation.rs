@@ -27,7 +27,7 @@ impl<X> Model<X> {
             .get_mut(run.node)
             .ok_or_else(|| run.unknown_node())?;
         let (keys, published) = (&mut node.keys, &mut self.kubernetes.keys);
-        let sealed = |name: &str| str::from_utf8(run.material.as_ref()?.files.get(name)?).ok();
+        let sealed = |name: &str| str::from_utf8(run.sealed(name)?).ok();
         let is_kubeadm = run.cluster.distribution() == Distribution::Kubeadm;
         let concerns = |key: &ClusterKey| is_kubeadm || *key == EtcdCa;
         match effect {
@@ -115,61 +115,41 @@ impl<X> Model<X> {
     pub fn refused_key(&self, takes_part: impl Fn(&Node<X>) -> bool) -> Option<String> {
         let nodes = Vec::from_iter(self.nodes.values().filter(|it| takes_part(it)));
         let serves = |node: &Node<X>| node.kubeadm.static_pods.contains_key(&StaticPod::ApiServer);
-        let refused = |key, (from, shown): (&str, &Rings), (by, accepted): (&str, &Rings)| {
+        let mut first = None;
+        let mut check = |key, (from, shown): (&str, &Rings), (by, accepted): (&str, &Rings)| {
             let used = shown.used(key);
-            (!accepted.accepted(key).contains(&used))
-                .then(|| format!("{by} would refuse the {key:?} {used} of {from}"))
+            if first.is_none() && !accepted.accepted(key).contains(&used) {
+                first = Some(format!("{by} would refuse the {key:?} {used} of {from}"));
+            }
         };
-        let mut found = Vec::new();
-        for server in nodes
-            .iter()
-            .filter(|it| serves(it) || it.etcd.data.is_some())
-        {
+        let mut servers = nodes.clone();
+        servers.retain(|node| serves(node) || node.etcd.data.is_some());
+        for server in &servers {
             let own = (server.name.as_str(), &server.keys.server);
-            for other in nodes
-                .iter()
-                .filter(|it| serves(it) || it.etcd.data.is_some())
-            {
-                let shared = ALL
-                    .into_iter()
-                    .filter(|it| *it == EtcdCa || (serves(server) && serves(other)));
-                found.extend(
-                    shared.filter_map(|key| refused(key, own, (&other.name, &other.keys.server))),
-                );
+            for other in &servers {
+                let both_serve = serves(server) && serves(other);
+                for key in ALL.into_iter().filter(|key| *key == EtcdCa || both_serve) {
+                    check(key, own, (&other.name, &other.keys.server));
+                }
             }
             if !serves(server) {
                 continue;
             }
             let objects = ("the cluster's objects", &self.kubernetes.keys);
-            found.extend(
-                [KubernetesCa, FrontProxyCa]
-                    .into_iter()
-                    .filter_map(|key| refused(key, own, objects)),
-            );
-            found.extend(
-                [ServiceAccount, Encryption]
-                    .into_iter()
-                    .filter_map(|key| refused(key, objects, own)),
-            );
-            for node in nodes.iter().filter(|it| it.kubeadm.kubelet.is_some()) {
-                let (kubelet, pods) = (
-                    format!("the kubelet on {}", node.name),
-                    format!("the pods on {}", node.name),
-                );
+            check(KubernetesCa, own, objects);
+            check(FrontProxyCa, own, objects);
+            check(ServiceAccount, objects, own);
+            check(Encryption, objects, own);
+            for node in nodes.iter().filter(|node| node.kubeadm.kubelet.is_some()) {
+                let kubelet = format!("the kubelet on {}", node.name);
+                let pods = format!("the pods on {}", node.name);
                 let (kubelet, pods) = ((&*kubelet, &node.keys.kubelet), (&*pods, &node.keys.pods));
-                let pairs = [
-                    (KubernetesCa, own, kubelet),
-                    (KubernetesCa, kubelet, own),
-                    (KubernetesCa, own, pods),
-                    (ServiceAccount, pods, own),
-                ];
-                found.extend(
-                    pairs
-                        .into_iter()
-                        .filter_map(|(key, from, by)| refused(key, from, by)),
-                );
+                check(KubernetesCa, own, kubelet);
+                check(KubernetesCa, kubelet, own);
+                check(KubernetesCa, own, pods);
+                check(ServiceAccount, pods, own);
             }
         }
-        found.into_iter().next()
+        first
     }
 }
