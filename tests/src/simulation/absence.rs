@@ -4,6 +4,7 @@ use super::cluster::{Cluster, Policy, address_of};
 use super::host::Host;
 use super::requests::{WHO, apply_file, running_operation};
 use super::{POLL, World, agent};
+use anyhow::{Result, bail, ensure};
 use quorate::engine::Engine;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,12 +37,7 @@ impl Absence {
     }
 
     /// Returns the first violation.
-    pub async fn run(
-        self,
-        world: &Arc<World>,
-        engine: &Engine,
-        cluster: &Cluster,
-    ) -> Result<(), String> {
+    pub async fn run(self, world: &Arc<World>, engine: &Engine, cluster: &Cluster) -> Result<()> {
         world.trace(&format!("the operator is away: {self:?}"));
         world.lock().checks.expect_removal(None);
         match self {
@@ -51,12 +47,7 @@ impl Absence {
     }
 }
 
-async fn window(
-    world: &World,
-    engine: &Engine,
-    cluster: &Cluster,
-    after_loss: bool,
-) -> Result<(), String> {
+async fn window(world: &World, engine: &Engine, cluster: &Cluster, after_loss: bool) -> Result<()> {
     let opens = world.now_ms() / MINUTE_MS + 3;
     let at = |minute: u64| format!("{:02}:{:02}", minute / 60 % 24, minute % 60);
     let file = format!(
@@ -65,9 +56,7 @@ async fn window(
         at(opens),
         at(opens + 60)
     );
-    apply_file(engine, file)
-        .await
-        .map_err(|problem| problem.to_string())?;
+    apply_file(engine, file).await?;
     for name in &cluster.nodes {
         world.machine(name, |machine| machine.wear.updates = Some(true));
     }
@@ -101,18 +90,15 @@ async fn window(
         let mut out = out_of_service(world, cluster);
         out.retain(|name| *name != victim || now_ms < lost_ms);
         for taken in out.difference(&before) {
-            if now_ms >= lost_ms + NOTICED_WITHIN_MS {
-                return Err(format!(
-                    "unattended work takes {taken} while {victim} is down"
-                ));
-            }
+            let is_noticed = now_ms >= lost_ms + NOTICED_WITHIN_MS;
+            ensure!(
+                !is_noticed,
+                "unattended work takes {taken} while {victim} is down"
+            );
             for (what, needed, group) in &groups {
-                if group.contains(taken)
-                    && group.iter().filter(|name| !out.contains(*name)).count() < *needed
-                {
-                    return Err(format!(
-                        "unattended work takes {taken}, which the {what} cannot spare"
-                    ));
+                let left = group.iter().filter(|name| !out.contains(*name)).count();
+                if group.contains(taken) && left < *needed {
+                    bail!("unattended work takes {taken}, which the {what} cannot spare");
                 }
             }
         }
@@ -122,19 +108,18 @@ async fn window(
 }
 
 /// A healthy cluster with two workers can spare one. Without this check, a window that does nothing would pass.
-async fn patch_has_begun(world: &World, engine: &Engine, cluster: &Cluster) -> Result<(), String> {
+async fn patch_has_begun(world: &World, engine: &Engine, cluster: &Cluster) -> Result<()> {
     let is_patched = |name: &String| world.machine(name, |machine| machine.wear.updates.is_none());
     if cluster.named('w').len() < 2 || cluster.nodes.iter().any(is_patched) {
         return Ok(());
     }
-    let status = engine.status(WHO, Default::default()).await;
-    let clusters = status.map_err(|problem| problem.to_string())?.clusters;
+    let clusters = engine.status(WHO, Default::default()).await?.clusters;
     let waits = Vec::from_iter(
         clusters
             .iter()
             .map(|shown| (&shown.postponed, &shown.waiting_on)),
     );
-    Err(format!("the window patches nothing: {waits:?}"))
+    bail!("the window patches nothing: {waits:?}")
 }
 
 /// The nodes that are off or cordoned.
@@ -147,11 +132,7 @@ fn out_of_service(world: &World, cluster: &Cluster) -> BTreeSet<String> {
     cluster.nodes.iter().filter(is_out).cloned().collect()
 }
 
-async fn stuck_operation(
-    world: &Arc<World>,
-    engine: &Engine,
-    mut cluster: Cluster,
-) -> Result<(), String> {
+async fn stuck_operation(world: &Arc<World>, engine: &Engine, mut cluster: Cluster) -> Result<()> {
     let servers = BTreeSet::from_iter([cluster.members(), cluster.servers()].concat());
     let new = if cluster.has_kubernetes() {
         "w9"
@@ -167,9 +148,7 @@ async fn stuck_operation(
     world.sleep(10_000, 10_000).await;
     // The coordinator still takes it for connected, and so admits the apply.
     world.power_off(new);
-    let apply = apply_file(engine, cluster.file())
-        .await
-        .map_err(|problem| problem.to_string())?;
+    let apply = apply_file(engine, cluster.file()).await?;
     world.machine(new, |machine| {
         let disk = machine.disk;
         machine.revoked.fill(Some(disk));
@@ -188,21 +167,17 @@ async fn stuck_operation(
     world
         .sleep(HELD_BACK_AT_MOST_MS, HELD_BACK_AT_MOST_MS)
         .await;
-    if running_operation(engine).await.ok().flatten() != Some(apply.operation) {
-        return Err(format!("the apply has not waited for {new}"));
-    }
+    let has_waited = running_operation(engine).await.ok().flatten() == Some(apply.operation);
+    ensure!(has_waited, "the apply has not waited for {new}");
     let machines = &world.lock().model.nodes;
-    if servers
-        .iter()
-        .all(|name| machines[name].snapshots.is_empty())
-    {
-        return Err("an operation holds back the snapshots".to_owned());
+    let has_snapshot = |name: &String| !machines[name].snapshots.is_empty();
+    ensure!(
+        servers.iter().any(has_snapshot),
+        "an operation holds back the snapshots"
+    );
+    for name in &servers {
+        let is_renewed = machines[name].issued_unix != old_unix;
+        ensure!(is_renewed, "an operation holds back the renewal of {name}");
     }
-    match servers
-        .iter()
-        .find(|name| machines[*name].issued_unix == old_unix)
-    {
-        Some(name) => Err(format!("an operation holds back the renewal of {name}")),
-        None => Ok(()),
-    }
+    Ok(())
 }

@@ -3,6 +3,7 @@
 use super::coverage::{Coverage, Operations};
 use super::schedule::{Options, Report, run};
 use anyhow::{Context, Result, ensure};
+use quorate_proto::sync::lock;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -59,35 +60,30 @@ pub(super) fn run_all(seeds: RangeInclusive<u64>, jobs: usize, verbose: bool) ->
     let summary = Mutex::new(Summary::default());
     let next = AtomicU64::new(*seeds.start());
     let (began, scratch) = (Instant::now(), scratch());
+    let work = || -> Result<()> {
+        loop {
+            let seed = next.fetch_add(1, Ordering::Relaxed);
+            if seed > *seeds.end() {
+                return Ok(());
+            }
+            let report = run(seed, &scratch, Options::default())?;
+            let mut summary = lock(&summary);
+            if verbose && !report.violations.is_empty() && summary.failed.len() < SHOWN {
+                // Print it now, because the run may last for hours.
+                println!("seed {seed}: {}", report.violations.join("\n  "));
+                println!("  replay it: tests/run simulate --seed {seed} --trace");
+            }
+            summary.add(report);
+        }
+    };
     std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..jobs.max(1))
-            .map(|_| {
-                scope.spawn(|| -> Result<()> {
-                    loop {
-                        let seed = next.fetch_add(1, Ordering::Relaxed);
-                        if seed > *seeds.end() {
-                            return Ok(());
-                        }
-                        let report = run(seed, &scratch, Options::default())?;
-                        let mut summary = summary.lock().unwrap_or_else(PoisonError::into_inner);
-                        if verbose && !report.violations.is_empty() && summary.failed.len() < SHOWN
-                        {
-                            // Print it now, because the run may last for hours.
-                            println!("seed {seed}: {}", report.violations.join("\n  "));
-                            println!("  replay it: tests/run simulate --seed {seed} --trace");
-                        }
-                        summary.add(report);
-                        drop(summary);
-                    }
-                })
-            })
-            .collect();
+        let workers = Vec::from_iter((0..jobs.max(1)).map(|_| scope.spawn(work)));
         let mut printed = Instant::now();
         while verbose && workers.iter().any(|it| !it.is_finished()) {
             std::thread::sleep(Duration::from_millis(200));
             if printed.elapsed() >= PROGRESS_EVERY {
                 printed = Instant::now();
-                let summary = summary.lock().unwrap_or_else(PoisonError::into_inner);
+                let summary = lock(&summary);
                 let rate = summary.schedules as f64 / began.elapsed().as_secs_f64();
                 println!("{} schedules, {rate:.0} a second", summary.schedules);
             }

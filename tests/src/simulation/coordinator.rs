@@ -12,7 +12,7 @@ use quorate::engine::state::desired::ArtifactNeeds;
 use quorate::store::{Store, StoreError};
 use quorate_proto::sync::lock;
 use quorate_proto::v1::ArtifactRef;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use ulid::Ulid;
@@ -99,13 +99,11 @@ impl Coordinator {
     }
 
     pub fn engine(&self) -> Option<Arc<Engine>> {
-        let engine = self.engine.lock();
-        engine.unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.engine).clone()
     }
 
     fn set(&self, engine: Option<Arc<Engine>>) -> Option<Arc<Engine>> {
-        let mut held = lock(&self.engine);
-        std::mem::replace(&mut held, engine)
+        std::mem::replace(&mut lock(&self.engine), engine)
     }
 
     /// A superseded coordinator is not started: it would only answer reads, and the simulation makes none.

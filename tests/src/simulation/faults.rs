@@ -255,26 +255,23 @@ pub async fn before_operation(
     }
     let name = world.lock().random.pick(&cluster.servers()).clone();
     let fault = *(world.lock().random).pick(&[Fault::ApiServerCrashes, Fault::HostDies]);
-    tokio::spawn(lasting(
-        Arc::clone(world),
-        Arc::clone(coordinators),
-        fault,
-        name,
-        20_000,
-    ));
+    spawn_lasting(world, coordinators, fault, name, 20_000);
     tokio::time::sleep(Duration::from_secs(13)).await;
 }
 
 /// Injects a fault that lasts between `least_ms` and a minute.
-async fn lasting(
-    world: Arc<World>,
-    coordinators: Arc<Coordinators>,
+fn spawn_lasting(
+    world: &Arc<World>,
+    coordinators: &Arc<Coordinators>,
     fault: Fault,
     name: String,
     least_ms: u64,
 ) {
-    let lasts = Duration::from_millis(world.lock().random.between(least_ms, 60_000));
-    one(&world, &coordinators, fault, &name, lasts, 0).await;
+    let (world, coordinators) = (Arc::clone(world), Arc::clone(coordinators));
+    tokio::spawn(async move {
+        let lasts = Duration::from_millis(world.lock().random.between(least_ms, 60_000));
+        one(&world, &coordinators, fault, &name, lasts, 0).await;
+    });
 }
 
 /// Injects a few faults. The first may hit one of the next writes or steps or, during a shutdown or a start, cut all power.
@@ -310,13 +307,7 @@ pub async fn outage(world: &Arc<World>, coordinators: &Arc<Coordinators>, calm: 
     use Fault::*;
     let begin = |faults: &[Fault], name: String, least_ms| {
         let fault = *world.lock().random.pick(faults);
-        tokio::spawn(lasting(
-            Arc::clone(world),
-            Arc::clone(coordinators),
-            fault,
-            name,
-            least_ms,
-        ));
+        spawn_lasting(world, coordinators, fault, name, least_ms);
     };
     if !calm {
         let count = world.lock().random.between(1, 6);

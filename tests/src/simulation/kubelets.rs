@@ -93,7 +93,10 @@ impl Kubelet<'_> {
             object.pods > 0 && !object.tainted,
         ) {
             (true, true) => {}
-            (true, false) => self.end_pod(ENDS_MS),
+            (true, false) => {
+                let ends = self.now + self.random.between(ENDS_MS.0, ENDS_MS.1);
+                machine.pod_ends_ms = Some(ends.min(machine.pod_ends_ms.unwrap_or(u64::MAX)));
+            }
             (false, false) => object.pods = 0,
             (false, true) => {
                 (machine.kubeadm.runs_pods, machine.pod_ends_ms) = (true, None);
@@ -101,12 +104,6 @@ impl Kubelet<'_> {
             }
         }
         None
-    }
-
-    fn end_pod(&mut self, (low_ms, high_ms): (u64, u64)) {
-        let ends = self.now + self.random.between(low_ms, high_ms);
-        let earlier = self.machine.pod_ends_ms.unwrap_or(u64::MAX);
-        self.machine.pod_ends_ms = Some(ends.min(earlier));
     }
 }
 

@@ -28,15 +28,7 @@ impl Operator {
                 faults::before_operation(world, &self.coordinators, &cluster).await;
             }
             for goal in goals {
-                let before = cluster.clone();
-                goal.change(&mut cluster);
-                let after = cluster.clone();
-                self.pursue(&Task {
-                    goal,
-                    before,
-                    after,
-                })
-                .await;
+                self.pursue(&Task::new(goal, &mut cluster)).await;
             }
             world.lock().has_stateful_set = true;
             world.lock().completed.push(*operation);
@@ -45,13 +37,7 @@ impl Operator {
             // The restored coordinator starts a cluster that was shut down, unless the shutdown is requested again.
             let mut active = world.active.subscribe();
             if active.wait_for(|it| *it == Some(1)).await.is_ok() {
-                let (goal, before, after) = (&STOP, cluster.clone(), cluster);
-                self.meet(&Task {
-                    goal,
-                    before,
-                    after,
-                })
-                .await;
+                self.meet(&Task::new(&STOP, &mut cluster)).await;
             }
         }
     }

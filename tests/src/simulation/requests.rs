@@ -37,7 +37,19 @@ pub struct Task<'a> {
     pub after: Cluster,
 }
 
-impl Task<'_> {
+impl<'a> Task<'a> {
+    /// Changes the cluster as the goal says.
+    pub fn new(goal: &'a Goal, cluster: &mut Cluster) -> Self {
+        let before = cluster.clone();
+        goal.change(cluster);
+        let after = cluster.clone();
+        Task {
+            goal,
+            before,
+            after,
+        }
+    }
+
     pub async fn ask(&self, engine: &Engine, world: &World) -> Result<Reply, Problem> {
         let cluster = NAME.to_owned();
         let maintain = |action: MaintenanceAction, nodes: Vec<String>| {

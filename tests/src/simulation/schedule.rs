@@ -174,7 +174,7 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
         && let Some(engine) = coordinators.engine()
         && let Err(violation) = absence.run(&world, &engine, last).await
     {
-        world.violated(violation);
+        world.violated(violation.to_string());
     }
     for site in &world.sites {
         let active = world.active_site().is_some_and(|it| std::ptr::eq(it, site));
@@ -191,15 +191,15 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
     let mut state = world.lock();
     Report {
         seed,
-        hash: state.trace.hash(),
-        events: state.trace.events(),
+        hash: state.trace.hash,
+        events: state.trace.events,
         violations: state.checks.violations().to_vec(),
         faults: state.faults.clone(),
         topology: first.topology,
         completed: state.completed.clone(),
         coverage,
         converged_ms,
-        lines: state.trace.take_lines(),
+        lines: state.trace.lines.take().unwrap_or_default(),
     }
 }
 

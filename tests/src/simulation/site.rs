@@ -7,7 +7,7 @@ use quorate::store::SimulatedDisk;
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use quorate_proto::sync::lock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
@@ -40,7 +40,7 @@ impl Site {
             Arc::clone(&recorder),
         );
         let disk = SimulatedDisk::new(Box::new(move |half, written| {
-            let mut recorder = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut recorder = lock(&shared);
             let changes = recorder.changes(half, written);
             let is_marked = recorder.markers(half, &changes);
             if is_marked {
@@ -49,7 +49,7 @@ impl Site {
             let lasts = if counted.count() || is_marked {
                 TRIGGERED_STEP
             } else {
-                let mut random = latency.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut random = lock(&latency);
                 let slow = random.chance(20);
                 Duration::from_millis(random.between(0, if slow { 400 } else { 4 }))
             };

@@ -111,11 +111,6 @@ impl Model {
     /// Adds, removes, revokes or loses a machine. Returns whether an operation is stored with that, which release 0.3.0 does not do.
     fn disturb(&mut self) -> bool {
         let (node, facts) = (format!("n{}", self.random.between(1, 4)), &mut self.facts);
-        let new = |node: &str| Machine {
-            node: node.to_owned(),
-            enrolled: true,
-            ..Machine::default()
-        };
         let may_add = facts
             .members
             .iter()
@@ -127,9 +122,9 @@ impl Model {
         ) {
             (None, _) if may_add && node != facts.own => {
                 if facts.members.is_empty() {
-                    facts.members.push(new(&facts.own));
+                    facts.members.push(enrolled(&facts.own, Stage::Added));
                 }
-                facts.members.push(new(&node));
+                facts.members.push(enrolled(&node, Stage::Added));
             }
             (Some(at), 0 | 1) => facts.members[at].stage = Stage::Leaving,
             (Some(at), 2) if node != facts.own => facts.members[at].enrolled = false,
@@ -184,6 +179,15 @@ impl Agents for Site {
     }
 }
 
+fn enrolled(node: &str, stage: Stage) -> Machine {
+    Machine {
+        node: node.to_owned(),
+        enrolled: true,
+        stage,
+        ..Machine::default()
+    }
+}
+
 fn new_site(facts: Facts, seed: u64, planner: Planner) -> Arc<Site> {
     let model = Model {
         facts,
@@ -196,23 +200,27 @@ fn new_site(facts: Facts, seed: u64, planner: Planner) -> Arc<Site> {
     Arc::new(Site(Mutex::new(model), planner))
 }
 
-fn lead(
+/// Runs so many leaders one after the other, on one disk. Each crashes after its `term`, which is told whether it is the last.
+async fn lead(
     site: &Arc<Site>,
-    store: Store,
-    start: Instant,
-    epoch: u64,
-) -> (Arc<Engine>, tokio::sync::mpsc::Sender<AgentEvent>) {
-    let clock = Arc::new(move || 1 + start.elapsed().as_millis() as u64);
-    let shared = Shared::new(
-        Arc::new(store),
-        site.clone(),
-        Arc::new(NoArtifacts),
-        epoch,
-        "simulated",
-        clock,
-    );
-    let (sender, events) = tokio::sync::mpsc::channel::<AgentEvent>(1);
-    (Engine::start_with(shared, events).unwrap(), sender)
+    leaders: u64,
+    mut term: impl AsyncFnMut(&Engine, bool),
+) -> Arc<SimulatedDisk> {
+    let disk = SimulatedDisk::new(Box::new(|_, _| Duration::from_millis(20)));
+    let start = Instant::now();
+    for epoch in 1..=leaders {
+        let clock = Arc::new(move || 1 + start.elapsed().as_millis() as u64);
+        let (store, artifacts) = (Arc::new(Store::simulated(&disk)), Arc::new(NoArtifacts));
+        let shared = Shared::new(store, site.clone(), artifacts, epoch, "simulated", clock);
+        let (_sender, events) = tokio::sync::mpsc::channel::<AgentEvent>(1);
+        let engine = Engine::start_with(shared, events).unwrap();
+        let _operating = engine.operate(site.clone());
+        term(&engine, epoch == leaders).await;
+        engine.stop();
+        disk.crash();
+        site.0.lock().unwrap().elect();
+    }
+    disk
 }
 
 /// Each leader crashes amid its work. The last one has no faults, and must finish everything.
@@ -225,11 +233,8 @@ async fn run(seed: u64, planner: Planner) -> (BTreeSet<&'static str>, Vec<Operat
     };
     let site = new_site(facts, seed, planner);
     let model = || site.0.lock().unwrap();
-    let disk = SimulatedDisk::new(Box::new(|_, _| Duration::from_millis(20)));
-    let (start, mut random) = (Instant::now(), Random::new(!seed));
-    for epoch in 1..=LEADERS {
-        let (engine, _events) = lead(&site, Store::simulated(&disk), start, epoch);
-        let _operating = engine.operate(site.clone());
+    let mut random = Random::new(!seed);
+    let term = async |engine: &Engine, is_last: bool| {
         for _ in 0..3 {
             let is_requested = model().disturb();
             if is_requested {
@@ -248,15 +253,13 @@ async fn run(seed: u64, planner: Planner) -> (BTreeSet<&'static str>, Vec<Operat
             }
             sleep(Duration::from_millis(random.between(0, 10_000))).await;
         }
-        if epoch == LEADERS {
+        if is_last {
             model().lost.clear();
             model().failures_per_mille = 0;
             sleep(Duration::from_secs(120)).await;
         }
-        engine.stop();
-        disk.crash();
-        model().elect();
-    }
+    };
+    let disk = lead(&site, LEADERS, term).await;
     let operations = Store::simulated(&disk)
         .all::<OperationRecord>(Kind::Operation)
         .unwrap();

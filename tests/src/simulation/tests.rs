@@ -26,6 +26,8 @@ const LIKELY: [u64; 3] = [55, 61, 156];
 const FEW_SEEDS: u64 = 5;
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
 
+type Planner = fn(&Facts, &DesiredState, Time) -> Round;
+
 #[test]
 fn schedules_keep_the_invariants() {
     let sum = run_all(1..=SCHEDULES, 1, false).expect("run");
@@ -60,15 +62,11 @@ fn reconfiguration(balancing: Balancing) -> Scenario {
 
 /// Some seed must make this planner violate the check with the `expected` text.
 #[track_caller]
-fn assert_caught(
-    planner: fn(&Facts, &DesiredState, Time) -> Round,
-    scenario: Scenario,
-    expected: &str,
-) {
+fn assert_caught(planner: Planner, scenario: Scenario, expected: &str) {
     assert_violates(&with_planner(planner, scenario), SEEDS, expected);
 }
 
-fn with_planner(planner: fn(&Facts, &DesiredState, Time) -> Round, scenario: Scenario) -> Options {
+fn with_planner(planner: Planner, scenario: Scenario) -> Options {
     Options {
         decide: Some(Arc::new(planner)),
         scenario: Some(scenario),
@@ -208,17 +206,21 @@ fn pods_that_stop_needlessly_are_caught() {
     );
 }
 
-/// Of three voters, the second may be down. Stopping or removing the third is then a violation.
-#[test]
-fn the_checks_detect_an_unsafe_removal() {
-    let voter = |member, down_for_ms| Voter {
+/// The second has been down for this long.
+fn three_voters(down_for_ms: u64) -> [Voter; 3] {
+    [(1, 0), (2, down_for_ms), (3, 0)].map(|(member, down_for_ms)| Voter {
         member,
         up: down_for_ms == 0,
         down_for_ms,
         excused: false,
-    };
+    })
+}
+
+/// Of three voters, the second may be down. Stopping or removing the third is then a violation.
+#[test]
+fn the_checks_detect_an_unsafe_removal() {
     for (down_for_ms, bad) in [(0, false), (60_000, true)] {
-        let voters = [voter(1, 0), voter(2, down_for_ms), voter(3, 0)];
+        let voters = three_voters(down_for_ms);
         let mut removed = Checks::default();
         removed.removal(3, &voters, "is removed");
         assert_eq!(!removed.violations().is_empty(), bad, "{down_for_ms}");
@@ -235,12 +237,7 @@ fn the_checks_detect_an_unsafe_removal() {
 #[test]
 fn an_addition_is_judged_as_of_its_decision() {
     let now_ms = 100_000;
-    let voters = [(1, 0), (2, 15_000), (3, 0)].map(|(member, down_for_ms)| Voter {
-        member,
-        up: down_for_ms == 0,
-        down_for_ms,
-        excused: false,
-    });
+    let voters = three_voters(15_000);
     let truth = Membership {
         voters: &voters,
         learners: Default::default(),

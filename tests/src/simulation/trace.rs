@@ -4,9 +4,9 @@ const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const PRIME: u64 = 0x0000_0100_0000_01b3;
 
 pub struct Trace {
-    hash: u64,
-    events: u64,
-    lines: Option<Vec<String>>,
+    pub hash: u64,
+    pub events: u64,
+    pub lines: Option<Vec<String>>,
 }
 
 impl Trace {
@@ -27,17 +27,5 @@ impl Trace {
         if let Some(lines) = &mut self.lines {
             lines.push(format!("{:>9.3}  {line}", now_ms as f64 / 1_000.0));
         }
-    }
-
-    pub fn hash(&self) -> u64 {
-        self.hash
-    }
-
-    pub fn events(&self) -> u64 {
-        self.events
-    }
-
-    pub fn take_lines(&mut self) -> Vec<String> {
-        self.lines.take().unwrap_or_default()
     }
 }

@@ -87,29 +87,20 @@ impl Model {
 
 /// The admin repeats the request to each leader. Every other seed has a package that does not start.
 async fn rehearse(seed: u64, planner: Planner, request: &Request) -> Arc<Site> {
-    let member = |node: &str| Machine {
-        node: node.to_owned(),
-        enrolled: true,
-        stage: Stage::Running,
-        ..Machine::default()
-    };
     let facts = Facts {
         own: "n1".to_owned(),
         has_settled: true,
         is_external: true,
         is_shared: true,
-        members: NODES.map(member).into(),
+        members: NODES.map(|node| enrolled(node, Stage::Running)).into(),
         old_agents: vec![("spare".to_owned(), true)],
         ..Facts::default()
     };
     let site = new_site(facts, seed, planner);
     let model = || site.0.lock().unwrap();
     model().upkeep.is_broken = seed.is_multiple_of(2);
-    let disk = SimulatedDisk::new(Box::new(|_, _| Duration::from_millis(20)));
-    let (start, mut random) = (Instant::now(), Random::new(!seed));
-    for epoch in 1..=2 * LEADERS {
-        let (engine, _events) = lead(&site, Store::simulated(&disk), start, epoch);
-        let _operating = engine.operate(site.clone());
+    let mut random = Random::new(!seed);
+    let term = async |engine: &Engine, is_last: bool| {
         let mut kind = OperationKind::CoordinatorUpgrade;
         if *request == Request::RotateCa {
             kind = OperationKind::CoordinatorRotateCa;
@@ -119,7 +110,7 @@ async fn rehearse(seed: u64, planner: Planner, request: &Request) -> Arc<Site> {
             *random.pick(&["", "n1", "n2", "n3"]),
             random.between(0, 8_000),
         );
-        if epoch == 2 * LEADERS {
+        if is_last {
             (lost, lasts_ms, model().failures_per_mille) = ("", 60_000, 0);
         }
         model().lose(lost);
@@ -128,10 +119,8 @@ async fn rehearse(seed: u64, planner: Planner, request: &Request) -> Arc<Site> {
             .await
             .unwrap();
         sleep(Duration::from_millis(lasts_ms)).await;
-        engine.stop();
-        disk.crash();
-        model().elect();
-    }
+    };
+    lead(&site, 2 * LEADERS, term).await;
     site
 }
 
@@ -148,11 +137,7 @@ async fn every_coordinator_opens_the_store_throughout_rotations() {
         is_caught |= broken.0.lock().unwrap().violations.contains(LOCKED_OUT);
         let site = rehearse(seed, next, &Request::RotateCa).await;
         let model = site.0.lock().unwrap();
-        assert!(
-            model.violations.is_empty(),
-            "seed {seed}: {:?}",
-            model.violations
-        );
+        assert_eq!(model.violations, BTreeSet::new(), "seed {seed}");
         assert!(
             model.upkeep.key == model.upkeep.current && model.facts.ca.old_contexts.is_empty(),
             "seed {seed}"
@@ -167,11 +152,7 @@ async fn an_upgrade_reaches_everything_unless_its_package_is_broken() {
     for seed in 0..30 {
         let site = rehearse(seed, next, &Request::Upgrade(Release::default())).await;
         let model = site.0.lock().unwrap();
-        assert!(
-            model.violations.is_empty(),
-            "seed {seed}: {:?}",
-            model.violations
-        );
+        assert_eq!(model.violations, BTreeSet::new(), "seed {seed}");
         let has_finished =
             model.upkeep.upgraded.len() == NODES.len() && model.facts.old_agents.is_empty();
         assert_eq!(has_finished, !model.upkeep.is_broken, "seed {seed}");
