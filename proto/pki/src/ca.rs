@@ -176,10 +176,6 @@ impl Ca {
         spki_pin_of_cert_der(&self.cert).unwrap_or_default()
     }
 
-    pub(crate) fn cert_der(&self) -> &CertificateDer<'static> {
-        &self.cert
-    }
-
     /// Issues a certificate for the key in a CSR. The CSR's signature must prove possession of the key. All requested
     /// names and extensions are ignored.
     pub fn sign_request(&self, csr_pem: &str, leaf: &Leaf, now: SystemTime) -> Result<Issued> {

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
-use std::str::FromStr;
 
 use crate::{PkiError, Result};
 
@@ -89,14 +88,6 @@ impl fmt::Display for Name {
             Self::Dns(name) => f.write_str(name),
             Self::Ip(ip) => ip.fmt(f),
         }
-    }
-}
-
-impl FromStr for Name {
-    type Err = PkiError;
-
-    fn from_str(text: &str) -> Result<Self> {
-        Self::parse(text)
     }
 }
 

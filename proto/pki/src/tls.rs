@@ -137,15 +137,6 @@ pub fn pinned_client_config(pin: &str) -> Result<ClientConfig> {
     Ok(harden_client(config))
 }
 
-/// A client without a certificate, for servers of the bundle's CAs.
-pub fn anonymous_client_config(ca_bundle_pem: &str) -> Result<ClientConfig> {
-    let cas = pem::certificates("CA bundle", ca_bundle_pem)?;
-    let config = client(&[&TLS13])?
-        .with_root_certificates(root_store(&cas)?)
-        .with_no_client_auth();
-    Ok(harden_client(config))
-}
-
 /// A client for etcd and kube-apiserver: it also allows TLS 1.2 and uses no ALPN. `pair` is the certificate chain and
 /// the key.
 pub fn plain_https_client_config(

@@ -38,15 +38,13 @@ static FIXTURES: LazyLock<Fixtures> = LazyLock::new(|| {
 fn leaf() -> Leaf {
     let identity = Identity::new(Role::Agent, "n1").expect("an identity");
     Leaf {
-        common_name: "n1".to_owned(),
         organization: vec!["o".to_owned()],
         names: vec![
             Name::parse("n1.example").expect("a name"),
             Name::parse("10.0.0.1").expect("a name"),
         ],
         uri: Some(identity.to_uri()),
-        usage: Usage::Both,
-        validity: Duration::from_secs(3_600),
+        ..Leaf::new("n1", Usage::Both, Duration::from_secs(3_600))
     }
 }
 

@@ -113,7 +113,6 @@ fn weak_and_unsupported_keys_are_refused() {
 fn a_kubernetes_leaf_reads_back() {
     let ca = new_ca("kubernetes");
     let leaf = Leaf {
-        common_name: "kube-apiserver".to_owned(),
         organization: vec![
             "system:nodes".to_owned(),
             "kubeadm:cluster-admins".to_owned(),
@@ -124,9 +123,7 @@ fn a_kubernetes_leaf_reads_back() {
             "[fd00::1]",
             "kubernetes.default",
         ]),
-        uri: None,
-        usage: Usage::Both,
-        validity: DAY,
+        ..Leaf::new("kube-apiserver", Usage::Both, DAY)
     };
     let issued = ca.issue(&leaf, now()).unwrap();
     let info = inspect_pem(&issued.issued.cert_pem).unwrap().remove(0);

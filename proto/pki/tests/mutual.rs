@@ -5,12 +5,21 @@ mod common;
 
 use common::*;
 use quorate_pki::{
-    Identity, Leaf, Role, TlsMaterial, Usage, anonymous_client_config, client_config,
+    Ca, Identity, Leaf, Role, TlsMaterial, Usage, client_config, enroll_server_config,
     mutual_server_config, plain_https_client_config, provider,
 };
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+
+fn both_servers(ca: &Ca) -> [ServerConfig; 2] {
+    let material = issued(ca, &server_leaf());
+    [
+        mutual_server_config(&material, None),
+        enroll_server_config(&material),
+    ]
+    .map(Result::unwrap)
+}
 
 #[test]
 fn both_sides_are_known_and_the_role_is_readable() {
@@ -28,11 +37,7 @@ fn both_sides_are_known_and_the_role_is_readable() {
 #[test]
 fn nothing_is_resumed() {
     let ca = new_ca("ca 1");
-    let material = issued(&ca, &server_leaf());
-    for config in [
-        mutual_server_config(&material, None).unwrap(),
-        quorate_pki::enroll_server_config(&material).unwrap(),
-    ] {
+    for config in both_servers(&ca) {
         assert_eq!(config.send_tls13_tickets, 0);
         assert_eq!(config.max_early_data_size, 0);
         assert!(!config.session_storage.can_cache());
@@ -44,7 +49,7 @@ fn nothing_is_resumed() {
 fn no_client_certificate_is_refused() {
     let ca = new_ca("ca 1");
     let outcome = connect(
-        anonymous_client_config(ca.cert_pem()).unwrap(),
+        plain_https_client_config(ca.cert_pem(), None).unwrap(),
         mutual_server_config(&issued(&ca, &server_leaf()), None).unwrap(),
         HOST,
     );
@@ -111,7 +116,7 @@ fn the_extended_key_usage_is_enforced() {
 fn a_leaf_cannot_sign() {
     let ca = new_ca("ca 1");
     let agent = ca.issue(&agent_leaf(), now()).unwrap();
-    let error = quorate_pki::Ca::load(&agent.issued.cert_pem, &agent.key_pem).unwrap_err();
+    let error = Ca::load(&agent.issued.cert_pem, &agent.key_pem).unwrap_err();
     assert!(error.to_string().contains("not a CA"), "{error}");
 }
 
@@ -141,11 +146,7 @@ fn tls_1_2_is_refused() {
         config.alpn_protocols = vec![b"h2".to_vec()];
         config
     };
-    let material = issued(&ca, &server_leaf());
-    for server in [
-        mutual_server_config(&material, None).unwrap(),
-        quorate_pki::enroll_server_config(&material).unwrap(),
-    ] {
+    for server in both_servers(&ca) {
         let refusal = connect(old(), server, HOST).server_refusal();
         assert_contains(&refusal, "PeerIncompatible");
     }
@@ -179,7 +180,6 @@ fn only_the_probe_speaks_tls_1_2() {
         assert_eq!(outcome.alpn, None);
     }
     for client in [
-        anonymous_client_config(ca.cert_pem()).unwrap(),
         client_config(&issued(&ca, &agent_leaf())).unwrap(),
         quorate_pki::pinned_client_config(&ca.spki_pin()).unwrap(),
     ] {

@@ -9,14 +9,15 @@ use quorate_pki::{Ca, Leaf, Usage, inspect_pem, pair_matches, signed_by};
 #[test]
 fn keeps_subject_usages_and_key() {
     let ca = new_ca("kubernetes");
-    for usage in [Usage::Server, Usage::Client, Usage::Both] {
+    for (usage, expected) in [
+        (Usage::Server, (true, false)),
+        (Usage::Client, (false, true)),
+        (Usage::Both, (true, true)),
+    ] {
         let leaf = Leaf {
-            common_name: "kube-apiserver".into(),
             organization: vec!["system:masters".into()],
             names: names(&["kubernetes", "10.0.0.1"]),
-            uri: None,
-            usage,
-            validity: DAY,
+            ..Leaf::new("kube-apiserver", usage, DAY)
         };
         let old = ca.issue(&leaf, now()).unwrap();
         let wanted = names(&["kubernetes", "10.0.0.1", "10.0.0.10", "fd00::1"]);
@@ -41,11 +42,6 @@ fn keeps_subject_usages_and_key() {
         ssl.write("c", &new.issued.cert_pem);
         let text = ssl.run("x509 -in c -noout -ext extendedKeyUsage");
         let sides = (text.contains("Server Auth"), text.contains("Client Auth"));
-        let expected = match usage {
-            Usage::Server => (true, false),
-            Usage::Client => (false, true),
-            Usage::Both => (true, true),
-        };
         assert_eq!(sides, expected);
     }
 }

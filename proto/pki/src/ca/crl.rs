@@ -52,7 +52,7 @@ impl Ca {
 
     /// The subject key identifier of the CA certificate, by which OpenSSL matches a list to its CA.
     fn key_id(&self) -> Result<KeyIdMethod> {
-        let cert = der::certificate(self.cert_der())?;
+        let cert = der::certificate(&self.cert)?;
         let stated = cert.iter_extensions().find_map(|extension| {
             if let ParsedExtension::SubjectKeyIdentifier(id) = extension.parsed_extension() {
                 Some(id.0.to_vec())
