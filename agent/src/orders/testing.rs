@@ -7,8 +7,8 @@ use crate::kube::objects::kube_proxy;
 use crate::kube::testing::FakeApi;
 use crate::paths::Paths;
 use crate::state::markers;
-use crate::testing::context::{FakeArtifacts, context_under};
-use crate::testing::fixtures::node_at;
+use crate::testing::context::{FakeArtifacts, RecordedProgress, context_under};
+use crate::testing::fixtures::{DAY, node_at};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorate_pki::{Ca, IssuedWithKey};
 use quorate_proto::v1::{
@@ -18,11 +18,16 @@ use quorate_proto::v1::{
 use serde_json::{Value, json};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// The context of an order without artifacts.
 pub fn context_at(paths: &Paths) -> Context {
-    context_under(paths.clone(), FakeArtifacts::of(&[])).0
+    recording_at(paths).0
+}
+
+/// Like [`context_at`], with what the order says.
+pub fn recording_at(paths: &Paths) -> (Context, RecordedProgress) {
+    context_under(paths.clone(), FakeArtifacts::of(&[]))
 }
 
 /// The context of an order for a node of the kubeadm cluster `c`.
@@ -69,6 +74,13 @@ pub fn store_pair(paths: &Paths, stem: &str, certificate: &str, key: &str) {
     let file = paths.pki().join(stem);
     write_file(&file.with_extension("crt"), certificate, 0o644);
     write_file(&file.with_extension("key"), key, 0o600);
+}
+
+/// Creates a CA and stores it where kubeadm does.
+pub fn store_ca(paths: &Paths, stem: &str, created: SystemTime) -> Ca {
+    let ca = Ca::create("kubernetes", 3650 * DAY, created).unwrap();
+    store_pair(paths, stem, ca.cert_pem(), ca.key_pem());
+    ca
 }
 
 pub fn kubeconfig_with(ca: &Ca, client: &IssuedWithKey) -> String {

@@ -91,7 +91,8 @@ fn next_key(paths: &Paths) -> PathBuf {
 #[cfg(test)]
 pub mod tests {
     use super::*;
-    use crate::orders::testing::{context_at, material_of, write_at};
+    use crate::orders::testing::{context_at, material_of, write_at, write_file};
+    use crate::testing::temp_root::temp_paths;
     use quorate_pki::{Ca, Leaf, Usage};
     use std::sync::Arc;
     use std::time::Duration;
@@ -99,8 +100,8 @@ pub mod tests {
     const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
     pub fn expired_certificates_are_replaced_once() {
-        let root = tempfile::tempdir().unwrap();
-        let (paths, long_ago) = (&Paths::under(root.path()), SystemTime::now() - 2 * YEAR);
+        let (_root, paths) = &temp_paths();
+        let long_ago = SystemTime::now() - 2 * YEAR;
         let leaf = Leaf::new("system:node:n1", Usage::Client, YEAR);
         let ca = Ca::create("n1-ca@1", 10 * YEAR, long_ago).unwrap();
         let old = ca.issue(&leaf, long_ago).unwrap();
@@ -108,11 +109,9 @@ pub mod tests {
         for (kind, text) in [("crt", &old.issued.cert_pem), ("key", &*old.key_pem)] {
             write_at(paths, &format!("/var/lib/kubelet/pki/kubelet.{kind}"), text);
         }
-        write_at(
-            paths,
-            "/etc/kubernetes/kubelet.conf",
-            "client-certificate-data: AA==\nclient-key-data: AA==\n",
-        );
+        let kubeconfig = paths.kubernetes("kubelet.conf");
+        let embedded = "client-certificate-data: AA==\nclient-key-data: AA==\n";
+        write_file(&kubeconfig, embedded, 0o644);
 
         let mut context = context_at(paths);
         let sign = |context: &Context| {
@@ -135,10 +134,6 @@ pub mod tests {
         let both = files::read_text(&link).unwrap();
         assert!(link.is_symlink() && pair_matches(&both, &both));
         assert!(!paths.kubelet("pki/kubelet.crt").exists() && !next_key(paths).exists());
-        assert!(
-            files::read_text(&paths.kubernetes("kubelet.conf"))
-                .unwrap()
-                .contains(CURRENT)
-        );
+        assert!(files::read_text(&kubeconfig).unwrap().contains(CURRENT));
     }
 }

@@ -8,7 +8,7 @@ use super::serving::issue_failed;
 use crate::context::{Context, Distro, Done};
 use crate::etcd::ports;
 use crate::host::key_pair::{Pair, first_certificate};
-use quorate_pki::{Ca, CertificateInfo, IssuedWithKey};
+use quorate_pki::{Ca, IssuedWithKey};
 use quorate_proto::v1::{Code, Problem, RenewCertificates};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -28,14 +28,14 @@ fn is_verifiable(port: u16, without_quorum: bool) -> bool {
     !without_quorum || port == ports().peer
 }
 
-/// Returns the pair's certificate if it exists and was issued before `since`.
-fn issued_before(pair: &Pair, since: SystemTime) -> Result<Option<CertificateInfo>, Problem> {
+/// Whether the pair's certificate exists and was issued before `since`.
+fn is_due(pair: &Pair, since: SystemTime) -> Result<bool, Problem> {
     let (certificate, _) = pair.read()?;
     if certificate.is_empty() {
-        return Ok(None);
+        return Ok(false);
     }
     let info = first_certificate(&certificate).ok_or_else(|| unreadable(&pair.certificate()))?;
-    Ok(Some(info).filter(|info| info.issued < since))
+    Ok(info.issued < since)
 }
 
 /// Reissues a certificate, by default with its current lifetime. It is never dated before `since`, which comes from the coordinator's
@@ -55,20 +55,17 @@ fn reissue(
         .map_err(|error| issue_failed(&error))
 }
 
-fn renew_pair(
+fn renewed(
     context: &Context,
     ca: &Ca,
     pair: &Pair,
     validity: Option<Duration>,
     since: SystemTime,
-    own: fn(&Path) -> Result<(), Problem>,
-) -> Result<(), Problem> {
+) -> Result<IssuedWithKey, Problem> {
     let location = pair.certificate().display().to_string();
     context.say(format!("renewing {location}"));
     let (certificate, key) = pair.read()?;
-    let new = reissue(ca, &certificate, &key, validity, since)
-        .map_err(|problem| problem.at(&location))?;
-    pair.install(&context.paths, &new.issued.cert_pem, &new.key_pem, own)
+    reissue(ca, &certificate, &key, validity, since).map_err(|problem| problem.at(&location))
 }
 
 fn unreadable(location: &Path) -> Problem {

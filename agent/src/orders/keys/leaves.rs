@@ -1,13 +1,13 @@
 //! Makes a server's own certificates and kubeconfigs follow a CA. They get new keys with the new CA, because the old ones may have leaked.
 
 use super::{Keep, KeyFiles, Pki};
-use crate::context::{Context, Distro};
-use crate::etcd::standalone::certificates::{LEAF_VALIDITY, let_etcd_read_key};
+use crate::context::Context;
+use crate::etcd::standalone::certificates::LEAF_VALIDITY;
 use crate::host::files;
-use crate::host::key_pair::{Pair, first_certificate};
+use crate::host::key_pair::first_certificate;
 use crate::kube::kubeconfig::Kubeconfig;
 use crate::kubeadm::{pki, trust};
-use crate::orders::certificates::{client_kubeconfigs, embed, lifetime};
+use crate::orders::certificates::{client_kubeconfigs, embed, lifetime, replace_pairs};
 use quorate_pki::{Ca, IssuedWithKey, signed_by};
 use quorate_proto::v1::{ClusterKey, Code, Problem};
 use std::path::Path;
@@ -26,26 +26,16 @@ pub(super) fn follow(
     let paths = &context.paths;
     let signer = pki::load_ca_at(&pki.file(stem))?;
     let ca = (signer, files::read_text(&pki.file(key.bundle))?);
-    let pairs = match pki.distro {
-        Distro::Kubeadm => {
-            Vec::from_iter(pki::signed_by(stem).iter().map(|it| pki::pair(paths, it)))
+    replace_pairs(paths, pki.distro, stem, |pair| {
+        if !pair.certificate().exists() {
+            return Ok(None);
         }
-        Distro::Etcd => ["client", "server", "peer"]
-            .map(|it| Pair::new(&pki.folder, it))
-            .into(),
-    };
-    for pair in pairs.iter().filter(|it| it.certificate().exists()) {
-        if let Some(new) = replacement(context, &ca, &pair.read()?.0, &pair.certificate())? {
-            let is_read_by_etcd = pki.distro == Distro::Etcd && !pair.key().ends_with("client.key");
+        let new = replacement(context, &ca, &pair.read()?.0, &pair.certificate())?;
+        if new.is_some() {
             keep(&pair.certificate()).and_then(|()| keep(&pair.key()))?;
-            pair.install(&context.paths, &new.issued.cert_pem, &new.key_pem, |key| {
-                match is_read_by_etcd {
-                    true => let_etcd_read_key(key),
-                    false => Ok(()),
-                }
-            })?;
         }
-    }
+        Ok(new)
+    })?;
 
     let mut kubeconfigs = client_kubeconfigs(paths);
     kubeconfigs.retain(|file| key.key == ClusterKey::KubernetesCa && file.exists());

@@ -1,9 +1,9 @@
 //! Renews the certificates of a standalone etcd member. Nothing restarts: etcd and the agent read them for each connection.
 
-use super::{is_verifiable, issued_before, renew_pair};
+use super::{is_due, is_verifiable, renewed};
 use crate::context::{Context, Distro, Done, Outcome};
 use crate::etcd::standalone::{certificates, health, ownership};
-use crate::host::key_pair::Pair;
+use crate::orders::certificates::replace_pairs;
 use crate::orders::certificates::serving::servers::ServerSpec;
 use crate::orders::certificates::serving::verify;
 use std::time::SystemTime;
@@ -12,16 +12,10 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
     ownership::require(context)?;
     let subject = ServerSpec::of(context, Distro::Etcd)?;
     let validity = Some(certificates::LEAF_VALIDITY);
-    let client = Pair::new(context.paths.etcd_pki(), "client");
-    if issued_before(&client, since)?.is_some() {
-        renew_pair(context, &subject.ca, &client, validity, since, |_| Ok(()))?;
-    }
-    for serving in &subject.serving {
-        if issued_before(&serving.pair, since)?.is_some() {
-            let own = subject.grant_key_access;
-            renew_pair(context, &subject.ca, &serving.pair, validity, since, own)?;
-        }
-    }
+    replace_pairs(&context.paths, Distro::Etcd, "etcd/ca", |pair| {
+        let renew = || renewed(context, &subject.ca, pair, validity, since);
+        is_due(pair, since)?.then(renew).transpose()
+    })?;
     let serving = subject.serving.iter();
     for serving in serving.filter(|it| is_verifiable(it.address.port(), without_quorum)) {
         verify::wait_until_served(context, serving).await?;

@@ -1,8 +1,8 @@
 //! Renews the certificates that `kubeadm certs renew all` would. kubeadm is not used, because a kill between its writes of key and
 //! certificate leaves the API server with a mismatched pair. The kubelet renews its own certificate unless that has expired.
 
-use super::{is_verifiable, issued_before, kubelet, reissue, renew_pair, unreadable};
-use crate::context::{Context, Done, Outcome};
+use super::{is_due, is_verifiable, kubelet, reissue, renewed, unreadable};
+use crate::context::{Context, Distro, Done, Outcome};
 use crate::host::files;
 use crate::host::key_pair::first_certificate;
 use crate::kube::kubeconfig::Kubeconfig;
@@ -11,7 +11,7 @@ use crate::kubeadm::pki::{PAIRS, load_ca, pair};
 use crate::kubeadm::{ownership, pending_restarts, root_kubeconfig, wait};
 use crate::orders::certificates::serving::servers::ServingPair;
 use crate::orders::certificates::serving::verify;
-use crate::orders::certificates::{client_kubeconfigs, embed};
+use crate::orders::certificates::{client_kubeconfigs, embed, replace_pairs};
 use crate::paths::Paths;
 use quorate_proto::kubeadm::API_PORT;
 use quorate_proto::ports::EtcdPorts;
@@ -35,8 +35,8 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
         // A worker has only the kubelet's certificate, which the kubelet renews.
         return Ok(Outcome::done());
     }
-    for (ca, stems) in PAIRS {
-        renew_pairs(context, ca, stems, since)?;
+    for (ca, _) in PAIRS {
+        renew_pairs(context, ca, since)?;
     }
     let changes = kubeconfigs(paths, since)?;
     let kubelets = kubelet::renew_if_expired(paths, since)?;
@@ -72,21 +72,11 @@ pub async fn run(context: &Context, since: SystemTime, without_quorum: bool) -> 
 }
 
 /// Reads the CA key only if a certificate needs renewal, because the key may be stored off the node.
-fn renew_pairs(
-    context: &Context,
-    ca: &str,
-    stems: &[&str],
-    since: SystemTime,
-) -> Result<(), Problem> {
-    let paths = &context.paths;
-    for stem in stems {
-        let pair = pair(paths, stem);
-        if issued_before(&pair, since)?.is_some() {
-            let signer = load_ca(paths, ca)?;
-            renew_pair(context, &signer, &pair, None, since, |_| Ok(()))?;
-        }
-    }
-    Ok(())
+fn renew_pairs(context: &Context, ca: &str, since: SystemTime) -> Result<(), Problem> {
+    replace_pairs(&context.paths, Distro::Kubeadm, ca, |pair| {
+        let renew = || renewed(context, &load_ca(&context.paths, ca)?, pair, None, since);
+        is_due(pair, since)?.then(renew).transpose()
+    })
 }
 
 fn kubeconfigs(
@@ -118,11 +108,12 @@ fn kubeconfigs(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::net::tls_probe::unix;
     use crate::orders::certificates::lifetime;
-    use crate::orders::testing::{context_at, kubeconfig_with, store_pair, write_file};
+    use crate::orders::testing::{kubeconfig_with, store_ca, store_pair, write_file};
     use crate::testing::fixtures::{self, DAY};
-    use crate::testing::temp_root::temp_paths;
-    use quorate_pki::{Ca, Leaf, Usage, pair_matches};
+    use crate::testing::temp_root::{temp_context, temp_paths};
+    use quorate_pki::{Leaf, Usage, pair_matches};
     use std::time::Duration;
 
     fn leaf(name: &str, usage: Usage) -> Leaf {
@@ -132,31 +123,18 @@ mod tests {
         }
     }
 
-    /// Creates the cluster's CA and stores it where kubeadm does.
-    fn stored_ca(paths: &Paths, created: SystemTime) -> Ca {
-        let ca = Ca::create("kubernetes", 3650 * DAY, created).unwrap();
-        store_pair(paths, "ca", ca.cert_pem(), ca.key_pem());
-        ca
-    }
-
     #[test]
     fn renews_only_certificates_issued_before_the_cutoff() {
-        let (_root, paths) = temp_paths();
-        let context = context_at(&paths);
+        let (_root, context) = temp_context();
         let (now, then) = (SystemTime::now(), SystemTime::now() - 30 * DAY);
-        let ca = stored_ca(&context.paths, then);
+        let ca = store_ca(&context.paths, "ca", then);
         for (stem, at) in [("apiserver", then), ("apiserver-kubelet-client", now)] {
-            let issued = ca.issue(&leaf(stem, Usage::Both), at).unwrap();
-            store_pair(
-                &context.paths,
-                stem,
-                &issued.issued.cert_pem,
-                &issued.key_pem,
-            );
+            let new = ca.issue(&leaf(stem, Usage::Both), at).unwrap();
+            store_pair(&context.paths, stem, &new.issued.cert_pem, &new.key_pem);
         }
         let read = |stem: &str| pair(&context.paths, stem).read().unwrap();
         let before = (read("apiserver").0, read("apiserver-kubelet-client").0);
-        let renew = |since| renew_pairs(&context, "ca", PAIRS[0].1, since).unwrap();
+        let renew = |since| renew_pairs(&context, "ca", since).unwrap();
         let since = now - DAY;
         renew(since);
         let (certificate, key) = read("apiserver");
@@ -173,10 +151,7 @@ mod tests {
         renew(since);
         assert_eq!(read("apiserver").0, certificate);
         // A certificate issued after the order was created is new enough.
-        let seconds = now
-            .duration_since(SystemTime::UNIX_EPOCH)
-            .unwrap()
-            .as_secs();
+        let seconds = unix(now).unsigned_abs();
         let ordered = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
         renew(ordered);
         assert_eq!(read("apiserver").0, certificate);
@@ -193,14 +168,11 @@ mod tests {
     fn renews_every_kubeconfig_except_the_kubelets() {
         let (_root, paths) = temp_paths();
         let then = SystemTime::now() - 30 * DAY;
-        let ca = stored_ca(&paths, then);
+        let ca = store_ca(&paths, "ca", then);
         for name in ["admin.conf", "kubelet.conf"] {
             let issued = ca.issue(&leaf("admin", Usage::Client), then).unwrap();
-            write_file(
-                &paths.kubernetes(name),
-                &kubeconfig_with(&ca, &issued),
-                0o600,
-            );
+            let text = kubeconfig_with(&ca, &issued);
+            write_file(&paths.kubernetes(name), &text, 0o600);
         }
         let changes = kubeconfigs(&paths, SystemTime::now()).unwrap();
         assert_eq!(changes.len(), 1);

@@ -41,10 +41,10 @@ pub fn renew_if_expired(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{store_pair, write_file};
+    use crate::orders::testing::{store_ca, write_file};
     use crate::testing::fixtures::{DAY, leaf};
     use crate::testing::temp_root::temp_paths;
-    use quorate_pki::{Ca, Leaf, Usage, pair_matches};
+    use quorate_pki::{Leaf, Usage, pair_matches};
     use std::os::unix::fs::symlink;
 
     #[test]
@@ -56,8 +56,7 @@ mod tests {
             "no certificate exists"
         );
 
-        let ca = Ca::create("kubernetes", 3650 * DAY, now - 400 * DAY).unwrap();
-        store_pair(&paths, "ca", ca.cert_pem(), ca.key_pem());
+        let ca = store_ca(&paths, "ca", now - 400 * DAY);
         let folder = paths.kubelet("pki");
         let file = folder.join("kubelet-client-1.pem");
         let leaf = Leaf {

@@ -5,7 +5,8 @@ use super::names::tests::names;
 use super::*;
 use crate::etcd::testing::TestCluster;
 use crate::host::key_pair::Pair;
-use crate::testing::context::{FakeArtifacts, context_under};
+use crate::net::tls_probe::probe;
+use crate::orders::testing::recording_at;
 use crate::testing::temp_root::{temp_context, temp_paths};
 use std::time::Duration;
 
@@ -32,13 +33,11 @@ async fn etcd_serves_the_new_names_without_a_restart() {
     let subject = subject(&cluster);
     let serving = &subject.serving[0];
     let (_root, paths) = temp_paths();
-    let (context, said) = context_under(paths, FakeArtifacts::of(&[]));
+    let (context, said) = recording_at(&paths);
     let look = async || {
         let host = serving.address.ip().to_string();
-        crate::net::tls_probe::probe(serving.address, &host, Duration::from_secs(5))
-            .await
-            .unwrap()
-            .info
+        let served = probe(serving.address, &host, Duration::from_secs(5)).await;
+        served.unwrap().info
     };
     let before = look().await;
     let added = names(&["lb.example", "10.9.9.9"]);

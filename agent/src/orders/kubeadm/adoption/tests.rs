@@ -1,12 +1,11 @@
 use super::*;
-use crate::orders::testing::{context_on, store_pair};
+use crate::orders::testing::{context_on, store_ca};
 use crate::paths::Paths;
 use crate::testing::fixtures::node_named;
-use crate::testing::temp_root::{temp_context, temp_paths, write_private};
-use quorate_pki::Ca;
+use crate::testing::temp_root::{temp_paths, write_private};
 use quorate_proto::v1::NodeConfig;
 use serde_json::json;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 const ETCD: &str = "/etc/kubernetes/manifests/etcd.yaml";
@@ -23,8 +22,7 @@ fn control_plane(paths: &Paths) -> NodeConfig {
     let etcd = "--name=n1 --initial-advertise-peer-urls=https://10.0.0.1:2380";
     write_private(paths, ETCD, &pod(etcd));
     for name in ["ca", "front-proxy-ca", "etcd/ca"] {
-        let ca = Ca::create("ca", Duration::from_secs(3_600), SystemTime::now()).unwrap();
-        store_pair(paths, name, ca.cert_pem(), ca.key_pem());
+        store_ca(paths, name, SystemTime::now());
     }
     node::identify(paths, &node_named("n1"))
 }
@@ -115,40 +113,37 @@ fn a_control_plane_without_its_taint_is_also_a_worker() {
     assert!(!cluster::node_of(&object.clone().into()).worker);
 }
 
-fn order_for(context: &mut Context, node: NodeConfig) -> Adopt {
-    *context = context_on(&context.paths, node);
-    Adopt {
+/// The context and the order that adopt `node`.
+fn adoption_of(paths: &Paths, node: NodeConfig) -> (Context, Adopt) {
+    let context = context_on(paths, node);
+    let order = Adopt {
         found: context.order.cluster.clone(),
         ca_hash: "sha256:other".into(),
         install: "i".into(),
         ..Adopt::default()
-    }
+    };
+    (context, order)
 }
 
 #[tokio::test]
 async fn a_machine_with_another_ca_is_not_marked() {
-    let (_root, mut context) = temp_context();
-    let node = control_plane(&context.paths);
-    let order = order_for(&mut context, node);
-    assert_eq!(
-        adopt(&context, &order).await.err().unwrap().code,
-        "node-occupied"
-    );
+    let (_root, paths) = temp_paths();
+    let (context, order) = adoption_of(&paths, control_plane(&paths));
+    let problem = adopt(&context, &order).await.err().unwrap();
+    assert_eq!(problem.code, "node-occupied");
     assert!(!context.paths.markers().exists());
 }
 
 /// A Kubernetes node needs kubeadm, so only the host tests repeat its adoption.
 #[tokio::main(flavor = "current_thread")]
 pub async fn adopting_twice_records_the_same_markers() {
-    let (_root, mut context) = temp_context();
-    markers::update(&context.paths, |it| it.load_balancer = "kept".into()).unwrap();
-    let order = order_for(
-        &mut context,
-        NodeConfig {
-            load_balancer: true,
-            ..NodeConfig::default()
-        },
-    );
+    let (_root, paths) = temp_paths();
+    markers::update(&paths, |markers| markers.load_balancer = "kept".into()).unwrap();
+    let node = NodeConfig {
+        load_balancer: true,
+        ..NodeConfig::default()
+    };
+    let (context, order) = adoption_of(&paths, node);
     for _ in 0..2 {
         adopt(&context, &order).await.unwrap();
         let markers = markers::load(&context.paths).unwrap();
