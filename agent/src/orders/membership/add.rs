@@ -3,17 +3,19 @@
 use super::{
     Abort, LocalMember, Retries, describe_all, has_peer_url, outcome, voters, voters_differ,
 };
-use crate::context::{Context, Done};
+use crate::context::{Context, Done, Outcome};
 use crate::etcd::{EtcdRefusal, version};
 use quorate_proto::etcd::{Member, MemberAddResponse};
 use quorate_proto::v1::{AddMember, Code, MemberAddress, OrderResult, Problem};
 use std::collections::BTreeSet;
 
 pub async fn run(context: &Context, order: &AddMember) -> Done {
-    let via = LocalMember::local(context)?;
+    Ok(through(&LocalMember::local(context)?, order).await)
+}
+
+pub(super) async fn through(via: &LocalMember, order: &AddMember) -> Outcome {
     let mut tries = Retries::default();
-    let ending = add(&via, order, &mut tries).await;
-    Ok(outcome(ending, &tries))
+    outcome(add(via, order, &mut tries).await, &tries)
 }
 
 /// What to do about the joining node, given the current members.
@@ -51,7 +53,7 @@ pub fn decide(members: &[Member], order: &AddMember) -> Decision {
     }
 }
 
-pub(super) async fn add(
+async fn add(
     via: &LocalMember,
     order: &AddMember,
     tries: &mut Retries,

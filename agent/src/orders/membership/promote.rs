@@ -1,7 +1,7 @@
 //! Promotes a learner to a voter once it has caught up.
 
 use super::{Abort, LocalMember, Retries, describe_all, has_peer_url, outcome, outdated};
-use crate::context::{Context, Done};
+use crate::context::{Context, Done, Outcome};
 use crate::etcd::EtcdRefusal;
 use quorate_proto::etcd::Member;
 use quorate_proto::v1::{Code, OrderResult, Problem, PromoteMember};
@@ -11,10 +11,12 @@ use std::time::Duration;
 const POLL: Duration = Duration::from_millis(100);
 
 pub async fn run(context: &Context, order: &PromoteMember) -> Done {
-    let via = LocalMember::local(context)?;
+    Ok(through(&LocalMember::local(context)?, order).await)
+}
+
+pub(super) async fn through(via: &LocalMember, order: &PromoteMember) -> Outcome {
     let mut tries = Retries::default();
-    let ending = promote(&via, order, &mut tries).await;
-    Ok(outcome(ending, &tries))
+    outcome(promote(via, order, &mut tries).await, &tries)
 }
 
 /// The state of the member to promote, according to the member list.
@@ -39,7 +41,7 @@ pub fn decide(members: &[Member], order: &PromoteMember) -> Decision {
     }
 }
 
-pub(super) async fn promote(
+async fn promote(
     via: &LocalMember,
     order: &PromoteMember,
     tries: &mut Retries,

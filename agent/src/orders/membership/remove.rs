@@ -1,10 +1,10 @@
 //! Removes a member by ID and peer URL, but only if a quorum of started, healthy voters remains.
 
 use super::{Abort, LocalMember, Retries, describe, describe_all, has_peer_url, outcome, outdated};
-use crate::context::{Context, Done};
+use crate::context::{Context, Done, Outcome};
 use crate::etcd::{EtcdClient, EtcdRefusal, alarms};
 use quorate_proto::etcd::{Member, StatusResponse};
-use quorate_proto::v1::{Code, OrderResult, Problem, RemoveMember};
+use quorate_proto::v1::{Code, OrderResult, OrderStatus, Problem, RemoveMember};
 use std::time::{Duration, Instant};
 
 /// A healthy member responds at once. A slower one does not count toward the quorum.
@@ -18,17 +18,21 @@ pub async fn run(context: &Context, order: &RemoveMember) -> Done {
     if order.dead || order.learner_only {
         super::close_connections(context, &order.peer_url).await;
     }
-    let mut tries = Retries::default();
-    let ending = remove(&via, order, &mut tries).await;
+    let outcome = through(&via, order).await;
     // The order is repeated only while the member is listed, so this must not fail it.
-    if ending.is_ok()
+    if outcome.result.status() == OrderStatus::Succeeded
         && let Err(problem) = alarms::disarm_stale(context).await
     {
         context.say(format!(
             "cannot disarm the alarms of the removed member: {problem}"
         ));
     }
-    Ok(outcome(ending, &tries))
+    Ok(outcome)
+}
+
+pub(super) async fn through(via: &LocalMember, order: &RemoveMember) -> Outcome {
+    let mut tries = Retries::default();
+    outcome(remove(via, order, &mut tries).await, &tries)
 }
 
 /// The state of the member to remove, according to the member list.
@@ -86,7 +90,7 @@ pub fn keeps_quorum(rest: usize, healthy: usize) -> bool {
     rest > 0 && healthy > rest / 2
 }
 
-pub(super) async fn remove(
+async fn remove(
     via: &LocalMember,
     order: &RemoveMember,
     tries: &mut Retries,

@@ -1,5 +1,7 @@
 //! Tests the membership orders against real etcd processes.
 
+use super::promote::through as promote;
+use super::remove::through as remove;
 use super::*;
 use crate::etcd::testing::TestCluster;
 use crate::orders::testing::eventually;
@@ -45,25 +47,11 @@ fn order_to_add(cluster: &TestCluster, number: u8, expected_voters: Vec<u64>) ->
 }
 
 async fn add(cluster: &TestCluster, order: &AddMember) -> Outcome {
-    let mut tries = Retries::default();
-    let ending = add::add(&via(cluster, 1, AMPLE), order, &mut tries).await;
-    outcome(ending, &tries)
-}
-
-async fn promote(via: &LocalMember, order: &PromoteMember) -> Outcome {
-    let mut tries = Retries::default();
-    let ending = promote::promote(via, order, &mut tries).await;
-    outcome(ending, &tries)
-}
-
-async fn remove(via: &LocalMember, order: &RemoveMember) -> Outcome {
-    let mut tries = Retries::default();
-    let ending = remove::remove(via, order, &mut tries).await;
-    outcome(ending, &tries)
+    add::through(&via(cluster, 1, AMPLE), order).await
 }
 
 #[track_caller]
-fn succeeded(outcome: Outcome) -> quorate_proto::v1::OrderResult {
+fn succeeded(outcome: Outcome) -> OrderResult {
     let result = outcome.result;
     assert_eq!(result.status(), OrderStatus::Succeeded, "{result:?}");
     result
@@ -74,8 +62,8 @@ fn code(outcome: &Outcome) -> &str {
     problem.map_or("", |problem| &problem.code)
 }
 
-/// Joins member `number` as a voter and returns its ID and peer URL.
-async fn join(cluster: &mut TestCluster, number: u8) -> PromoteMember {
+/// Joins member `number` as a voter. Returns the result of its addition.
+async fn join(cluster: &mut TestCluster, number: u8) -> OrderResult {
     let order = order_to_add(cluster, number, voters(cluster).await);
     let added = succeeded(add(cluster, &order).await);
     assert_eq!(added.initial_cluster.len(), usize::from(number));
@@ -86,7 +74,7 @@ async fn join(cluster: &mut TestCluster, number: u8) -> PromoteMember {
     };
     let promoted = succeeded(promote(&via(cluster, 1, AMPLE), &target).await);
     assert_eq!(promoted.rejected_calls, 0);
-    target
+    added
 }
 
 /// The table of idempotence tests runs this.
@@ -166,7 +154,8 @@ pub async fn a_second_member_joins_and_leaves() {
     cluster.kill(2);
     std::fs::remove_dir_all(cluster.home(2)).unwrap();
     let again = join(&mut cluster, 2).await;
-    assert_eq!(again.peer_url, target.peer_url);
+    let listed = |member: &MemberAddress| member.peer_url == target.peer_url;
+    assert!(again.initial_cluster.iter().any(listed));
     assert_ne!(again.member_id, target.member_id);
     succeeded(remove(&through_first, &removal).await);
     assert_eq!(voters(&cluster).await.len(), 2, "the order was stale");
@@ -253,15 +242,8 @@ async fn quorum_is_kept() {
     let mut cluster = TestCluster::start().await;
     let second = join(&mut cluster, 2).await;
     // This add comes before etcd's 5 s have passed. The rejected calls are counted, and the order still succeeds.
-    let order = order_to_add(&cluster, 3, voters(&cluster).await);
-    let added = succeeded(add(&cluster, &order).await);
-    assert!(added.rejected_calls > 0, "{added:?}");
-    cluster.launch(3, &added.initial_cluster);
-    let third = PromoteMember {
-        member_id: added.member_id,
-        peer_url: order.peer_url,
-    };
-    succeeded(promote(&via(&cluster, 1, AMPLE), &third).await);
+    let third = join(&mut cluster, 3).await;
+    assert!(third.rejected_calls > 0, "{third:?}");
 
     // The first member is the leader, so leadership is transferred before the removal.
     let client = EtcdClient::new(&cluster.access(1), CALL_TIMEOUT);
@@ -280,7 +262,7 @@ async fn quorum_is_kept() {
     cluster.kill(3);
     let removal = RemoveMember {
         member_id: third.member_id,
-        peer_url: third.peer_url,
+        peer_url: cluster.address(3).peer_url,
         ..RemoveMember::default()
     };
     let stuck = remove(&via(&cluster, 2, Duration::from_secs(3)), &removal).await;
