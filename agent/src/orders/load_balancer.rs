@@ -3,7 +3,7 @@
 pub mod local_proxy;
 pub mod remove;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 pub mod virtual_ip;
 
 use crate::context::{Context, Done, Outcome};

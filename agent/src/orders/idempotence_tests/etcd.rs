@@ -5,8 +5,8 @@ use super::harness::{Case, TestEnv, case, cluster};
 use crate::etcd::standalone::certificates;
 use crate::host::files;
 use crate::orders::etcd::join_material::{CA_CERTIFICATE, CA_KEY};
-use crate::orders::load_balancer::tests::{backend, frontend, order};
 use crate::orders::testing::member;
+use crate::testing::fixtures::{balancer_with, frontend_to};
 use crate::testing::temp_root::temp_paths;
 use quorate_pki::KeyRequest;
 use quorate_proto::v1::Distribution::Etcd;
@@ -168,12 +168,13 @@ pub fn check_storage() -> Case {
     case(Etcd, Action::CheckStorage(order), |_| {})
 }
 
-/// Replaces a configuration that an administrator wrote.
 pub fn balancer_order() -> ConfigureLoadBalancer {
-    let servers = vec![backend("n1", "10.0.0.1", 6443)];
-    order(vec![frontend("api", 6443, HealthCheck::Readyz, servers)])
+    let servers = [("n1", "10.0.0.1", 6443)];
+    let api = frontend_to("api", 6443, HealthCheck::Readyz, &servers);
+    balancer_with(vec![api])
 }
 
+/// Replaces a configuration that an administrator wrote.
 pub fn configure_load_balancer() -> Case {
     let setup = |env: &TestEnv<'_>| {
         env.write("/etc/haproxy/haproxy.cfg", "global\n");

@@ -8,7 +8,7 @@ use crate::host::files;
 use crate::host::key_pair::first_certificate;
 use crate::kube::testing::FakeApi;
 use crate::orders;
-use crate::orders::testing::{cluster_of, material_of, member};
+use crate::orders::testing::{cluster_of, material_of, member, write_at};
 use crate::paths::Paths;
 use crate::state::markers;
 use crate::testing::context::{FakeArtifacts, context_under};
@@ -129,9 +129,7 @@ impl<'a> TestEnv<'a> {
     }
 
     pub fn write(&self, location: &str, text: &str) {
-        let path = self.paths.at(location);
-        fs::create_dir_all(path.parent().expect("a folder")).expect("made");
-        fs::write(path, text).expect("written");
+        write_at(&self.paths, location, text);
     }
 
     /// Records that this node belongs to the cluster.
@@ -193,10 +191,7 @@ impl<'a> TestEnv<'a> {
         let result: RunResult = match done {
             Ok(done) => done.map(|outcome| {
                 let sealed = outcome.sealed.unwrap_or_default();
-                (
-                    outcome.result.status,
-                    sealed.files.keys().cloned().collect(),
-                )
+                (outcome.result.status, sealed.files.into_keys().collect())
             }),
             Err(_) if seen.killed => Err(Problem::new(Code::Killed, "killed")),
             Err(panic) => resume_unwind(panic),

@@ -1,7 +1,6 @@
 //! Cases for the orders that write files and reboot.
 
 use super::harness::{Case, TestEnv, case};
-use crate::orders::testing::write_at;
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{NodeFile, Reboot, WriteFiles};
@@ -18,7 +17,7 @@ pub fn write_files() -> Case {
         }],
         keep_earlier: false,
     };
-    let setup = |env: &TestEnv<'_>| write_at(&env.paths, FILE, "old");
+    let setup = |env: &TestEnv<'_>| env.write(FILE, "old");
     case(Kubeadm, Action::WriteFiles(order), setup).with_files(&[(FILE, "new")])
 }
 
@@ -27,6 +26,6 @@ pub fn reboot() -> Case {
         boot_id: "1".into(),
     };
     case(Kubeadm, Action::Reboot(order), |env| {
-        write_at(&env.paths, "/proc/sys/kernel/random/boot_id", "1");
+        env.write("/proc/sys/kernel/random/boot_id", "1");
     })
 }

@@ -6,51 +6,22 @@ use crate::haproxy::config::{IpFamily, intact_digest, render};
 use crate::haproxy::{Instance::Balancer, server_state};
 use crate::observe::load_balancer::view;
 use crate::orders::testing::{eventually, until_ok, write_at};
+use crate::testing::fixtures::{balancer_with, frontend_to};
 use crate::testing::temp_root::temp_paths;
-use quorate_proto::v1::{Backend, Frontend, HealthCheck, Markers};
-use std::net::{IpAddr, SocketAddr};
+use quorate_proto::v1::{HealthCheck, Markers};
 use std::process::Command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-pub fn backend(name: &str, address: &str, port: u32) -> Backend {
-    Backend {
-        name: name.into(),
-        address: address.into(),
-        port,
-    }
-}
-
-pub fn frontend(name: &str, port: u32, check: HealthCheck, backends: Vec<Backend>) -> Frontend {
-    Frontend {
-        name: name.into(),
-        port,
-        backends,
-        check: check as i32,
-    }
-}
-
-pub fn order(frontends: Vec<Frontend>) -> ConfigureLoadBalancer {
-    ConfigureLoadBalancer {
-        digest: "sha256:0a".into(),
-        frontends,
-        stats_port: 8404,
-        virtual_ip: None,
-    }
-}
-
 fn full() -> ConfigureLoadBalancer {
-    let api = vec![
-        backend("n1", "10.0.0.1", 6443),
-        backend("n2", "2001:db8::2", 6443),
-    ];
-    let etcd = vec![backend("n1", "10.0.0.1", 2379)];
-    let ingress = vec![backend("w-1", "no-such-host.invalid", 30443)];
-    order(vec![
-        frontend("api", 6443, HealthCheck::Readyz, api),
-        frontend("etcd", 2379, HealthCheck::Etcd, etcd),
-        frontend("ingress.https", 443, HealthCheck::Tcp, ingress),
-        frontend("empty", 444, HealthCheck::Tcp, vec![]),
+    let api = [("n1", "10.0.0.1", 6443), ("n2", "2001:db8::2", 6443)];
+    let etcd = [("n1", "10.0.0.1", 2379)];
+    let ingress = [("w-1", "no-such-host.invalid", 30443)];
+    balancer_with(vec![
+        frontend_to("api", 6443, HealthCheck::Readyz, &api),
+        frontend_to("etcd", 2379, HealthCheck::Etcd, &etcd),
+        frontend_to("ingress.https", 443, HealthCheck::Tcp, &ingress),
+        frontend_to("empty", 444, HealthCheck::Tcp, &[]),
     ])
 }
 
@@ -100,7 +71,7 @@ fn renders_each_kind_of_health_check() {
         "    server n2 [2001:db8::2]:6443 check check-ssl verify none inter 1s fastinter 600ms downinter 500ms fall 3 rise 2",
         "    server n1 10.0.0.1:2379 check port 2381 inter 500ms fall 2 rise 2 on-marked-down shutdown-sessions",
         r#"    http-check expect rstring '"health"\s*:\s*"true"'"#,
-        "    bind :::8404 v4v6",
+        "    bind :::8080 v4v6",
     ] {
         assert!(text.lines().any(|l| l == line), "{line} not in\n{text}");
     }
@@ -180,7 +151,7 @@ fn values_cannot_inject_configuration_lines() {
         let reserved = with(&|order| order.frontends[0].name = name.into());
         assert!(reserved.is_err(), "{name}");
     }
-    for port in [0, 65_536, 2379, 8404, u32::MAX] {
+    for port in [0, 65_536, 2379, 8080, u32::MAX] {
         let unusable = with(&|order| order.frontends[0].port = port);
         assert!(unusable.is_err(), "{port}");
     }
@@ -208,15 +179,22 @@ async fn haproxy_accepts_valid_and_explains_invalid_configurations() {
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
+/// Loopback addresses that no other test uses, by their last byte.
+fn addresses<const N: usize>(last: [u8; N]) -> [String; N] {
+    let (a, b) = unique_network();
+    last.map(|last| format!("127.{a}.{b}.{last}"))
+}
+
 /// An order for an etcd frontend alone.
-fn etcd_order(servers: Vec<Backend>) -> ConfigureLoadBalancer {
-    let mut order = order(vec![frontend("etcd", 23790, HealthCheck::Etcd, servers)]);
+fn etcd_order(servers: &[(&str, &str, u32)]) -> ConfigureLoadBalancer {
+    let mut order = balancer_with(vec![frontend_to("etcd", 23790, HealthCheck::Etcd, servers)]);
     order.stats_port = 0;
     order
 }
 
 /// Starts HAProxy with its files under `root`. It listens on the test's own address instead of on all.
-fn start_haproxy(root: &Path, text: &str, address: IpAddr) -> Process {
+fn start_haproxy(root: &Path, text: &str, address: &str) -> Process {
+    require_haproxy();
     let config = root.join("run.cfg");
     let own = text.replace("bind 0.0.0.0:", &format!("bind {address}:"));
     std::fs::write(&config, in_folder(&own, root)).unwrap();
@@ -225,8 +203,8 @@ fn start_haproxy(root: &Path, text: &str, address: IpAddr) -> Process {
 }
 
 /// Answers every connection as etcd's health endpoint does.
-async fn serve_health(address: SocketAddr, answer: &'static str) {
-    let listener = TcpListener::bind(address).await.unwrap();
+async fn serve_health(address: &str, port: u16, answer: &'static str) {
+    let listener = TcpListener::bind((address, port)).await.unwrap();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = [0; 1024];
@@ -242,16 +220,11 @@ async fn serve_health(address: SocketAddr, answer: &'static str) {
 
 #[tokio::test]
 async fn the_running_process_is_observed() {
-    require_haproxy();
     let (root, paths) = temp_paths();
-    let (a, b) = unique_network();
-    let address = |last| IpAddr::from([127, a, b, last]);
-    serve_health(SocketAddr::new(address(1), 2381), r#"{"health":"true"}"#).await;
-    serve_health(SocketAddr::new(address(2), 2381), r#"{"health":"false"}"#).await;
-    let servers = (1..=3)
-        .map(|n| backend(&format!("n{n}"), &address(n).to_string(), 2379))
-        .collect();
-    let order = etcd_order(servers);
+    let [n1, n2, n3, own] = addresses([1, 2, 3, 9]);
+    serve_health(&n1, 2381, r#"{"health":"true"}"#).await;
+    serve_health(&n2, 2381, r#"{"health":"false"}"#).await;
+    let order = etcd_order(&[("n1", &n1, 2379), ("n2", &n2, 2379), ("n3", &n3, 2379)]);
     let text = render(Balancer, &order, IpFamily::V4).unwrap();
     write_at(&paths, Balancer.config_file(), &text);
     let markers = Markers {
@@ -265,7 +238,7 @@ async fn the_running_process_is_observed() {
     let none = view(&paths, &Markers::default()).await.unwrap();
     assert_eq!(none, Default::default());
 
-    let _process = start_haproxy(root.path(), &text, address(9));
+    let _process = start_haproxy(root.path(), &text, &own);
 
     let seen = until_ok(async || {
         let seen = view(&paths, &markers).await.unwrap();
@@ -305,15 +278,16 @@ async fn the_running_process_is_observed() {
 
 #[tokio::test]
 async fn a_visitor_is_served_while_all_nodes_are_marked_down() {
-    require_haproxy();
     let (root, paths) = temp_paths();
-    let (a, b) = unique_network();
-    let address = IpAddr::from([127, a, b, 1]);
-    serve_health(SocketAddr::new(address, 30080), "hello").await;
-    let servers = vec![backend("n1", &address.to_string(), 30080)];
-    let order = order(vec![frontend("web", 23780, HealthCheck::Tcp, servers)]);
+    let [address] = addresses([1]);
+    serve_health(&address, 30080, "hello").await;
+    let web = frontend_to("web", 23780, HealthCheck::Tcp, &[("n1", &address, 30080)]);
+    let order = ConfigureLoadBalancer {
+        stats_port: 8404,
+        ..balancer_with(vec![web])
+    };
     let text = render(Balancer, &order, IpFamily::V4).unwrap();
-    let _process = start_haproxy(root.path(), &text, address);
+    let _process = start_haproxy(root.path(), &text, &address);
     eventually(async || is_serving(&paths, Balancer, &order).await).await;
 
     // The checks go to a closed port, as if each met a lost pod.
@@ -338,15 +312,12 @@ async fn a_visitor_is_served_while_all_nodes_are_marked_down() {
 /// the state file, which is then the only possible source of that state.
 #[tokio::test]
 async fn a_new_process_loads_the_saved_server_state() {
-    require_haproxy();
     let (root, paths) = temp_paths();
-    let (a, b) = unique_network();
-    let address = |last| IpAddr::from([127, a, b, last]);
-    serve_health(SocketAddr::new(address(1), 2381), r#"{"health":"true"}"#).await;
-    let servers = vec![backend("n1", &address(1).to_string(), 2379)];
-    let order = etcd_order(servers);
+    let [n1, own] = addresses([1, 9]);
+    serve_health(&n1, 2381, r#"{"health":"true"}"#).await;
+    let order = etcd_order(&[("n1", &n1, 2379)]);
     let text = render(Balancer, &order, IpFamily::V4).unwrap();
-    let start = || start_haproxy(root.path(), &text, address(9));
+    let start = || start_haproxy(root.path(), &text, &own);
     // HAProxy's operational state and health counter for the server.
     let health = async || {
         let known = socket::send_command(&paths, Balancer, "show servers state")
