@@ -3,6 +3,7 @@
 use super::*;
 use crate::etcd::testing::TestCluster;
 use crate::state::snapshot_store;
+use crate::testing::fixtures::order_id;
 use crate::testing::temp_root::{mode, temp_paths};
 
 /// A cluster ID in the coordinator's format.
@@ -10,13 +11,14 @@ const CLUSTER: &str = "01jd0000000000000000000000";
 
 fn order(number: u32, keep: u32) -> TakeSnapshot {
     TakeSnapshot {
-        snapshot: format!("01JD{number:022}"),
+        snapshot: order_id(number),
         keep,
         pinned: String::new(),
     }
 }
 
-#[tokio::test]
+/// The table of idempotence tests runs this.
+#[tokio::main(flavor = "current_thread")]
 pub async fn a_snapshot_is_verified_and_saved_once() {
     let mut cluster = TestCluster::start().await;
     let (_root, paths) = temp_paths();

@@ -156,7 +156,7 @@ pub mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::main(flavor = "current_thread")]
     pub async fn tidying_stops_at_a_refusal_and_keeps_the_rest_in_the_ledger() {
         let all = [
             "mon ok-to-rm d",
