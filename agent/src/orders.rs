@@ -222,14 +222,13 @@ fn misdirected(action: &Action) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::paths::Paths;
-    use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::testing::temp_root::temp_context;
     use quorate_proto::v1::Distribution;
     use std::sync::Arc;
 
     #[tokio::test]
     async fn a_standalone_etcd_cluster_refuses_kubernetes_orders() {
-        let (mut context, _) = context_under(Paths::under("/nonexistent"), FakeArtifacts::of(&[]));
+        let (_root, mut context) = temp_context();
         let order = Arc::make_mut(&mut context.order);
         order.cluster.get_or_insert_default().distribution = Distribution::Etcd as i32;
         order.action = Some(Action::DrainNode(Default::default()));

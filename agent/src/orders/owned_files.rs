@@ -194,8 +194,7 @@ fn digest(version: &Version) -> String {
 /// A check runs beside other orders, so the record is locked. One that cannot be parsed starts over.
 fn update<T>(paths: &Paths, change: impl FnOnce(&mut Record) -> T) -> Result<T, Problem> {
     let _lock = files::lock(&paths.runtime().join("owned-files.lock"))?;
-    let bytes = files::read_optional(&record_file(paths))?.unwrap_or_default();
-    let stored: Record = serde_json::from_slice(&bytes).unwrap_or_default();
+    let stored: Record = files::read_valid_json(&record_file(paths))?.unwrap_or_default();
     let mut record = stored.clone();
     let result = change(&mut record);
     if record == Record::default() {
@@ -218,6 +217,7 @@ fn copies(paths: &Paths) -> PathBuf {
 mod tests {
     use super::*;
     use crate::orders::testing::{context_at, write_at};
+    use crate::testing::temp_root::temp_paths;
 
     const FILE: &str = containerd::CONFIG;
 
@@ -229,8 +229,7 @@ mod tests {
 
     #[test]
     fn a_change_by_anyone_else_is_found_and_undone_without_being_lost() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = &Paths::under(root.path());
+        let (_root, paths) = &temp_paths();
         write_at(paths, kernel::SYSCTL_FILE, "not written by an order");
         order(paths, || write_at(paths, FILE, "ours"));
         assert_eq!(drift(paths).unwrap(), [(FILE.to_owned(), None)].into());
@@ -253,8 +252,7 @@ mod tests {
 
     #[test]
     fn what_a_killed_order_wrote_or_removed_is_no_drift() {
-        let root = tempfile::tempdir().unwrap();
-        let paths = &Paths::under(root.path());
+        let (_root, paths) = &temp_paths();
         order(paths, || {
             [FILE, swap::UNITS_DROPIN]
                 .iter()

@@ -5,7 +5,7 @@ mod clock;
 pub mod disk;
 pub(crate) mod environment;
 pub mod images;
-mod leftovers;
+pub mod leftovers;
 pub mod machine;
 mod network;
 mod ports;
@@ -80,15 +80,13 @@ async fn check_all(context: &Context, action: &Preflight) -> Result<Vec<Finding>
     let markers = markers::load(&context.paths)?;
     let documents = Documents::of(cluster)?;
     let role = Role::of(cluster, node, &markers);
+    let data = context.paths.at(documents.etcd_data());
     // PrepareCoordinator has installed the software, and the machine's cluster is no obstacle.
     if node.coordinator {
         let mut findings = ports::check(context, role, cluster, &[]);
         findings.extend(reachability::check(&action.reach).await);
         findings.extend(check_latency(context, role, &documents).await);
-        findings.push(disk::check_space(
-            context.paths.at(documents.etcd_data()),
-            DiskPurpose::Etcd,
-        ));
+        findings.push(disk::check_space(data, DiskPurpose::Etcd));
         return Ok(findings);
     }
     let (network, leftovers, environment, software, reach, latency, images, virtual_ip) = tokio::join!(
@@ -119,7 +117,6 @@ async fn check_all(context: &Context, action: &Preflight) -> Result<Vec<Finding>
         findings.extend(tools::check(&context.paths));
         findings.push(disk::check_image_space(&context.paths));
     } else if role.member {
-        let data = context.paths.at(documents.etcd_data());
         findings.push(disk::check_space(data, DiskPurpose::Etcd));
     }
     findings.extend(software);

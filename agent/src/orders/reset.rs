@@ -72,8 +72,7 @@ mod tests {
     use super::*;
     use crate::etcd::standalone;
     use crate::host::files;
-    use crate::orders::testing::{cluster_of, member};
-    use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::orders::testing::{cluster_of, member, recording_at};
     use crate::testing::temp_root::{temp_paths, write_private};
     use quorate_proto::v1::Distribution;
     use std::sync::Arc;
@@ -90,7 +89,7 @@ mod tests {
             let kept = standalone::environment_file(&paths);
             files::write_atomic(&kept, b"# somebody's\n", 0o644).unwrap();
             write_private(&paths, LOGIN, "machine m login me password hunter2\n");
-            let (mut context, said) = context_under(paths.clone(), FakeArtifacts::of(&[]));
+            let (mut context, said) = recording_at(&paths);
             let order = Arc::make_mut(&mut context.order);
             order.cluster.insert(cluster_of(Distribution::Etcd, "")).id = "older".into();
             order.node = Some(member());

@@ -90,11 +90,7 @@ pub async fn offer_rebuild(context: &Context, findings: &mut [Finding]) {
         .iter()
         .rfind(|line| DAMAGE.iter().any(|it| line.contains(it)))
     else {
-        let node = context
-            .order
-            .node
-            .as_ref()
-            .map_or("NODE", |node| &node.name);
+        let node = context.node().map_or("NODE", |node| &node.name);
         let failed = findings
             .iter_mut()
             .filter(|finding| is_down(finding) || finding.name == CheckName::EtcdContainer);

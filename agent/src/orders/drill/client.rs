@@ -1,10 +1,11 @@
 //! A test client that writes through the cluster's endpoint. Each write creates its own object, so every lost write can be detected.
 
-use crate::context::{self, Context, Distro};
+use crate::context::{Context, Distro, malformed};
 use crate::etcd::{EtcdAccess, EtcdClient};
 use crate::kube::api::Api;
 use crate::kube::endpoint;
 use crate::kube::types::Object;
+use crate::net::http::authority;
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
 use serde_json::json;
@@ -71,7 +72,9 @@ impl Client {
 
     pub async fn for_etcd(local: EtcdAccess, address: &str, id: &str) -> Result<Self, Problem> {
         let endpoint = local.for_url(&format!("https://{address}"));
-        let endpoint = endpoint.ok_or_else(|| malformed(&(address.to_owned(), 0)))?;
+        let endpoint = endpoint.ok_or_else(|| {
+            malformed("the order names no endpoint to measure").at(authority(address, 0))
+        })?;
         let lease = EtcdClient::new(&local, BULK_TIMEOUT)
             .grant_lease(LEASE_TTL)
             .await;
@@ -144,9 +147,4 @@ impl Client {
             }
         }
     }
-}
-
-fn malformed(address: &(String, u16)) -> Problem {
-    context::malformed("the order names no endpoint to measure")
-        .at(endpoint::format_host_port(address))
 }

@@ -54,8 +54,7 @@ async fn a_killed_etcd_shows_as_a_gap() {
         measure::measure(&context, &mut client, &watched, SETTLE_TIME),
         down
     );
-    let measured = measured.expect("measured").result.measured;
-    let measured = measured.expect("numbers");
+    let measured = measured.unwrap().result.measured.unwrap();
     assert!(measured.writes >= 10 && measured.failed > 0, "{measured:?}");
     // etcd is down for two seconds, but a busy machine may notice the outage late.
     assert!(measured.longest_gap_ms >= 1_000, "{measured:?}");
@@ -100,8 +99,7 @@ async fn kubernetes_writes_are_counted_and_removed() {
         measure::measure(&context, &mut client, &location, SETTLE_TIME),
         down
     );
-    let measured = measured.expect("measured").result.measured;
-    let measured = measured.expect("numbers");
+    let measured = measured.unwrap().result.measured.unwrap();
     assert!(measured.writes > 10 && measured.failed == 0, "{measured:?}");
     assert_eq!(measured.lost, 1, "{measured:?}");
     assert!(measured.dns_outage_ms.is_some(), "{measured:?}");

@@ -304,7 +304,7 @@ mod tests {
     use super::*;
     use crate::orders::testing::{binary_artifact, cluster_of, context_at, write_at, write_file};
     use crate::testing::context::{FakeArtifacts, context_under};
-    use crate::testing::temp_root::temp_paths;
+    use crate::testing::temp_root::{mode, temp_paths};
     use quorate_proto::v1::Distribution;
     use sha2::{Digest, Sha256};
     use std::fs;
@@ -340,33 +340,33 @@ mod tests {
         assert_eq!(digests("kubelet"), ["sha256:2", "sha256:4"]);
     }
 
+    /// Installs the binary, whose content is `text`, unless it is there. Returns what had changed.
+    async fn deliver(paths: &Paths, artifact: &ArtifactRef, text: &str) -> Vec<ArtifactRef> {
+        write_at(paths, "/cached", text);
+        let cached = paths.at("/cached").display().to_string();
+        let cache = FakeArtifacts::of(&[(&artifact.digest, &cached)]);
+        let (context, _) = context_under(paths.clone(), cache);
+        let changed = changed(paths, &[artifact]).await.expect("compared");
+        let mut fetches = Downloads::start(&context, &changed);
+        install(&context, &changed, &mut fetches).await.unwrap();
+        changed
+    }
+
     #[tokio::test]
     async fn a_binary_is_installed_once() {
-        let root = tempfile::tempdir().expect("folder");
-        let cached = root.path().join("cached");
-        fs::write(&cached, "program").expect("write");
+        let (_root, paths) = temp_paths();
         let digest = format!("sha256:{}", hex::encode(Sha256::digest("program")));
-        let path = cached.display().to_string();
-        let folder = FakeArtifacts::of(&[(digest.as_str(), path.as_str())]);
-        let (context, _) = context_under(Paths::under(root.path()), folder);
         let artifact = binary("kubeadm", "", &digest);
-        let chosen = [&artifact];
-        let first = changed(&context.paths, &chosen).await.expect("compare");
-        assert_eq!(first, std::slice::from_ref(&artifact));
-        let half = root.path().join("usr/local/bin/.quorate-x1y2");
+        let half = paths.at("/usr/local/bin/.quorate-x1y2");
         write_file(&half, "pro", 0o600);
-        let mut fetches = Downloads::start(&context, &first);
-        install(&context, &first, &mut fetches)
-            .await
-            .expect("placed");
+        let first = deliver(&paths, &artifact, "program").await;
+        assert_eq!(first, std::slice::from_ref(&artifact));
         assert!(!half.exists());
-        assert_eq!(changed(&context.paths, &chosen).await.expect("compare"), []);
-        let placed = root.path().join("usr/local/bin/kubeadm");
-        let mode = fs::metadata(&placed).expect("there").permissions().mode();
-        assert_eq!(mode & 0o777, 0o755);
+        assert_eq!(deliver(&paths, &artifact, "program").await, []);
+        let placed = paths.at("/usr/local/bin/kubeadm");
+        assert_eq!(mode(&placed), 0o755);
         fs::set_permissions(&placed, Permissions::from_mode(0o644)).expect("mode");
-        let not_executable = changed(&context.paths, &chosen).await.expect("compare");
-        assert_eq!(not_executable.len(), 1);
+        assert_eq!(deliver(&paths, &artifact, "program").await, first);
     }
 
     #[test]
@@ -399,20 +399,11 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_hosts_own_binary_is_backed_up() {
-        let (root, paths) = temp_paths();
+        let (_root, paths) = temp_paths();
         let target = paths.at("/usr/local/bin/kubectl");
         write_file(&target, "the host's", 0o755);
-        let cached = root.path().join("cached").display().to_string();
         for digest in ["sha256:1", "sha256:2"] {
-            fs::write(&cached, digest).expect("written");
-            let (context, _) =
-                context_under(paths.clone(), FakeArtifacts::of(&[(digest, &cached)]));
-            let artifact = binary("kubectl", "", digest);
-            let changed = changed(&paths, &[&artifact]).await.expect("compared");
-            let mut fetches = Downloads::start(&context, &changed);
-            install(&context, &changed, &mut fetches)
-                .await
-                .expect("placed");
+            deliver(&paths, &binary("kubectl", "", digest), digest).await;
         }
         let kept = backups::BackupKind::Permanent
             .list(&target)

@@ -130,26 +130,15 @@ mod tests {
     #[tokio::test]
     async fn each_artifact_is_fetched_once_and_failures_name_it() {
         let (context, said) = context(FakeArtifacts::of(&[("sha256:a", "/cache/a")]));
-        let good = ArtifactRef {
-            digest: "sha256:a".into(),
-            name: "a".into(),
-            size: 1,
+        let [good, bad] = [("a", 1), ("b", 0)].map(|(name, size)| ArtifactRef {
+            digest: format!("sha256:{name}"),
+            name: name.into(),
+            size,
             ..ArtifactRef::default()
-        };
-        let bad = ArtifactRef {
-            digest: "sha256:b".into(),
-            name: "b".into(),
-            ..ArtifactRef::default()
-        };
+        });
         let mut fetches = Downloads::start(&context, [&good, &bad, &good]);
-        assert_eq!(
-            fetches.wait_for(&good).await.expect("there"),
-            PathBuf::from("/cache/a")
-        );
-        assert_eq!(
-            fetches.wait_for(&bad).await.expect_err("absent").r#where,
-            "b"
-        );
+        assert_eq!(fetches.wait_for(&good).await, Ok("/cache/a".into()));
+        assert_eq!(fetches.wait_for(&bad).await.unwrap_err().r#where, "b");
         assert!(
             fetches.wait_for(&good).await.is_err(),
             "an artifact can be taken only once"

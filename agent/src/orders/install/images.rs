@@ -382,8 +382,8 @@ struct TempFiles<'a>(&'a Path);
 
 impl Drop for TempFiles<'_> {
     fn drop(&mut self) {
-        for suffix in ["plain", "plain.gz"] {
-            let _ = std::fs::remove_file(format!("{}.{suffix}", self.0.display()));
+        for suffix in [".plain", ".plain.gz"] {
+            let _ = std::fs::remove_file(files::with_suffix(self.0, suffix));
         }
     }
 }
@@ -398,7 +398,7 @@ async fn decompressed(archive: &Path) -> Result<Option<PathBuf>, Problem> {
         return Ok(None);
     }
     // gzip writes its output to the name without the suffix, and removes this link.
-    let compressed = PathBuf::from(format!("{}.plain.gz", archive.display()));
+    let compressed = files::with_suffix(archive, ".plain.gz");
     files::remove(&compressed)?;
     std::fs::hard_link(archive, &compressed).map_err(failed)?;
     Tool::new("gzip")

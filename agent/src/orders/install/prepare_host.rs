@@ -122,7 +122,7 @@ impl Artifacts for Standalone {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::write_at;
+    use crate::orders::testing::{context_at, write_at};
     use crate::testing::temp_root::temp_paths;
 
     #[tokio::test]
@@ -154,32 +154,21 @@ mod tests {
     async fn settings_that_a_reboot_would_undo_are_named_until_the_host_is_prepared() {
         let (_root, paths) = temp_paths();
         let lost = || lost_at_reboot(&paths).unwrap_or_default().what;
+        let named = || ["ip_forward", "swap"].map(|setting| lost().contains(setting));
         write_at(&paths, KUBELET_CONFIG, "kind: KubeletConfiguration\n");
         write_at(&paths, "/proc/sys/net/ipv4/ip_forward", "1\n");
         write_at(&paths, "/etc/sysctl.conf", "#net.ipv4.ip_forward=1\n");
         write_at(&paths, "/etc/fstab", "/swap.img none swap sw 0 0\n");
-        assert!(
-            lost().contains("ip_forward") && lost().contains("swap"),
-            "{}",
-            lost()
-        );
+        assert_eq!(named(), [true, true], "{}", lost());
 
         write_at(
             &paths,
             "/etc/sysctl.d/k8s.conf",
             "net.ipv4.ip_forward   = 1\n",
         );
-        assert!(
-            !lost().contains("ip_forward") && lost().contains("swap"),
-            "{}",
-            lost()
-        );
-        prepare(
-            &crate::orders::testing::context_at(&paths),
-            &["all".to_owned()],
-        )
-        .await
-        .unwrap();
+        assert_eq!(named(), [false, true], "{}", lost());
+        let ignored = ["all".to_owned()];
+        prepare(&context_at(&paths), &ignored).await.unwrap();
         assert_eq!(lost(), "");
         assert!(!swap::starts_at_boot(&paths));
     }

@@ -275,9 +275,7 @@ fn crictl(context: &Context) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{context_at, write_file};
-    use crate::paths::Paths;
-    use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::orders::testing::{context_at, recording_at, write_file};
     use crate::testing::temp_root::temp_paths;
 
     #[test]
@@ -298,8 +296,8 @@ mod tests {
 
     #[test]
     fn debian_cni_plugins_are_copied_once_and_overwrite_nothing() {
-        let root = tempfile::tempdir().expect("folder");
-        let [debian, addons] = ["usr/lib/cni", "opt/cni/bin"].map(|it| root.path().join(it));
+        let (_root, paths) = temp_paths();
+        let [debian, addons] = ["/usr/lib/cni", "/opt/cni/bin"].map(|folder| paths.at(folder));
         for (folder, name, text) in [
             (&debian, "bridge", "debian"),
             (&debian, "loopback", "debian"),
@@ -307,7 +305,7 @@ mod tests {
         ] {
             write_file(&folder.join(name), text, 0o644);
         }
-        let (context, said) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        let (context, said) = recording_at(&paths);
         cni_plugins(&context, Generation::One).expect("first");
         cni_plugins(&context, Generation::One).expect("second");
         assert_eq!(said.lines(), ["copied 1 CNI plugins to /opt/cni/bin"]);

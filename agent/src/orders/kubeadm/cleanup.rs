@@ -211,8 +211,7 @@ mod tests {
         create(&paths, &[&data]);
         let text = etcd_manifest::SAMPLE.replace("/var/lib/etcd", "/srv/etcd");
         write_file(&paths.etcd_manifest(), &text, 0o600);
-        let context = context_at(&paths);
-        remove_files(&context).unwrap();
+        remove_files(&context_at(&paths)).unwrap();
         assert_eq!(data.map(|file| paths.at(file).exists()), [false, true]);
     }
 

@@ -139,13 +139,15 @@ mod tests {
     use crate::testing::temp_root::temp_paths;
     use std::sync::Arc;
 
+    const MANIFEST: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
+
     #[test]
     fn a_garbled_encryption_file_fails_a_backup() {
         let (_root, paths) = temp_paths();
         let context = context_on(&paths, Default::default());
         let pod = "{kind: Pod, spec: {containers: [{command: [a, --encryption-provider-config=/key], \
             volumeMounts: [{name: a, mountPath: /key}]}], volumes: [{name: a, hostPath: {path: /key}}]}}";
-        write_at(&paths, "/etc/kubernetes/manifests/kube-apiserver.yaml", pod);
+        write_at(&paths, MANIFEST, pod);
         let whole = "resources: [{providers: [{aescbc: {keys: [{name: a, secret: b}]}}]}]";
         for text in ["", &whole[..30], &whole.replace(", secret: b", ""), whole] {
             write_at(&paths, "/key", text);
@@ -159,11 +161,7 @@ mod tests {
         let mut context = context_on(&paths, Default::default());
         assert_eq!(refuse_own_encryption(&context, "n4"), Ok(()));
         let manifest = "    - --encryption-provider-config=/etc/enc.yaml\n";
-        write_at(
-            &paths,
-            "/etc/kubernetes/manifests/kube-apiserver.yaml",
-            manifest,
-        );
+        write_at(&paths, MANIFEST, manifest);
         let problem = refuse_own_encryption(&context, "n4")
             .unwrap_err()
             .to_string();

@@ -115,6 +115,7 @@ fn accepted(answer: &Response) -> Result<bool, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kube::testing::response;
     use crate::testing::context::{FakeArtifacts, context};
 
     #[tokio::test]
@@ -130,10 +131,6 @@ mod tests {
 
     #[test]
     fn recognizes_a_completed_join() {
-        let answer = |status| Response {
-            status,
-            ..Response::default()
-        };
         for (status, expected) in [
             (200, Some(true)),
             (401, Some(false)),
@@ -141,7 +138,7 @@ mod tests {
             (404, Some(false)),
             (500, None),
         ] {
-            assert_eq!(accepted(&answer(status)).ok(), expected, "{status}");
+            assert_eq!(accepted(&response(status, "")).ok(), expected, "{status}");
         }
     }
 }

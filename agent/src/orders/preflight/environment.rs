@@ -6,7 +6,7 @@ mod resolver;
 use super::role::Role;
 use crate::context::Context;
 use crate::findings::ok;
-use crate::host::service;
+use crate::host::{files, service};
 use quorate_proto::cidr;
 use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, NodeConfig, Problem};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,8 +33,7 @@ pub async fn check(
         findings.push(packet_filter::evaluate(rules.as_ref()));
     }
     if role.runs_containers() {
-        let file = std::fs::read_to_string(context.paths.at("/etc/environment"));
-        let mut variables = parse(&file.unwrap_or_default());
+        let mut variables = parse(&files::text_or_empty(&context.paths.at("/etc/environment")));
         let own = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         });
@@ -72,13 +71,8 @@ fn evaluate_firewall(name: CheckName, active: bool) -> Finding {
 pub(crate) fn parse(text: &str) -> BTreeMap<String, String> {
     let entry = |line: &str| {
         let (name, value) = line.trim().trim_start_matches("export ").split_once('=')?;
-        let plain = !name.starts_with('#');
-        plain.then(|| {
-            (
-                name.trim().to_owned(),
-                value.trim_matches(['"', '\'']).to_owned(),
-            )
-        })
+        let value = value.trim_matches(['"', '\'']);
+        (!name.starts_with('#')).then(|| (name.trim().to_owned(), value.to_owned()))
     };
     text.lines().filter_map(entry).collect()
 }

@@ -144,6 +144,7 @@ fn evaluate(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::write_at;
     use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::Severity::{Fatal, Ok as Good, Warning};
 
@@ -216,11 +217,9 @@ mod tests {
             (DROP_INS[1], "DefaultEnvironment=https_proxy=http://proxy"),
         ] {
             assert!(!around(), "{text}");
-            let folder = paths.at(folder);
-            std::fs::create_dir_all(&folder).expect("folder");
-            std::fs::write(folder.join("proxy.conf"), text).expect("written");
+            write_at(&paths, &format!("{folder}/proxy.conf"), text);
             assert!(around(), "{text}");
-            std::fs::remove_dir_all(folder).expect("removed");
+            std::fs::remove_dir_all(paths.at(folder)).expect("removed");
         }
     }
 }

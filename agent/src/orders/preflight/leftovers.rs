@@ -19,7 +19,7 @@ const ETCD_CONFIGURATION: &str = "/etc/quorate/etcd";
 /// etcd keeps all of its data in this entry of its data directory, and ignores others such as lost+found.
 const MEMBER: &[&str] = &["member"];
 const MEMBER_CONFIGURATION: &[&str] = &["etcd.env", "pki/ca.crt", "pki/ca.key"];
-const CNI: &str = "/etc/cni/net.d";
+pub const CNI: &str = "/etc/cni/net.d";
 /// The extensions of the files that containerd reads there. Packages add other files as placeholders.
 const CNI_EXTENSIONS: [&str; 3] = [".conf", ".conflist", ".json"];
 /// Where kubeadm looks for container runtimes.
@@ -37,7 +37,7 @@ enum Leftover {
     Folder(String, &'static [&'static str]),
 }
 
-pub async fn check(
+pub(super) async fn check(
     context: &Context,
     role: Role,
     cluster: &ClusterConfig,
@@ -67,7 +67,7 @@ pub async fn check(
         findings.push(evaluate_leftover(&location, &found));
     }
     if role.runs_containers() {
-        findings.push(evaluate_cni(&networks(paths)));
+        findings.push(evaluate_cni(&networks(&paths.at(CNI)).unwrap_or_default()));
         findings.push(evaluate_sockets(&existing(paths, &SOCKETS)));
         let runs = active("kubelet.service").await;
         findings.push(evaluate_kubelet(runs, paths.at(KUBELET_CONF).exists()));
@@ -135,10 +135,11 @@ fn existing(paths: &Paths, places: &[&str]) -> Vec<String> {
     there.map(|location| (*location).to_owned()).collect()
 }
 
-fn networks(paths: &Paths) -> Vec<String> {
-    let mut names = files::entries(&paths.at(CNI)).unwrap_or_default();
+/// The names of the network configurations in a directory.
+pub fn networks(folder: &Path) -> Result<Vec<String>, Problem> {
+    let mut names = files::entries(folder)?;
     names.retain(|name| CNI_EXTENSIONS.iter().any(|ending| name.ends_with(ending)));
-    names
+    Ok(names)
 }
 
 fn evaluate_leftover(location: &Leftover, found: &[String]) -> Finding {
@@ -296,7 +297,7 @@ mod tests {
         for name in [".kubernetes-cni-keep", "README", "10-flannel.conflist"] {
             write_at(&paths, &format!("{CNI}/{name}"), "");
         }
-        assert_eq!(networks(&paths), ["10-flannel.conflist"]);
+        assert_eq!(networks(&paths.at(CNI)).unwrap(), ["10-flannel.conflist"]);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::environment;
 use super::role::Role;
 use crate::context::Context;
 use crate::findings::{ok, warning};
-use crate::host::swap;
+use crate::host::{files, swap};
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, Code, Cure, Finding, Problem};
@@ -14,7 +14,7 @@ const MIN_CPUS: usize = 2;
 const MIN_MEMORY_MB: u64 = 1700;
 
 pub fn check(context: &Context, role: Role, documents: &Documents) -> Vec<Finding> {
-    let read = |path: &str| std::fs::read_to_string(context.paths.at(path)).unwrap_or_default();
+    let read = |path: &str| files::text_or_empty(&context.paths.at(path));
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let mut findings = vec![
         evaluate_user(nix::unistd::geteuid().is_root()),

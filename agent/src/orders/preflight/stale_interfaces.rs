@@ -26,7 +26,7 @@ pub fn check(paths: &Paths, role: Role) -> Option<Finding> {
     if !role.runs_containers() || role.managed || paths.kubernetes("kubelet.conf").exists() {
         return None;
     }
-    let folder = paths.at("/etc/cni/net.d");
+    let folder = paths.at(super::leftovers::CNI);
     let names = files::entries(&folder).unwrap_or_default();
     let configured = String::from_iter(
         names

@@ -5,6 +5,7 @@ mod kernel_config;
 use super::role::Role;
 use crate::context::Context;
 use crate::findings::ok;
+use crate::host::files::text_or_empty;
 use crate::host::kernel::{MODULES, Module, unavailable};
 use crate::host::version::parse_version;
 use crate::kubeadm::user_settings::Documents;
@@ -36,32 +37,29 @@ pub fn check(
         return Vec::new();
     }
     let paths = &context.paths;
-    let kernel = read(paths, "/proc/sys/kernel/osrelease").trim().to_owned();
+    let kernel = text_or_empty(&paths.at("/proc/sys/kernel/osrelease"));
+    let kernel = kernel.trim();
     let mut findings = vec![worst(vec![
-        evaluate_kernel(&kernel),
+        evaluate_kernel(kernel),
         evaluate_groups(
             &read_cgroups(paths),
             parse_version(&cluster.version),
             documents.allow_cgroup_v1(),
         ),
-        kernel_config::check(paths, &kernel),
+        kernel_config::check(paths, kernel),
     ])];
     let six = cluster.pod_subnet.contains(':').then_some(FORWARDING_V6);
     findings.extend(std::iter::once(FORWARDING).chain(six).map(|key| {
-        let value = read(paths, key);
+        let value = text_or_empty(&paths.at(key));
         evaluate_forwarding(key, value.trim(), role.installed)
     }));
     findings.extend(MODULES.map(|module| {
         let stored = ["modules.dep", "modules.builtin"]
-            .map(|list| read(paths, &format!("/lib/modules/{kernel}/{list}")))
+            .map(|list| text_or_empty(&paths.at(&format!("/lib/modules/{kernel}/{list}"))))
             .concat();
         evaluate_module(module, module.is_active(paths), &stored)
     }));
     findings
-}
-
-pub fn read(paths: &Paths, path: &str) -> String {
-    std::fs::read_to_string(paths.at(path)).unwrap_or_default()
 }
 
 /// kubeadm reports these checks under one name. Returns the most severe finding, with the others' messages appended.
@@ -95,12 +93,12 @@ fn evaluate_kernel(release: &str) -> Finding {
 }
 
 fn read_cgroups(paths: &Paths) -> Cgroups {
-    let unified = read(paths, "/sys/fs/cgroup/cgroup.controllers");
+    let unified = text_or_empty(&paths.at("/sys/fs/cgroup/cgroup.controllers"));
     if !unified.is_empty() {
         return Cgroups::V2(unified.split_whitespace().map(str::to_owned).collect());
     }
     // Name, hierarchy, number, enabled.
-    let table = read(paths, "/proc/cgroups");
+    let table = text_or_empty(&paths.at("/proc/cgroups"));
     let enabled = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
@@ -112,12 +110,12 @@ fn read_cgroups(paths: &Paths) -> Cgroups {
 }
 
 fn evaluate_groups(groups: &Cgroups, version: Option<Version>, v1_allowed: bool) -> Finding {
-    let (number, needed, enabled_controllers) = match groups {
-        Cgroups::V1(enabled_controllers) => (1, GROUPS_V1.as_slice(), enabled_controllers),
-        Cgroups::V2(enabled_controllers) => (2, GROUPS_V2.as_slice(), enabled_controllers),
+    let (number, needed, enabled) = match groups {
+        Cgroups::V1(enabled) => (1, GROUPS_V1.as_slice(), enabled),
+        Cgroups::V2(enabled) => (2, GROUPS_V2.as_slice(), enabled),
     };
     let mut missing = needed.to_vec();
-    missing.retain(|name| !enabled_controllers.iter().any(|group| group == name));
+    missing.retain(|name| !enabled.iter().any(|group| group == name));
     if !missing.is_empty() {
         let missing = missing.join(", ");
         return Problem::new(
@@ -164,19 +162,16 @@ fn evaluate_forwarding(key: &str, value: &str, installed: bool) -> Finding {
 }
 
 fn evaluate_module(module: Module, active: bool, stored: &str) -> Finding {
+    let (check, name) = (module.check_name(), module.name());
     if active {
-        return ok(module.check_name(), format!("{} is active", module.name()));
+        return ok(check, format!("{name} is active"));
     }
-    let file = format!("/{}.ko", module.name());
-    if stored.contains(&file) {
-        return ok(
-            module.check_name(),
-            format!("{} can be loaded", module.name()),
-        );
+    if stored.contains(&format!("/{name}.ko")) {
+        return ok(check, format!("{name} can be loaded"));
     }
     unavailable(module)
         .because("it is neither loaded nor among the running kernel's modules")
-        .fatal(module.check_name())
+        .fatal(check)
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Decides whether a cluster can be updated. Pure.
 
 use crate::findings::ok;
-use crate::host::version::parse_version;
 use quorate_proto::releases::{self, Minor, Version, dotted};
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 
@@ -15,8 +14,8 @@ pub fn removed_apis(metrics: &str, from: Version, to: Version) -> Finding {
                 .find_map(|it| it.strip_prefix(name)?.strip_prefix("=\""));
             value?.split('"').next()
         };
-        let (major, minor, _) = parse_version(label("removed_release")?)?;
-        let affected = (from.0, from.1) < (major, minor) && (major, minor) <= (to.0, to.1);
+        let removal = Minor::parse(label("removed_release")?)?;
+        let affected = Minor::of(from) < removal && removal <= Minor::of(to);
         let name = format!(
             "{}/{} {}",
             label("group")?,
@@ -30,9 +29,8 @@ pub fn removed_apis(metrics: &str, from: Version, to: Version) -> Finding {
         return ok(CheckName::RemovedAPIs, "no removed API is in use");
     }
     let what = format!(
-        "clients use APIs that Kubernetes {}.{} does not serve: {}",
-        to.0,
-        to.1,
+        "clients use APIs that Kubernetes {} does not serve: {}",
+        Minor::of(to),
         names.join(", ")
     );
     let next =

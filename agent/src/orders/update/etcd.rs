@@ -4,11 +4,11 @@ use super::{attempt, node_files};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::standalone::{data_folder, health, ownership, quiesce, unit};
 use crate::host::service;
-use crate::host::version::parse_version;
 use crate::orders::install::packages::installed::Installed;
 use crate::orders::install::update::{self as software, Scope};
 use crate::orders::membership::before_stop;
 use crate::state::rollback::{Part, Rollback};
+use quorate_proto::releases::Minor;
 use quorate_proto::v1::{Code, Install, Problem, UpdateControlPlane};
 use tokio::time::timeout;
 
@@ -54,8 +54,7 @@ async fn undo(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
     let previous = rollback.record.packages.get(SERVER_PACKAGE);
     if let Some(previous) = previous.filter(|it| Some(it.as_str()) != now) {
         // A newer minor version that serves may have moved the cluster to its version, after which the earlier one refuses to start.
-        let minor = |version: &str| parse_version(version).map(|it| (it.0, it.1));
-        if minor(previous) < now.and_then(minor)
+        if Minor::parse(previous) < now.and_then(Minor::parse)
             && matches!(timeout(super::ETCD_START, start(context)).await, Ok(Ok(())))
         {
             context.say("etcd keeps its new version, because it is never downgraded");

@@ -1,11 +1,10 @@
 //! Adapts the static pod manifests that kubeadm generates to a running control plane, and compares them. Pure.
 
-use crate::host::version::parse_version;
-use crate::json::array;
 use crate::kube::types::Pod;
 use crate::kubeadm::etcd_data_guard;
 use crate::kubeadm::etcd_manifest::{self, arguments_mut, parse, to_yaml};
-use quorate_proto::releases::Version;
+use crate::orders::kubeadm::control_plane::images::tag_version;
+use quorate_proto::releases::{Minor, Version};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -73,15 +72,11 @@ fn lowers_patch(from: &str, to: &str) -> bool {
 /// Whether `to` has a lower minor version of etcd than `from`.
 pub fn lowers_etcd(from: &str, to: &str) -> bool {
     let versions = etcd_version(from).zip(etcd_version(to));
-    versions.is_some_and(|(from, to)| (to.0, to.1) < (from.0, from.1))
+    versions.is_some_and(|(from, to)| Minor::of(to) < Minor::of(from))
 }
 
 pub fn etcd_version(manifest: &str) -> Option<Version> {
     tag_version(&etcd_manifest::image(manifest).ok()?)
-}
-
-pub fn tag_version(image: &str) -> Option<Version> {
-    parse_version(image.split('@').next()?.rsplit_once(':')?.1)
 }
 
 /// Whether the pod mounts this file, or a directory that contains it.
@@ -93,13 +88,9 @@ pub fn mounts(manifest: &str, file: &str) -> bool {
 
 /// Whether a container with this command line was made from the manifest. The kubelet expands variables, so those words are not compared.
 pub fn is_run_by(manifest: &str, arguments: &[String]) -> bool {
-    let pod = parse(manifest).unwrap_or_default();
-    let words = |key: &str| {
-        array(&pod["spec"]["containers"][0][key])
-            .iter()
-            .filter_map(Value::as_str)
-    };
-    let wanted = Vec::from_iter(words("command").chain(words("args")));
+    let pod = Pod::from(parse(manifest).unwrap_or_default());
+    let container = pod.spec.containers.into_iter().next().unwrap_or_default();
+    let wanted = [container.command, container.args].concat();
     let mut pairs = wanted.iter().rev().zip(arguments.iter().rev());
     wanted.len() <= arguments.len()
         && pairs.all(|(wanted, it)| wanted == it || wanted.contains('$'))

@@ -5,7 +5,6 @@ use super::{attempt, node_files};
 use crate::containerd;
 use crate::containerd::containers::{self, Stage};
 use crate::context::{Context, Done, Outcome, malformed};
-use crate::host::version::parse_version;
 use crate::host::{files, service};
 use crate::json::from_bytes;
 use crate::kube::objects::nodes;
@@ -20,6 +19,7 @@ use crate::orders::install::update::{self as software, Scope};
 use crate::orders::kubeadm::control_plane::stop;
 use crate::orders::membership::before_stop;
 use crate::state::rollback::{Part, Rollback};
+use quorate_proto::releases::Minor;
 use quorate_proto::v1::{Code, Install, Problem, UpdateNode};
 use std::time::Duration;
 
@@ -112,8 +112,8 @@ async fn restart_kubelet_if_affected(
 }
 
 fn minors_differ(one: &str, other: &str) -> bool {
-    let versions = parse_version(one).zip(parse_version(other));
-    versions.is_some_and(|(one, other)| (one.0, one.1) != (other.0, other.1))
+    let versions = Minor::parse(one).zip(Minor::parse(other));
+    versions.is_some_and(|(one, other)| one != other)
 }
 
 /// A static pod's UID is a hash of the kubelet's own Pod type, which gains fields with each minor version. The new kubelet therefore

@@ -91,7 +91,7 @@ async fn ask_programs(
     let etcd = wanted.iter().find(|it| it.contains("/etcd:"));
     let versions = running_etcd(context, order)
         .await
-        .zip(etcd.and_then(|it| manifests::tag_version(it)));
+        .zip(etcd.and_then(|it| images::tag_version(it)));
     found.extend(versions.map(|(running, target)| checks::etcd(running, target)));
     if node.member && upgrades {
         found.extend(flags::servers(context, &wanted).await?);
@@ -106,7 +106,7 @@ async fn running_etcd(context: &Context, order: &PrepareUpdate) -> Option<Versio
     let reported =
         async { parse_version(&health::client(context).ok()?.status().await.ok()?.version) };
     let running = reported.await.or(manifests::etcd_version(&manifest));
-    running.max(manifests::tag_version(&order.etcd_image))
+    running.max(images::tag_version(&order.etcd_image))
 }
 
 async fn check_cluster(context: &Context, order: &PrepareUpdate) -> Result<Vec<Finding>, Problem> {

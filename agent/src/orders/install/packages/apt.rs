@@ -8,9 +8,10 @@ use crate::containerd::access;
 use crate::context::Context;
 use crate::host::tool::{Output, Tool};
 use quorate_proto::debian::repository::key_urls;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::{AptSource, Code, Problem};
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// Enough to refresh the lists of all the host's sources over a slow link.
@@ -243,7 +244,7 @@ async fn run_once(
     let refreshes = arguments.iter().any(|it| it == "update");
     let first = refreshes.then_some(Task::RefreshLists);
     let progress = Mutex::new(AptProgress::new(&context.paths, first));
-    let progress = || progress.lock().unwrap_or_else(PoisonError::into_inner);
+    let progress = || lock(&progress);
     let line = |line: &str| {
         progress().read(line);
         if let Some(line) = progress_line(line) {

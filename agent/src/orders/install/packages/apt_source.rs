@@ -52,10 +52,8 @@ fn find_host_file(paths: &Paths, source: &AptSource) -> Option<PathBuf> {
     std::iter::once(paths.at(HOST_SOURCES))
         .chain(files)
         .find(|file| {
-            let text = std::fs::read_to_string(file).unwrap_or_default();
-            parse_sources(file, &text)
-                .iter()
-                .any(|it| wanted.contains(it))
+            let listed = parse_sources(file, &files::text_or_empty(file));
+            listed.iter().any(|source| wanted.contains(source))
         })
 }
 
@@ -145,8 +143,7 @@ fn stanza(fields: &str, with_key: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::{context_at, write_file};
-    use crate::testing::context::{FakeArtifacts, context_under};
+    use crate::orders::testing::{context_at, recording_at, write_file};
     use crate::testing::temp_root::temp_paths;
 
     const FIELDS: &str =
@@ -179,8 +176,8 @@ mod tests {
 
     #[test]
     fn a_second_run_writes_nothing() {
-        let root = tempfile::tempdir().expect("folder");
-        let (context, said) = context_under(Paths::under(root.path()), FakeArtifacts::of(&[]));
+        let (root, paths) = temp_paths();
+        let (context, said) = recording_at(&paths);
         let source = source();
         assert!(write(&context, &source).expect("first"));
         assert!(!write(&context, &source).expect("second"));

@@ -102,18 +102,17 @@ mod tests {
         );
         assert_eq!(control.package, "containerd");
         assert_eq!(control.provides, "cri (= 1)");
-        let shown_all: Vec<Vec<String>> = control
-            .depends
-            .iter()
-            .map(|alternatives| alternatives.iter().map(Relation::to_string).collect())
-            .collect();
+        let show = |alternatives: &Vec<Relation>| {
+            Vec::from_iter(alternatives.iter().map(Relation::to_string)).join(" | ")
+        };
+        let shown = Vec::from_iter(control.depends.iter().map(show));
         assert_eq!(
-            shown_all,
+            shown,
             [
-                vec!["runc (>= 1.0~rc92~)"],
-                vec!["libc6 (>= 2.34)"],
-                vec!["python3", "perl"],
-                vec!["init"]
+                "runc (>= 1.0~rc92~)",
+                "libc6 (>= 2.34)",
+                "python3 | perl",
+                "init"
             ]
         );
     }

@@ -331,43 +331,37 @@ impl Program {
 mod tests {
     use super::*;
 
+    /// The revisions from 1 on, each with its status, its digest and the number that quorate has given it.
+    fn history(revisions: &[(&str, &str, &str)]) -> Vec<Object> {
+        let numbered = revisions.iter().zip(1_u64..);
+        Vec::from_iter(numbered.map(|((status, digest, own), version)| {
+            let labels = json!({"status": status, "version": version.to_string(), DIGEST_LABEL: digest, REVISION_LABEL: own});
+            Object::from(json!({"metadata": {"labels": labels}}))
+        }))
+    }
+
     #[test]
     fn a_failed_revision_is_rolled_back_if_the_deployed_one_is_wanted() {
-        let undone = |later: &[(&str, &str, &str)], wanted: &str| {
-            let all = [("deployed", "old", "1")].iter().chain(later).zip(1_u64..);
-            let history = Vec::from_iter(all.map(|((status, digest, own), version)| {
-                let labels = json!({"status": status, "version": version.to_string(), DIGEST_LABEL: digest, REVISION_LABEL: own});
-                Object::from(json!({"metadata": {"labels": labels}}))
-            }));
-            to_undo(&history, wanted, None).map(|(deployed, failed)| (deployed, number(failed)))
-        };
-        let failed = ("failed", "new", "2");
-        assert_eq!(undone(&[failed], "old"), Some((1, 2)));
-        assert_eq!(
-            undone(
-                &[
-                    ("pending-upgrade", "new", "2"),
-                    ("pending-rollback", "old", "1")
-                ],
-                "old"
-            ),
-            Some((1, 2))
-        );
-        assert_eq!(undone(&[failed], "new"), None);
-        assert_eq!(
-            undone(&[failed, ("pending-upgrade", "old", "1")], "old"),
-            None,
-            "someone else's command"
-        );
-        assert_eq!(undone(&[], "old"), None);
+        let (deployed, failed) = (("deployed", "old", "1"), ("failed", "new", "2"));
+        let upgrading = ("pending-upgrade", "new", "2");
+        let rolling_back = ("pending-rollback", "old", "1");
+        let someone_elses = ("pending-upgrade", "old", "1");
+        for (revisions, wanted, expected) in [
+            (&[deployed, failed][..], "old", Some((1, 2))),
+            (&[deployed, upgrading, rolling_back], "old", Some((1, 2))),
+            (&[deployed, failed], "new", None),
+            (&[deployed, failed, someone_elses], "old", None),
+            (&[deployed], "old", None),
+        ] {
+            let history = history(revisions);
+            let undone = to_undo(&history, wanted, None).map(|(to, from)| (to, number(from)));
+            assert_eq!(undone, expected, "{revisions:?}");
+        }
     }
 
     #[test]
     fn only_a_return_to_the_last_good_revision_rolls_a_deployed_one_back() {
-        let history = [("superseded", "old", "1"), ("deployed", "new", "2")].map(|(status, digest, version)| {
-let labels = json!({"status": status, "version": version, DIGEST_LABEL: digest, REVISION_LABEL: version});
-Object::from(json!({"metadata": {"labels": labels}}))
-});
+        let history = history(&[("superseded", "old", "1"), ("deployed", "new", "2")]);
         let targets =
             ["1", "2"].map(|good| to_undo(&history, "old", Some(good)).map(|(target, _)| target));
         assert_eq!(targets, [Some(1), None]);

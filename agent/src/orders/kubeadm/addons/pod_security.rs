@@ -3,7 +3,7 @@
 use super::objects;
 use crate::kube::api::{Api, percent_encode};
 use crate::kube::health::workload::Workload;
-use crate::kube::types::Object;
+use crate::kube::types::{Metadata, Object};
 use quorate_proto::kubeadm::security::{ENFORCE_LABEL, namespace_levels};
 use quorate_proto::v1::{Code, Manifest, Problem};
 use serde_json::{Value, json};
@@ -25,10 +25,10 @@ pub async fn label_namespaces(
     );
     for (name, level) in namespace_levels(addons, objects::read) {
         let labels_itself = defined.iter().any(|object| {
-            let metadata = &object["metadata"];
+            let metadata = Metadata::from(object["metadata"].clone());
             object["kind"] == "Namespace"
-                && metadata["name"] == name
-                && metadata["labels"][ENFORCE_LABEL].is_string()
+                && metadata.name == name
+                && metadata.labels.get(ENFORCE_LABEL).is_some()
         });
         let namespace = json!({"metadata": {"name": name, "labels": {ENFORCE_LABEL: level}, "annotations": {ANNOTATION: level}}});
         if api.create(NAMESPACES, &namespace).await?.is_none() && overwrite && !labels_itself {

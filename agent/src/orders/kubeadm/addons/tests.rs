@@ -6,8 +6,7 @@ use crate::host::tool::Output;
 use crate::kube::health::dns;
 use crate::kube::health::fixtures::{crashing, put_workload, running, waiting};
 use crate::kube::testing::FakeApi;
-use crate::orders::testing::{context_at, with_programs};
-use crate::testing::context::{FakeArtifacts, context_under};
+use crate::orders::testing::{context_at, recording_at, with_programs};
 use serde_json::json;
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -30,7 +29,7 @@ async fn installed(
     errors: &[&'static str],
     wait_seconds: u32,
 ) -> (Result<(), Problem>, Vec<String>, String) {
-    let (context, said) = context_under(api.paths.clone(), FakeArtifacts::of(&[]));
+    let (context, said) = recording_at(&api.paths);
     let applied = Rc::new(RefCell::new(Vec::new()));
     let (inputs, mut errors) = (Rc::clone(&applied), Vec::from(errors).into_iter());
     let play = move |words: &[&str], input: &str| {
@@ -106,8 +105,7 @@ async fn an_invalid_file_fails_immediately_and_permanently() {
     let api = FakeApi::start().await;
     let files = ["kind: A", "kind: B"];
     let (result, applied, _) = installed(&api, &files, &["spec.x: Required value"], 30).await;
-    let problem = result.unwrap_err();
-    assert_permanent(&problem, "Required value");
+    assert_permanent(&result.unwrap_err(), "Required value");
     assert_eq!(applied, ["kind: A"]);
 }
 
@@ -147,8 +145,7 @@ async fn dns_fails_permanently_after_the_grace_period() {
         wait.dns_failing_since = Instant::now().checked_sub(failing_for);
         let result = wait.poll(false).await;
         if let Some(cause) = cause {
-            let problem = result.unwrap_err();
-            assert_permanent(&problem, cause);
+            assert_permanent(&result.unwrap_err(), cause);
         } else {
             assert!(result.unwrap().is_some());
         }
@@ -218,12 +215,7 @@ async fn an_unchanged_addon_that_is_unwell_holds_no_later_one_back() {
         (&*changed, waiting("ContainerCreating"), 1),
     ] {
         put_workload(&api, &cni, &[container]);
-        assert_eq!(
-            installed(&api, &[yaml, "kind: Service"], &[], 0)
-                .await
-                .1
-                .len(),
-            applied
-        );
+        let (_, files, _) = installed(&api, &[yaml, "kind: Service"], &[], 0).await;
+        assert_eq!(files.len(), applied);
     }
 }

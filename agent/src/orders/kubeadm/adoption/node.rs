@@ -4,7 +4,6 @@ use super::{ca_hash, earlier, others, read_yaml, refusal};
 use crate::containerd::host_config;
 use crate::context::Context;
 use crate::host::logs::redact_flag;
-use crate::host::version::parse_version;
 use crate::host::{files, service};
 use crate::kube::types::Pod;
 use crate::kubeadm::config::Config;
@@ -16,8 +15,10 @@ use crate::net::http::authority;
 use crate::orders::install::packages::installed::Installed;
 use crate::orders::install::packages::required;
 use crate::orders::install::{prepare_host, runtime};
+use crate::orders::kubeadm::control_plane::images::tag_version;
 use crate::paths::{KUBELET, Paths};
 use quorate_proto::kubeadm::{API_PORT, documents::Kind, external_cloud_provider};
+use quorate_proto::releases::dotted;
 use quorate_proto::v1::{ClusterConfig, DiscoveredNode, NodeConfig, Problem};
 use serde_json::Value;
 
@@ -225,9 +226,7 @@ pub(super) fn control_plane_refusals(paths: &Paths, node: &NodeConfig) -> Vec<Pr
 
 /// The version in the tag of a static pod's image.
 pub fn image_version(pod: &Pod) -> Option<String> {
-    let image = pod.image()?;
-    let (major, minor, patch) = parse_version(image.split('@').next()?.rsplit_once(':')?.1)?;
-    Some(format!("v{major}.{minor}.{patch}"))
+    Some(format!("v{}", dotted(tag_version(pod.image()?)?)))
 }
 
 /// The arguments of the running kubelet.

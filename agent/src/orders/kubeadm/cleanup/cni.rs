@@ -7,14 +7,12 @@
 use crate::context::Context;
 use crate::host::files;
 use crate::kubeadm::ownership::written_since_join;
+use crate::orders::preflight::leftovers::{CNI, networks};
 use quorate_proto::v1::Problem;
 use serde_json::Value;
 use std::path::Path;
 
-const CONFIGURATION: &str = "/etc/cni/net.d";
 const STATE: &str = "/var/lib/cni";
-/// The suffixes of the files that containerd reads. It uses the first by name.
-const SUFFIXES: [&str; 3] = [".conf", ".conflist", ".json"];
 const RETIRED: &str = ".quorate-removed";
 const ADDON_FILES: [&str; 16] = [
     "00-multus.conf",
@@ -37,8 +35,9 @@ const ADDON_FILES: [&str; 16] = [
 
 /// Must run before the CA is removed. Returns the text of each network configuration that stays.
 pub fn retire(context: &Context) -> Result<Vec<String>, Problem> {
-    let folder = context.paths.at(CONFIGURATION);
+    let folder = context.paths.at(CNI);
     let is_new = |name: &str| written_since_join(context, &folder.join(name));
+    // containerd uses the first by name.
     let first = networks(&folder)?.into_iter().next();
     if let Some(name) = first.filter(|name| is_new(name) && !ADDON_FILES.contains(&name.as_str())) {
         let (file, retired) = (folder.join(&name), folder.join(name + RETIRED));
@@ -64,15 +63,9 @@ pub fn retire(context: &Context) -> Result<Vec<String>, Problem> {
     Ok(kept.collect())
 }
 
-fn networks(folder: &Path) -> Result<Vec<String>, Problem> {
-    let mut names = files::entries(folder)?;
-    names.retain(|name| SUFFIXES.iter().any(|suffix| name.ends_with(suffix)));
-    Ok(names)
-}
-
 /// Removes the leases and cached results of the network that a configuration file defines.
 fn release_addresses(context: &Context, file: &Path) -> Result<(), Problem> {
-    let text = files::read_text(file).unwrap_or_default();
+    let text = files::text_or_empty(file);
     let configuration: Value = serde_json::from_str(&text).unwrap_or_default();
     let Some(network) = configuration["name"].as_str() else {
         return Ok(());

@@ -164,9 +164,8 @@ fn unescape(mut field: &[u8]) -> PathBuf {
 mod tests {
     use super::*;
     use crate::host::files::testing::{bind, in_mount_namespace, touch};
-    use crate::orders::testing::{context_at, write_at};
-    use crate::testing::context::{FakeArtifacts, context_under};
-    use crate::testing::temp_root::temp_paths;
+    use crate::orders::testing::{context_at, recording_at, write_at};
+    use crate::testing::temp_root::temp_context;
     use std::fs::{File, create_dir_all};
     use std::os::unix::fs::symlink;
 
@@ -191,7 +190,7 @@ mod tests {
             }
             bind(&at("srv/pv/data"), &at("data/kubelet/pods/a/subpaths/0"));
             let _busy = File::open(at("data/kubelet/plugins/demo/globalmount/data")).unwrap();
-            let (context, said) = context_under(Paths::under(root), FakeArtifacts::of(&[]));
+            let (context, said) = recording_at(&Paths::under(root));
             remove(&context).unwrap();
             assert!(at("srv/pv/data").exists() && at("var/lib/kubelet/mine/data").exists());
             let left = files::entries(&at("var/lib/kubelet")).unwrap();
@@ -215,8 +214,7 @@ mod tests {
     #[test]
     fn a_serving_certificate_from_before_the_join_stays() {
         for provided in [true, false] {
-            let (_root, paths) = temp_paths();
-            let context = context_at(&paths);
+            let (_root, context) = temp_context();
             touch(&context.paths.pki().join("ca.crt"));
             let key = context.paths.kubelet("pki/kubelet.key");
             touch(&key);
@@ -245,8 +243,7 @@ mod tests {
                 }
                 bind(&paths.at("/srv/pv"), &paths.at("/data/pods/a/volumes/pv"));
                 write_at(&paths, location, "ARGS=--root-dir=/data");
-                let context = context_at(&paths);
-                remove(&context).unwrap();
+                remove(&context_at(&paths)).unwrap();
                 assert!(paths.at("/srv/pv/data").exists());
                 assert_eq!(files::entries(&paths.at("/data")).unwrap(), ["config.yaml"]);
             });

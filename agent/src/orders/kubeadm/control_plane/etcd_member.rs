@@ -35,7 +35,8 @@ pub async fn prepare_data(
         member_id,
     };
     let folder = context.paths.at(config.etcd_data()).join("member");
-    let recorded = read(&paths.member_record())?;
+    // An unreadable record counts as missing, so the data's owner is unknown.
+    let recorded = files::read_valid_json(&paths.member_record())?;
     let running = running_member(&context.paths).await;
     if is_stale(folder.exists(), recorded.as_ref(), running, &wanted) {
         context.say("removing the etcd data of an earlier join attempt");
@@ -55,11 +56,6 @@ fn is_stale(data: bool, recorded: Option<&Record>, running: Option<u64>, wanted:
         Some(id) => id != wanted.member_id,
         None => data && recorded != Some(wanted),
     }
-}
-
-fn read(file: &Path) -> Result<Option<Record>, Problem> {
-    // An unreadable record counts as missing, so the data's owner is unknown.
-    Ok(files::read_optional(file)?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
 }
 
 /// Waits until this node's etcd is healthy.

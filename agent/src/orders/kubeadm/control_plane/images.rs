@@ -15,6 +15,7 @@ use crate::kubeadm::command;
 use crate::kubeadm::config::Config;
 use crate::orders::preflight::images;
 use crate::paths::Paths;
+use quorate_proto::releases::{Version, parse_version};
 use quorate_proto::v1::{Code, Finding, Problem, Severity};
 
 const LIST: [&str; 3] = ["config", "images", "list"];
@@ -115,6 +116,11 @@ fn unless_ignored(found: Finding, ignored: &[String]) -> Result<(), Problem> {
         true => Err(found.problem.unwrap_or_default()),
         false => Ok(()),
     }
+}
+
+/// The version in an image's tag.
+pub fn tag_version(image: &str) -> Option<Version> {
+    parse_version(image.split('@').next()?.rsplit_once(':')?.1)
 }
 
 /// Whether containerd lists the image under exactly this name, which requires a registry and no digest.

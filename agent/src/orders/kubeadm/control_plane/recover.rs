@@ -214,8 +214,7 @@ fn record_file(paths: &Paths) -> PathBuf {
 }
 
 fn stage(paths: &Paths, recovery: &str) -> Result<Option<Stage>, Problem> {
-    let bytes = files::read_optional(&record_file(paths))?;
-    let record: Option<Record> = bytes.and_then(|it| serde_json::from_slice(&it).ok());
+    let record: Option<Record> = files::read_valid_json(&record_file(paths))?;
     Ok(record
         .filter(|it| it.recovery == recovery)
         .map(|it| it.stage))

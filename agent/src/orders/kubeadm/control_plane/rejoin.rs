@@ -96,14 +96,12 @@ fn point_back(paths: &Paths) -> Result<bool, Problem> {
 }
 
 fn server_in(paths: &Paths, kubeconfig: &str) -> Result<String, Problem> {
-    let text = Zeroizing::new(files::read_text(
-        &paths.kubernetes_folder().join(kubeconfig),
-    )?);
+    let text = Zeroizing::new(files::read_text(&paths.kubernetes(kubeconfig))?);
     current_server(&text).map_err(|reason| Problem::new(Code::Kubeconfig, reason).at(kubeconfig))
 }
 
 fn set_kubelet_server(paths: &Paths, server: &str) -> Result<(), Problem> {
-    let file = paths.kubernetes_folder().join(KUBELET_CONF);
+    let file = paths.kubernetes(KUBELET_CONF);
     let text = Zeroizing::new(files::read_text(&file)?);
     match with_endpoint(&text, server) {
         Ok(Some(text)) => files::write_atomic(&file, Zeroizing::new(text).as_bytes(), 0o600),
@@ -128,11 +126,7 @@ mod tests {
         let (paths, endpoint) = (&fake.paths, "https://api.example:8443");
         let own = server_in(paths, "controller-manager.conf").unwrap();
         let write = |name: &str, server: &str| {
-            write_file(
-                &paths.kubernetes_folder().join(name),
-                &kubeconfig_for(server),
-                0o600,
-            )
+            write_file(&paths.kubernetes(name), &kubeconfig_for(server), 0o600)
         };
         write("admin.conf", endpoint);
         for (before, is_diverted) in [(endpoint, false), (own.as_str(), true)] {

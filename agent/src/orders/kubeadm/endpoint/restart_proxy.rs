@@ -144,27 +144,24 @@ fn outdated(pods: &[Pod], wanted: &DesiredPods, nodes: &[String]) -> (Vec<Pod>, 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::orders::testing::kube_proxy_pod;
+    use crate::testing::fixtures::strings;
     use serde_json::json;
 
     #[test]
     fn selects_old_pods_and_nodes_without_a_ready_new_pod() {
-        let pod = |name: &str, node: &str, endpoint: &str, ready: &str, ending: bool| {
-            json!({
-                "metadata": {"name": name, "annotations": {kube_proxy::ANNOTATION: endpoint},
-                    "deletionTimestamp": ending.then_some("2026-11-21T00:00:00Z")},
-                "spec": {"nodeName": node},
-                "status": {"conditions": [{"type": "Ready", "status": ready}]},
-            })
-        };
-        let list = [
-            pod("old", "n1", "a:1", "True", false),
-            pod("ending", "n2", "a:1", "True", true),
-            pod("new", "n2", "b:1", "True", false),
-            pod("starting", "n3", "b:1", "False", false),
-            pod("elsewhere", "n4", "a:1", "True", false),
+        let mut list = [
+            ("old", "n1", "a:1"),
+            ("ending", "n2", "a:1"),
+            ("new", "n2", "b:1"),
+            ("starting", "n3", "b:1"),
+            ("elsewhere", "n4", "a:1"),
         ]
-        .map(Pod::from);
-        let nodes = ["n1", "n2", "n3", "n5"].map(str::to_owned);
+        .map(|(name, node, endpoint)| kube_proxy_pod(name, node, endpoint));
+        list[1]["metadata"]["deletionTimestamp"] = json!("2026-11-21T00:00:00Z");
+        list[3]["status"]["conditions"][0]["status"] = json!("False");
+        let list = list.map(Pod::from);
+        let nodes = strings(&["n1", "n2", "n3", "n5"]);
         for (stale_nodes, expected, waits) in [
             (vec![], vec!["old", "ending"], vec!["n1", "n3", "n5"]),
             (
@@ -173,10 +170,9 @@ mod tests {
                 vec!["n1", "n2", "n3", "n5"],
             ),
         ] {
-            let stale_nodes: Vec<String> = stale_nodes.into_iter().map(str::to_owned).collect();
             let wanted = DesiredPods {
                 endpoint: "b:1".into(),
-                stale_pods: pods_on(&list, &stale_nodes),
+                stale_pods: pods_on(&list, &strings(&stale_nodes)),
             };
             let (old, waiting) = outdated(&list, &wanted, &nodes);
             let old: Vec<&str> = old.iter().map(|pod| pod.metadata.name.as_str()).collect();

@@ -53,9 +53,7 @@ async fn unwritten_only_keeps_a_node_that_a_kubelet_registered() {
         json!({"metadata": {"name": NODE, "uid": "1"}, "status": status})
     };
     api.put(&path, node("v1.33.13"));
-    let refused = delete(&api, true).await.err();
-    let code = refused.map(|problem| problem.code);
-    assert_eq!(code.as_deref(), Some("node-written"));
+    assert_eq!(delete(&api, true).await.err().unwrap().code, "node-written");
     assert!(!api.get(&path).is_null());
     api.put(&path, node(""));
     for _ in 0..2 {
@@ -74,8 +72,7 @@ async fn a_missing_node_counts_as_drained() {
         ..DrainNode::default()
     };
     let foreign = drain::run(&on_control_plane(&api), &order).await.err();
-    let code = foreign.map(|problem| problem.code);
-    assert_eq!(code.as_deref(), Some("not-prepared"), "not in the cluster");
+    assert_eq!(foreign.unwrap().code, "not-prepared", "not in the cluster");
     markers::update(&api.paths, |markers| markers.cluster_id = "c".into()).unwrap();
     for _ in 0..2 {
         drain::run(&on_control_plane(&api), &order).await.unwrap();

@@ -1,6 +1,7 @@
 //! Checks the name servers that CoreDNS will forward to. It reads them from the resolv.conf that the kubelet gives to pods.
 
 use crate::findings::{ok, warning};
+use crate::host::files::text_or_empty;
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, Problem};
@@ -22,8 +23,7 @@ pub fn check(paths: &Paths, cluster: &ClusterConfig, resolved: bool) -> Option<F
         None if resolved => "/run/systemd/resolve/resolv.conf",
         None => "/etc/resolv.conf",
     };
-    let text = std::fs::read_to_string(paths.at(file)).unwrap_or_default();
-    Some(evaluate(file, &text))
+    Some(evaluate(file, &text_or_empty(&paths.at(file))))
 }
 
 fn evaluate(file: &str, text: &str) -> Finding {

@@ -1,7 +1,8 @@
 //! Checks the kernel's build configuration for the features that containers need, as kubeadm does.
 
-use super::{NAME, read};
+use super::NAME;
 use crate::findings::ok;
+use crate::host::files::text_or_empty;
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Finding, Problem};
 
@@ -33,7 +34,7 @@ pub fn check(paths: &Paths, kernel: &str) -> Finding {
         format!("/usr/src/linux-headers-{kernel}/.config"),
         format!("/lib/modules/{kernel}/build/.config"),
     ];
-    let mut texts = places.iter().map(|location| read(paths, location));
+    let mut texts = places.iter().map(|place| text_or_empty(&paths.at(place)));
     let Some(text) = texts.find(|text| !text.is_empty()) else {
         return Problem::new(Code::KernelConfig, "cannot find the kernel's build configuration")
             .at("/boot")

@@ -53,7 +53,7 @@ async fn update(context: &Context, image: &str, rollback: &mut Rollback) -> Resu
 /// The next minor release follows on the word of this order, and a tag may name another version than the image holds.
 fn verify(image: &str, reported: &str) -> Result<(), Problem> {
     let rule =
-        manifests::tag_version(image).and_then(|it| releases::etcd_upgrade(Minor::of(it).next()));
+        images::tag_version(image).and_then(|it| releases::etcd_upgrade(Minor::of(it).next()));
     let Some(rule) = rule.filter(|it| parse_version(reported) < Some(it.required)) else {
         return Ok(());
     };

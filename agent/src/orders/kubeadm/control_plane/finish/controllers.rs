@@ -55,8 +55,7 @@ pub async fn wait_serving(
 ) -> Result<(), Problem> {
     let manifest = context
         .paths
-        .manifests()
-        .join(format!("{}.yaml", component.name()));
+        .manifest(&format!("{}.yaml", component.name()));
     let Some(address) = address(component, &files::read_text(&manifest)?) else {
         return Ok(());
     };

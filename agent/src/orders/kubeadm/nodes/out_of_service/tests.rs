@@ -1,7 +1,7 @@
 //! Tests the taint orders against a fake API server. Each is delivered twice, also after a kill between its effects.
 
 use super::*;
-use crate::kube::testing::FakeApi;
+use crate::kube::testing::{FakeApi, merge};
 use crate::orders::testing::api_in_cluster;
 use crate::state::markers;
 use crate::testing::context::on_control_plane;
@@ -80,10 +80,7 @@ async fn a_live_node_is_not_tainted() {
 
 fn pod(name: &str, more: Value) -> Value {
     let mut pod = json!({"metadata": {"name": name, "namespace": "d", "uid": name}, "spec": {}, "status": {"phase": "Running"}});
-    for (part, value) in more.as_object().unwrap() {
-        let map = pod[part].as_object_mut().unwrap();
-        map.extend(value.as_object().unwrap().clone());
-    }
+    merge(&mut pod, &more);
     pod
 }
 
