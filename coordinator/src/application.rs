@@ -91,7 +91,7 @@ impl Leader for Coordinators {
             add,
             ..Default::default()
         };
-        Ok(self.change(who, &request).await?.operation)
+        Ok(self.change(who, request).await?.operation)
     }
 
     async fn await_copies(&self) -> Result<(), Problem> {

@@ -23,6 +23,7 @@ use crate::spec::addons::Source;
 use crate::store::{Key, Kind, Prefix, Store, StoreError, Transaction};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::{ArtifactRef, Code, Problem};
+use sha2::{Digest, Sha256};
 use std::io::{Read, SeekFrom};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -154,6 +155,10 @@ impl Artifacts {
         })?;
         Ok(self.folder.join(hex))
     }
+}
+
+pub fn digest_of(content: &[u8]) -> String {
+    format!("sha256:{}", hex::encode(Sha256::digest(content)))
 }
 
 fn digest_hex(digest: &str) -> Option<&str> {

@@ -184,8 +184,12 @@ impl Auth {
             .sign_request(csr_pem, &leaf, clock::now())
             .map_err(problem)?;
         let record = CertificateRecord {
-            next_ca: next.map(|it| it.info().subject.clone()),
-            ..certificate_record(&issued, identity)
+            serial: issued.serial.clone(),
+            identity: identity.to_string(),
+            issued_unix: clock::unix(),
+            expires_unix: clock::to_unix(issued.not_after),
+            revoked_unix: None,
+            next_ca: next.map(|ca| ca.info().subject.clone()),
         };
         Ok((issued, record))
     }
@@ -214,17 +218,6 @@ pub(crate) fn leaf(identity: &Identity, common_name: &str, validity: Duration) -
     Leaf {
         uri: Some(identity.to_uri()),
         ..Leaf::new(&common_name, Usage::Client, validity)
-    }
-}
-
-pub(crate) fn certificate_record(issued: &Issued, identity: &Identity) -> CertificateRecord {
-    CertificateRecord {
-        serial: issued.serial.clone(),
-        identity: identity.to_string(),
-        issued_unix: clock::unix(),
-        expires_unix: clock::to_unix(issued.not_after),
-        revoked_unix: None,
-        next_ca: None,
     }
 }
 

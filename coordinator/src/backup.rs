@@ -24,7 +24,7 @@ use crate::config::Config;
 use crate::coordinators::local::{self, Local};
 use crate::files::read_text;
 use crate::store::{Copy, Store};
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::Problem;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::io::BufReader;
@@ -100,5 +100,5 @@ pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
     let ended = tokio::task::spawn_blocking(work).await;
-    ended.unwrap_or_else(|error| Err(Problem::new(Code::Internal, error.to_string())))
+    ended.map_err(Problem::internal)?
 }

@@ -66,7 +66,7 @@ impl Config {
     }
 
     pub fn parse(text: &str) -> Result<Self, Problem> {
-        let wrong = |cause: String| {
+        let wrong = |cause: &str| {
             Problem::new(
                 Code::InvalidConfig,
                 "the coordinator's configuration is invalid",
@@ -75,26 +75,26 @@ impl Config {
             .next("correct it: man quorate-coordinator-file")
         };
         if text.len() > MAX_CONFIG_BYTES {
-            return Err(wrong("it is too long".to_owned()));
+            return Err(wrong("it is too long"));
         }
         let config: Config =
-            serde_saphyr::from_str(text).map_err(|error| wrong(error.to_string()))?;
+            serde_saphyr::from_str(text).map_err(|error| wrong(&error.to_string()))?;
         for address in config.addresses()? {
             parse_endpoint(&address.session)?;
             parse_endpoint(&address.enroll)?;
         }
         if config.advertise_also.len() >= MAX_ADDRESSES {
-            return Err(wrong(format!(
+            return Err(wrong(&format!(
                 "it has more than {MAX_ADDRESSES} addresses to advertise"
             )));
         }
         if !config.state_dir.is_absolute() {
-            return Err(wrong("state_dir is not an absolute path".to_owned()));
+            return Err(wrong("state_dir is not an absolute path"));
         }
         let console = &config.console;
         if console.certificate.is_some() != console.key.is_some() {
             return Err(wrong(
-                "console.certificate and console.key must be set together".to_owned(),
+                "console.certificate and console.key must be set together",
             ));
         }
         let is_origin = |url: &str| {
@@ -106,8 +106,7 @@ impl Config {
         };
         if !console.url.as_deref().is_none_or(is_origin) {
             return Err(wrong(
-                "console.url is not an address without a path, such as https://console.example.com"
-                    .to_owned(),
+                "console.url is not an address without a path, such as https://console.example.com",
             ));
         }
         Ok(config)
@@ -138,17 +137,13 @@ impl Config {
             port => port.saturating_add(CONSOLE_OFFSET),
         };
         let console = self.console.clone();
+        let (host, _) = self.advertise.rsplit_once(':').unwrap_or_default();
         ConsoleSettings {
             listen: console
                 .listen
                 .unwrap_or(SocketAddr::new(self.listen.ip(), port)),
             url: console.url,
-            host: self
-                .advertise
-                .rsplit_once(':')
-                .unwrap_or_default()
-                .0
-                .to_owned(),
+            host: host.to_owned(),
             certificate: console.certificate.zip(console.key),
         }
     }

@@ -20,7 +20,7 @@ use crate::epoch::machine;
 use crate::etcd::Leadership;
 use crate::files::hostname;
 use crate::sessions::Sessions;
-use crate::store::{Kind, Store};
+use crate::store::{Key, Kind, Store};
 use quorate_pki::Name;
 use quorate_planner::coordinators::{Etcd, Facts, Machine};
 use quorate_proto::sync::lock;
@@ -106,17 +106,11 @@ impl Coordinators {
     /// The addresses at which agents and users reach a coordinator: the first of each one, the leader's first, and then the rest.
     pub fn addresses(&self) -> Result<Vec<Address>, Problem> {
         let (own, record) = (self.config.addresses()?, Record::load(&self.store)?);
-        let all = Vec::from_iter(
-            [&own]
-                .into_iter()
-                .chain(record.members.iter().map(|it| &it.addresses)),
-        );
+        let mut all = vec![&own];
+        all.extend(record.members.iter().map(|member| &member.addresses));
+        let firsts = all.iter().filter_map(|addresses| addresses.first());
         let mut addresses = Vec::new();
-        for address in all
-            .iter()
-            .filter_map(|it| it.first())
-            .chain(all.iter().copied().flatten())
-        {
+        for address in firsts.chain(all.iter().copied().flatten()) {
             if !addresses.contains(address) {
                 addresses.push(address.clone());
             }
@@ -146,6 +140,12 @@ impl Coordinators {
             })
     }
 
+    /// The member's user, if the store has it.
+    fn stored_user<'a>(&self, member: &'a Member) -> Option<&'a str> {
+        let exists = |user: &&str| self.store.revision_of(&Key::user(user)).is_some();
+        member.user.as_deref().filter(exists)
+    }
+
     fn report(&self, member: &Member) -> Option<StandbyReport> {
         let reports = lock(&self.state.reports);
         reports
@@ -155,12 +155,10 @@ impl Coordinators {
     }
 
     fn facts(&self, record: &Record) -> Result<Facts, Problem> {
-        let all = || record.members.iter().chain(&record.departed);
-        let artifacts = all()
-            .next()
-            .map(|_| self.artifacts.list())
-            .transpose()?
-            .unwrap_or_default();
+        let artifacts = match record.members.is_empty() && record.departed.is_empty() {
+            true => Vec::new(),
+            false => self.artifacts.list()?,
+        };
         let cluster = self.engine.etcd_cluster()?;
         let cluster = cluster.as_ref();
         let machine = |member: &Member| {
@@ -169,10 +167,6 @@ impl Coordinators {
                 .agent(&member.node)
                 .filter(|it| it.node_id == member.node_id);
             let etcd_agent = self.engine.agent(&member.etcd_node());
-            let user = member
-                .user
-                .as_ref()
-                .and_then(|it| self.store.revision_of(&crate::store::Key::user(it)));
             Machine {
                 node: member.node.clone(),
                 node_id: member.node_id.clone(),
@@ -181,7 +175,7 @@ impl Coordinators {
                 votes: cluster.is_none_or(|etcd| etcd.healthy.contains(&member.etcd_node())),
                 enrolled: agent.is_some(),
                 connected: agent.is_some_and(|it| it.connected && it.host().is_some()),
-                has_user: user.is_some(),
+                has_user: self.stored_user(member).is_some(),
                 etcd_agent_enrolled: etcd_agent.is_some(),
                 etcd_agent_reports: etcd_agent
                     .is_some_and(|it| it.connected && it.host().is_some()),

@@ -47,7 +47,7 @@ pub async fn initialize(
     advertise: &[String],
 ) -> Result<InitReport, Problem> {
     let config = config_for(state_dir, advertise)?;
-    let config_path = config_dir.join("coordinator.yaml");
+    let [config_path, _] = config_files(config_dir);
     if config_path.exists() {
         return Err(Problem::new(
             Code::ExistsCoordinator,
@@ -62,6 +62,11 @@ pub async fn initialize(
     write_configuration(&config, config_dir, &context, pin)
 }
 
+/// The daemon's configuration and root's context.
+pub(crate) fn config_files(config_dir: &Path) -> [PathBuf; 2] {
+    ["coordinator.yaml", "context.yaml"].map(|name| config_dir.join(name))
+}
+
 /// The last step of an init or a restore: writes root's context, gives the state to the daemon, and writes the configuration.
 pub(crate) fn write_configuration(
     config: &Config,
@@ -69,8 +74,7 @@ pub(crate) fn write_configuration(
     context: &ContextFile,
     pin: String,
 ) -> Result<InitReport, Problem> {
-    let config_path = config_dir.join("coordinator.yaml");
-    let context_path = config_dir.join("context.yaml");
+    let [config_path, context_path] = config_files(config_dir);
     write_atomic(&context_path, context.to_file_text().as_bytes(), 0o600)?;
     let owner = chown_to_daemon(&config.state_dir)?;
     write_atomic(&config_path, config_text(config)?.as_bytes(), 0o644)?;

@@ -7,7 +7,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use quorate_proto::sync::lock;
 use std::collections::BTreeMap;
-use std::sync::{LazyLock, Mutex, MutexGuard};
+use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
 /// The number of orders timed at once: every node of a large fleet may have one. Beyond that the oldest, which may never finish, are
@@ -131,7 +131,7 @@ impl Instruments {
 
     /// An order that is resent keeps its first send time.
     pub fn order_sent(&self, id: &str) {
-        let mut sent = self.sent();
+        let mut sent = lock(&self.sent);
         if !sent.contains_key(id) {
             sent.insert(id.to_owned(), Instant::now());
         }
@@ -142,18 +142,18 @@ impl Instruments {
 
     /// Stops timing an order whose node is disconnected. It is sent when the node reconnects.
     pub fn order_kept(&self, id: &str) {
-        self.sent().remove(id);
+        lock(&self.sent).remove(id);
     }
 
     pub fn order_accepted(&self, id: &str) {
-        let sent = self.sent().get(id).copied();
+        let sent = lock(&self.sent).get(id).copied();
         if let Some(sent) = sent {
             self.accepted.observe(sent.elapsed().as_secs_f64());
         }
     }
 
     pub fn order_done(&self, id: &str) {
-        let sent = self.sent().remove(id);
+        let sent = lock(&self.sent).remove(id);
         if let Some(sent) = sent {
             self.done.observe(sent.elapsed().as_secs_f64());
         }
@@ -169,10 +169,6 @@ impl Instruments {
         self.cures
             .get_or_create(&[("cure", cure), ("trigger", trigger)])
             .inc();
-    }
-
-    fn sent(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
-        lock(&self.sent)
     }
 }
 
@@ -194,9 +190,9 @@ mod tests {
         let instruments = Instruments::new();
         instruments.order_accepted("unknown");
         instruments.order_sent("a");
-        let first = instruments.sent()["a"];
+        let first = lock(&instruments.sent)["a"];
         instruments.order_sent("a");
-        assert_eq!(instruments.sent()["a"], first);
+        assert_eq!(lock(&instruments.sent)["a"], first);
         instruments.order_accepted("a");
         instruments.order_done("a");
         instruments.order_done("a");
@@ -210,11 +206,11 @@ mod tests {
         }
         instruments.order_sent("away");
         instruments.order_kept("away");
-        assert!(instruments.sent().is_empty());
+        assert!(lock(&instruments.sent).is_empty());
         for n in 0..=MAX_TIMED_ORDERS {
             instruments.order_sent(&format!("{n:05}"));
         }
-        let sent = instruments.sent();
+        let sent = lock(&instruments.sent);
         let first = sent.first_key_value().map(|(id, _)| id.as_str());
         let found = (sent.len(), first);
         assert_eq!(

@@ -18,6 +18,14 @@ pub fn size(asked: u32, most: usize) -> usize {
     }
 }
 
+/// Shortens a sorted list to one page. Returns the token of the next page, which is empty if there is none.
+pub fn cut<T>(items: &mut Vec<T>, size: usize, token: impl FnOnce(&T) -> String) -> String {
+    let has_more = items.len() > size;
+    items.truncate(size);
+    let last = items.last().filter(|_| has_more);
+    last.map(token).unwrap_or_default()
+}
+
 /// Encodes a position in a list that is sorted by two keys.
 pub fn token(first: &str, second: &str) -> String {
     format!("{first}/{second}")

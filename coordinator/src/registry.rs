@@ -9,6 +9,7 @@ mod staging;
 use crate::auth::TokenRecord;
 use crate::coordinators::Coordinators;
 use axum::body::Body;
+use axum::response::IntoResponse;
 use data_encoding::BASE64;
 use http::{HeaderMap, HeaderValue, Request, Response, header};
 use hyper::body::Incoming;

@@ -191,36 +191,19 @@ impl Daemon {
         let session_address = local(&session_listener)?;
         let enroll_address = local(&enroll_listener)?;
         let metrics_address = metrics.as_ref().map(local).transpose()?;
-        let mutual = server::serve_mutual(
-            parts.clone(),
-            session_listener,
-            Handle::current(),
-            shutdown.clone(),
-        );
-        let enroll = server::serve_enrollment(parts.clone(), enroll_listener, shutdown.clone());
-        tasks.spawn_on(stop_on_exit(mutual, shutdown.clone()), &agents.runtime);
-        tasks.spawn(stop_on_exit(enroll, shutdown.clone()));
-        tasks.spawn(console::serve(parts.clone(), opened, shutdown.clone()));
+        let token = || shutdown.clone();
+        let mutual =
+            server::serve_mutual(parts.clone(), session_listener, Handle::current(), token());
+        let enroll = server::serve_enrollment(parts.clone(), enroll_listener, token());
+        tasks.spawn_on(stop_on_exit(mutual, token()), &agents.runtime);
+        tasks.spawn(stop_on_exit(enroll, token()));
+        tasks.spawn(console::serve(parts.clone(), opened, token()));
         if let Some(listener) = metrics {
-            tasks.spawn(metrics::serve(
-                Some(parts.clone()),
-                listener,
-                shutdown.clone(),
-            ));
+            tasks.spawn(metrics::serve(Some(parts.clone()), listener, token()));
         }
-        let auth = Arc::clone(&parts.auth);
-        let stop = shutdown.clone();
-        tasks.spawn(async move { auth.housekeeping(stop).await });
-        tasks.spawn(
-            shutdown
-                .clone()
-                .run_until_cancelled_owned(lead(parts.clone())),
-        );
-        tasks.spawn(
-            shutdown
-                .clone()
-                .run_until_cancelled_owned(uploads::run(parts.clone())),
-        );
+        tasks.spawn(Arc::clone(&parts.auth).housekeeping(token()));
+        tasks.spawn(token().run_until_cancelled_owned(lead(parts.clone())));
+        tasks.spawn(token().run_until_cancelled_owned(uploads::run(parts.clone())));
         tasks.close();
         Ok(Daemon {
             parts,

@@ -41,11 +41,11 @@ use http2::ConnectionSettings;
 use limits::Limits;
 use operator::OperatorService;
 use quorate_proto::limits::{MAX_ENROLL_BYTES, MAX_MESSAGE_BYTES};
+use quorate_proto::v1::Problem;
 use quorate_proto::v1::agent_server::AgentServer;
 use quorate_proto::v1::enrollment_server::EnrollmentServer;
 use quorate_proto::v1::operator_server::OperatorServer;
 use quorate_proto::v1::standby_server::StandbyServer;
-use quorate_proto::v1::{Code, Problem};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -99,8 +99,7 @@ impl Components {
 async fn run_to_completion<T: Send + 'static>(
     call: impl Future<Output = Result<T, Problem>> + Send + 'static,
 ) -> Result<T, Problem> {
-    let ended = tokio::spawn(call).await;
-    ended.unwrap_or_else(|error| Err(Problem::new(Code::Internal, error.to_string())))
+    tokio::spawn(call).await.map_err(Problem::internal)?
 }
 
 /// Serves agents and operators until `shutdown`, then waits for running calls. Operator calls can take a second of CPU time, so they run on

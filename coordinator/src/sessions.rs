@@ -281,6 +281,10 @@ impl Sessions {
         self.with_view(name, NodeView::clone)
     }
 
+    pub fn is_alive(&self, name: &str) -> bool {
+        self.with_view(name, |view| view.is_alive(Instant::now())) == Some(true)
+    }
+
     /// Reads a node's view without cloning it.
     pub fn with_view<T>(&self, name: &str, look: impl FnOnce(&NodeView) -> T) -> Option<T> {
         self.lock().get(name).map(|entry| look(&entry.view))

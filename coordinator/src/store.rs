@@ -178,11 +178,8 @@ impl Store {
         &self,
         prefix: &Prefix,
     ) -> Result<Vec<(String, T)>, StoreError> {
-        let found = self.scan_entries(prefix)?;
-        Ok(found
-            .into_iter()
-            .map(|(rest, entry)| (rest, entry.value))
-            .collect())
+        let found = self.scan_entries(prefix)?.into_iter();
+        Ok(found.map(|(rest, entry)| (rest, entry.value)).collect())
     }
 
     /// All records of a kind, in key order.

@@ -173,10 +173,8 @@ impl Upload {
         contents: &Contents,
         mut artifacts: Vec<ArtifactRef>,
     ) -> Result<(), Problem> {
-        let (storage, recipients) = (
-            Storage::open(&self.settings.location)?,
-            &self.settings.recipients,
-        );
+        let storage = Storage::open(&self.settings.location)?;
+        let recipients = &self.settings.recipients;
         let present = storage.list(&format!("{}/artifacts/", entry.cluster))?;
         artifacts.retain(|it| {
             !present

@@ -59,6 +59,10 @@ impl Problem {
         Problem::unlisted(code.as_ref(), what)
     }
 
+    pub fn internal(error: impl ToString) -> Self {
+        Problem::new(Code::Internal, error.to_string())
+    }
+
     /// A problem whose code may be missing from [`Code`], because it comes from another release.
     pub fn unlisted(code: &str, what: impl Into<String>) -> Self {
         Problem {

@@ -103,6 +103,10 @@ impl Deployment {
         self.licence.as_ref().map(verify).transpose()
     }
 
+    pub fn chart(&self, name: &str) -> Option<&ApplicationChart> {
+        self.release.charts.iter().find(|chart| chart.name == name)
+    }
+
     pub fn settings_of(&self, chart: &str) -> Value {
         self.settings
             .get(chart)
@@ -235,8 +239,7 @@ impl Deployment {
             values,
             mut secrets,
         } = self.settings.get(name).cloned().unwrap_or_default();
-        let chart = self.release.charts.iter().find(|chart| chart.name == name);
-        if let Some(Ok((_, shown))) = chart.map(|chart| self.form(chart)) {
+        if let Some(Ok((_, shown))) = self.chart(name).map(|chart| self.form(chart)) {
             secrets.extend(shown.secrets);
         }
         let mut all = leaves(&values, "");

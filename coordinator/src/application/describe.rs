@@ -18,12 +18,7 @@ pub fn changes(old: Option<&Deployment>, new: &Deployment) -> Vec<String> {
         )
     }));
     for chart in &old.release.charts {
-        if new
-            .release
-            .charts
-            .iter()
-            .all(|kept| kept.name != chart.name)
-        {
+        if new.chart(&chart.name).is_none() {
             lines.push(format!("The new version lacks the chart {}. It keeps running, and no other chart gets its data or settings.", chart.name));
         }
     }

@@ -5,9 +5,9 @@ use super::record::{Change, Draft, State, draft_key};
 use super::{Application, refused};
 use crate::artifacts::{Chunks, Upload};
 use crate::store::{Key, Transaction};
-use crate::{files, installer};
+use crate::{backup, files, installer};
 use quorate_proto::v1::{
-    ApplicationChart, ApplicationRelease, ArtifactRef, Code, ConfigureApplicationRequest,
+    ApplicationChart, ApplicationRelease, ArtifactRef, ConfigureApplicationRequest,
     ConfigureApplicationResponse, Problem, SettingProblem,
 };
 use serde_json::{Value, json};
@@ -17,6 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncSeekExt};
 use tokio_stream::StreamExt;
 use tokio_util::io::ReaderStream;
 
+const CONFIGURED: &str = "configure-application";
 const READ_BYTES: usize = 1024 * 1024;
 /// They share a message of 4 MiB with the charts.
 const MAX_SETTINGS_BYTES: usize = 256 * 1024;
@@ -30,9 +31,9 @@ impl Application {
     pub async fn stage(&self, who: &str, chunks: Chunks<'_>) -> Result<(), Problem> {
         let file = self.artifacts.spool(chunks).await?;
         let path = file.path().to_owned();
-        let opened = tokio::task::spawn_blocking(move || installer::open(&path)).await;
-        let opened = opened.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
-        let opened = opened.map_err(|problem| problem.at("the installer file"))?;
+        let open =
+            move || installer::open(&path).map_err(|problem| problem.at("the installer file"));
+        let opened = backup::blocking(open).await?;
         let (release, _turn) = (&opened.release, self.uploading.lock().await);
         let mut state = self.load()?;
         self.check_release(&state, release)?;
@@ -67,12 +68,9 @@ impl Application {
             "{} {} of {}",
             release.name, release.version, release.vendor_key
         );
-        let written = Transaction::new().put(draft_key(), &state.draft).audit(
-            who,
-            "stage-application",
-            detail,
-        );
-        self.save(&state, written).await
+        let written = Transaction::new().put(draft_key(), &state.draft);
+        self.save(&state, written.audit(who, "stage-application", detail))
+            .await
     }
 
     /// The digests that have both a record and a file. A coordinator that was restored has only the records.
@@ -205,20 +203,12 @@ impl Application {
         state.ensure_idle()?;
         if request.discard && state.applied.is_none() {
             state.change = Change::default();
-            self.save(
-                &state,
-                Transaction::new().delete(draft_key()).audit(
-                    who,
-                    "configure-application",
-                    "discarded",
-                ),
-            )
-            .await?;
+            let written = Transaction::new().delete(draft_key());
+            self.save(&state, written.audit(who, CONFIGURED, "discarded"))
+                .await?;
             let is_unused = self.engine.shared.cached_clusters().is_empty();
-            return self
-                .remove_artifacts(who, move |_| is_unused)
-                .await
-                .map(|()| Default::default());
+            self.remove_artifacts(who, move |_| is_unused).await?;
+            return Ok(Default::default());
         }
         let (discards, problems) = (
             request.discard || request.discard_file,
@@ -227,12 +217,10 @@ impl Application {
         if discards {
             files::remove(&self.staged)?;
         }
-        let written = Transaction::new().put(draft_key(), &state.draft).audit(
-            who,
-            "configure-application",
-            state.drafted()?.release.name,
-        );
-        self.save(&state, written).await?;
+        let name = state.drafted()?.release.name;
+        let written = Transaction::new().put(draft_key(), &state.draft);
+        self.save(&state, written.audit(who, CONFIGURED, name))
+            .await?;
         Ok(ConfigureApplicationResponse { problems })
     }
 }
@@ -281,11 +269,8 @@ pub fn answer(
     for (name, patch) in request.settings {
         let invalid = |what: &str| refused(what, "correct the values").at(&name);
         let chart = drafted
-            .release
-            .charts
-            .iter()
-            .find(|chart| chart.name == name);
-        let chart = chart.ok_or_else(|| invalid("the application has no such chart"))?;
+            .chart(&name)
+            .ok_or_else(|| invalid("the application has no such chart"))?;
         let patch = serde_json::from_str::<Value>(&patch)
             .ok()
             .filter(Value::is_object);

@@ -86,19 +86,9 @@ impl Application {
             return Ok(());
         }
         let mut nodes = BTreeSet::from_iter(state.change.machines.iter().cloned());
-        for cluster in state
-            .cluster
-            .iter()
-            .filter(|_| state.draft.release.is_some())
-        {
-            nodes.extend(
-                cluster
-                    .spec
-                    .nodes
-                    .iter()
-                    .filter(|node| node.config.worker)
-                    .map(|node| node.config.name.clone()),
-            );
+        if let (Some(cluster), Some(_)) = (&state.cluster, &state.draft.release) {
+            let workers = cluster.spec.nodes.iter().filter(|node| node.config.worker);
+            nodes.extend(workers.map(|node| node.config.name.clone()));
         }
         let release = state.target()?.release;
         for node in &nodes {

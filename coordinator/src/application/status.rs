@@ -130,13 +130,7 @@ impl Application {
         };
         let shared = &self.engine.shared;
         let mut findings = components::addons(cluster, &shared.agents_of(cluster), shared.now());
-        findings.retain(|finding| {
-            applied
-                .release
-                .charts
-                .iter()
-                .any(|chart| chart.name == finding.name)
-        });
+        findings.retain(|finding| applied.chart(&finding.name).is_some());
         let has = |severity: Severity| {
             findings
                 .iter()

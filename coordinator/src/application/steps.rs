@@ -41,12 +41,8 @@ impl Application {
     }
 
     async fn advance(&self, obstacles: &mut Obstacles) -> Result<(), Problem> {
-        let (shared, change) = (
-            &self.engine.shared,
-            self.store
-                .read::<Change>(&change_key())?
-                .unwrap_or_default(),
-        );
+        let shared = &self.engine.shared;
+        let change: Change = self.store.read(&change_key())?.unwrap_or_default();
         let Some(step) = change.step() else {
             return Ok(());
         };
@@ -164,12 +160,7 @@ impl Application {
                 files::remove(&self.staged).map(|()| String::new())
             }
             Step::RestoreImages => {
-                let old = state
-                    .installed
-                    .clone()
-                    .unwrap_or_default()
-                    .release
-                    .artifacts;
+                let old = artifacts_of(state.installed.clone());
                 for artifact in &old {
                     let hides = |new: &ArtifactRef| {
                         !old.contains(new)
@@ -295,8 +286,7 @@ impl Application {
             && change.failure.is_none()
             && change.steps.contains(&Step::AddArtifacts)
         {
-            let [new, previous] = [state.installed.clone(), previous]
-                .map(|deployment| deployment.unwrap_or_default().release.artifacts);
+            let [new, previous] = [state.installed.clone(), previous].map(artifacts_of);
             if let Err(problem) = self
                 .remove_artifacts(&change.ordered_by, move |old| {
                     is_obsolete(old, &previous, &new)
@@ -308,6 +298,10 @@ impl Application {
         }
         self.save(&state, written).await
     }
+}
+
+fn artifacts_of(deployment: Option<Deployment>) -> Vec<ArtifactRef> {
+    deployment.unwrap_or_default().release.artifacts
 }
 
 /// What has no successor stays, because an add-on that the vendor has dropped keeps running.

@@ -90,14 +90,9 @@ impl<'a> Pool<'a> {
 
     /// Prefers a package with that name to one that only provides it.
     fn best(&self, wanted: &Relation) -> Option<&'a ArtifactRef> {
-        let fitting: Vec<_> = self
-            .debs
-            .iter()
-            .copied()
-            .filter(|deb| fits(wanted, deb))
-            .collect();
-        let named = fitting.iter().find(|deb| deb.package == wanted.package);
-        named.or(fitting.first()).copied()
+        let mut fitting = self.debs.iter().copied().filter(|deb| fits(wanted, deb));
+        let named = fitting.clone().find(|deb| deb.package == wanted.package);
+        named.or_else(|| fitting.next())
     }
 }
 

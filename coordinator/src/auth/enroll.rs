@@ -131,12 +131,8 @@ impl Auth {
         check_location(request)?;
         let holder = self.node_by_name(name)?;
         let id = Ulid::new().to_string().to_lowercase();
-        let (issued, certificate) = self.sign(
-            &request.csr_pem,
-            &agent_identity(&id)?,
-            name,
-            AGENT_VALIDITY,
-        )?;
+        let identity = agent_identity(&id)?;
+        let (issued, certificate) = self.sign(&request.csr_pem, &identity, name, AGENT_VALIDITY)?;
         let key = spki_pin_of_cert_pem(&issued.cert_pem).map_err(super::problem)?;
         let known = holder.as_ref().map(|one| Holder {
             machine_id: &one.value.machine_id,
@@ -173,10 +169,7 @@ impl Auth {
                 }
                 Ok(Enrolled {
                     response: self.response(used),
-                    replaced: replaced.map(|old| Node {
-                        id: old.id,
-                        name: old.name,
-                    }),
+                    replaced: replaced.map(Node::from),
                 })
             }
         }
@@ -273,7 +266,6 @@ fn new_node(
         enrolled_unix: clock::unix(),
         serial: certificate.serial.clone(),
         certificate_expires_unix: certificate.expires_unix,
-
         placement,
         next_ca: certificate.next_ca.clone().map(|subject| super::NextCaUse {
             subject,

@@ -6,6 +6,7 @@ use crate::clock;
 use crate::store::{Key, Transaction};
 use quorate_pki::{Name, TlsMaterial, enroll_server_config, inspect_pem, is_due};
 use quorate_proto::v1::{CredentialState, Problem};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use tokio_util::sync::CancellationToken;
 
@@ -19,7 +20,7 @@ const HISTORY_KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
 const BATCH_RECORDS: usize = 1_000;
 
 impl Auth {
-    pub async fn housekeeping(&self, shutdown: CancellationToken) {
+    pub async fn housekeeping(self: Arc<Self>, shutdown: CancellationToken) {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut last_run = Instant::now();

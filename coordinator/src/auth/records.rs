@@ -1,5 +1,6 @@
 //! The stored records of certificates, nodes, tokens, joins and users.
 
+use crate::sessions::Node;
 use crate::spec::Spec;
 use crate::spec::file::Role;
 use quorate_proto::v1::{Code, CredentialState, Problem};
@@ -44,6 +45,12 @@ pub struct NodeRecord {
     pub placement: Option<Placement>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_ca: Option<NextCaUse>,
+}
+
+impl From<NodeRecord> for Node {
+    fn from(NodeRecord { id, name, .. }: NodeRecord) -> Self {
+        Node { id, name }
+    }
 }
 
 /// A node may have a certificate of the next CA of a rotation.

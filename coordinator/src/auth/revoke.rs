@@ -85,10 +85,7 @@ impl Auth {
             .commit(self.with_node_revoked(transaction, &node)?)
             .await?;
         self.deny_node(&node.id)?;
-        Ok(Node {
-            id: node.id,
-            name: node.name,
-        })
+        Ok(node.into())
     }
 
     /// Revokes all certificates and join tokens of a user.
@@ -100,7 +97,8 @@ impl Auth {
                 .at(name.chars().take(80).collect::<String>())
                 .next("quorate certificates issued"));
         };
-        if who == format!("{}/{name}", entry.value.role) {
+        let identity = format!("{}/{name}", entry.value.role);
+        if who == identity {
             return Err(
                 Problem::new(Code::RefusedOwnUser, "you cannot revoke your own user")
                     .next("ask another admin to do it"),
@@ -111,7 +109,6 @@ impl Auth {
             .unchanged(key.clone(), entry.revision)
             .delete(key)
             .audit(who, "revoke-user", name);
-        let identity = format!("{}/{name}", entry.value.role);
         self.store
             .commit(self.with_identity_revoked(transaction, &identity)?)
             .await?;

@@ -183,8 +183,8 @@ impl Auth {
         let (mut node, holding) = (entry.value, course.holding(issuer));
         if node.serial == serial && node.next_ca != holding {
             node.next_ca = holding;
-            let change = Transaction::new().unchanged(key.clone(), entry.revision);
-            self.store.commit(change.put(key, &node)).await?;
+            let change = Transaction::new().replace(key, entry.revision, &node);
+            self.store.commit(change).await?;
         }
         Ok(!course.has_moved(node.next_ca.as_ref()))
     }

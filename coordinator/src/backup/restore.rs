@@ -12,7 +12,7 @@ use crate::engine::state::records::{
 use crate::epoch::{machine, restored_key, superseded_key};
 use crate::files::{make_folder, problem};
 use crate::init::{
-    InitReport, as_owner, config_for, config_text, first_admin, write_configuration,
+    InitReport, as_owner, config_files, config_for, config_text, first_admin, write_configuration,
 };
 use crate::store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
 use quorate_planner::model::{ActiveOperation, ChangeKind, ShutdownTarget};
@@ -62,14 +62,14 @@ pub struct Invalidated {
 impl RestoreOptions<'_> {
     /// Fails if [`restore`] would refuse these options.
     pub fn validate(&self) -> Result<(), Problem> {
-        config(self, &self.backup).and(present(self)).map(drop)
+        config(self).and(present(self)).map(drop)
     }
 }
 
 pub async fn restore(wanted: RestoreOptions<'_>) -> Result<RestoreReport, Problem> {
     // Validate all input before changing anything.
     let backup = &wanted.backup;
-    let config = config(&wanted, backup)?;
+    let config = config(&wanted)?;
     let present = present(&wanted)?;
     make_folder(wanted.state_dir, 0o700)?;
     make_folder(wanted.config_dir, 0o755)?;
@@ -86,8 +86,8 @@ pub async fn restore(wanted: RestoreOptions<'_>) -> Result<RestoreReport, Proble
     })
 }
 
-fn config(wanted: &RestoreOptions<'_>, backup: &Backup) -> Result<Config, Problem> {
-    let before = &backup.installation.config;
+fn config(wanted: &RestoreOptions<'_>) -> Result<Config, Problem> {
+    let before = &wanted.backup.installation.config;
     let config = match wanted.advertise {
         [] => Config {
             state_dir: wanted.state_dir.to_owned(),
@@ -106,7 +106,7 @@ fn config(wanted: &RestoreOptions<'_>, backup: &Backup) -> Result<Config, Proble
 /// Lists the files of an existing coordinator. Fails if there are any and `force` is not set.
 fn present(wanted: &RestoreOptions<'_>) -> Result<Vec<PathBuf>, Problem> {
     let state = PARTS.iter().map(|part| wanted.state_dir.join(part));
-    let config = ["coordinator.yaml", "context.yaml"].map(|name| wanted.config_dir.join(name));
+    let config = config_files(wanted.config_dir);
     let present: Vec<PathBuf> = state.chain(config).filter(|path| path.exists()).collect();
     match present.first() {
         Some(first) if !wanted.force => Err(Problem::new(
@@ -207,7 +207,7 @@ async fn invalidate_stale(
     // The restored coordinator is a single one. It removes the others from the machines whose agents follow it.
     let dissolve = |record: &mut Record| {
         record.dissolve("");
-        Ok::<_, Problem>(())
+        Ok(())
     };
     let mut change = Record::update(store, change, dissolve)?
         .put(restored_key(), &restored)

@@ -145,11 +145,8 @@ mod tests {
     /// Writes a backup whose snapshot has this content into a new directory, and its identity beside it.
     fn written(mut snapshot: &[u8]) -> (TempDir, Entry, Result<(), Problem>) {
         let (folder, identity) = (tempfile::tempdir().unwrap(), age::pq::Identity::generate());
-        std::fs::write(
-            folder.path().join("key"),
-            identity.to_string().expose_secret(),
-        )
-        .unwrap();
+        let key = identity.to_string();
+        std::fs::write(folder.path().join("key"), key.expose_secret()).unwrap();
         let entry = Entry {
             format: FORMAT_VERSION,
             cluster: "c".into(),
@@ -182,12 +179,8 @@ mod tests {
     }
 
     fn read(folder: &TempDir, key_of: &TempDir) -> Result<(Contents, u64), String> {
-        let source = Source::open(
-            &Location::Folder(folder.path().into()),
-            &key_of.path().join("key"),
-            None,
-            None,
-        );
+        let location = Location::Folder(folder.path().into());
+        let source = Source::open(&location, &key_of.path().join("key"), None, None);
         let read = source.and_then(|it| {
             it.read(|contents, snapshot| Ok((contents, io::copy(snapshot, &mut io::sink())?)))
         });
@@ -225,11 +218,8 @@ mod tests {
     fn an_entry_cannot_name_a_path() {
         let (folder, mut entry, _) = written(SNAPSHOT);
         entry.artifacts.push("../../ca/ca.key".into());
-        std::fs::write(
-            folder.path().join(entry.name()),
-            serde_json::to_vec(&entry).unwrap(),
-        )
-        .unwrap();
+        let text = serde_json::to_vec(&entry).unwrap();
+        std::fs::write(folder.path().join(entry.name()), text).unwrap();
         assert_eq!(read(&folder, &folder).err().unwrap(), "missing-backup");
     }
 }

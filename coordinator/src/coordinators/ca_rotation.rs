@@ -59,14 +59,10 @@ impl Coordinators {
                 .get(&member.node_id)
                 .map(|(_, report)| report.ca_pin.is_empty());
             let agent = self.engine.agent(&member.node).unwrap_or_default();
-            member.node != facts.own
-                && last.unwrap_or(agent.connected && !agent.can(Capability::RenewContext))
+            last.unwrap_or(agent.connected && !agent.can(Capability::RenewContext))
         };
-        if let Some(old) = record
-            .members
-            .iter()
-            .find(is_old)
-            .filter(|_| request.intent() != RotationIntent::RollBack)
+        if let Some(old) = record.standbys(&facts.own).find(is_old)
+            && request.intent() != RotationIntent::RollBack
         {
             return Err(Problem::new(
                 Code::RefusedCaRotation,
@@ -131,22 +127,16 @@ impl Coordinators {
                 .is_some_and(|agent| agent.can(Capability::RenewContext))
         });
         let is_behind = |member: &&Member| {
-            member.node != facts.own
-                && matches!(member.stage, Stage::Running | Stage::Leaving)
+            matches!(member.stage, Stage::Running | Stage::Leaving)
                 && self
                     .report(member)
                     .is_none_or(|report| report.ca_pin != self.auth.pin())
         };
+        let behind = record.standbys(&facts.own).filter(is_behind);
         Ok(CaFacts {
             stage,
             both_open_store: facts.is_shared && shared_key.as_ref() == Some(&record.prefix),
-            standbys_behind: Vec::from_iter(
-                record
-                    .members
-                    .iter()
-                    .filter(is_behind)
-                    .map(|member| member.node.clone()),
-            ),
+            standbys_behind: behind.map(|member| member.node.clone()).collect(),
             renewing,
             old_contexts,
         })
@@ -182,9 +172,7 @@ impl Coordinators {
         let action = Action::RenewContext(RenewContext {
             endpoints: self.endpoints(),
         });
-        let order =
-            self.engine
-                .order_machine(&member.node, &member.node_id, action, Default::default());
+        let order = self.order(member, action, []);
         // The order is lost if the agent reconnects with its new certificate just now.
         let renewed = tokio::time::timeout(RECONNECT, order).await;
         let renewed = renewed.unwrap_or(Err(Problem::new(

@@ -4,7 +4,7 @@ use super::record::{Member, Record, Stage};
 use super::{Coordinators, local};
 use crate::engine::state::OperationKind;
 use crate::spec::address::nearest;
-use crate::store::{Key, Transaction};
+use crate::store::Transaction;
 use quorate_planner::coordinators::{self as planner, Facts, Request};
 use quorate_planner::model::Capability;
 use quorate_proto::coordinators::NODE_SUFFIX;
@@ -23,7 +23,7 @@ impl Coordinators {
     pub async fn change(
         &self,
         who: &str,
-        request: &ChangeCoordinatorsRequest,
+        request: ChangeCoordinatorsRequest,
     ) -> Result<ChangeCoordinatorsResponse, Problem> {
         if let Some(etcd) = &request.etcd {
             check_etcd(etcd).await?;
@@ -41,19 +41,13 @@ impl Coordinators {
                     .next("try again in a moment"));
             }
             response.changes = [
-                self.add(record, &facts, request)?,
+                self.add(record, &facts, &request)?,
                 remove(record, &facts, &request.remove)?,
             ]
             .concat();
-            let staying = record
-                .members
-                .iter()
-                .filter(|it| it.stage != Stage::Leaving)
-                .count();
-            response
-                .warnings
-                .extend(super::status::size_warning(record, staying));
-            Ok::<_, Problem>(())
+            let warning = super::status::size_warning(record, record.staying().count());
+            response.warnings.extend(warning);
+            Ok(())
         })?;
         if !request.dry_run {
             if !response.changes.is_empty() {
@@ -124,10 +118,7 @@ impl Coordinators {
             );
         }
         for node in request.add.iter().filter(|it| **it != facts.own) {
-            if record
-                .member(node)
-                .is_some_and(|it| it.stage != Stage::Leaving)
-            {
+            if record.staying().any(|member| member.node == *node) {
                 continue;
             }
             let is_lost = |it: &&Member| {
@@ -150,11 +141,7 @@ impl Coordinators {
                 .map(|it| it.ip.to_string())
                 .unwrap_or_default();
             let member = self.new_member(node, &near)?;
-            if let Some(user) = member
-                .user
-                .as_ref()
-                .filter(|it| self.store.revision_of(&Key::user(it)).is_some())
-            {
+            if let Some(user) = self.stored_user(&member) {
                 return Err(refused(format!(
                     "the user {user} exists, and root on {node} needs that name"
                 ))
@@ -263,12 +250,7 @@ fn remove(record: &mut Record, facts: &Facts, nodes: &[String]) -> Result<Vec<St
     if changes.is_empty() {
         return Ok(changes);
     }
-    let staying = Vec::from_iter(
-        record
-            .members
-            .iter()
-            .filter(|it| it.stage != Stage::Leaving),
-    );
+    let staying = Vec::from_iter(record.staying());
     if !staying
         .iter()
         .any(|it| it.node == facts.own || facts.is_ready(&facts.of(&it.node)))

@@ -32,8 +32,7 @@ impl Machines for Coordinators {
     fn observe(&self) -> Result<Facts, Problem> {
         let record = Record::load(&self.store)?;
         let facts = self.facts(&record)?;
-        self.engine
-            .report_coordinators(self.for_clusters(&record, &facts));
+        self.report_to_clusters(&record, &facts);
         self.auth.set_names(names(&self.config, &self.store)?)?;
         if let Some((leadership, own)) = self.state.leadership().zip(record.member(&facts.own)) {
             let local = Local::of(&record, own);
@@ -97,12 +96,8 @@ impl Machines for Coordinators {
             Step::Revoke(node) => {
                 let member = find(&record.departed, node)?;
                 self.revoke_etcd_agent(&member).await?;
-                match member.user.filter(|it| {
-                    self.store
-                        .revision_of(&crate::store::Key::user(it))
-                        .is_some()
-                }) {
-                    Some(user) => self.auth.revoke_user(COORDINATOR, &user).await,
+                match self.stored_user(&member) {
+                    Some(user) => self.auth.revoke_user(COORDINATOR, user).await,
                     None => Ok(()),
                 }
             }
@@ -188,11 +183,7 @@ impl Coordinators {
         let ca = Files::new(&self.config.state_dir).load_ca()?;
         let set_up = StandbySetUp {
             local: Local::of(record, member),
-            advertise: member
-                .addresses
-                .first()
-                .map(|it| it.session.clone())
-                .unwrap_or_default(),
+            advertise: member.address(),
             metrics: self
                 .config
                 .metrics
@@ -215,7 +206,7 @@ impl Coordinators {
         self.advance(member, Stage::Running).await
     }
 
-    async fn order(
+    pub(super) async fn order(
         &self,
         member: &Member,
         action: Action,
@@ -284,11 +275,9 @@ impl Coordinators {
     }
 
     async fn revoke_etcd_agent(&self, member: &Member) -> Result<(), Problem> {
-        if self.engine.agent(&member.etcd_node()).is_some() {
-            let node = self
-                .auth
-                .revoke_node(COORDINATOR, &member.etcd_node())
-                .await?;
+        let name = member.etcd_node();
+        if self.engine.agent(&name).is_some() {
+            let node = self.auth.revoke_node(COORDINATOR, &name).await?;
             self.sessions
                 .revoke(&node, "this machine is no coordinator")
                 .await;
@@ -318,7 +307,7 @@ impl Coordinators {
         let audit = Transaction::new().audit(COORDINATOR, "coordinators", detail);
         let change = |record: &mut Record| {
             change(record);
-            Ok::<_, Problem>(())
+            Ok(())
         };
         self.store
             .commit(Record::update(&self.store, audit, change)?)

@@ -145,5 +145,5 @@ pub fn wrapping_of(ca_key_pem: &str) -> Result<Cipher, Problem> {
 }
 
 pub fn json(value: &impl Serialize) -> Result<Vec<u8>, Problem> {
-    serde_json::to_vec(value).map_err(|error| Problem::new(Code::Internal, error.to_string()))
+    serde_json::to_vec(value).map_err(Problem::internal)
 }

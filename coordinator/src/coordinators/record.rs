@@ -5,7 +5,7 @@ pub use quorate_planner::coordinators::Stage;
 use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::ports::EtcdPorts;
 use quorate_proto::token::{Address, parse_endpoint};
-use quorate_proto::v1::ExternalEtcd;
+use quorate_proto::v1::{ExternalEtcd, Problem};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -45,6 +45,12 @@ impl Member {
             .filter_map(|address| Some(parse_endpoint(&address.session).ok()?.host))
     }
 
+    /// The address that it prefers for sessions.
+    pub fn address(&self) -> String {
+        let first = self.addresses.first();
+        first.map_or(String::new(), |address| address.session.clone())
+    }
+
     pub fn etcd_node(&self) -> String {
         format!("{}{NODE_SUFFIX}", self.node)
     }
@@ -65,11 +71,11 @@ impl Record {
     }
 
     /// Adds a change of the stored record to a transaction, which fails if another change comes first.
-    pub fn update<E: From<StoreError>>(
+    pub fn update(
         store: &Store,
         transaction: Transaction,
-        change: impl FnOnce(&mut Record) -> Result<(), E>,
-    ) -> Result<Transaction, E> {
+        change: impl FnOnce(&mut Record) -> Result<(), Problem>,
+    ) -> Result<Transaction, Problem> {
         let (mut record, mut transaction) = match store.entry(&Record::key())? {
             Some(it) => (it.value, transaction.unchanged(Record::key(), it.revision)),
             None => (Record::default(), transaction.absent(Record::key())),
@@ -94,6 +100,16 @@ impl Record {
 
     pub fn member(&self, node: &str) -> Option<&Member> {
         self.members.iter().find(|it| it.node == node)
+    }
+
+    pub fn staying(&self) -> impl Iterator<Item = &Member> {
+        let members = self.members.iter();
+        members.filter(|member| member.stage != Stage::Leaving)
+    }
+
+    /// The members other than the one on the node `own`.
+    pub fn standbys(&self, own: &str) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(move |member| member.node != own)
     }
 
     /// Leaves a single coordinator, which runs on `survivor` or on another machine.
@@ -123,8 +139,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_certificate_keeps_a_removed_members_dns_name_but_not_its_address() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = Store::open(folder.path()).unwrap();
+        let store = Store::in_memory();
         let at = |host: &str| Address {
             session: format!("{host}:7443"),
             enroll: format!("{host}:7444"),
@@ -140,7 +155,7 @@ mod tests {
         for members in [vec![first], Vec::new()] {
             let change = Record::update(&store, Transaction::new(), |record| {
                 record.members = members;
-                Ok::<_, StoreError>(())
+                Ok(())
             });
             store.commit(change.unwrap()).await.unwrap();
         }

@@ -15,19 +15,18 @@ impl Coordinators {
         let record = Record::load(&self.store)?;
         let facts = self.facts(&record)?;
         // A status that is asked for after this answer must not be older than it.
-        self.engine
-            .report_coordinators(self.for_clusters(&record, &facts));
+        self.report_to_clusters(&record, &facts);
         Ok(self.describe(&record, &facts))
     }
 
-    pub(super) fn for_clusters(&self, record: &Record, facts: &Facts) -> CoordinatorsStatus {
-        CoordinatorsStatus {
+    pub(super) fn report_to_clusters(&self, record: &Record, facts: &Facts) {
+        self.engine.report_coordinators(CoordinatorsStatus {
             facts: match facts.own.is_empty() {
                 true => CoordinatorFacts::default(),
                 false => machines(facts),
             },
             notices: self.describe(record, facts).warnings,
-        }
+        });
     }
 
     fn describe(&self, record: &Record, facts: &Facts) -> ListCoordinatorsResponse {
@@ -45,11 +44,7 @@ impl Coordinators {
             stage: Stage::Leaving,
             ..it.clone()
         }));
-        let others = record
-            .members
-            .iter()
-            .filter(|it| it.node != facts.own)
-            .chain(&departed);
+        let others = record.standbys(&facts.own).chain(&departed);
         let leader = CoordinatorInfo {
             node: facts.own.clone(),
             address: self.config.advertise.clone(),
@@ -57,11 +52,8 @@ impl Coordinators {
             version: VERSION.to_owned(),
             ..CoordinatorInfo::default()
         };
-        let mut coordinators = Vec::from_iter(
-            [leader]
-                .into_iter()
-                .chain(others.map(|it| self.standby(it, facts))),
-        );
+        let mut coordinators = vec![leader];
+        coordinators.extend(others.map(|member| self.standby(member, facts)));
         for step in &steps {
             if let Some(it) = coordinators
                 .iter_mut()
@@ -119,11 +111,7 @@ impl Coordinators {
         };
         CoordinatorInfo {
             node: member.node.clone(),
-            address: member
-                .addresses
-                .first()
-                .map(|it| it.session.clone())
-                .unwrap_or_default(),
+            address: member.address(),
             state: state.to_string(),
             version: self.report(member).unwrap_or_default().version,
             detail,

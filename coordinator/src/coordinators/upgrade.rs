@@ -82,36 +82,22 @@ impl Coordinators {
         let Some(Request::Upgrade(release)) = &facts.request else {
             return;
         };
-        let standbys = record
-            .members
-            .iter()
-            .filter(|member| member.node != facts.own);
-        let standbys = standbys.map(|member| {
-            (
-                member.node.clone(),
-                self.report(member).unwrap_or_default().package_version,
-            )
+        let standbys = record.standbys(&facts.own).map(|member| {
+            let report = self.report(member).unwrap_or_default();
+            (member.node.clone(), report.package_version)
         });
+        let is_old = |version: &str| is_older(version, &release.version);
         let all = standbys.chain([(facts.own.clone(), PACKAGE_VERSION.clone())]);
-        let old = Vec::from_iter(
-            all.filter_map(|(node, own)| is_older(&own, &release.version).then_some(node)),
-        );
-        facts.old_coordinators = old;
+        let old = all.filter_map(|(node, version)| is_old(&version).then_some(node));
+        facts.old_coordinators = old.collect();
         let agents = release
             .agents
             .iter()
             .filter_map(|node| self.engine.agent(node));
-        let agents = agents.filter(|agent| {
-            is_older(
-                agent.package_version().unwrap_or_default(),
-                &release.version,
-            )
-        });
-        facts.old_agents = Vec::from_iter(agents.map(|agent| {
-            (
-                agent.name.clone(),
-                agent.connected && agent.host().is_some(),
-            )
+        let old = agents.filter(|agent| is_old(agent.package_version().unwrap_or_default()));
+        facts.old_agents = Vec::from_iter(old.map(|agent| {
+            let reports = agent.connected && agent.host().is_some();
+            (agent.name, reports)
         }));
     }
 

@@ -127,9 +127,19 @@ impl Client {
         .await
     }
 
-    pub async fn txn(&self, request: &TxnRequest) -> Result<TxnResponse, Unreachable> {
-        self.call(|channel| async { KvClient::new(channel).txn(request.clone()).await })
-            .await
+    /// Runs the operations if every comparison holds, and returns whether it has.
+    pub async fn txn(
+        &self,
+        compare: Vec<Compare>,
+        success: Vec<RequestOp>,
+    ) -> Result<bool, Unreachable> {
+        let request = TxnRequest {
+            compare,
+            success,
+            failure: Vec::new(),
+        };
+        let txn = |channel| async { KvClient::new(channel).txn(request.clone()).await };
+        Ok(self.call(txn).await?.succeeded)
     }
 
     pub async fn grant(&self, ttl: Duration) -> Result<i64, Unreachable> {
@@ -238,12 +248,12 @@ fn channel(address: String, credentials: Credentials) -> Channel {
 }
 
 pub fn put(key: Vec<u8>, value: Vec<u8>) -> RequestOp {
+    put_leased(key, value, 0)
+}
+
+pub fn put_leased(key: Vec<u8>, value: Vec<u8>, lease: i64) -> RequestOp {
     RequestOp {
-        request: Some(Request::RequestPut(PutRequest {
-            key,
-            value,
-            lease: 0,
-        })),
+        request: Some(Request::RequestPut(PutRequest { key, value, lease })),
     }
 }
 

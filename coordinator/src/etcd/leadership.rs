@@ -2,10 +2,9 @@
 //!
 //! A lease alone does not exclude a leader that was paused, so each write also compares that key's creation revision.
 
-use super::client::{Client, Unreachable, delete};
+use super::client::{Client, Unreachable, delete, put_leased};
+use quorate_proto::etcd::Compare;
 use quorate_proto::etcd::compare::{CompareTarget, TargetUnion};
-use quorate_proto::etcd::request_op::Request;
-use quorate_proto::etcd::{Compare, PutRequest, RequestOp, TxnRequest};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -53,21 +52,8 @@ impl Leadership {
     async fn attempt(client: &Client, name: &str) -> Result<Option<Self>, Unreachable> {
         let granted = Instant::now();
         let lease = client.grant(TTL).await?;
-        let put = PutRequest {
-            key: client.key(KEY),
-            value: name.into(),
-            lease,
-        };
-        let success = vec![RequestOp {
-            request: Some(Request::RequestPut(put)),
-        }];
-        client
-            .txn(&TxnRequest {
-                compare: vec![created_at(client, 0)],
-                success,
-                failure: Vec::new(),
-            })
-            .await?;
+        let put = put_leased(client.key(KEY), name.into(), lease);
+        client.txn(vec![created_at(client, 0)], vec![put]).await?;
         // The result of a repeated transaction does not say who has won. A lease that has lost simply expires.
         let Some(own) = client.get(KEY).await?.filter(|it| it.lease == lease) else {
             return Ok(None);
@@ -94,24 +80,14 @@ impl Leadership {
     }
 
     pub async fn is_held(&self) -> Result<bool, Unreachable> {
-        Ok(self
-            .client
-            .get(KEY)
-            .await?
-            .is_some_and(|it| it.create_revision == self.created))
+        let holder = self.client.get(KEY).await?;
+        Ok(holder.is_some_and(|key| key.create_revision == self.created))
     }
 
     /// Deletes everything that the coordinators have stored, and with it the leadership.
     pub async fn erase(&self) -> Result<(), Unreachable> {
         let success = vec![delete(self.client.key(""), self.client.key("~"))];
-        self.client
-            .txn(&TxnRequest {
-                compare: vec![self.fence()],
-                success,
-                failure: Vec::new(),
-            })
-            .await
-            .map(drop)
+        self.client.txn(vec![self.fence()], success).await.map(drop)
     }
 
     /// Lets a standby take over at once. If that fails, the lease expires.

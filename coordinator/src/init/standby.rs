@@ -1,6 +1,6 @@
 //! Writes and removes the files of a standby coordinator. The machine's agent runs both, and may repeat them after a crash.
 
-use super::{as_owner, chown_to_daemon, config_for, config_text};
+use super::{as_owner, chown_to_daemon, config_files, config_for, config_text};
 use crate::artifacts::Artifacts;
 use crate::auth::Files;
 use crate::config::Config;
@@ -24,10 +24,7 @@ pub async fn set_up(
         metrics: given.metrics,
         ..config_for(state_dir, std::slice::from_ref(&given.advertise))?
     };
-    let (config_path, context_path) = (
-        config_dir.join("coordinator.yaml"),
-        config_dir.join("context.yaml"),
-    );
+    let [config_path, context_path] = config_files(config_dir);
     make_folder(state_dir, 0o700)?;
     make_folder(config_dir, 0o755)?;
     let state = async {
@@ -74,10 +71,7 @@ pub async fn leave(
         return Ok(());
     }
     stop()?;
-    let (config, context) = (
-        config_dir.join("coordinator.yaml"),
-        config_dir.join("context.yaml"),
-    );
+    let [config, context] = config_files(config_dir);
     if config.exists() {
         // The user may have edited it.
         let aside = config.with_extension(format!("yaml.removed-{}", crate::clock::unix_ms()));

@@ -112,33 +112,25 @@ pub fn collect(parts: Option<&Components>) -> Result<Registry, Problem> {
         warnings,
     );
     let figures = parts.engine.gauges();
-    let waiting = Family::<[(&str, &str); 1], Gauge>::default();
-    for (queue, length) in [
+    let waiting = [
         ("store", parts.store.waiting()),
         ("events", parts.sessions.events_waiting()),
         ("agents", parts.sessions.messages_waiting()),
         ("clusters", figures.events_waiting),
-    ] {
-        waiting
-            .get_or_create(&[("queue", queue)])
-            .set(number(length));
-    }
+    ];
     registry.register(
         "quorate_queue_length",
         "Transactions, events and messages waiting in a queue",
-        waiting,
+        counts("queue", &waiting),
     );
-    let watchers = Family::<[(&str, &str); 1], Gauge>::default();
-    for (what, count) in [
+    let watchers = [
         ("status", figures.status_watchers),
         ("operation", figures.operation_watchers),
-    ] {
-        watchers.get_or_create(&[("of", what)]).set(number(count));
-    }
+    ];
     registry.register(
         "quorate_watchers",
         "Clients that are watching the status or an operation",
-        watchers,
+        counts("of", &watchers),
     );
     INSTRUMENTS.register(&mut registry);
     process::register(&mut registry);
@@ -252,6 +244,16 @@ impl<'a> Certificates<'a> {
             unreadable,
         );
     }
+}
+
+/// One series for each value of the label.
+fn counts(label: &'static str, all: &[(&str, usize)]) -> Family<Labels, Gauge> {
+    let family = Family::<Labels, Gauge>::default();
+    for (value, count) in all {
+        let labels = vec![(label, value.to_string())];
+        family.get_or_create(&labels).set(number(*count));
+    }
+    family
 }
 
 fn truncate_label(text: &str) -> String {

@@ -4,8 +4,9 @@ use super::collect::collect;
 use super::health::Health;
 use crate::server::Components;
 use crate::sessions::SUPERSEDED;
+use axum::response::{IntoResponse, Response};
 use http::header::{ALLOW, CONTENT_TYPE as TYPE};
-use http::{Method, Request, Response, StatusCode};
+use http::{Method, Request, StatusCode};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -81,15 +82,11 @@ async fn connection(stream: TcpStream, served: Arc<Served>) -> Result<(), hyper:
 }
 
 /// Ignores the request body.
-async fn answer<B>(served: &Served, request: &Request<B>) -> Response<String> {
+async fn answer<B>(served: &Served, request: &Request<B>) -> Response {
     if request.method() != Method::GET && request.method() != Method::HEAD {
-        let mut refused = plain(
-            StatusCode::METHOD_NOT_ALLOWED,
-            "only GET and HEAD are allowed\n",
-        );
-        let allowed = http::HeaderValue::from_static("GET, HEAD");
-        refused.headers_mut().insert(ALLOW, allowed);
-        return refused;
+        let text = "only GET and HEAD are allowed\n";
+        let refused = plain(StatusCode::METHOD_NOT_ALLOWED, text);
+        return ([(ALLOW, "GET, HEAD")], refused).into_response();
     }
     match request.uri().path() {
         "/metrics" => match text(served.as_ref().map(|it| &it.0)) {
@@ -128,10 +125,6 @@ fn text(parts: Option<&Components>) -> Result<String, Problem> {
     Ok(text)
 }
 
-fn plain(status: StatusCode, body: impl Into<String>) -> Response<String> {
-    let mut response = Response::new(body.into());
-    *response.status_mut() = status;
-    let kind = http::HeaderValue::from_static(CONTENT_TYPE);
-    response.headers_mut().insert(TYPE, kind);
-    response
+fn plain(status: StatusCode, body: impl Into<String>) -> Response {
+    (status, [(TYPE, CONTENT_TYPE)], body.into()).into_response()
 }

@@ -1,7 +1,7 @@
 //! The registry's errors, in the form that its clients print.
 
-use axum::body::Body;
-use http::{HeaderValue, Response, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use http::{StatusCode, header};
 use quorate_proto::v1::{Code, Problem};
 
 #[derive(Debug, thiserror::Error)]
@@ -61,8 +61,8 @@ impl From<std::io::Error> for Refusal {
     }
 }
 
-impl Refusal {
-    pub fn into_response(self) -> Response<Body> {
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
         let (status, code) = match &self {
             Self::Unauthorized => (StatusCode::UNAUTHORIZED, "UNAUTHORIZED"),
             Self::OutsidePrefix(_) | Self::Reserved(_) | Self::TooMany(_) => {
@@ -90,19 +90,9 @@ impl Refusal {
             }
         };
         let errors = serde_json::json!({"errors": [{"code": code, "message": self.to_string()}]});
-        let mut response = Response::new(Body::from(errors.to_string()));
-        *response.status_mut() = status;
-        let headers = response.headers_mut();
-        headers.insert(
-            header::CONTENT_TYPE,
-            HeaderValue::from_static("application/json"),
-        );
-        if status == StatusCode::UNAUTHORIZED {
-            headers.insert(
-                header::WWW_AUTHENTICATE,
-                HeaderValue::from_static(r#"Basic realm="quorate""#),
-            );
-        }
-        response
+        let kind = [(header::CONTENT_TYPE, "application/json")];
+        let challenge = [(header::WWW_AUTHENTICATE, r#"Basic realm="quorate""#)];
+        let challenge = (status == StatusCode::UNAUTHORIZED).then_some(challenge);
+        (status, kind, challenge, errors.to_string()).into_response()
     }
 }

@@ -11,7 +11,6 @@ use quorate_proto::sync::lock;
 use quorate_proto::token::is_pin;
 use quorate_proto::v1::{ArtifactKind, ArtifactRef, Problem, Pushed};
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::sync::Arc;
@@ -61,7 +60,7 @@ pub fn document(bytes: Vec<u8>) -> Result<Document, Refusal> {
             "it needs schemaVersion 2, and either config or manifests".into(),
         ));
     }
-    let digest = format!("sha256:{}", hex::encode(Sha256::digest(&bytes)));
+    let digest = crate::artifacts::digest_of(&bytes);
     Ok(Document {
         bytes: bytes.into(),
         digest,

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_rustls::TlsConnector;
 use tokio_stream::StreamExt;
+use tonic::Response;
 use tonic::transport::{self, Channel};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -79,14 +80,9 @@ async fn follow(
             ca_pin: pin.clone(),
             artifacts: artifacts.files()?,
         };
-        Ok::<_, Problem>(
-            client
-                .clone()
-                .report(report)
-                .await
-                .map_err(|it| problem(&it))?
-                .into_inner(),
-        )
+        let told = client.clone().report(report).await;
+        told.map(Response::into_inner)
+            .map_err(|status| problem(&status))
     };
     loop {
         let told = report().await?;
@@ -148,10 +144,8 @@ fn connect(
     node_id: &str,
     leader: SocketAddr,
 ) -> Result<StandbyClient<Channel>, Problem> {
-    let (ca, identity) = (
-        Files::new(&config.state_dir).load_ca()?,
-        Identity::new(Role::Coordinator, node_id).map_err(auth::problem)?,
-    );
+    let ca = Files::new(&config.state_dir).load_ca()?;
+    let identity = Identity::new(Role::Coordinator, node_id).map_err(auth::problem)?;
     let pair = ca
         .issue(&auth::leaf(&identity, "standby", VALIDITY), clock::now())
         .map_err(auth::problem)?;

@@ -5,10 +5,10 @@ mod session;
 
 use super::Components;
 use super::connection::{Caller, Peer};
-use super::status::{answer, to_status};
+use super::status::{Answer, answer, to_status};
 use crate::auth::{Requester, not_enrolled};
 use crate::clock;
-use crate::sessions::{Node, NodeView};
+use crate::sessions::Node;
 use fetch::Fetches;
 use quorate_proto::v1::agent_server::Agent;
 use quorate_proto::v1::snapshot_part::Part;
@@ -18,7 +18,6 @@ use quorate_proto::v1::{
 };
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Instant;
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
@@ -42,30 +41,22 @@ impl AgentService {
     }
 
     /// Identifies the calling node by its certificate alone.
-    fn node<T>(&self, request: &Request<T>) -> Result<(Node, SocketAddr), Problem> {
-        let (caller, address) = caller(request)?;
-        let node = self
-            .parts
-            .auth
-            .node(&caller.identity.id)?
-            .ok_or_else(not_enrolled)?;
-        let node = Node {
-            id: node.id,
-            name: node.name,
-        };
-        Ok((node, address))
+    fn node<T>(&self, request: &Request<T>) -> Result<Node, Status> {
+        let (caller, _) = caller(request)?;
+        let found = self.parts.auth.node(&caller.identity.id);
+        let node = found.map_err(|error| to_status(error.into()))?;
+        node.map(Node::from)
+            .ok_or_else(|| to_status(not_enrolled()))
     }
 }
 
 /// The listener sets the caller, and the authorization layer rejects requests without one.
-pub fn caller<T>(request: &Request<T>) -> Result<(Arc<Caller>, SocketAddr), Problem> {
+pub fn caller<T>(request: &Request<T>) -> Result<(Arc<Caller>, SocketAddr), Status> {
     let peer = request.extensions().get::<Peer>();
     let caller = peer.and_then(|peer| Some((peer.caller.clone()?, peer.address)));
     caller.ok_or_else(|| {
-        Problem::new(
-            Code::UnauthenticatedCertificate,
-            "the call has no client certificate",
-        )
+        let what = "the call has no client certificate";
+        to_status(Problem::new(Code::UnauthenticatedCertificate, what))
     })
 }
 
@@ -82,9 +73,9 @@ impl Agent for AgentService {
     async fn session(
         &self,
         request: Request<Streaming<AgentMessage>>,
-    ) -> Result<Response<Self::SessionStream>, Status> {
-        let (node, address) = self.node(&request).map_err(to_status)?;
-        let (caller, _) = caller(&request).map_err(to_status)?;
+    ) -> Answer<Self::SessionStream> {
+        let node = self.node(&request)?;
+        let (caller, address) = caller(&request)?;
         let (sender, mut outbox) = crate::sessions::outbox();
         let serve = session::serve(
             Arc::clone(&self.parts),
@@ -106,8 +97,8 @@ impl Agent for AgentService {
     async fn fetch_artifact(
         &self,
         request: Request<FetchArtifactRequest>,
-    ) -> Result<Response<fetch::Chunks>, Status> {
-        let (node, _) = self.node(&request).map_err(to_status)?;
+    ) -> Answer<fetch::Chunks> {
+        let node = self.node(&request)?;
         let wanted = request.into_inner();
         let chunks = self.fetches.start(&node.id, &wanted.digest, wanted.offset);
         answer(chunks.await)
@@ -116,8 +107,8 @@ impl Agent for AgentService {
     async fn send_snapshot(
         &self,
         request: Request<Streaming<SnapshotPart>>,
-    ) -> Result<Response<SendSnapshotResponse>, Status> {
-        let (node, _) = self.node(&request).map_err(to_status)?;
+    ) -> Answer<SendSnapshotResponse> {
+        let node = self.node(&request)?;
         let mut parts = request.into_inner();
         let first = timeout(session::HELLO_TIMEOUT, parts.message()).await;
         let first = first.unwrap_or(Ok(None))?.and_then(|first| first.part);
@@ -145,8 +136,8 @@ impl Agent for AgentService {
     async fn receive_snapshot(
         &self,
         request: Request<ReceiveSnapshotRequest>,
-    ) -> Result<Response<Self::ReceiveSnapshotStream>, Status> {
-        let (node, _) = self.node(&request).map_err(to_status)?;
+    ) -> Answer<Self::ReceiveSnapshotStream> {
+        let node = self.node(&request)?;
         let chunks = self
             .parts
             .transfers
@@ -155,17 +146,13 @@ impl Agent for AgentService {
         answer(chunks.map(ReceiverStream::new).ok_or_else(missing))
     }
 
-    async fn renew(
-        &self,
-        request: Request<RenewRequest>,
-    ) -> Result<Response<RenewResponse>, Status> {
-        let (node, _) = self.node(&request).map_err(to_status)?;
-        let (caller, address) = caller(&request).map_err(to_status)?;
-        let is_alive = |node: &NodeView| node.is_alive(Instant::now());
+    async fn renew(&self, request: Request<RenewRequest>) -> Answer<RenewResponse> {
+        let node = self.node(&request)?;
+        let (caller, address) = caller(&request)?;
         let requester = Requester {
             address: address.ip(),
             expires_unix: clock::to_unix(caller.expires),
-            node_is_connected: self.parts.sessions.with_view(&node.name, is_alive) == Some(true),
+            node_is_connected: self.parts.sessions.is_alive(&node.name),
         };
         let csr_pem = &request.get_ref().csr_pem;
         let renewed = self.parts.auth.renew(&node.id, csr_pem, requester);

@@ -1,15 +1,13 @@
 //! The gRPC service that enrolls machines without a certificate.
 
 use super::connection::Peer;
-use super::status::answer;
+use super::status::{Answer, answer};
 use super::{Components, run_to_completion};
 use crate::auth::TokenRecord;
-use crate::sessions::NodeView;
 use quorate_proto::v1::enrollment_server::Enrollment;
 use quorate_proto::v1::{EnrollRequest, EnrollResponse, Problem};
 use std::net::SocketAddr;
-use std::time::Instant;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 pub struct EnrollmentService(pub Components);
 
@@ -18,8 +16,7 @@ async fn admit(
     peer: SocketAddr,
     request: EnrollRequest,
 ) -> Result<EnrollResponse, Problem> {
-    let alive = |node: &NodeView| node.is_alive(Instant::now());
-    let connected = parts.sessions.with_view(&request.node_name, alive) == Some(true);
+    let connected = parts.sessions.is_alive(&request.node_name);
     let check_name = |token: &TokenRecord, name: &str| {
         parts
             .engine
@@ -40,10 +37,7 @@ async fn admit(
 
 #[tonic::async_trait]
 impl Enrollment for EnrollmentService {
-    async fn enroll(
-        &self,
-        request: Request<EnrollRequest>,
-    ) -> Result<Response<EnrollResponse>, Status> {
+    async fn enroll(&self, request: Request<EnrollRequest>) -> Answer<EnrollResponse> {
         let peer = request.extensions().get::<Peer>();
         let peer = peer.ok_or_else(|| Status::internal("no peer"))?.address;
         let enrolled = run_to_completion(admit(self.0.clone(), peer, request.into_inner()));

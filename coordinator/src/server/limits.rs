@@ -3,7 +3,7 @@
 use quorate_proto::sync::lock;
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -94,7 +94,7 @@ impl<W: LimitKey> Limiter<W> {
     }
 
     pub fn try_acquire(&self, key: W) -> Option<Permit<W>> {
-        let mut counts = self.lock();
+        let mut counts = lock(&self.counts);
         let here = counts.by_key.get(&key).copied().unwrap_or_default();
         if counts.total >= self.bound.total || here >= self.bound.each {
             return None;
@@ -106,15 +106,11 @@ impl<W: LimitKey> Limiter<W> {
             key,
         })
     }
-
-    fn lock(&self) -> MutexGuard<'_, Counts<W>> {
-        lock(&self.counts)
-    }
 }
 
 impl<W: LimitKey> Drop for Permit<W> {
     fn drop(&mut self) {
-        let mut counts = self.limiter.lock();
+        let mut counts = lock(&self.limiter.counts);
         counts.total -= 1;
         if let Some(here) = counts.by_key.get_mut(&self.key) {
             *here -= 1;
@@ -142,6 +138,6 @@ mod tests {
         drop(first);
         assert!(limiter.try_acquire(address(1)).is_some());
         drop(third);
-        assert_eq!(limiter.lock().by_key.len(), 1);
+        assert_eq!(lock(&limiter.counts).by_key.len(), 1);
     }
 }

@@ -12,7 +12,7 @@ mod support_bundle;
 mod tokens;
 
 use super::agent::caller;
-use super::status::{answer, problem, to_status};
+use super::status::{Answer, answer, problem, to_status};
 use super::{Components, run_to_completion};
 use quorate_proto::v1::operator_server::Operator;
 use quorate_proto::v1::*;
@@ -34,11 +34,9 @@ impl OperatorService {
     }
 }
 
-type Answer<T> = Result<Response<T>, Status>;
-
 /// Splits a request into the caller's name for the audit log and the message.
 fn open<T>(request: Request<T>) -> Result<(String, T), Status> {
-    let (caller, _) = caller(&request).map_err(to_status)?;
+    let (caller, _) = caller(&request)?;
     Ok((caller.identity.to_string(), request.into_inner()))
 }
 
@@ -74,6 +72,7 @@ macro_rules! forward {
 impl Operator for OperatorService {
     forward! {
         upgrade_quorate(UpgradeQuorateRequest) -> ApplyResponse = coordinators.upgrade;
+        change_coordinators(ChangeCoordinatorsRequest) -> ChangeCoordinatorsResponse = coordinators.change;
         configure_application(ConfigureApplicationRequest) -> ConfigureApplicationResponse = application.configure;
         deploy_application(DeployApplicationRequest) -> DeployApplicationResponse = application.deploy;
     }
@@ -134,16 +133,8 @@ impl Operator for OperatorService {
         answer(self.parts.coordinators.list())
     }
 
-    async fn change_coordinators(
-        &self,
-        request: Request<ChangeCoordinatorsRequest>,
-    ) -> Answer<ChangeCoordinatorsResponse> {
-        let (who, request) = open(request)?;
-        answer(self.parts.coordinators.change(&who, &request).await)
-    }
-
     async fn rotate_ca(&self, request: Request<RotateCaRequest>) -> Answer<RotateCaResponse> {
-        let (caller, _) = caller(&request).map_err(to_status)?;
+        let (caller, _) = caller(&request)?;
         let rotation = ca_rotation::rotate(self.parts.clone(), caller, request.into_inner());
         answer(run_to_completion(rotation).await)
     }
@@ -152,7 +143,7 @@ impl Operator for OperatorService {
         &self,
         request: Request<CreateTokenRequest>,
     ) -> Answer<CreateTokenResponse> {
-        let (caller, _) = caller(&request).map_err(to_status)?;
+        let (caller, _) = caller(&request)?;
         answer(tokens::create(&self.parts, &caller, request.get_ref()).await)
     }
 
@@ -200,7 +191,7 @@ impl Operator for OperatorService {
     type ReadLogsStream = logs::Pages;
 
     async fn read_logs(&self, request: Request<ReadLogsRequest>) -> Answer<logs::Pages> {
-        let (caller, _) = caller(&request).map_err(to_status)?;
+        let (caller, _) = caller(&request)?;
         let request = request.into_inner();
         answer(self.logs.read(&self.parts, caller, request).await)
     }
@@ -302,11 +293,8 @@ impl Operator for OperatorService {
         request: Request<Streaming<ImportSnapshotRequest>>,
     ) -> Answer<ImportSnapshotResponse> {
         let (who, incoming) = open(request)?;
-        answer(
-            snapshots::import(&self.parts, &who, incoming)
-                .await
-                .map(|()| ImportSnapshotResponse {}),
-        )
+        let imported = snapshots::import(&self.parts, &who, incoming).await;
+        answer(imported.map(|()| ImportSnapshotResponse {}))
     }
 
     type BackupStream = backup::Chunks;
@@ -330,7 +318,7 @@ impl Operator for OperatorService {
         &self,
         request: Request<OpenConsoleRequest>,
     ) -> Answer<OpenConsoleResponse> {
-        let (caller, _) = caller(&request).map_err(to_status)?;
+        let (caller, _) = caller(&request)?;
         answer(self.parts.console.open(caller).await)
     }
 

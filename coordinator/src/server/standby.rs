@@ -3,12 +3,12 @@
 use super::Components;
 use super::agent::caller;
 use super::agent::fetch::{Chunks, Fetches};
-use super::status::{answer, to_status};
+use super::status::{Answer, answer};
 use crate::coordinators::Coordinators;
 use quorate_proto::v1::standby_server::Standby;
 use quorate_proto::v1::{FetchArtifactRequest, StandbyInstructions, StandbyReport};
 use std::sync::Arc;
-use tonic::{Request, Response, Status};
+use tonic::Request;
 
 pub struct StandbyService {
     coordinators: Arc<Coordinators>,
@@ -28,22 +28,16 @@ impl StandbyService {
 impl Standby for StandbyService {
     type FetchArtifactStream = Chunks;
 
-    async fn report(
-        &self,
-        request: Request<StandbyReport>,
-    ) -> Result<Response<StandbyInstructions>, Status> {
-        let (caller, _) = caller(&request).map_err(to_status)?;
+    async fn report(&self, request: Request<StandbyReport>) -> Answer<StandbyInstructions> {
+        let (caller, _) = caller(&request)?;
         let instructions = self
             .coordinators
             .instruct(&caller.identity.id, request.into_inner());
         answer(instructions.await)
     }
 
-    async fn fetch_artifact(
-        &self,
-        request: Request<FetchArtifactRequest>,
-    ) -> Result<Response<Chunks>, Status> {
-        let ((caller, _), wanted) = (caller(&request).map_err(to_status)?, request.get_ref());
+    async fn fetch_artifact(&self, request: Request<FetchArtifactRequest>) -> Answer<Chunks> {
+        let ((caller, _), wanted) = (caller(&request)?, request.get_ref());
         let chunks = self
             .fetches
             .start(&caller.identity.id, &wanted.digest, wanted.offset);

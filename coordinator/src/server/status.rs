@@ -37,7 +37,9 @@ pub fn to_status(problem: Problem) -> Status {
     Status::with_details(code, problem.what, details.into())
 }
 
-pub fn answer<T>(result: Result<T, Problem>) -> Result<Response<T>, Status> {
+pub type Answer<T> = Result<Response<T>, Status>;
+
+pub fn answer<T>(result: Result<T, Problem>) -> Answer<T> {
     result.map(Response::new).map_err(to_status)
 }
 

@@ -77,11 +77,9 @@ impl Transfers {
 
     /// Like [`Self::take`], for a transfer to the node.
     pub fn accept(&self, id: &str, node: &str) -> Option<Receiver> {
-        lock(&self.waiting)
-            .get_mut(id)
-            .filter(|entry| entry.node == node)?
-            .from
-            .take()
+        let mut waiting = lock(&self.waiting);
+        let entry = waiting.get_mut(id).filter(|entry| entry.node == node)?;
+        entry.from.take()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Log queries that wait for an agent's reply.
 
 use super::{SendError, Session, Sessions};
-use quorate_proto::v1::{CoordinatorMessage, Features, LogQuery, LogReply, coordinator_message};
+use quorate_proto::v1::{Features, LogQuery, LogReply, coordinator_message};
 use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
@@ -25,8 +25,7 @@ impl Sessions {
             waiting.retain(|_, sender| !sender.is_closed());
             waiting.insert(query.id, sender);
         }
-        let message = Some(coordinator_message::Message::LogQuery(query));
-        self.send(name, CoordinatorMessage { message })?;
+        self.send(name, coordinator_message::Message::LogQuery(query).into())?;
         Ok(receiver)
     }
 

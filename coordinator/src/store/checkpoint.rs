@@ -37,17 +37,8 @@ impl Checkpoints {
     pub fn start(paths: Paths, disk: Disk, saved: Records) -> Self {
         let (work, queue) = sync_channel(MAX_PENDING_GROUPS);
         let (open, closed) = sync_channel(0);
-        let failure = Arc::default();
-        let checkpointer = Checkpointer {
-            paths,
-            disk: Some(disk),
-            revision: saved.revision,
-            saved,
-            unsaved: Writes::new(),
-            export_due: false,
-            closed,
-            failure: Arc::clone(&failure),
-        };
+        let checkpointer = Checkpointer::new(paths, disk, saved, closed);
+        let failure = Arc::clone(&checkpointer.failure);
         Checkpoints {
             work,
             open,
@@ -92,6 +83,19 @@ struct Checkpointer {
 }
 
 impl Checkpointer {
+    fn new(paths: Paths, disk: Disk, saved: Records, closed: Receiver<()>) -> Self {
+        Checkpointer {
+            paths,
+            disk: Some(disk),
+            revision: saved.revision,
+            saved,
+            unsaved: Writes::new(),
+            export_due: false,
+            closed,
+            failure: Arc::default(),
+        }
+    }
+
     fn run(mut self, queue: &Receiver<Work>) {
         let mut running = true;
         while running {

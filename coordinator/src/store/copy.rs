@@ -16,15 +16,6 @@ pub struct Copy {
     pub(super) records: Records,
 }
 
-impl Copy {
-    /// Any coordinator can read it, whoever leads.
-    pub async fn of_etcd(client: &Client, wrapping: &Cipher) -> Result<Self, StoreError> {
-        Ok(Copy {
-            records: replicated::read(client, wrapping).await?,
-        })
-    }
-}
-
 impl Store {
     /// Copies the records that are durable now. Later changes do not affect the copy.
     pub fn copy(&self) -> Copy {
@@ -40,12 +31,17 @@ impl Store {
 
     /// Atomically creates a store in a directory that does not exist yet.
     pub fn create(folder: &Path, copy: &Copy) -> Result<(), StoreError> {
-        let paths = Paths::new(folder);
-        recovery::create(&paths, copy.records.clone())
+        recovery::create(&Paths::new(folder), copy.records.clone())
     }
 }
 
 impl Copy {
+    /// Any coordinator can read it, whoever leads.
+    pub async fn of_etcd(client: &Client, wrapping: &Cipher) -> Result<Self, StoreError> {
+        let records = replicated::read(client, wrapping).await?;
+        Ok(Copy { records })
+    }
+
     pub fn at(revision: Revision) -> Self {
         let mut copy = Copy::default();
         copy.records.revision = revision;

@@ -7,10 +7,11 @@ use super::durable::Durable;
 use super::record::Records;
 use super::recovery::{self, Paths};
 use super::replicated::Replicated;
-use super::writer::{self, Backend};
+use super::writer::Backend;
 use super::{Store, StoreError};
 use crate::etcd::Leadership;
 use quorate_pki::Cipher;
+use quorate_proto::sync::lock;
 use quorate_proto::v1::Problem;
 use std::path::Path;
 use std::sync::Arc;
@@ -89,7 +90,7 @@ impl Store {
         &self,
         make: impl FnOnce(Records) -> Result<B, Problem>,
     ) -> Result<(), Problem> {
-        let mut slot = writer::lock(&self.backend);
+        let mut slot = lock(&self.backend);
         if self.queue.is_closed() {
             return Err(StoreError::Closed.into());
         }

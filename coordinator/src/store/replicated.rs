@@ -20,7 +20,7 @@ use crate::etcd::{Client, Leadership, Unreachable, delete, put};
 use prost::Message;
 use quorate_pki::Cipher;
 use quorate_proto::etcd::compare::{CompareTarget, TargetUnion};
-use quorate_proto::etcd::{Compare, KeyValue, RequestOp, TxnRequest};
+use quorate_proto::etcd::{Compare, KeyValue, RequestOp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -322,13 +322,9 @@ impl Replicated {
             target_union: Some(TargetUnion::Version(self.head_version)),
         };
         success.push(put(client.key(HEAD), head.0.to_string().into()));
-        let request = TxnRequest {
-            compare: vec![leadership.fence(), in_order],
-            success,
-            failure: Vec::new(),
-        };
+        let compare = vec![leadership.fence(), in_order];
         // While the leadership lasts, only an earlier attempt of this request can have written the head.
-        let is_written = client.txn(&request).await?.succeeded
+        let is_written = client.txn(compare, success).await?
             || (client
                 .get(HEAD)
                 .await?

@@ -9,7 +9,7 @@ use super::writer::{Backend, Job, answer_all, collect, commit};
 use super::{Shared, StoreError};
 use quorate_proto::sync::lock;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -49,18 +49,18 @@ impl SimulatedDisk {
 
     /// Simulates a coordinator crash, which loses the writes that are not durable yet.
     pub fn crash(&self) {
-        self.lock().generation += 1;
+        lock(&self.state).generation += 1;
     }
 
     /// Copies the other disk's durable records, as a backup and restore would.
     pub fn copy_from(&self, other: &SimulatedDisk) {
-        let records = other.lock().records.clone();
-        self.lock().records = records;
+        let records = lock(&other.state).records.clone();
+        lock(&self.state).records = records;
     }
 
     /// All durable records.
     pub fn contents(&self) -> Vec<(String, Vec<u8>)> {
-        let state = self.lock();
+        let state = lock(&self.state);
         let records = state.records.map.iter();
         records
             .map(|(key, record)| (key.to_string(), record.value.clone()))
@@ -69,7 +69,7 @@ impl SimulatedDisk {
 
     /// The last part of each durable key of this kind.
     pub fn keys(&self, kind: &str) -> BTreeSet<String> {
-        let state = self.lock();
+        let state = lock(&self.state);
         let of = |key: &Arc<str>| {
             let mut parts = key.split('/');
             (parts.next() == Some(kind)).then(|| parts.next_back().unwrap_or_default().to_owned())
@@ -78,13 +78,9 @@ impl SimulatedDisk {
     }
 
     pub(super) fn open(&self) -> (u64, Records) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.generation += 1;
         (state.generation, state.records.clone())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
     }
 }
 
@@ -125,7 +121,7 @@ impl Backend for SimulatedBackend {
         writes: &Writes,
         revision: Revision,
     ) -> Result<(), StoreError> {
-        let mut state = self.disk.lock();
+        let mut state = lock(&self.disk.state);
         if state.generation != self.number {
             return Err(StoreError::Closed);
         }

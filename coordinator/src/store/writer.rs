@@ -3,7 +3,8 @@
 use super::record::{Records, Revision, Writes};
 use super::staged::Staged;
 use super::{Shared, StoreError, Transaction};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use quorate_proto::sync::lock;
+use std::sync::{Arc, Mutex};
 use tokio::sync::{mpsc, oneshot};
 
 /// Large enough to amortize any fsync, and small enough that the first transaction does not wait long.
@@ -30,10 +31,6 @@ pub(crate) trait Backend: Send + 'static {
 /// The writer holds the lock from before a write until the records show it, so whoever else holds it may exchange the backend.
 pub(crate) type Slot = Arc<Mutex<Box<dyn Backend>>>;
 
-pub(crate) fn lock(slot: &Slot) -> MutexGuard<'_, Box<dyn Backend>> {
-    slot.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 pub(crate) struct Memory;
 
 impl Backend for Memory {
@@ -53,9 +50,8 @@ pub(crate) fn run(backend: &Slot, shared: &Shared, mut jobs: mpsc::Receiver<Job>
     // Write the transactions that are already queued. Later senders find the queue closed.
     let mut rest = Vec::new();
     while let Ok(job) = jobs.try_recv() {
-        match job {
-            Job::Commit(transaction, reply) => rest.push((transaction, reply)),
-            Job::Close => {}
+        if let Job::Commit(transaction, reply) = job {
+            rest.push((transaction, reply));
         }
     }
     answer_all(commit(&mut **lock(backend), shared, rest));

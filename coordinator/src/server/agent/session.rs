@@ -96,31 +96,16 @@ fn expect_hello(
 ) -> Result<Hello, Problem> {
     let message =
         received.map_err(|status| Problem::new(Code::UnavailableAgent, status.to_string()))?;
-    match message.and_then(|message| message.message) {
-        Some(FromAgent::Hello(hello)) if hello.node_id == node.id => Ok(hello),
-        Some(FromAgent::Hello(hello)) => {
-            let claimed: String = hello.node_id.chars().take(64).collect();
-            Err(Problem::new(
-                Code::DeniedNode,
-                "the node ID in the hello does not match the certificate",
-            )
-            .because(claimed))
-        }
-        Some(
-            FromAgent::Report(_)
-            | FromAgent::Heartbeat(_)
-            | FromAgent::Accepted(_)
-            | FromAgent::Progress(_)
-            | FromAgent::Done(_)
-            | FromAgent::LogReply(_)
-            | FromAgent::Features(_)
-            | FromAgent::Goodbye(_),
-        )
-        | None => Err(Problem::new(
-            Code::InvalidHello,
-            "the first message is not a hello",
-        )),
+    let Some(FromAgent::Hello(hello)) = message.and_then(|message| message.message) else {
+        let what = "the first message is not a hello";
+        return Err(Problem::new(Code::InvalidHello, what));
+    };
+    if hello.node_id != node.id {
+        let what = "the node ID in the hello does not match the certificate";
+        let claimed: String = hello.node_id.chars().take(64).collect();
+        return Err(Problem::new(Code::DeniedNode, what).because(claimed));
     }
+    Ok(hello)
 }
 
 fn welcome(parts: &Components, renew: bool) -> CoordinatorMessage {

@@ -1,10 +1,8 @@
 //! Takes the rotation of the coordinator's CA to its next stage, and lists what the end of it would lock out.
 
-use crate::auth::TokenRecord;
 use crate::clock;
 use crate::server::Components;
 use crate::server::connection::Caller;
-use crate::store::Kind;
 use crate::text::causes::few;
 use quorate_planner::model::Capability;
 use quorate_proto::v1::*;
@@ -67,7 +65,7 @@ fn pending(parts: &Components, node: String) -> PendingAgent {
 }
 
 fn at_completion(parts: &Components) -> Result<Vec<String>, Problem> {
-    let (tokens, now): (Vec<TokenRecord>, _) = (parts.store.all(Kind::Token)?, clock::unix());
+    let (tokens, now) = (parts.auth.tokens()?, clock::unix());
     let live = tokens
         .iter()
         .filter(|it| it.state(now) == CredentialState::Live);

@@ -40,10 +40,9 @@ pub fn issued(
     });
     found.sort_by(|a, b| (a.expires_unix, &a.serial).cmp(&(b.expires_unix, &b.serial)));
     let size = pagination::size(request.page_size, pagination::CERTIFICATES);
-    let more = found.len() > size;
-    found.truncate(size);
-    let last = found.last().filter(|_| more);
-    let next = last.map(|it| pagination::token(&it.expires_unix.to_string(), &it.serial));
+    let next_page_token = pagination::cut(&mut found, size, |last| {
+        pagination::token(&last.expires_unix.to_string(), &last.serial)
+    });
     let certificates = found.into_iter().map(|one| IssuedCertificate {
         serial: one.serial,
         identity: one.identity,
@@ -53,7 +52,7 @@ pub fn issued(
     });
     Ok(ListCertificatesResponse {
         certificates: certificates.collect(),
-        next_page_token: next.unwrap_or_default(),
+        next_page_token,
         chosen: true,
     })
 }

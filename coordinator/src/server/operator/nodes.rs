@@ -44,13 +44,9 @@ pub fn list(parts: &Components, request: &ListNodesRequest) -> Result<ListNodesR
     let after = pagination::parse_token(&request.page_token);
     nodes.retain(|node| (node.name.as_str(), node.id.as_str()) > after);
     let size = pagination::size(request.page_size, pagination::NODES);
-    let more = nodes.len() > size;
-    nodes.truncate(size);
-    let last = nodes.last().filter(|_| more);
+    let position = |node: &NodeRecord| pagination::token(&node.name, &node.id);
     Ok(ListNodesResponse {
-        next_page_token: last
-            .map(|it| pagination::token(&it.name, &it.id))
-            .unwrap_or_default(),
+        next_page_token: pagination::cut(&mut nodes, size, position),
         counts: Some(counts),
         nodes: nodes
             .into_iter()

@@ -66,7 +66,7 @@ pub async fn create(
         let Some(done) = tasks.join_next().await else {
             break;
         };
-        let (node, found, problem) = done.map_err(internal)?;
+        let (node, found, problem) = done.map_err(Problem::internal)?;
         files.append(&format!("nodes/{node}/"), found.finish(&secrets, budget));
         evidence.incomplete.extend(problem.map(|it| (node, it)));
     }
@@ -75,7 +75,9 @@ pub async fn create(
     let mut all = all.finish(&secrets, NODE_BYTES);
     all.append("", files);
     let packed = tokio::task::spawn_blocking(move || all.pack(clock::unix())).await;
-    let packed = packed.map_err(internal)?.map_err(internal)?;
+    let packed = packed
+        .map_err(Problem::internal)?
+        .map_err(Problem::internal)?;
     let chunks = packed
         .chunks(ARTIFACT_CHUNK_BYTES)
         .map(|it| Ok(FileChunk { data: it.to_vec() }));
@@ -231,8 +233,4 @@ async fn of_node(
         .unwrap_or_else(|_| Err(late()))
         .err();
     (node, files, problem)
-}
-
-fn internal(error: impl ToString) -> Problem {
-    Problem::new(Code::Internal, error.to_string())
 }

@@ -17,19 +17,18 @@ pub async fn create(
         0 => None,
         seconds => Some(Duration::from_secs(u64::from(seconds))),
     };
+    let who = caller.identity.to_string();
     let scope = TokenScope {
         node: request.node.clone(),
         count: request.count,
         push: request.push.clone(),
-        placement: parts
-            .engine
-            .placement(&caller.identity.to_string(), request)?,
+        placement: parts.engine.placement(&who, request)?,
     };
     let mut addresses = parts.coordinators.addresses()?;
     addresses.truncate(quorate_proto::token::MAX_ADDRESSES);
     let made = parts
         .auth
-        .create_token(&caller.identity.to_string(), scope, ttl, &addresses)
+        .create_token(&who, scope, ttl, &addresses)
         .await?;
     if !caller.is_valid(&parts.auth) {
         // Nobody has seen the secret, so the token cannot be used.
@@ -91,7 +90,7 @@ pub fn list(
         created_unix: token.created_unix,
         expires_unix: token.expires_unix,
     });
-    let mut wanted = tokens.filter(|it| {
+    let wanted = tokens.filter(|it| {
         it.id > request.page_token
             && (request.state.is_empty() || request.state == it.state)
             && (pagination::matches_pattern(&request.node, &it.node)
@@ -101,10 +100,9 @@ pub fn list(
                     .any(|it| pagination::matches_pattern(&request.node, it)))
     });
     let size = pagination::size(request.page_size, pagination::TOKENS);
-    let tokens: Vec<TokenInfo> = wanted.by_ref().take(size).collect();
-    let last = wanted.next().and(tokens.last());
+    let mut tokens = Vec::from_iter(wanted);
     Ok(ListTokensResponse {
-        next_page_token: last.map(|it| it.id.clone()).unwrap_or_default(),
+        next_page_token: pagination::cut(&mut tokens, size, |last| last.id.clone()),
         chosen: true,
         tokens,
     })

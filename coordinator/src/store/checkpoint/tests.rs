@@ -9,16 +9,7 @@ use std::path::Path;
 fn checkpointer(folder: &Path) -> Checkpointer {
     let paths = Paths::new(folder);
     let opened = recovery::open(&paths).unwrap();
-    Checkpointer {
-        paths,
-        disk: Some(opened.disk),
-        revision: opened.records.revision,
-        saved: opened.records,
-        unsaved: Writes::new(),
-        export_due: false,
-        closed: sync_channel(0).1,
-        failure: Arc::default(),
-    }
+    Checkpointer::new(paths, opened.disk, opened.records, sync_channel(0).1)
 }
 
 /// Commits values of this size. Size 0 deletes the keys.

@@ -18,10 +18,8 @@ impl TestEtcd {
     /// With the records of a store that has moved there.
     async fn start(size: usize) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let etcd = TestEtcd(
-            Scratch::start("etcd".as_ref(), folder.path(), size, &[]).unwrap(),
-            folder,
-        );
+        let scratch = Scratch::start("etcd".as_ref(), folder.path(), size, &[]);
+        let etcd = TestEtcd(scratch.unwrap(), folder);
         let (leadership, local) = (etcd.campaign("first").await, etcd.1.path().join("store"));
         let store = Store::open(&local).unwrap();
         store.commit(set("seed", "a password")).await.unwrap();
@@ -46,11 +44,8 @@ impl TestEtcd {
 
     /// A stopped member drops every packet, like a machine without power.
     fn signal(&self, member: usize, signal: Signal) {
-        kill(
-            Pid::from_raw(self.0.members[member].id().try_into().unwrap()),
-            signal,
-        )
-        .unwrap();
+        let pid = self.0.members[member].id().try_into().unwrap();
+        kill(Pid::from_raw(pid), signal).unwrap();
     }
 }
 
@@ -126,13 +121,8 @@ async fn a_write_that_has_not_reached_the_head_never_appears() {
     let (mut backend, records) = Replicated::open(Arc::clone(&leadership), &wrapping(1))
         .await
         .unwrap();
-    let half = backend
-        .version(
-            Key::node("seed").as_str(),
-            None,
-            Revision(records.revision.0 + 1),
-        )
-        .unwrap();
+    let next = Revision(records.revision.0 + 1);
+    let half = backend.version("node/seed", None, next).unwrap();
     backend.transact(half, records.revision).await.unwrap();
     leadership.resign().await;
 
@@ -149,13 +139,8 @@ async fn a_leader_that_has_missed_its_own_end_changes_nothing() {
     let (former, store) = lead(&etcd, "a").await;
     // Its lease goes on, as it would in the mind of a paused machine.
     let client = etcd.client();
-    client
-        .txn(&TxnRequest {
-            success: vec![delete(client.key("leader"), Vec::new())],
-            ..TxnRequest::default()
-        })
-        .await
-        .unwrap();
+    let depose = delete(client.key("leader"), Vec::new());
+    client.txn(Vec::new(), vec![depose]).await.unwrap();
     let (second, _) = lead(&etcd, "b").await;
     assert!(!former.ended.is_cancelled());
     assert!(matches!(
