@@ -5,8 +5,8 @@ use crate::engine::agents::AgentEvent;
 use crate::engine::state::artifacts::ArtifactChooser;
 use crate::engine::testing::World;
 use crate::engine::tests::{
-    THREE, WHO, assert_contains, cluster_record, converge, count_orders, edit_node, power_off,
-    reconnect, shared_with, sleep_secs, until, voters,
+    THREE, WHO, apply, assert_contains, cluster_record, converge, count_orders, done, edit_node,
+    kubeadm_file, power_off, reconnect, shared_with, sleep_secs, until, voters,
 };
 use crate::installer::testing;
 use crate::spec::charts;
@@ -139,11 +139,8 @@ impl Site {
 
     /// n3 is too small.
     async fn staged() -> Self {
-        let site = Site::start(
-            World::new(&THREE),
-            Arc::new(Store::in_memory()),
-            tempfile::tempdir().unwrap(),
-        );
+        let store = Arc::new(Store::in_memory());
+        let site = Site::start(World::new(&THREE), store, tempfile::tempdir().unwrap());
         for (name, cpus) in THREE.into_iter().zip([2, 2, 1]) {
             edit_node(&site.world, name, |node| {
                 node.host = HostFacts {
@@ -167,20 +164,14 @@ impl Site {
 
     async fn installed(expires: i64) -> Self {
         let site = Site::staged().await;
-        site.configure(json!({"pin": SECRET}), testing::licence(1, "c", expires))
-            .await
-            .unwrap();
+        site.license(json!({"pin": SECRET}), expires).await;
         assert_eq!(site.deploy(Default::default()).await.failure, None);
         site
     }
 
     async fn stage(&self, file: Vec<u8>) -> Result<(), Problem> {
-        self.app
-            .stage(
-                WHO,
-                Box::pin(tokio_stream::once(Ok(bytes::Bytes::from(file)))),
-            )
-            .await
+        let chunks = tokio_stream::once(Ok(bytes::Bytes::from(file)));
+        self.app.stage(WHO, Box::pin(chunks)).await
     }
 
     async fn configure(
@@ -195,6 +186,12 @@ impl Site {
             ..Default::default()
         };
         Ok(self.app.configure(WHO, request).await?.problems)
+    }
+
+    /// With a licence of the vendor.
+    async fn license(&self, values: Value, expires: i64) -> Vec<SettingProblem> {
+        let licence = testing::licence(1, "c", expires);
+        self.configure(values, licence).await.unwrap()
     }
 
     async fn set(&self, values: Value) {
@@ -235,22 +232,13 @@ impl Site {
         let request = ExportClusterRequest {
             cluster: "c".into(),
         };
-        self.app
-            .engine
-            .export_cluster(WHO, request)
-            .await
-            .unwrap()
-            .file
+        let exported = self.app.engine.export_cluster(WHO, request).await;
+        exported.unwrap().file
     }
 
     fn newest_artifact(&self) -> String {
-        self.app
-            .artifacts
-            .oldest_first()
-            .unwrap()
-            .pop()
-            .unwrap()
-            .name
+        let mut artifacts = self.app.artifacts.oldest_first().unwrap();
+        artifacts.pop().unwrap().name
     }
 }
 
@@ -262,19 +250,10 @@ async fn an_installation_needs_its_licence_settings_and_checks_and_shows_no_secr
         refusals.contains("needs a licence") && refusals.contains("pin"),
         "{refusals}"
     );
-    assert!(
-        site.configure(json!({}), testing::licence(2, "c", 0))
-            .await
-            .is_err()
-    );
+    let foreign = testing::licence(2, "c", 0);
+    assert!(site.configure(json!({}), foreign).await.is_err());
     let values = json!({"pin": SECRET, "size": "big", "global": {"licence": {"seats": 9}}});
-    assert_eq!(
-        site.configure(values, testing::licence(1, "c", 0))
-            .await
-            .unwrap()[0]
-            .path,
-        "size"
-    );
+    assert_eq!(site.license(values, 0).await[0].path, "size");
     edit_node(&site.world, "n1", |node| node.unfit = true);
     assert_contains(&site.refusals(Default::default()).await, "n1");
     edit_node(&site.world, "n1", |node| node.unfit = false);
@@ -291,34 +270,21 @@ async fn an_installation_needs_its_licence_settings_and_checks_and_shows_no_secr
         json!({"customer": "ACME", "expires": "", "fields": {}})
     );
     assert_eq!(status.forms[0].secrets, ["pin"]);
-    assert!(
-        !format!(
-            "{status:?} {} {:?}",
-            site.export().await,
-            site.app.store.audit(99)
-        )
-        .contains("hunter2")
-    );
+    let (export, audit) = (site.export().await, site.app.store.audit(99));
+    assert!(!format!("{status:?} {export} {audit:?}").contains("hunter2"));
     assert!(site.app.secrets().unwrap().contains(&SECRET.to_owned()));
     assert!(site.app.show("operator/bob").unwrap().forms.is_empty());
 
     let same = file(1, "1.0.0", "v1.33.4");
     let release = crate::installer::verify(&same[..]).unwrap().release;
     let held = || site.app.show(WHO).unwrap().held_release;
-    site.app
-        .artifacts
-        .remove_file(&release.artifacts[0].digest)
-        .unwrap();
+    let lost = &release.artifacts[0].digest;
+    site.app.artifacts.remove_file(lost).unwrap();
     assert_eq!(held(), "");
     site.stage(same).await.unwrap();
     assert_eq!(held(), crate::installer::release_digest(&release));
-    assert!(
-        site.app
-            .deploy(WHO, Default::default())
-            .await
-            .unwrap()
-            .nothing_to_do
-    );
+    let again = site.app.deploy(WHO, Default::default()).await;
+    assert!(again.unwrap().nothing_to_do);
 }
 
 #[tokio::test(start_paused = true)]
@@ -356,9 +322,7 @@ async fn wrong_files_and_an_expired_licence_change_nothing() {
     site.stage(file(1, "1.0.0", "v1.33.4")).await.unwrap();
     assert_contains(&site.refusals(Default::default()).await, "expired");
     assert_eq!(site.newest_artifact(), before);
-    site.configure(json!({}), testing::licence(1, "c", 0))
-        .await
-        .unwrap();
+    site.license(json!({}), 0).await;
     assert_eq!(site.deploy(Default::default()).await.version, "2.0.0");
     assert_eq!(*site.requests.0.lock().await, ["99"]);
 }
@@ -366,11 +330,8 @@ async fn wrong_files_and_an_expired_licence_change_nothing() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_update_is_put_back_across_a_restart_and_keeps_the_customers_edits() {
     let site = Site::installed(0).await;
-    converge(
-        &site.app.engine,
-        site.export().await + "snapshots: {keep: 9}\n",
-    )
-    .await;
+    let customized = site.export().await + "snapshots: {keep: 9}\n";
+    converge(&site.app.engine, customized).await;
     let before = site.values();
     site.stage(file(1, "2.0.0-broken", "v1.33.5"))
         .await
@@ -463,29 +424,18 @@ async fn one_request_makes_three_machines_highly_available() {
 async fn the_file_and_attachments_of_a_backup_bring_the_application_to_a_new_coordinator() {
     let (lost, new) = (Site::installed(0).await, Site::staged().await);
     new.set(json!({"pin": "other", "size": 7})).await;
-    let attachments = lost
-        .app
-        .store
-        .read(&Key::source_attachments("c"))
-        .unwrap()
-        .unwrap();
+    let attachments = lost.app.store.read(&Key::source_attachments("c"));
     let plan = Some(PlanRequest {
         file: lost.export().await,
-        attachments,
+        attachments: attachments.unwrap().unwrap(),
         ..Default::default()
     });
-    let begun = new
-        .app
-        .engine
-        .apply(
-            WHO,
-            ApplyRequest {
-                plan,
-                expected_revision: 0,
-            },
-        )
-        .await;
-    crate::engine::tests::done(&new.app.engine, &begun.unwrap().operation).await;
+    let request = ApplyRequest {
+        plan,
+        expected_revision: 0,
+    };
+    let begun = new.app.engine.apply(WHO, request).await;
+    done(&new.app.engine, &begun.unwrap().operation).await;
     let [before, after] = [&lost, &new].map(|site| site.app.show(WHO).unwrap());
     assert_eq!(
         (after.version, after.licence, after.forms, new.values()),
@@ -497,12 +447,10 @@ async fn the_file_and_attachments_of_a_backup_bring_the_application_to_a_new_coo
 async fn updates_lose_no_setting_and_fill_no_disk() {
     let site = Site::installed(0).await;
     site.set(json!({"door": "sesame", "ports": ["x"]})).await;
-    assert!(
-        site.stage(edited(1, "2.0.0", "v1.33.4", |chart| chart.namespace =
-            "other".into()))
-            .await
-            .is_err()
-    );
+    let moved = edited(1, "2.0.0", "v1.33.4", |chart| {
+        chart.namespace = "other".into()
+    });
+    assert!(site.stage(moved).await.is_err());
     let strict: &[u8] =
         br#"{"additionalProperties": false, "properties": {"door": {"writeOnly": true}}}"#;
     let renaming = edited(1, "2.0.0", "v1.33.4", |chart| {
@@ -522,12 +470,8 @@ async fn updates_lose_no_setting_and_fill_no_disk() {
         for (disk_bytes, is_refused) in [(1 << 44, true), (1 << 40, false)] {
             edit_node(&site.world, "n1", |node| node.host.disk_bytes = disk_bytes);
             sleep_secs(1).await;
-            assert_eq!(
-                site.refusals(Default::default())
-                    .await
-                    .contains("disk space"),
-                is_refused
-            );
+            let refusals = site.refusals(Default::default()).await;
+            assert_eq!(refusals.contains("disk space"), is_refused);
         }
         assert_eq!(site.ended().await.version, version);
     }
@@ -535,28 +479,13 @@ async fn updates_lose_no_setting_and_fill_no_disk() {
         (&site.values()["pin"], &site.values()["ports"]),
         (&json!(SECRET), &Value::Null)
     );
-    let names = Vec::from_iter(
-        site.app
-            .artifacts
-            .list()
-            .unwrap()
-            .into_iter()
-            .map(|artifact| artifact.name),
-    );
+    let artifacts = site.app.artifacts.list().unwrap();
+    let names = Vec::from_iter(artifacts.into_iter().map(|artifact| artifact.name));
     assert_eq!(names, ["2.0.0", "3.0.0", "helm", "quorate.deb"]);
-    assert!(
-        crate::engine::tests::apply(&site.app.engine, stale)
-            .await
-            .is_err()
-    );
+    assert!(apply(&site.app.engine, stale).await.is_err());
     let waits = |sent: &Order| matches!(&sent.action, Some(order::Action::ApplyManifests(addons)) if addons.wait_seconds == 900);
-    assert!(
-        site.world
-            .state()
-            .deliveries
-            .iter()
-            .any(|(sent, _)| waits(sent))
-    );
+    let world = site.world.state();
+    assert!(world.deliveries.iter().any(|(sent, _)| waits(sent)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -567,32 +496,18 @@ async fn a_first_file_can_be_discarded_and_reaches_no_other_cluster() {
         ..Default::default()
     };
     site.app.configure(WHO, request).await.unwrap();
-    converge(
-        &site.app.engine,
-        crate::engine::tests::kubeadm_file(0, "").replace("name: c", "name: prod"),
-    )
-    .await;
-    assert_contains(
-        &site
-            .stage(file(2, "1.0.0", "v1.33.4"))
-            .await
-            .unwrap_err()
-            .what,
-        "the cluster prod",
-    );
+    let other = kubeadm_file(0, "").replace("name: c", "name: prod");
+    converge(&site.app.engine, other).await;
+    let refused = site.stage(file(2, "1.0.0", "v1.33.4")).await.unwrap_err();
+    assert_contains(&refused.what, "the cluster prod");
     assert!(site.app.artifacts.list().unwrap().is_empty());
 }
 
 #[test]
 fn the_disk_reserve_follows_the_kubelets_thresholds() {
     let config = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nevictionHard: {nodefs.available: 2%, imagefs.available: 1%}";
-    assert_eq!(
-        (
-            requirements::eviction_percent(&[]),
-            requirements::eviction_percent(&[config.to_owned()])
-        ),
-        (15, 2)
-    );
+    assert_eq!(requirements::eviction_percent(&[]), 15);
+    assert_eq!(requirements::eviction_percent(&[config.to_owned()]), 2);
 }
 
 #[tokio::test(start_paused = true)]

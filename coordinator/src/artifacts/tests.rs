@@ -1,7 +1,6 @@
 use super::*;
 use bytes::Bytes;
 use quorate_proto::v1::ArtifactKind;
-use sha2::{Digest, Sha256};
 use tokio_stream::StreamExt;
 
 pub(crate) const CONTENT: &[u8] = b"\x7fELF some program";
@@ -12,7 +11,7 @@ pub(crate) fn header() -> ArtifactRef {
 
 pub(crate) fn header_of(content: &[u8]) -> ArtifactRef {
     ArtifactRef {
-        digest: format!("sha256:{}", hex::encode(Sha256::digest(content))),
+        digest: digest_of(content),
         name: "etcd".to_owned(),
         size: content.len() as u64,
         kind: ArtifactKind::Binary as i32,

@@ -5,8 +5,7 @@ mod users;
 use super::*;
 use quorate_pki::{KeyRequest, inspect_pem};
 use quorate_proto::token::JoinToken;
-use quorate_proto::v1::CreateUserResponse;
-use quorate_proto::v1::{CreateUserRequest, EnrollRequest};
+use quorate_proto::v1::{CreateUserRequest, CreateUserResponse, EnrollRequest};
 use std::net::{IpAddr, Ipv4Addr};
 
 const PEER: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -131,7 +130,7 @@ async fn a_machine_brings_its_provider_id_and_a_zone_that_its_token_leaves_open(
             zone: of_token.into(),
         });
         let token = env.create(scope, None).await.unwrap();
-        let mut asked = request(&token, "w1", "m1", &KeyRequest::generate().unwrap());
+        let mut asked = request(&token, "w1", "m1", &env.key);
         for (zone, id, refusal) in [
             ("zones/own", "", Some("invalid-zone")),
             ("own", "a --v=9", Some("invalid-provider-id")),
@@ -140,11 +139,7 @@ async fn a_machine_brings_its_provider_id_and_a_zone_that_its_token_leaves_open(
             (asked.zone, asked.provider_id) = (zone.into(), id.into());
             assert_eq!(env.enroll(&asked).await.err().as_deref(), refusal);
         }
-        let join = env
-            .store
-            .read::<JoinRecord>(&Key::join("w1"))
-            .unwrap()
-            .unwrap();
+        let join: JoinRecord = env.store.read(&Key::join("w1")).unwrap().unwrap();
         assert_eq!(join.placement.zone, expected);
         assert_eq!(join.provider_id, asked.provider_id);
     }

@@ -2,7 +2,6 @@
 
 use super::{Licence, SigningKey, head};
 use quorate_proto::v1::{ApplicationRelease, ArtifactKind, ArtifactRef};
-use sha2::{Digest, Sha256};
 
 pub fn key(vendor: u8) -> SigningKey {
     SigningKey::from_pem(&SigningKey::pem(&[vendor; 32])).unwrap()
@@ -17,7 +16,7 @@ pub fn file(vendor: u8, mut release: ApplicationRelease, contents: &[&[u8]]) -> 
     };
     release.artifacts.resize(contents.len(), manifest);
     for (artifact, content) in release.artifacts.iter_mut().zip(contents) {
-        artifact.digest = format!("sha256:{}", hex::encode(Sha256::digest(content)));
+        artifact.digest = crate::artifacts::digest_of(content);
         artifact.size = content.len() as u64;
     }
     [head(&release, &key(vendor)).unwrap(), contents.concat()].concat()

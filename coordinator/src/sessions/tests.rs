@@ -1,6 +1,7 @@
 use super::*;
 use quorate_proto::limits::ACTIVE_REPORT_MS;
-use quorate_proto::v1::{Acknowledge, Isolation, OrderProgress, Pace};
+use quorate_proto::v1::coordinator_message::Message;
+use quorate_proto::v1::{Acknowledge, Isolation};
 
 fn node(id: &str) -> Node {
     Node {
@@ -26,8 +27,7 @@ async fn connected() -> (Sessions, mpsc::Receiver<Event>, Session, Outbox) {
 }
 
 fn message(id: usize) -> CoordinatorMessage {
-    let acknowledge = Acknowledge { id: id.to_string() };
-    CoordinatorMessage::from(coordinator_message::Message::Acknowledge(acknowledge))
+    Message::Acknowledge(Acknowledge { id: id.to_string() }).into()
 }
 
 #[tokio::test]
@@ -138,14 +138,9 @@ fn lines(events: &mut mpsc::Receiver<Event>) -> Vec<u64> {
 async fn a_repeated_activity_is_passed_on() {
     let (sessions, mut events, session, _outbox) = connected().await;
     for _ in 0..2 {
-        let activity = Some(Default::default());
-        sessions.progress(
-            &session,
-            OrderProgress {
-                activity,
-                ..progress(0)
-            },
-        );
+        let mut line = progress(0);
+        line.activity = Some(Default::default());
+        sessions.progress(&session, line);
     }
     assert_eq!(lines(&mut events), [0, 0]);
 }
@@ -195,7 +190,7 @@ async fn at_shutdown_agents_are_asked_to_spread_their_reconnects() {
     sessions.end_all("it stops");
     for outbox in &mut outboxes {
         let received = outbox.recv().await.and_then(|received| received.message);
-        let Some(coordinator_message::Message::Goodbye(goodbye)) = received else {
+        let Some(Message::Goodbye(goodbye)) = received else {
             panic!("no goodbye: {received:?}");
         };
         assert_eq!(goodbye.return_within_ms, 50 / RETURN_PER_MS);
@@ -226,8 +221,7 @@ async fn an_unchanged_report_causes_no_event_while_idle() {
             report_ms,
             ..Pace::default()
         };
-        let message = Some(coordinator_message::Message::Pace(pace));
-        sessions.send("n1", CoordinatorMessage { message }).unwrap();
+        sessions.send("n1", Message::Pace(pace).into()).unwrap();
         sessions.report(&session, report(sequence, installed));
         assert_eq!(events.try_recv().is_ok(), sent, "report {sequence}");
     }
@@ -248,8 +242,7 @@ async fn heartbeats_are_answered_only_if_isolation_may_be_enabled() {
             isolation,
             ..Pace::default()
         };
-        let message = CoordinatorMessage::from(coordinator_message::Message::Pace(pace));
-        sessions.send("n1", message).unwrap();
+        sessions.send("n1", Message::Pace(pace).into()).unwrap();
         assert_eq!(sessions.heartbeat(&session, 0), answered);
     }
 }
@@ -262,8 +255,7 @@ async fn the_default_pace_is_not_sent_to_a_new_session() {
         (Pace::default(), true),
         (at_rest(), true),
     ] {
-        let message = Some(coordinator_message::Message::Pace(pace));
-        sessions.send("n1", CoordinatorMessage { message }).unwrap();
+        sessions.send("n1", Message::Pace(pace).into()).unwrap();
         assert_eq!(outbox.try_recv().is_ok(), sent);
     }
 }
@@ -286,12 +278,8 @@ async fn queued_results_are_limited_by_the_quota() {
             sessions.done(by, done.clone()).await;
         }
         let waiting = std::iter::from_fn(|| events.try_recv().ok());
-        assert_eq!(
-            waiting
-                .filter(|it| matches!(it, Event::Done { .. }))
-                .count(),
-            most
-        );
+        let results = waiting.filter(|event| matches!(event, Event::Done { .. }));
+        assert_eq!(results.count(), most);
         sessions.done(&session, done).await;
         assert_eq!(events.len(), 1, "handled results release their quota");
     }

@@ -5,7 +5,7 @@ mod fuzz;
 mod kill;
 
 use super::*;
-use std::path::Path;
+use tempfile::TempDir;
 
 fn put(key: &str, value: u64) -> Transaction {
     Transaction::new().put(Key::node(key), &value)
@@ -23,11 +23,12 @@ fn open(folder: &Path) -> Store {
     Store::open(folder).unwrap()
 }
 
-/// A store with ten records in ten commits.
-fn filled(folder: &Path) -> Vec<(String, u64)> {
-    let store = open(folder);
+/// The directory of a closed store with ten records in ten commits, and those records.
+fn filled() -> (TempDir, Vec<(String, u64)>) {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(folder.path());
     for at in 0..10 {
         set(&store, &format!("n{at}"), at);
     }
-    all(&store)
+    (folder, all(&store))
 }

@@ -21,11 +21,8 @@ async fn a_lost_reply_is_repeated_and_a_replay_is_refused() {
     assert_eq!(replay.err().as_deref(), Some("denied-token-used"));
     assert_eq!(env.audit("enroll-refused"), 1);
     assert_eq!(env.audit("enroll"), 1);
-    let nodes = env.auth.nodes().unwrap();
-    assert_eq!(
-        (nodes.len(), env.auth.certificates().unwrap().len()),
-        (1, 1)
-    );
+    assert_eq!(env.auth.nodes().unwrap().len(), 1);
+    assert_eq!(env.auth.certificates().unwrap().len(), 1);
 }
 
 #[tokio::test]
@@ -81,10 +78,8 @@ async fn a_reenrolled_machine_replaces_its_old_identity() {
     assert!(env.auth.node(&first.node_id).unwrap().is_none());
     assert!(env.renew(&first.node_id).await.is_err());
 
-    let named = env
-        .enroll(&request(&env.token("n1").await, "", "m3", &env.key))
-        .await
-        .unwrap();
+    let unnamed = request(&env.token("n1").await, "", "m3", &env.key);
+    let named = env.enroll(&unnamed).await.unwrap();
     assert_eq!(named.replaced.unwrap().id, second.response.node_id);
     let id: String = env.store.read(&Key::node_name("n1")).unwrap().unwrap();
     assert_eq!(id, named.response.node_id);
@@ -103,7 +98,7 @@ async fn a_revoked_node_is_denied_until_it_enrolls_again() {
     assert!(!Arc::ptr_eq(&before, &env.auth.mutual_config()));
     let identity = agent_identity(&node.node_id).unwrap();
     for pem in [&node.certificate_pem, &renewed.certificate_pem] {
-        let serial = &inspect_pem(pem).unwrap()[0].serial;
+        let serial = &serial(pem);
         let record: CertificateRecord = env.store.read(&Key::certificate(serial)).unwrap().unwrap();
         assert!(record.revoked_unix.is_some() && env.auth.is_denied(&identity, serial));
     }
@@ -149,8 +144,6 @@ async fn names_and_machines_are_checked() {
     }
     let mut no_request = request(&env.token("").await, "n1", "m1", &env.key);
     no_request.csr_pem = "none".to_owned();
-    assert_eq!(
-        env.enroll(&no_request).await.err().as_deref(),
-        Some("invalid-request")
-    );
+    let refused = env.enroll(&no_request).await;
+    assert_eq!(refused.err().as_deref(), Some("invalid-request"));
 }

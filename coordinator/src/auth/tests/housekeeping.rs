@@ -49,7 +49,7 @@ async fn revocations_survive_a_restart() {
     let made = env.user("eve", "viewer").await.unwrap();
     env.auth.revoke_user("admin/root", "eve").await.unwrap();
     let viewer = Identity::new(Role::Viewer, "eve").unwrap();
-    let serial = &inspect_pem(&made.certificate_pem).unwrap()[0].serial;
+    let serial = &serial(&made.certificate_pem);
     assert!(open().is_denied(&viewer, serial));
     let year: i64 = 400 * 24 * 3600;
     // The clock offset and the coordinator's uptime. Expired records are pruned at startup and every hour.
@@ -60,10 +60,8 @@ async fn revocations_survive_a_restart() {
         (-year, 0, true),
         (year, year, false),
     ] {
-        let (now, ran) = (
-            clock::unix() + ahead,
-            Duration::from_secs(ran.unsigned_abs()),
-        );
+        let now = clock::unix() + ahead;
+        let ran = Duration::from_secs(ran.unsigned_abs());
         open().prune(now, ran).await.unwrap();
         assert_eq!(open().is_denied(&viewer, serial), denied, "{ahead} {ran:?}");
     }
@@ -72,8 +70,7 @@ async fn revocations_survive_a_restart() {
 #[tokio::test]
 async fn renewals_are_limited_per_day() {
     let env = setup();
-    let asked = request(&env.token("n1").await, "n1", "m1", &env.key);
-    let id = env.enroll(&asked).await.unwrap().response.node_id;
+    let id = env.node("n1", "m1").await.unwrap().response.node_id;
     for _ in 0..crate::auth::renew::RENEWALS_PER_DAY {
         env.renew(&id).await.unwrap();
     }

@@ -1,7 +1,6 @@
 //! Tests of authentication and authorization.
 
 use super::harness::*;
-use crate::server::problem;
 use quorate_pki::client_config;
 use quorate_proto::v1::*;
 use tonic::Code;

@@ -2,10 +2,8 @@
 
 use super::harness::*;
 use crate::auth::Files;
-use crate::server::problem;
 use quorate_pki::client_config;
 use quorate_proto::v1::RotationIntent::{Complete, RollBack, Unspecified as Begin};
-use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::*;
 
 /// Returns the code of a refusal.
@@ -99,14 +97,7 @@ async fn a_completion_waits_for_every_agent_and_then_refuses_the_old_ca() {
         files.load_ca().unwrap().cert_pem(),
         n1.material.ca_bundle_pem
     );
-    assert_eq!(
-        env.audit()
-            .await
-            .iter()
-            .filter(|it| it.what == "rotate-ca")
-            .count(),
-        2
-    );
+    assert_eq!(env.audited("rotate-ca").await.len(), 2);
 }
 
 #[tokio::test]

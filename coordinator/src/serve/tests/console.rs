@@ -1,11 +1,10 @@
 //! Tests of the console's guards, over HTTPS.
 
 use super::harness::*;
-use crate::server::problem;
 use crate::spec::charts::testing::chart;
 use quorate_pki::TlsMaterial;
 use quorate_proto::v1::*;
-use reqwest::{Client, RequestBuilder};
+use reqwest::{Client, Method, RequestBuilder};
 use tonic::Status;
 
 const FILE: &str =
@@ -56,8 +55,7 @@ impl Tab {
     async fn new(env: &TestEnv, user: &TlsMaterial) -> Self {
         let opened = open(env, user).await.unwrap();
         let (origin, link) = opened.link.split_once("/sign-in#").unwrap();
-        let mut tls = quorate_pki::anonymous_client_config(&user.ca_bundle_pem).unwrap();
-        tls.alpn_protocols.clear();
+        let tls = quorate_pki::plain_https_client_config(&user.ca_bundle_pem, None).unwrap();
         let client = Client::builder()
             .no_proxy()
             .use_preconfigured_tls(tls)
@@ -82,29 +80,22 @@ impl Tab {
         tab
     }
 
-    async fn get(&self, path: &str) -> (u16, String) {
-        let response = self
-            .client
-            .get(format!("{}{path}", self.origin))
+    fn request(&self, method: Method, path: &str) -> RequestBuilder {
+        let url = format!("{}{path}", self.origin);
+        self.client
+            .request(method, url)
             .header("cookie", &self.cookie)
-            .send()
-            .await
-            .unwrap();
-        assert!(
-            response.headers()["content-security-policy"]
-                .to_str()
-                .unwrap()
-                .starts_with("default-src 'none'")
-        );
+    }
+
+    async fn get(&self, path: &str) -> (u16, String) {
+        let response = self.request(Method::GET, path).send().await.unwrap();
+        let policy = &response.headers()["content-security-policy"];
+        assert!(policy.as_bytes().starts_with(b"default-src 'none'"));
         (response.status().as_u16(), response.text().await.unwrap())
     }
 
     fn post(&self, path: &str, form: &str) -> RequestBuilder {
-        let request = self
-            .client
-            .post(format!("{}{path}", self.origin))
-            .header("cookie", &self.cookie);
-        request
+        self.request(Method::POST, path)
             .header("x-csrf", &self.csrf)
             .header("content-type", "application/x-www-form-urlencoded")
             .body(format!("{form}&csrf={}", self.csrf))
@@ -225,10 +216,8 @@ async fn text_from_machines_and_addresses_stays_text() {
 async fn the_console_stays_on_across_a_restart_until_it_is_turned_off() {
     let env = TestEnv::new().await;
     assert!(open(&env, &env.admin).await.unwrap().turned_on);
-    let (stays, leaves) = (
-        Tab::signed_in(&env, &env.admin).await,
-        Tab::signed_in(&env, &env.admin).await,
-    );
+    let stays = Tab::signed_in(&env, &env.admin).await;
+    let leaves = Tab::signed_in(&env, &env.admin).await;
     assert_eq!(leaves.submit("/sign-out", "").await, 303);
     let env = env.restart().await;
     assert!(!open(&env, &env.admin).await.unwrap().turned_on);
@@ -237,11 +226,8 @@ async fn the_console_stays_on_across_a_restart_until_it_is_turned_off() {
         tab.cookie = cookie;
         assert_eq!(tab.get("/").await.0, expected);
     }
-    env.as_admin()
-        .await
-        .close_console(CloseConsoleRequest {})
-        .await
-        .unwrap();
+    let mut admin = env.as_admin().await;
+    admin.close_console(CloseConsoleRequest {}).await.unwrap();
     until(|| async { tab.client.get(&tab.origin).send().await.is_err() }).await;
     let again = Tab {
         cookie: tab.cookie,
@@ -253,6 +239,7 @@ async fn the_console_stays_on_across_a_restart_until_it_is_turned_off() {
 #[tokio::test]
 async fn an_application_is_uploaded_and_configured_without_showing_a_secret_or_markup() {
     use crate::installer::testing;
+    const SETTINGS: &str = "/application/settings";
     const SCHEMA: &[u8] = br#"{"properties": {"pin": {"title": "<script>", "writeOnly": true}, "name": {}, "size": {"type": "integer", "minimum": 1}}}"#;
     let mut release = ApplicationRelease {
         name: "a".into(),
@@ -283,21 +270,16 @@ async fn an_application_is_uploaded_and_configured_without_showing_a_secret_or_m
     assert_eq!(upload(&tab, &file).await, 303);
     assert_eq!(tab.get("/").await.0, 303);
 
-    let refused = tab.post("/application/settings", "web.pin=hunter2&web.size=0");
+    let refused = tab.post(SETTINGS, "web.pin=hunter2&web.size=0");
     let page = refused.send().await.unwrap().text().await.unwrap();
     assert!(
         page.contains("Size must be at least 1.") && !page.contains("hunter2"),
         "{page}"
     );
     for form in ["web.pin=hunter2", "web.pin=&web.name=%22><script>"] {
-        assert_eq!(tab.submit("/application/settings", form).await, 303);
+        assert_eq!(tab.submit(SETTINGS, form).await, 303);
     }
-    assert!(
-        tab.get("/application/settings")
-            .await
-            .1
-            .contains("A value is saved")
-    );
+    assert!(tab.get(SETTINGS).await.1.contains("A value is saved"));
     for path in ["licence", "settings", "review", "update", "machines"] {
         let (code, page) = tab.get(&format!("/application/{path}")).await;
         let leaks = ["hunter2", "<script>", "/support-bundle"]
@@ -311,11 +293,7 @@ async fn an_application_is_uploaded_and_configured_without_showing_a_secret_or_m
     release.charts[0].chart = Some(chart(&[("values.schema.json", stricter)], "size: 1"));
     release.version = "2.0.0".into();
     assert_eq!(upload(&tab, &testing::file(1, release, &[])).await, 303);
-    let refused = tab.post("/application/settings", "").send().await.unwrap();
+    let refused = tab.post(SETTINGS, "").send().await.unwrap();
     assert!(refused.text().await.unwrap().contains("clear:web.pin"));
-    assert_eq!(
-        tab.submit("/application/settings", "clear:web.pin=on")
-            .await,
-        303
-    );
+    assert_eq!(tab.submit(SETTINGS, "clear:web.pin=on").await, 303);
 }

@@ -10,8 +10,6 @@ use quorate_pki::{KeyRequest, TlsMaterial, client_config, pinned_client_config};
 use quorate_proto::token::JoinToken;
 use quorate_proto::v1::add_artifact_request::Part;
 use quorate_proto::v1::agent_client::AgentClient;
-use quorate_proto::v1::agent_message::Message as FromAgent;
-use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::enrollment_client::EnrollmentClient;
 use quorate_proto::v1::operator_client::OperatorClient;
 use quorate_proto::v1::*;
@@ -29,8 +27,12 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::{self, Channel, Endpoint};
 use tonic::{Status, Streaming};
+
+pub use crate::server::problem;
+pub use quorate_proto::v1::agent_message::Message as FromAgent;
+pub use quorate_proto::v1::coordinator_message::Message as ToAgent;
 
 /// Only a hang reaches this timeout.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,23 +52,19 @@ impl TestEnv {
         let folder = tempfile::tempdir().unwrap();
         let (state, etc) = (folder.path().join("state"), folder.path().join("etc"));
         if !age.is_zero() {
-            crate::auth::Files::new(&state)
-                .create_ca(crate::clock::now() - age)
-                .unwrap();
+            let created = crate::clock::now() - age;
+            crate::auth::Files::new(&state).create_ca(created).unwrap();
         }
-        let report = initialize(&state, &etc, &["localhost:7443".to_owned()])
-            .await
-            .unwrap();
-        TestEnv::start(folder, &report.context).await
+        let report = initialize(&state, &etc, &["localhost:7443".to_owned()]).await;
+        TestEnv::start(folder, &report.unwrap().context).await
     }
 
     async fn start(folder: tempfile::TempDir, context: &Path) -> Self {
         let context = std::fs::read_to_string(context).unwrap();
         let context: ContextFile = serde_saphyr::from_str(&context).unwrap();
-        let daemon = Daemon::start(&config(&folder.path().join("state")), None).await;
         TestEnv {
+            daemon: start_daemon(folder.path()).await,
             folder,
-            daemon: daemon.unwrap(),
             admin: context.material(),
         }
     }
@@ -77,11 +75,8 @@ impl TestEnv {
 
     pub async fn restart(self) -> Self {
         self.daemon.stop().await;
-        let daemon = Daemon::start(&config(&self.folder.path().join("state")), None).await;
-        TestEnv {
-            daemon: daemon.unwrap(),
-            ..self
-        }
+        let daemon = start_daemon(self.folder.path()).await;
+        TestEnv { daemon, ..self }
     }
 
     /// Downloads a backup as the command line does.
@@ -113,9 +108,18 @@ impl TestEnv {
         (TestEnv::start(folder, &report.init.context).await, report)
     }
 
+    pub async fn channel(&self, who: &TlsMaterial) -> Channel {
+        let config = client_config(who).unwrap();
+        dial(self.daemon.session_address, config).await.unwrap()
+    }
+
+    pub async fn enrollment_channel(&self, pin: &str) -> Result<Channel, transport::Error> {
+        let config = pinned_client_config(pin).unwrap();
+        dial(self.daemon.enroll_address, config).await
+    }
+
     pub async fn operator(&self, who: &TlsMaterial) -> OperatorClient<Channel> {
-        let channel = dial(self.daemon.session_address, client_config(who).unwrap()).await;
-        OperatorClient::new(channel.unwrap())
+        OperatorClient::new(self.channel(who).await)
     }
 
     pub async fn as_admin(&self) -> OperatorClient<Channel> {
@@ -143,8 +147,7 @@ impl TestEnv {
             csr_pem: key.csr_pem.clone(),
             validity_seconds: 0,
         };
-        let mut admin = self.as_admin().await;
-        let granted = admin.create_user(request).await.unwrap().into_inner();
+        let granted = response_of(self.as_admin().await.create_user(request).await);
         material(key, granted.certificate_pem, granted.ca_bundle_pem)
     }
 
@@ -153,9 +156,17 @@ impl TestEnv {
             node: node.to_owned(),
             ..Default::default()
         };
-        let mut admin = self.as_admin().await;
-        let made = admin.create_token(request).await.unwrap().into_inner();
-        JoinToken::decode(&made.token).unwrap()
+        JoinToken::decode(&self.create_token(request).await).unwrap()
+    }
+
+    /// Returns its text.
+    pub async fn create_token(&self, request: CreateTokenRequest) -> String {
+        response_of(self.as_admin().await.create_token(request).await).token
+    }
+
+    pub async fn tokens(&self) -> ListTokensResponse {
+        let request = ListTokensRequest::default();
+        response_of(self.as_admin().await.list_tokens(request).await)
     }
 
     pub async fn enroll(
@@ -163,8 +174,7 @@ impl TestEnv {
         token: &JoinToken,
         request: EnrollRequest,
     ) -> Result<EnrollResponse, Status> {
-        let config = pinned_client_config(&token.pin).unwrap();
-        let channel = dial(self.daemon.enroll_address, config).await.unwrap();
+        let channel = self.enrollment_channel(&token.pin).await.unwrap();
         let answer = EnrollmentClient::new(channel).enroll(request).await;
         answer.map(tonic::Response::into_inner)
     }
@@ -203,14 +213,17 @@ impl TestEnv {
 
     pub async fn status(&self) -> StatusResponse {
         let mut admin = self.as_admin().await;
-        let status = admin.status(StatusRequest::default()).await;
-        status.unwrap().into_inner()
+        response_of(admin.status(StatusRequest::default()).await)
     }
 
     pub async fn artifacts(&self) -> Vec<ArtifactRef> {
         let mut admin = self.as_admin().await;
-        let listed = admin.list_artifacts(ListArtifactsRequest {}).await;
-        listed.unwrap().into_inner().artifacts
+        response_of(admin.list_artifacts(ListArtifactsRequest {}).await).artifacts
+    }
+
+    /// The number of files in the artifacts' directory.
+    pub fn artifact_files(&self) -> usize {
+        self.state().join("artifacts").read_dir().unwrap().count()
     }
 
     /// Sends the first report of the node n1, and waits until it is listed.
@@ -221,15 +234,27 @@ impl TestEnv {
             host: Some(host),
             ..NodeReport::default()
         };
-        session.send(FromAgent::Report(Box::new(report))).await;
+        session.report(report).await;
         until(|| async { self.listed("n1").await.host.is_some() }).await;
     }
 
     /// The audit log, newest first.
     pub async fn audit(&self) -> Vec<AuditEntry> {
         let mut admin = self.as_admin().await;
-        let audit = admin.list_audit(ListAuditRequest { limit: 1000 }).await;
-        audit.unwrap().into_inner().entries
+        response_of(admin.list_audit(ListAuditRequest { limit: 1000 }).await).entries
+    }
+
+    pub async fn audited(&self, what: &str) -> Vec<AuditEntry> {
+        let entries = self.audit().await.into_iter();
+        entries.filter(|entry| entry.what == what).collect()
+    }
+
+    /// Asserts that a message to the node arrives in this session.
+    pub async fn assert_reaches(&self, name: &str, session: &mut TestSession) {
+        let message = ToAgent::Acknowledge(Acknowledge { id: name.into() });
+        let sessions = &self.daemon.parts.sessions;
+        sessions.send(name, message.clone().into()).unwrap();
+        assert_eq!(session.next().await, Some(message));
     }
 
     pub async fn revoke_node(&self, name: &str) {
@@ -273,13 +298,14 @@ pub async fn list_nodes(client: &mut OperatorClient<Channel>) -> Result<Vec<Node
     Ok(answer.into_inner().nodes)
 }
 
-fn config(state: &Path) -> Config {
+async fn start_daemon(folder: &Path) -> Daemon {
     let text = format!(
         "advertise: localhost:7443\nlisten: 127.0.0.1:0\nstate_dir: {}\n\
          enroll_advertise: localhost:7444\nmetrics: 127.0.0.1:0\n",
-        state.display()
+        folder.join("state").display()
     );
-    Config::parse(&text).unwrap()
+    let config = Config::parse(&text).unwrap();
+    Daemon::start(&config, None).await.unwrap()
 }
 
 pub fn material(key: KeyRequest, certificate: String, ca: String) -> TlsMaterial {
@@ -294,10 +320,7 @@ pub fn enroll_request(token: &JoinToken, name: &str, key: &KeyRequest) -> Enroll
     crate::auth::tests::request(token, name, &format!("machine-{name}"), key)
 }
 
-pub async fn dial(
-    address: SocketAddr,
-    config: ClientConfig,
-) -> Result<Channel, tonic::transport::Error> {
+pub async fn dial(address: SocketAddr, config: ClientConfig) -> Result<Channel, transport::Error> {
     let connect = tower::service_fn(move |_| {
         let config = config.clone();
         async move { tls(address, config).await.map(TokioIo::new) }
@@ -330,9 +353,14 @@ pub async fn rest(mut stream: TcpStream) -> Vec<u8> {
     heard
 }
 
+#[track_caller]
+pub fn response_of<T>(answer: Result<tonic::Response<T>, Status>) -> T {
+    answer.unwrap().into_inner()
+}
+
 /// The code of the problem with which a call has failed.
 pub fn code_of<T: std::fmt::Debug>(answer: Result<T, Status>) -> String {
-    crate::server::problem(&answer.unwrap_err()).code
+    problem(&answer.unwrap_err()).code
 }
 
 pub struct TestNode {
@@ -347,7 +375,7 @@ pub struct TestSession {
 }
 
 impl TestNode {
-    pub async fn client(&self) -> Result<AgentClient<Channel>, tonic::transport::Error> {
+    pub async fn client(&self) -> Result<AgentClient<Channel>, transport::Error> {
         let channel = dial(self.address, client_config(&self.material).unwrap()).await?;
         Ok(AgentClient::new(channel))
     }
@@ -374,13 +402,9 @@ impl TestNode {
 
     pub async fn send_hello(&self, hello: Hello) -> TestSession {
         let (sender, messages) = mpsc::channel(16);
-        sender.send(message(FromAgent::Hello(hello))).await.unwrap();
+        sender.send(FromAgent::Hello(hello).into()).await.unwrap();
         let mut client = self.client().await.unwrap();
-        let receiver = client
-            .session(ReceiverStream::new(messages))
-            .await
-            .unwrap()
-            .into_inner();
+        let receiver = response_of(client.session(ReceiverStream::new(messages)).await);
         TestSession { sender, receiver }
     }
 
@@ -398,7 +422,11 @@ impl TestNode {
 
 impl TestSession {
     pub async fn send(&self, what: FromAgent) {
-        self.sender.send(message(what)).await.unwrap();
+        self.sender.send(what.into()).await.unwrap();
+    }
+
+    pub async fn report(&self, report: NodeReport) {
+        self.send(FromAgent::Report(Box::new(report))).await;
     }
 
     /// Sends a heartbeat, whose reply tells the agent when it was last heard.
@@ -430,10 +458,6 @@ impl TestSession {
             .expect("no message arrived in time");
         heard.ok().flatten().and_then(|message| message.message)
     }
-}
-
-fn message(what: FromAgent) -> AgentMessage {
-    AgentMessage::from(what)
 }
 
 /// Polls until the condition holds.

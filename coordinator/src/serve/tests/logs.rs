@@ -1,9 +1,6 @@
 //! Tests of log streaming from an agent to an operator.
 
 use super::harness::*;
-use crate::server::problem;
-use quorate_proto::v1::agent_message::Message as FromAgent;
-use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::*;
 
 fn request(node: &str, follow: bool) -> ReadLogsRequest {
@@ -66,8 +63,7 @@ async fn a_log_is_followed_across_sessions_until_the_reader_is_revoked() {
     assert_eq!(reply(&mut session, "two").await.cursor, "one");
     assert_eq!(pages.message().await.unwrap().unwrap().lines[0].text, "two");
 
-    let mut audit = env.audit().await;
-    audit.retain(|entry| entry.what == "logs");
+    let audit = env.audited("logs").await;
     let audit: Vec<_> = audit.iter().map(|it| (&*it.who, &*it.detail)).collect();
     assert_eq!(audit, [("operator/otto", "kube-apiserver of n1, followed")]);
     env.revoke_user("otto").await;
@@ -78,11 +74,7 @@ async fn a_log_is_followed_across_sessions_until_the_reader_is_revoked() {
 #[tokio::test]
 async fn a_node_that_cannot_send_logs_is_named_with_the_reason() {
     let env = TestEnv::new().await;
-    let admin = env.as_admin().await;
-    let code = async || {
-        let mut admin = admin.clone();
-        code_of(admin.read_logs(request("n1", false)).await)
-    };
+    let code = async || code_of(env.as_admin().await.read_logs(request("n1", false)).await);
     assert_eq!(code().await, "missing-node");
     let node = env.node("n1").await;
     assert_eq!(code().await, "agent-away");

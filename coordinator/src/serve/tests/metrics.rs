@@ -3,7 +3,6 @@
 use super::harness::*;
 use crate::serve::metrics_listener;
 use crate::store::Store;
-use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::*;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -51,7 +50,7 @@ async fn a_scrape_reports_nodes_and_their_certificates_as_documented() {
         ],
         ..NodeReport::default()
     };
-    session.send(FromAgent::Report(Box::new(report))).await;
+    session.report(report).await;
     until(|| async { get(&env, "/metrics").await.contains("api-server") }).await;
     let answer = get(&env, "/metrics").await;
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");

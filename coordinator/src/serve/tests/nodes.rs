@@ -4,8 +4,6 @@ use super::harness::*;
 use crate::server::operator::OperatorService;
 use crate::server::{Caller, Peer};
 use quorate_pki::{Identity, Role, client_config};
-use quorate_proto::v1::agent_message::Message as FromAgent;
-use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::operator_server::Operator;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -33,7 +31,7 @@ async fn a_session_shows_in_the_list() {
         }),
         ..NodeReport::default()
     };
-    session.send(FromAgent::Report(Box::new(report))).await;
+    session.report(report).await;
     until(|| async { env.listed("n1").await.host.is_some() }).await;
     let listed = env.listed("n1").await;
     assert!(listed.connected && listed.last_seen_unix_ms > 0);
@@ -57,10 +55,7 @@ async fn a_newer_session_ends_the_older_one() {
     let mut new = node.session().await;
     assert_eq!(old.next().await, None);
     until(|| async { env.listed("n1").await.connected }).await;
-    let acknowledge = Acknowledge { id: "x".to_owned() };
-    let message = CoordinatorMessage::from(ToAgent::Acknowledge(acknowledge.clone()));
-    env.daemon.parts.sessions.send("n1", message).unwrap();
-    assert_eq!(new.next().await, Some(ToAgent::Acknowledge(acknowledge)));
+    env.assert_reaches("n1", &mut new).await;
 }
 
 #[tokio::test]
@@ -211,8 +206,7 @@ async fn lists_are_paginated_and_filtered() {
         ..ListCertificatesRequest::default()
     };
     loop {
-        let page = admin.list_certificates(request.clone()).await;
-        let page = page.unwrap().into_inner();
+        let page = response_of(admin.list_certificates(request.clone()).await);
         assert!(page.certificates.len() <= 2);
         serials.extend(page.certificates.into_iter().map(|one| one.serial));
         request.page_token = page.next_page_token;
@@ -238,7 +232,7 @@ async fn tokens_are_paginated_and_filtered() {
         ("w*", "", "w1 w2"),
         ("", "live", "cp1 w2"),
     ] {
-        let mut request = quorate_proto::v1::ListTokensRequest {
+        let mut request = ListTokensRequest {
             node: node.into(),
             state: state.into(),
             page_size: 1,
@@ -246,11 +240,7 @@ async fn tokens_are_paginated_and_filtered() {
         };
         let mut found = Vec::new();
         for _ in expected.split(' ') {
-            let page = admin
-                .list_tokens(request.clone())
-                .await
-                .unwrap()
-                .into_inner();
+            let page = response_of(admin.list_tokens(request.clone()).await);
             found.extend(page.tokens.into_iter().map(|it| it.node + &it.used_by));
             request.page_token = page.next_page_token;
         }

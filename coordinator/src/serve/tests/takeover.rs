@@ -7,7 +7,6 @@ use crate::store::{Key, Kind, Prefix, Transaction};
 use quorate_pki::KeyRequest;
 use quorate_planner::model::StepKind;
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
-use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::*;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -95,10 +94,8 @@ async fn a_restored_coordinator_supersedes_the_old_one() {
     let mut admin = old.as_admin().await;
     let refused = admin.create_token(CreateTokenRequest::default()).await;
     assert_eq!(code_of(refused), "refused-superseded");
-    let key = KeyRequest::generate().unwrap();
-    let renew = RenewRequest {
-        csr_pem: key.csr_pem,
-    };
+    let csr_pem = KeyRequest::generate().unwrap().csr_pem;
+    let renew = RenewRequest { csr_pem };
     let refused = two.client().await.unwrap().renew(renew).await;
     assert_eq!(code_of(refused), "refused-superseded");
     let health = super::metrics::get(&old, "/healthz").await;
@@ -224,6 +221,8 @@ async fn a_failed_restore_changes_nothing() {
         };
         restore(options).await
     };
+    let refusal =
+        async |file: &Path, advertise: &str| restoring(file, advertise).await.unwrap_err().code;
     for (content, advertise, expected) in [
         (&bytes[..bytes.len() / 2], "a:1", "backup-damaged"),
         (
@@ -235,10 +234,7 @@ async fn a_failed_restore_changes_nothing() {
         (bytes.as_slice(), "a", "endpoint-malformed"),
     ] {
         std::fs::write(&path, content).unwrap();
-        assert_eq!(
-            restoring(&path, advertise).await.unwrap_err().code,
-            expected
-        );
+        assert_eq!(refusal(&path, advertise).await, expected);
         assert!(!state.exists() && !etc.exists(), "{expected}");
     }
     assert!(restoring(&file, "a:1").await.unwrap().moved.is_empty());
@@ -246,10 +242,7 @@ async fn a_failed_restore_changes_nothing() {
     let before = key(&state);
     // A running coordinator holds the store's lock.
     let store = crate::store::Store::open(&state.join("store")).unwrap();
-    assert_eq!(
-        restoring(&file, "a:1").await.unwrap_err().code,
-        "store-locked"
-    );
+    assert_eq!(refusal(&file, "a:1").await, "store-locked");
     store.close().await;
     drop(store);
     let moved = restoring(&file, "b:1").await.unwrap().moved;

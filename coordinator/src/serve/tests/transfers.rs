@@ -26,7 +26,7 @@ fn header(content: &[u8]) -> ArtifactRef {
 async fn only_an_upload_can_be_downloaded_from_any_offset() {
     let env = TestEnv::new().await;
     let content = content();
-    let header = header(&content);
+    let mut header = header(&content);
     let digest = header.digest.clone();
     for already_there in [false, true] {
         let added = env.upload(header.clone(), &content).await.unwrap();
@@ -34,13 +34,8 @@ async fn only_an_upload_can_be_downloaded_from_any_offset() {
     }
 
     // Adding an image archive again makes it the newest.
-    assert_eq!(
-        env.artifacts().await,
-        [ArtifactRef {
-            sequence: 2,
-            ..header
-        }]
-    );
+    header.sequence = 2;
+    assert_eq!(env.artifacts().await, [header]);
 
     let node = env.node("n1").await;
     let mut client = node.client().await.unwrap();
@@ -68,9 +63,6 @@ async fn an_upload_without_a_header_is_refused() {
     let env = TestEnv::new().await;
     let mut operator = env.as_admin().await;
     let headless = upload_part(Part::Data(content()));
-    let refused = operator
-        .add_artifact(tokio_stream::iter([headless]))
-        .await
-        .unwrap_err();
-    assert_eq!(refused.code(), Code::InvalidArgument);
+    let refused = operator.add_artifact(tokio_stream::iter([headless])).await;
+    assert_eq!(refused.unwrap_err().code(), Code::InvalidArgument);
 }

@@ -63,20 +63,11 @@ async fn of_many_at_once_exactly_one_wins() {
     let mut tasks = tokio::task::JoinSet::new();
     for at in 0..100 {
         let store = Arc::clone(&store);
-        tasks.spawn(async move {
-            store
-                .commit(put("slot", at).absent(Key::node("slot")))
-                .await
-                .is_ok()
-        });
+        let claim = put("slot", at).absent(Key::node("slot"));
+        tasks.spawn(async move { store.commit(claim).await });
     }
-    let won = tasks
-        .join_all()
-        .await
-        .into_iter()
-        .filter(|won| *won)
-        .count();
-    assert_eq!(won, 1);
+    let results = tasks.join_all().await;
+    assert_eq!(results.iter().flatten().count(), 1);
 }
 
 #[test]

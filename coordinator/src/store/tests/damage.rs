@@ -47,8 +47,7 @@ fn corrupt_each_file(
 
 #[test]
 fn flipped_bytes_and_truncated_files() {
-    let folder = tempfile::tempdir().unwrap();
-    let expected = filled(folder.path());
+    let (folder, expected) = filled();
     let restored = corrupt_each_file(folder.path(), &expected, |bytes, at| bytes[at] ^= 0x55, 24);
     assert!(restored > 0);
     let restored = corrupt_each_file(folder.path(), &expected, Vec::truncate, 10);
@@ -59,8 +58,7 @@ fn flipped_bytes_and_truncated_files() {
 #[test]
 #[ignore = "takes minutes"]
 fn each_4_kib() {
-    let folder = tempfile::tempdir().unwrap();
-    filled(folder.path());
+    let (folder, _) = filled();
     let store = open(folder.path());
     for at in 0..3000 {
         set(&store, &format!("more{at}"), at);
@@ -69,27 +67,23 @@ fn each_4_kib() {
     drop(store);
     let size = fs::metadata(folder.path().join("db/db")).unwrap().len() as usize;
     let steps = size / 4096;
-    let flipped = corrupt_each_file(
-        folder.path(),
-        &expected,
-        |bytes, at| bytes[at] ^= 0x80,
-        steps,
-    );
+    let flip = |bytes: &mut Vec<u8>, at: usize| bytes[at] ^= 0x80;
+    let flipped = corrupt_each_file(folder.path(), &expected, flip, steps);
     let cut = corrupt_each_file(folder.path(), &expected, Vec::truncate, steps);
     println!("{steps} steps: restored after {flipped} flips, {cut} cuts");
 }
 
 /// Creates the state of a killed store, whose last five commits are only in the WAL.
-fn killed(folder: &Path) -> Vec<(String, u64)> {
-    let live = tempfile::tempdir().unwrap();
-    filled(live.path());
-    copy(live.path(), folder);
+fn killed() -> (TempDir, Vec<(String, u64)>) {
+    let (live, _) = filled();
+    let folder = tempfile::tempdir().unwrap();
+    copy(live.path(), folder.path());
     let store = open(live.path());
     for at in 0..5 {
         set(&store, &format!("late{at}"), at);
     }
-    fs::copy(last_segment(live.path()), last_segment(folder)).unwrap();
-    all(&store)
+    fs::copy(last_segment(live.path()), last_segment(folder.path())).unwrap();
+    (folder, all(&store))
 }
 
 fn last_segment(folder: &Path) -> PathBuf {
@@ -99,8 +93,7 @@ fn last_segment(folder: &Path) -> PathBuf {
 #[test]
 fn a_torn_last_line_is_a_crash_and_any_other_is_damage() {
     for (torn, left, notices) in [("nothing", 15, 0), ("late4", 14, 0), ("late2", 12, 1)] {
-        let folder = tempfile::tempdir().unwrap();
-        let written = killed(folder.path());
+        let (folder, written) = killed();
         let segment = last_segment(folder.path());
         let text = fs::read_to_string(&segment).unwrap();
         fs::write(&segment, text.replace(torn, "\0\0\0\0\0")).unwrap();
@@ -113,8 +106,7 @@ fn a_torn_last_line_is_a_crash_and_any_other_is_damage() {
 #[test]
 fn a_partial_checkpoint_is_completed_or_rolled_back() {
     for (has_segment, records, notices) in [(true, 110, 0), (false, 10, 1)] {
-        let folder = tempfile::tempdir().unwrap();
-        filled(folder.path());
+        let (folder, _) = filled();
         let revision = Revision(11);
         let record = Arc::new(Record {
             revision,
@@ -140,8 +132,7 @@ fn a_partial_checkpoint_is_completed_or_rolled_back() {
 /// The write reached the disk although its sync failed.
 #[test]
 fn a_failed_write_is_overridden_by_the_next_segment() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut expected = killed(folder.path());
+    let (folder, mut expected) = killed();
     let mut next = wal::Segment::start(&folder.path().join("exports"), Revision(14)).unwrap();
     next.append(&[("node/n0".into(), None)].into(), Revision(15))
         .unwrap();
@@ -151,8 +142,7 @@ fn a_failed_write_is_overridden_by_the_next_segment() {
 
 #[test]
 fn the_wal_restores_commits_that_no_export_has() {
-    let folder = tempfile::tempdir().unwrap();
-    let expected = killed(folder.path());
+    let (folder, expected) = killed();
     fs::remove_dir_all(folder.path().join("db")).unwrap();
     let store = open(folder.path());
     assert_eq!(all(&store), expected);
@@ -170,8 +160,7 @@ fn the_wal_restores_commits_that_no_export_has() {
 
 #[test]
 fn a_rolled_back_database_is_noticed() {
-    let folder = tempfile::tempdir().unwrap();
-    filled(folder.path());
+    let (folder, _) = filled();
     let old = tempfile::tempdir().unwrap();
     copy(&folder.path().join("db"), old.path());
     let store = open(folder.path());
@@ -187,13 +176,9 @@ fn a_rolled_back_database_is_noticed() {
 
 #[test]
 fn a_corrupt_export_falls_back_to_an_older_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let expected = killed(folder.path());
-    let newest = export::list(&folder.path().join("exports"))
-        .unwrap()
-        .pop()
-        .unwrap()
-        .1;
+    let (folder, expected) = killed();
+    let mut exports = export::list(&folder.path().join("exports")).unwrap();
+    let (_, newest) = exports.pop().unwrap();
     let mut bytes = fs::read(&newest).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
@@ -204,8 +189,7 @@ fn a_corrupt_export_falls_back_to_an_older_one() {
 
 #[test]
 fn a_corrupt_store_without_an_export_fails_to_open() {
-    let folder = tempfile::tempdir().unwrap();
-    filled(folder.path());
+    let (folder, _) = filled();
     fs::remove_dir_all(folder.path().join("exports")).unwrap();
     fs::write(folder.path().join("db/db"), vec![7; 600_000]).unwrap();
     let refused = Store::open(folder.path());

@@ -1,14 +1,14 @@
 //! Tests that acknowledged commits survive reopening the store.
 
 use super::*;
+use crate::files::testing::tree;
 use crate::store::record::Writes;
 use crate::store::writer::{self, Backend};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 #[test]
 fn records_survive_reopening() {
-    let folder = tempfile::tempdir().unwrap();
-    let before = filled(folder.path());
+    let (folder, before) = filled();
     let store = open(folder.path());
     assert_eq!(all(&store), before);
     assert!(store.notices().is_empty());
@@ -30,8 +30,7 @@ fn a_second_process_is_refused() {
 
 #[test]
 fn an_unfinished_snapshot_does_no_harm() {
-    let folder = tempfile::tempdir().unwrap();
-    let before = filled(folder.path());
+    let (folder, before) = filled();
     let left = ["db/snap.00000000FFFFFFFF.generating", "exports/.export-x"]
         .map(|it| folder.path().join(it));
     for file in &left {
@@ -69,12 +68,8 @@ fn old_exports_and_segments_are_pruned() {
 }
 
 fn size(folder: &Path) -> u64 {
-    let entries = std::fs::read_dir(folder).unwrap().map(Result::unwrap);
-    let sizes = entries.map(|entry| match entry.file_type().unwrap().is_dir() {
-        true => size(&entry.path()),
-        false => entry.metadata().unwrap().len(),
-    });
-    sizes.sum()
+    let files = tree(folder).into_iter().filter(|path| path.is_file());
+    files.map(|path| path.metadata().unwrap().len()).sum()
 }
 
 /// A backend that calls the function for each write.
@@ -117,8 +112,7 @@ fn record_churn_does_not_grow_the_database() {
 
 #[test]
 fn a_database_that_is_mostly_empty_is_compacted_with_the_next_export() {
-    let folder = tempfile::tempdir().unwrap();
-    let before = filled(folder.path());
+    let (folder, before) = filled();
     let large = "x".repeat(4_000);
     let many = (0..3_000).fold(Transaction::new(), |all, at| {
         all.put(Key::order("c", &number(at)), &large)
@@ -189,11 +183,7 @@ fn jobs_queued_before_the_writer_exits_are_written() {
     let (reply, answer) = oneshot::channel();
     queue.try_send(Job::Close).unwrap();
     queue.try_send(Job::Commit(put("a", 1), reply)).unwrap();
-    writer::run(
-        &Arc::new(std::sync::Mutex::new(Box::new(Memory))),
-        &shared,
-        jobs,
-    );
+    writer::run(&Arc::new(Mutex::new(Box::new(Memory))), &shared, jobs);
     assert_eq!(answer.blocking_recv().unwrap().unwrap(), Revision(1));
     assert!(queue.is_closed());
 }

@@ -16,8 +16,7 @@ struct Written {
 }
 
 static WRITTEN: LazyLock<Written> = LazyLock::new(|| {
-    let folder = tempfile::tempdir().expect("folder");
-    filled(folder.path());
+    let (folder, _) = filled();
     // Closing wrote an export, and the next commit starts a segment.
     let store = open(folder.path());
     for at in 0..3 {

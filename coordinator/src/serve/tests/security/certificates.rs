@@ -1,13 +1,10 @@
 //! Tests with expired, revoked and misused certificates.
 
 use super::super::harness::*;
-use crate::server::problem;
 use crate::store::{Key, Transaction};
 use quorate_pki::{
-    Ca, Identity, Leaf, Role, TlsMaterial, Usage, anonymous_client_config, client_config,
+    Ca, Identity, Leaf, Role, TlsMaterial, Usage, client_config, plain_https_client_config,
 };
-use quorate_proto::v1::agent_message::Message as FromAgent;
-use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::*;
 use std::time::{Duration, SystemTime};
 
@@ -27,11 +24,7 @@ fn leaf(role: Role, id: &str, usage: Usage) -> Leaf {
 
 fn issue(env: &TestEnv, ca: &Ca, leaf: &Leaf, days_ago: u32) -> TlsMaterial {
     let made = ca.issue(leaf, SystemTime::now() - DAY * days_ago).unwrap();
-    TlsMaterial {
-        cert_chain_pem: made.issued.cert_pem,
-        key_pem: made.key_pem,
-        ca_bundle_pem: env.daemon.parts.auth.ca_pem(),
-    }
+    made.trusting(env.daemon.parts.auth.ca_pem())
 }
 
 #[tokio::test]
@@ -123,22 +116,18 @@ async fn a_node_without_a_record_is_denied() {
     let unknown = env.node_with(id, &issue(&env, &load_ca(&env), &agent, 0));
     let mut client = unknown.client().await.unwrap();
     let digest = format!("sha256:{}", "0".repeat(64));
-    let fetch = client
-        .fetch_artifact(FetchArtifactRequest { digest, offset: 0 })
-        .await;
-    assert_eq!(code_of(fetch), "denied-node");
-    let renew = client.renew(RenewRequest::default()).await.unwrap_err();
-    assert_eq!(problem(&renew).code, "denied-node");
-    let session = client
-        .session(tokio_stream::iter([AgentMessage::default()]))
-        .await;
-    assert_eq!(code_of(session), "denied-node");
+    let fetch = client.fetch_artifact(FetchArtifactRequest { digest, offset: 0 });
+    assert_eq!(code_of(fetch.await), "denied-node");
+    let renew = client.renew(RenewRequest::default());
+    assert_eq!(code_of(renew.await), "denied-node");
+    let session = client.session(tokio_stream::iter([AgentMessage::default()]));
+    assert_eq!(code_of(session.await), "denied-node");
 }
 
 #[tokio::test]
 async fn only_client_certificates_of_this_ca_with_an_identity_are_accepted() {
     let env = TestEnv::new().await;
-    let anonymous = anonymous_client_config(&env.daemon.parts.auth.ca_pem());
+    let anonymous = plain_https_client_config(&env.daemon.parts.auth.ca_pem(), None);
     assert!(!env.accepts(anonymous.unwrap()).await);
 
     let now = SystemTime::now();
@@ -183,12 +172,7 @@ async fn an_agent_cannot_impersonate_another() {
     };
     liar.send(FromAgent::Hello(hello)).await;
     liar.send(FromAgent::Heartbeat(Heartbeat::default())).await;
-    let order = Acknowledge {
-        id: "for-n2".to_owned(),
-    };
-    let message = CoordinatorMessage::from(ToAgent::Acknowledge(order.clone()));
-    env.daemon.parts.sessions.send("n2", message).unwrap();
-    assert_eq!(honest.next().await, Some(ToAgent::Acknowledge(order)));
+    env.assert_reaches("n2", &mut honest).await;
     let listed = env.listed("n2").await;
     assert!(
         listed.connected && listed.agent_version == "1.2.3",

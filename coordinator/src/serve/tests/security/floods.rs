@@ -16,10 +16,8 @@ const MANY: usize = 200;
 
 async fn is_served(env: &TestEnv) -> bool {
     let mut admin = env.as_admin().await;
-    let list = list_nodes(&mut admin);
-    timeout(TIMEOUT / 2, list)
-        .await
-        .is_ok_and(|answer| answer.is_ok())
+    let answer = timeout(TIMEOUT / 2, list_nodes(&mut admin)).await;
+    matches!(answer, Ok(Ok(_)))
 }
 
 #[tokio::test]
@@ -104,9 +102,7 @@ async fn oversized_messages_are_rejected() {
         }),
         ..NodeReport::default()
     };
-    session
-        .send(agent_message::Message::Report(Box::new(report)))
-        .await;
+    session.report(report).await;
     assert_eq!(
         session.next().await,
         None,
@@ -118,10 +114,8 @@ async fn oversized_messages_are_rejected() {
     let key = quorate_pki::KeyRequest::generate().unwrap();
     let mut request = enroll_request(&token, "n2", &key);
     request.machine_id = "m".repeat(MAX_ENROLL_BYTES);
-    assert_eq!(
-        env.enroll(&token, request).await.unwrap_err().code(),
-        Code::OutOfRange
-    );
+    let refused = env.enroll(&token, request).await.unwrap_err();
+    assert_eq!(refused.code(), Code::OutOfRange);
     env.enroll_as(&token, "n2").await.unwrap();
 }
 
@@ -132,12 +126,8 @@ async fn headers_are_bounded() {
     let mut request = tonic::Request::new(ListNodesRequest::default());
     let long = MetadataValue::try_from("x".repeat(64 * 1024)).unwrap();
     request.metadata_mut().insert("x-long", long);
-    assert!(
-        timeout(TIMEOUT, client.list_nodes(request))
-            .await
-            .expect("an answer")
-            .is_err()
-    );
+    let answer = timeout(TIMEOUT, client.list_nodes(request)).await;
+    assert!(answer.expect("an answer").is_err());
     assert!(is_served(&env).await);
 }
 
@@ -156,7 +146,7 @@ async fn idle_streams_do_not_block_other_clients() {
     let session = other.session().await;
     assert!(is_served(&env).await);
     session
-        .send(agent_message::Message::Heartbeat(Heartbeat::default()))
+        .send(FromAgent::Heartbeat(Heartbeat::default()))
         .await;
     assert!(env.listed("n2").await.connected);
     // Silent sessions are closed.
@@ -164,10 +154,7 @@ async fn idle_streams_do_not_block_other_clients() {
     let ended = timeout(Duration::from_secs(15), open.join_all()).await;
     for first in ended.expect("an end") {
         let goodbye = first.ok().flatten().and_then(|message| message.message);
-        assert!(matches!(
-            goodbye,
-            Some(coordinator_message::Message::Goodbye(_))
-        ));
+        assert!(matches!(goodbye, Some(ToAgent::Goodbye(_))));
     }
     assert!(!env.listed("n1").await.connected);
 }

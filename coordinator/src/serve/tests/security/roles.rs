@@ -3,9 +3,8 @@
 use super::super::harness::*;
 use crate::server::authorize::rule;
 use crate::server::authorize::tests::described as methods;
-use crate::server::problem;
 use http::uri::PathAndQuery;
-use quorate_pki::{Role, TlsMaterial, client_config, pinned_client_config};
+use quorate_pki::Role;
 use quorate_proto::v1::Problem;
 use tokio::time::timeout;
 use tonic::Request;
@@ -26,11 +25,6 @@ async fn refusal(channel: &Channel, path: &str) -> Option<Problem> {
     refused.then_some(problem)
 }
 
-async fn channel(env: &TestEnv, who: &TlsMaterial) -> Channel {
-    let config = client_config(who).unwrap();
-    dial(env.daemon.session_address, config).await.unwrap()
-}
-
 #[tokio::test]
 async fn every_method_by_every_role() {
     let env = TestEnv::new().await;
@@ -41,7 +35,7 @@ async fn every_method_by_every_role() {
         (Role::Agent, env.node("n1").await.material),
     ];
     for (role, material) in &callers {
-        let channel = channel(&env, material).await;
+        let channel = env.channel(material).await;
         for path in methods().iter().filter(|path| !path.contains("Enrollment")) {
             let refused = refusal(&channel, path).await;
             let admitted = rule(path).is_some_and(|allowed| allowed.admits(Some(*role)));
@@ -54,8 +48,7 @@ async fn every_method_by_every_role() {
 async fn only_enrollment_works_without_a_certificate() {
     let env = TestEnv::new().await;
     let pin = env.token("").await.pin;
-    let config = pinned_client_config(&pin).unwrap();
-    let channel = dial(env.daemon.enroll_address, config).await.unwrap();
+    let channel = env.enrollment_channel(&pin).await.unwrap();
     for path in methods() {
         let refused = refusal(&channel, &path).await;
         assert_eq!(refused.is_none(), path.ends_with("/Enroll"), "{path}");
@@ -65,7 +58,7 @@ async fn only_enrollment_works_without_a_certificate() {
 #[tokio::test]
 async fn unlisted_methods_are_denied() {
     let env = TestEnv::new().await;
-    let channel = channel(&env, &env.admin).await;
+    let channel = env.channel(&env.admin).await;
     for path in [
         "/quorate.v1.Operator/NewOne",
         "/quorate.v1.Operator/listnodes",
@@ -81,9 +74,6 @@ async fn unlisted_methods_are_denied() {
         assert_eq!(code.as_deref(), Some("denied-method"), "{path}");
     }
     // The table and the router both ignore the query string.
-    assert!(
-        refusal(&channel, "/quorate.v1.Operator/ListNodes?x")
-            .await
-            .is_none()
-    );
+    let with_query = "/quorate.v1.Operator/ListNodes?x";
+    assert_eq!(refusal(&channel, with_query).await, None);
 }

@@ -2,7 +2,6 @@
 
 use super::super::harness::*;
 use quorate_pki::KeyRequest;
-use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::*;
 use std::fs;
 use tracing_subscriber::EnvFilter;
@@ -67,18 +66,11 @@ async fn secrets_are_in_no_file_no_answer_and_no_log() {
 
     let mut admin = env.as_admin().await;
     let audit = env.audit().await;
-    let tokens = admin
-        .list_tokens(ListTokensRequest::default())
-        .await
-        .unwrap()
-        .into_inner();
+    let tokens = env.tokens().await;
     let nodes = list_nodes(&mut admin).await.unwrap();
     let status = env.status().await;
-    let certificates = admin
-        .list_certificates(ListCertificatesRequest::default())
-        .await
-        .unwrap()
-        .into_inner();
+    let request = ListCertificatesRequest::default();
+    let certificates = response_of(admin.list_certificates(request).await);
     let answers = format!("{audit:?} {tokens:?} {nodes:?} {status:?} {certificates:?}");
     assert!(audit.len() >= 5, "the flows were taken");
 

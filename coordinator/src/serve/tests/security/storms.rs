@@ -17,7 +17,12 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-const GENEROUS: Bound = Bound::new(50, 50);
+const GENEROUS: Limits = Limits {
+    silent: Bound::new(50, 50),
+    waiting: Bound::new(50, 50),
+    operators: Bound::new(50, 50),
+    connections: Bound::new(50, 50),
+};
 
 /// A separate listener that accepts connections and keeps them open.
 struct TestAcceptor {
@@ -46,6 +51,16 @@ fn acceptor(env: &TestEnv, limits: Limits) -> TestAcceptor {
         address,
         accepted,
         _open: stop.drop_guard(),
+    }
+}
+
+impl TestAcceptor {
+    async fn connect(&self, material: &TlsMaterial) -> Result<(), TlsError> {
+        handshake(TcpStream::connect(self.address).await.unwrap(), material).await
+    }
+
+    async fn until_accepted(&self, count: usize) {
+        until(async || *self.accepted.borrow() == count).await;
     }
 }
 
@@ -79,22 +94,14 @@ async fn handshake(stream: TcpStream, material: &TlsMaterial) -> Result<(), TlsE
     Err(*inner.downcast::<TlsError>().expect("an error of TLS"))
 }
 
-async fn connect_tls(address: SocketAddr, material: &TlsMaterial) -> Result<(), TlsError> {
-    handshake(TcpStream::connect(address).await.unwrap(), material).await
-}
-
 #[tokio::test]
 async fn an_address_over_its_limit_is_rejected_and_others_are_not() {
     let env = TestEnv::new().await;
-    let acceptor = acceptor(
-        &env,
-        Limits {
-            silent: Bound::new(5, 3),
-            waiting: GENEROUS,
-            operators: GENEROUS,
-            connections: GENEROUS,
-        },
-    );
+    let limits = Limits {
+        silent: Bound::new(5, 3),
+        ..GENEROUS
+    };
+    let acceptor = acceptor(&env, limits);
     let mut held = Vec::new();
     for _ in 0..3 {
         held.push(TcpStream::connect(acceptor.address).await.unwrap());
@@ -115,33 +122,27 @@ async fn an_address_over_its_limit_is_rejected_and_others_are_not() {
 async fn agents_and_operators_have_separate_handshake_limits() {
     let env = TestEnv::new().await;
     let node = env.node("n1").await;
-    let acceptor = acceptor(
-        &env,
-        Limits {
-            silent: GENEROUS,
-            waiting: Bound::new(3, 3),
-            operators: Bound::new(1, 1),
-            connections: GENEROUS,
-        },
-    );
-    assert_eq!(connect_tls(acceptor.address, &node.material).await, Ok(()));
-    until(async || *acceptor.accepted.borrow() == 1).await;
+    let limits = Limits {
+        waiting: Bound::new(3, 3),
+        operators: Bound::new(1, 1),
+        ..GENEROUS
+    };
+    let acceptor = acceptor(&env, limits);
+    assert_eq!(acceptor.connect(&node.material).await, Ok(()));
+    acceptor.until_accepted(1).await;
     let mut held = Vec::new();
     for _ in 0..3 {
         held.push(stalled_handshake(acceptor.address, &node.material).await);
     }
     let busy = TlsError::AlertReceived(AlertDescription::InternalError);
-    assert_eq!(
-        connect_tls(acceptor.address, &node.material).await,
-        Err(busy.clone())
-    );
-    assert_eq!(connect_tls(acceptor.address, &env.admin).await, Ok(()));
-    until(async || *acceptor.accepted.borrow() == 2).await;
+    assert_eq!(acceptor.connect(&node.material).await, Err(busy.clone()));
+    assert_eq!(acceptor.connect(&env.admin).await, Ok(()));
+    acceptor.until_accepted(2).await;
     // A full operator lane rejects operators in the same way.
     let _held = stalled_handshake(acceptor.address, &env.admin).await;
-    assert_eq!(connect_tls(acceptor.address, &env.admin).await, Err(busy));
+    assert_eq!(acceptor.connect(&env.admin).await, Err(busy));
     held.pop();
-    until(async || connect_tls(acceptor.address, &node.material).await.is_ok()).await;
+    until(async || acceptor.connect(&node.material).await.is_ok()).await;
 }
 
 #[tokio::test]
@@ -150,23 +151,15 @@ async fn one_agent_cannot_take_all_connections() {
     let (greedy, other) = (env.node("n1").await, env.node("n2").await);
     let acceptor = acceptor(&env, Limits::MUTUAL);
     for _ in 0..PER_NODE.each {
-        connect_tls(acceptor.address, &greedy.material)
-            .await
-            .unwrap();
+        acceptor.connect(&greedy.material).await.unwrap();
     }
-    until(async || *acceptor.accepted.borrow() == PER_NODE.each).await;
+    acceptor.until_accepted(PER_NODE.each).await;
     let config = client_config(&greedy.material).unwrap();
     let mut stream = tls(acceptor.address, config).await.unwrap();
-    assert!(
-        timeout(TIMEOUT, stream.read_u8())
-            .await
-            .expect("closed")
-            .is_err()
-    );
-    connect_tls(acceptor.address, &other.material)
-        .await
-        .unwrap();
-    until(async || *acceptor.accepted.borrow() == PER_NODE.each + 1).await;
+    let read = timeout(TIMEOUT, stream.read_u8()).await;
+    assert!(read.expect("closed").is_err());
+    acceptor.connect(&other.material).await.unwrap();
+    acceptor.until_accepted(PER_NODE.each + 1).await;
 }
 
 /// Agents do not offer the operator ALPN protocol, so operators never queue behind them.
@@ -219,10 +212,9 @@ async fn half_open_handshakes_are_closed_in_time() {
 /// The agent's queue fills up, and messages to other agents are still delivered.
 #[tokio::test]
 async fn an_agent_that_never_reads_fills_only_its_own_queue() {
-    use quorate_proto::v1::coordinator_message::Message;
     use quorate_proto::v1::{CoordinatorMessage, Delivery, Order};
     let order = |id: &str| {
-        CoordinatorMessage::from(Message::Delivery(Box::new(Delivery {
+        CoordinatorMessage::from(ToAgent::Delivery(Box::new(Delivery {
             order: Some(Order {
                 id: id.to_owned(),
                 operation: "x".repeat(256 * 1024),
@@ -245,7 +237,7 @@ async fn an_agent_that_never_reads_fills_only_its_own_queue() {
         }
         let id = format!("o{sent}");
         sessions.send("other", order(&id)).unwrap();
-        let Some(Message::Delivery(delivery)) = read.next().await else {
+        let Some(ToAgent::Delivery(delivery)) = read.next().await else {
             panic!("nothing was delivered");
         };
         assert_eq!(delivery.order.map(|order| order.id), Some(id));

@@ -1,8 +1,7 @@
 //! Tests of misused join tokens, over the real enrollment port.
 
 use super::super::harness::*;
-use crate::server::problem;
-use quorate_pki::{TlsMaterial, pinned_client_config};
+use quorate_pki::TlsMaterial;
 use quorate_proto::token::JoinToken;
 use quorate_proto::v1::*;
 use std::time::Duration;
@@ -48,9 +47,7 @@ async fn guessing_is_rate_limited_and_reveals_nothing() {
     assert_eq!(refused.code(), Code::ResourceExhausted);
     assert_eq!(problem(&refused).code, "exhausted-tries");
     // Clients with a certificate are not rate-limited from the same address.
-    let audit = env.audit().await;
-    let refusals = audit.iter().filter(|entry| entry.what == "enroll-refused");
-    assert_eq!(refusals.count(), 10);
+    assert_eq!(env.audited("enroll-refused").await.len(), 10);
 }
 
 #[tokio::test]
@@ -61,13 +58,11 @@ async fn a_token_is_bound_to_its_node_name_and_ttl() {
     assert_eq!(code(&env, &named, "n1").await, "let in");
     assert_eq!(code(&env, &named, "n1").await, "denied-token-used");
 
-    let mut admin = env.as_admin().await;
     let request = CreateTokenRequest {
         ttl_seconds: 1,
         ..Default::default()
     };
-    let made = admin.create_token(request).await.unwrap().into_inner();
-    let brief = JoinToken::decode(&made.token).unwrap();
+    let brief = JoinToken::decode(&env.create_token(request).await).unwrap();
     tokio::time::sleep(Duration::from_millis(2_100)).await;
     assert_eq!(code(&env, &brief, "n3").await, "denied-token-expired");
 }
@@ -83,8 +78,7 @@ async fn a_cloned_machine_does_not_replace_a_connected_node() {
     assert_eq!(code(&env, &open, "n1").await, "denied-name-connected");
     assert_eq!(env.listed("n1").await.id, node.id);
     // After a reinstall, the machine can enroll with the same token.
-    let goodbye = agent_message::Message::Goodbye(Goodbye::default());
-    session.send(goodbye).await;
+    session.send(FromAgent::Goodbye(Goodbye::default())).await;
     until(|| async { !env.listed("n1").await.connected }).await;
     assert_eq!(code(&env, &open, "n1").await, "let in");
     assert_ne!(env.listed("n1").await.id, node.id);
@@ -95,12 +89,10 @@ async fn a_wrong_pin_fails_before_the_token_is_sent() {
     let env = TestEnv::new().await;
     let token = env.token("n1").await;
     let pin = format!("sha256:{}", "0".repeat(64));
-    let config = pinned_client_config(&pin).unwrap();
-    assert!(dial(env.daemon.enroll_address, config).await.is_err());
+    assert!(env.enrollment_channel(&pin).await.is_err());
     // The coordinator saw no attempt, and the token is still valid.
     assert_eq!(code(&env, &token, "n1").await, "let in");
-    let audit = env.audit().await;
-    assert!(audit.iter().all(|entry| entry.what != "enroll-refused"));
+    assert_eq!(env.audited("enroll-refused").await, []);
 }
 
 /// The control plane cp1 and the worker w1 of `prod`, whose machines are not connected.
@@ -143,18 +135,11 @@ async fn a_token_for_workers_does_not_take_the_name_of_a_control_plane() {
     // The name is free now, as that of a replacement is.
     env.revoke_node("cp1").await;
     assert_eq!(code(&env, &token, "cp1").await, DENIED);
-    let audit = env.audit().await;
-    assert_eq!(
-        audit
-            .iter()
-            .filter(|it| it.what == "enroll-refused" && it.detail.contains(DENIED))
-            .count(),
-        2
-    );
-    assert_eq!(
-        worker_token(&env, &env.admin, "cp1").await.err().unwrap(),
-        DENIED
-    );
+    let mut refusals = env.audited("enroll-refused").await;
+    refusals.retain(|entry| entry.detail.contains(DENIED));
+    assert_eq!(refusals.len(), 2);
+    let named = worker_token(&env, &env.admin, "cp1").await;
+    assert_eq!(named.unwrap_err(), DENIED);
     assert_eq!(code(&env, &env.token("cp1").await, "cp1").await, "let in");
 }
 
@@ -163,23 +148,16 @@ async fn a_machine_keeps_the_limit_of_its_token_until_it_enrolls_again() {
     let env = with_cluster().await;
     let token = worker_token(&env, &env.admin, "").await.unwrap();
     assert_eq!(code(&env, &token, "x").await, "let in");
+    let file =
+        "{name: b, distribution: etcd, nodes: [{name: x, address: 10.0.0.9, roles: [etcd]}]}";
+    let request = PlanRequest {
+        file: file.to_owned(),
+        ..Default::default()
+    };
     let is_refused = async || {
-        let file =
-            "{name: b, distribution: etcd, nodes: [{name: x, address: 10.0.0.9, roles: [etcd]}]}"
-                .to_owned();
-        let plan = env
-            .as_admin()
-            .await
-            .plan(PlanRequest {
-                file,
-                ..Default::default()
-            })
-            .await;
-        plan.unwrap()
-            .into_inner()
-            .refusals
-            .iter()
-            .any(|it| it.code == "refused-token-scope")
+        let plan = response_of(env.as_admin().await.plan(request.clone()).await);
+        let mut refusals = plan.refusals.iter();
+        refusals.any(|refusal| refusal.code == "refused-token-scope")
     };
     assert!(is_refused().await);
     assert_eq!(code(&env, &env.token("x").await, "x").await, "let in");
@@ -189,32 +167,20 @@ async fn a_machine_keeps_the_limit_of_its_token_until_it_enrolls_again() {
 #[tokio::test]
 async fn tokens_and_waiting_joins_end_with_their_creator() {
     let env = with_cluster().await;
-    let mut admin = env.as_admin().await;
     let mut tokens = Vec::new();
     for name in ["ann", "bob", "joann"] {
-        tokens.push(
-            worker_token(&env, &env.user(name, "operator").await, "")
-                .await
-                .unwrap(),
-        );
+        let user = env.user(name, "operator").await;
+        tokens.push(worker_token(&env, &user, "").await.unwrap());
     }
     assert_eq!(code(&env, &tokens[0], "early").await, "let in");
     env.user("ann", "admin").await;
     env.revoke_user("ann").await;
     env.user("bob", "viewer").await;
-    for (token, expected) in
-        tokens
-            .iter()
-            .zip(["denied-token-revoked", "denied-token-revoked", "let in"])
-    {
+    let outcomes = ["denied-token-revoked", "denied-token-revoked", "let in"];
+    for (token, expected) in tokens.iter().zip(outcomes) {
         assert_eq!(code(&env, token, "late").await, expected);
     }
-    let listed = admin
-        .list_tokens(ListTokensRequest::default())
-        .await
-        .unwrap()
-        .into_inner()
-        .tokens;
+    let listed = env.tokens().await.tokens;
     let first = listed.iter().find(|it| it.id == tokens[0].id).unwrap();
     assert_eq!(
         (&*first.created_by, &*first.state),

@@ -2,19 +2,10 @@
 
 use super::super::harness::*;
 use crate::artifacts::tests::{CONTENT, header, header_of};
-use crate::server::problem;
 use quorate_proto::v1::add_artifact_request::Part;
 use quorate_proto::v1::*;
-
 use tokio_stream::StreamExt;
 use tonic::Code;
-
-fn kept(env: &TestEnv) -> Vec<String> {
-    let entries = std::fs::read_dir(env.state().join("artifacts")).unwrap();
-    entries
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .collect()
-}
 
 #[tokio::test]
 async fn names_and_digests_cannot_traverse_paths() {
@@ -29,14 +20,11 @@ async fn names_and_digests_cannot_traverse_paths() {
         ".",
         ".hidden",
         "",
+        &"x".repeat(256),
     ];
-    let names = names
-        .map(str::to_owned)
-        .into_iter()
-        .chain(["x".repeat(256)]);
     for name in names {
         let mut header = header();
-        header.name.clone_from(&name);
+        header.name = name.to_owned();
         let refused = env.upload(header, CONTENT).await;
         assert_eq!(code_of(refused), "invalid-artifact", "{name:?}");
     }
@@ -49,14 +37,10 @@ async fn names_and_digests_cannot_traverse_paths() {
     ] {
         let mut header = header();
         header.digest = digest.to_owned();
-        let refused = env.upload(header, CONTENT).await;
-        assert_eq!(
-            refused.unwrap_err().code(),
-            Code::InvalidArgument,
-            "{digest:?}"
-        );
+        let refused = env.upload(header, CONTENT).await.unwrap_err();
+        assert_eq!(refused.code(), Code::InvalidArgument, "{digest:?}");
     }
-    assert!(kept(&env).is_empty());
+    assert_eq!(env.artifact_files(), 0);
     assert!(!env.state().join("etcd").exists());
 }
 
@@ -85,10 +69,10 @@ async fn a_truncated_or_altered_upload_leaves_no_files() {
         let parts = tokio_stream::wrappers::ReceiverStream::new(parts);
         admin.add_artifact(parts).await.map(|_| ())
     });
-    until(|| async { !kept(&env).is_empty() }).await;
+    until(|| async { env.artifact_files() > 0 }).await;
     upload.abort();
     drop(sender);
-    until(|| async { kept(&env).is_empty() }).await;
+    until(|| async { env.artifact_files() == 0 }).await;
 
     assert!(env.artifacts().await.is_empty());
     env.upload(header(), CONTENT).await.unwrap();
