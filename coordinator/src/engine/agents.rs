@@ -10,7 +10,11 @@ use quorate_proto::v1::{
     CoordinatorMessage, EtcdView, HostFacts, KubeView, Markers, NodeReport, OrderDone,
     OrderProgress, Problem,
 };
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The agents of a cluster, by the names of their nodes.
+pub type AgentStates = BTreeMap<String, AgentState>;
 
 #[derive(Clone, Debug, Default)]
 pub struct AgentState {

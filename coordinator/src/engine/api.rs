@@ -12,7 +12,6 @@ mod support;
 mod users;
 mod watch;
 
-use crate::auth::{Placement, TokenRecord};
 use crate::engine::agents::{AgentEvent, Agents};
 use crate::engine::execute::snapshots;
 use crate::engine::operations::{
@@ -30,7 +29,6 @@ use crate::engine::{clock, controllers};
 use crate::store::{Kind, Store};
 use quorate_proto::v1::*;
 use status::cache::StatusCache;
-use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -117,10 +115,13 @@ impl Engine {
 
     admitted_calls! {
         preflight(PlanRequest) -> Vec<CheckLine> = apply::installer::preflight;
+        apply(ApplyRequest) -> ApplyResponse = apply::admit::begin;
         plan_adoption(AdoptRequest) -> PlanAdoptionResponse = adoption::admit::plan;
         adopt(AdoptRequest) -> ApplyResponse = adoption::admit::begin;
         plan_rotation(RotateEndpointRequest) -> PlanRotationResponse = endpoint_rotation::describe::plan;
         rotate_endpoint(RotateEndpointRequest) -> ApplyResponse = endpoint_rotation::admit::rotate;
+        roll_back_endpoint(RollBackEndpointRequest) -> ApplyResponse = endpoint_rotation::admit::roll_back;
+        repair_endpoint(RepairEndpointRequest) -> ApplyResponse = endpoint_rotation::admit::repair;
         drop_endpoint(DropEndpointRequest) -> ApplyResponse = endpoint_rotation::admit::drop_old_address;
         renew_cluster_certificates(RenewClusterCertificatesRequest) -> ApplyResponse = renewal::admit::begin;
         set_names(SetNamesRequest) -> ApplyResponse = endpoint_rotation::admit::set_names;
@@ -148,42 +149,6 @@ impl Engine {
         admission.staged = staged;
         let request = apply::installer::with_files(&admission, request)?;
         apply::describe::plan(&admission, &request).await
-    }
-
-    pub async fn apply(
-        &self,
-        caller: &str,
-        request: ApplyRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        let admission = self.admission(caller);
-        retry_on_conflict(|| apply::admit::begin(&admission, request.clone())).await
-    }
-
-    pub async fn export_cluster(
-        &self,
-        caller: &str,
-        request: ExportClusterRequest,
-    ) -> Result<ExportClusterResponse, Problem> {
-        cluster_file::export(&self.shared, caller, &request.cluster)
-    }
-
-    /// Where the machines that enroll with the requested token go.
-    pub fn placement(
-        &self,
-        caller: &str,
-        request: &CreateTokenRequest,
-    ) -> Result<Option<Placement>, Problem> {
-        cluster_file::placement(&self.shared, caller, request)
-    }
-
-    /// Fails if a machine that enrolls under this name would get more than its token's placement, or than the token's creator may give.
-    pub fn check_enrollment(
-        &self,
-        token: &TokenRecord,
-        name: &str,
-        machine_id: &str,
-    ) -> Result<(), Problem> {
-        cluster_file::check_enrollment(&self.shared, token, name, machine_id)
     }
 
     pub async fn list_operations(
@@ -222,22 +187,6 @@ impl Engine {
         Ok(history::show(&self.shared.store, &operation, &pending))
     }
 
-    pub async fn cancel_operation(
-        &self,
-        caller: &str,
-        request: CancelOperationRequest,
-    ) -> Result<CancelOperationResponse, Problem> {
-        cancel::cancel(&self.shared, caller, &request.id).await
-    }
-
-    pub async fn status(
-        &self,
-        _caller: &str,
-        request: StatusRequest,
-    ) -> Result<StatusResponse, Problem> {
-        status::status(&self.shared, &self.statuses, &request).await
-    }
-
     pub async fn watch_status(
         &self,
         _caller: &str,
@@ -249,11 +198,6 @@ impl Engine {
     /// The cluster that each node belongs to.
     pub fn node_placements(&self) -> Arc<NodePlacements> {
         self.shared.node_placements()
-    }
-
-    /// The status of each cluster without its nodes, for the metrics.
-    pub fn summaries(&self) -> Vec<ClusterStatus> {
-        status::summaries(&self.shared, &self.statuses)
     }
 
     pub fn gauges(&self) -> EngineGauges {
@@ -278,23 +222,6 @@ impl Engine {
         Ok(response)
     }
 
-    /// A node's files for a support bundle.
-    pub async fn collect(&self, node: &str) -> Result<BTreeMap<String, String>, Problem> {
-        support::collect(&self.shared, node).await
-    }
-
-    pub fn known_secrets(&self) -> Result<BTreeSet<String>, Problem> {
-        support::secrets(&self.shared)
-    }
-
-    pub async fn sign_user(
-        &self,
-        caller: &str,
-        request: SignUserRequest,
-    ) -> Result<SignUserResponse, Problem> {
-        users::sign_user(&self.shared, caller, request).await
-    }
-
     pub async fn create_snapshot(
         &self,
         caller: &str,
@@ -311,34 +238,6 @@ impl Engine {
         transfer: &str,
     ) -> Result<(), Problem> {
         snapshots::send(&self.shared, caller, request, transfer).await
-    }
-
-    pub async fn import_snapshot(
-        &self,
-        caller: &str,
-        header: ImportSnapshotHeader,
-        transfer: &str,
-    ) -> Result<(), Problem> {
-        backups::import(&self.shared, caller, header, transfer).await
-    }
-
-    pub async fn verify_snapshot(
-        &self,
-        caller: &str,
-        request: ExportSnapshotRequest,
-    ) -> Result<VerifySnapshotResponse, Problem> {
-        backups::verify(&self.shared, caller, request).await
-    }
-
-    pub fn backup_targets(&self) -> Vec<backups::Target> {
-        backups::targets(&self.shared)
-    }
-
-    pub async fn backup_settings(
-        &self,
-        target: &backups::Target,
-    ) -> Result<backups::Settings, Problem> {
-        backups::settings(&self.shared, &target.record).await
     }
 
     /// Changes what `status` and `check` say about the cluster's backups.
@@ -376,33 +275,6 @@ impl Engine {
         request: ShowEndpointRequest,
     ) -> Result<ShowEndpointResponse, Problem> {
         endpoint::show(&self.shared, &request.cluster)
-    }
-
-    pub async fn roll_back_endpoint(
-        &self,
-        caller: &str,
-        request: RollBackEndpointRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        let admission = self.admission(caller);
-        retry_on_conflict(|| endpoint_rotation::admit::roll_back(&admission, &request.cluster))
-            .await
-    }
-
-    pub async fn repair_endpoint(
-        &self,
-        caller: &str,
-        request: RepairEndpointRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        let admission = self.admission(caller);
-        retry_on_conflict(|| endpoint_rotation::admit::repair(&admission, &request.cluster)).await
-    }
-
-    pub async fn show_certificates(
-        &self,
-        _caller: &str,
-        request: ShowCertificatesRequest,
-    ) -> Result<ShowCertificatesResponse, Problem> {
-        certificates::show(&self.shared, &request)
     }
 
     pub async fn plan_removal(

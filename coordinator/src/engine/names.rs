@@ -1,4 +1,4 @@
-//! Lists names in a message. A cluster may have thousands of nodes.
+//! Lists of names. A message shows only the first few, because a cluster may have thousands of nodes.
 
 /// The most names that a message lists, unless it has a limit of its own.
 const MAX_NAMED: usize = 8;
@@ -14,4 +14,10 @@ pub fn at_most(limit: usize, names: &[impl ToString]) -> String {
         0 => first,
         more => format!("{first} and {more} more"),
     }
+}
+
+/// Whether a list of checks, such as `ignorePreflightErrors`, names this one. The entry `all` has no special meaning here.
+pub fn is_listed(checks: &[String], check: impl AsRef<str>) -> bool {
+    let is_same = |name: &String| name.eq_ignore_ascii_case(check.as_ref());
+    checks.iter().any(is_same)
 }

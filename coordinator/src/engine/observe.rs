@@ -24,6 +24,5 @@ pub mod view;
 
 pub use current::{Observation, facts_from};
 pub use facts::facts;
-pub use pace::FRESH_AT_REST_MS;
 pub use sources::Sources;
 pub use view::{StoredView, View};

@@ -47,9 +47,7 @@ pub struct Agent {
     pub muted: bool,
     /// The session outlives the node, as it does after a power cut.
     pub lingers: bool,
-    /// The agent is older than the coordinator and does not know fencing.
-    pub old: bool,
-    /// The protocol of an agent of an earlier release.
+    /// The protocol of an agent of an earlier release. With 0, it does not know fencing.
     pub protocol: Option<u32>,
     /// This many orders find its queue full.
     pub no_room: u32,
@@ -208,6 +206,16 @@ impl World {
     }
 }
 
+/// Unlike [`Finding::new`], this takes any name.
+pub fn finding(name: &str, severity: Severity, problem: Option<Problem>) -> Finding {
+    Finding {
+        name: name.to_owned(),
+        severity: severity.into(),
+        problem,
+        cure: String::new(),
+    }
+}
+
 fn is_heard(node: &Node) -> bool {
     node.alive && !node.muted
 }
@@ -272,11 +280,7 @@ impl Agents for World {
             report: node.report.clone(),
             clock_offset_ms: node.clock_offset_ms,
             version: "1.0".to_owned(),
-            protocol: if node.old {
-                0
-            } else {
-                node.protocol.unwrap_or(PROTOCOL)
-            },
+            protocol: node.protocol.unwrap_or(PROTOCOL),
         })
     }
 
@@ -286,7 +290,7 @@ impl Agents for World {
         let node = node.ok_or_else(|| Problem::new(Code::AgentAway, "the agent is silent"))?;
         match message.message {
             Some(Message::Pace(pace)) => {
-                node.isolation = pace.isolation.clone().filter(|_| !node.old);
+                node.isolation = pace.isolation.clone().filter(|_| node.protocol != Some(0));
                 (node.paced_ms, node.beats_ms) = (pace.report_ms, pace.heartbeat_ms);
                 node.pace = pace;
             }
@@ -322,7 +326,10 @@ impl Agents for World {
 }
 
 impl AgentState {
-    pub fn reporting(report: NodeReport) -> Self {
+    /// An agent whose last report has only what `fill` sets.
+    pub fn reporting(fill: impl FnOnce(&mut NodeReport)) -> Self {
+        let mut report = NodeReport::default();
+        fill(&mut report);
         AgentState {
             report: Some(Arc::new(report)),
             ..AgentState::default()

@@ -72,11 +72,10 @@ async fn creates_three_members_and_grows_to_five() {
 /// Latency makes a clock seem behind, so only the node itself can detect that case.
 #[tokio::test(start_paused = true)]
 async fn preflight_orders_include_how_far_the_clock_is_ahead() {
-    let world = World::new(&THREE);
+    let (world, _, engine) = unformed(&THREE);
     for (node, offset) in [("n1", 7_200_000), ("n2", -9_000)] {
         edit_node(&world, node, |it| it.clock_offset_ms = offset);
     }
-    let engine = start_empty(&world);
     apply_and_wait(&engine, file(3, false)).await;
     let state = world.state();
     let reported = state.nodes.values().map(|node| node.reported_ahead_ms);
@@ -87,9 +86,8 @@ async fn preflight_orders_include_how_far_the_clock_is_ahead() {
 #[tokio::test(start_paused = true)]
 async fn a_briefly_unreachable_peer_does_not_fail_an_operation() {
     for (times, word) in [(2, "done"), (3, "failed")] {
-        let world = World::new(&THREE);
+        let (world, _, engine) = unformed(&THREE);
         edit_node(&world, "n2", |it| it.peer_away = times);
-        let engine = start_empty(&world);
         let record = apply_and_wait(&engine, file(3, false)).await;
         assert_eq!(record.state.as_str(), word, "{times}: {:?}", record.problem);
         let cause = record.problem.unwrap_or_default().cause;
@@ -144,9 +142,8 @@ async fn a_long_wait_for_the_membership_lock_does_not_abandon_a_join() {
 
 #[tokio::test(start_paused = true)]
 async fn a_joiner_that_dies_leaves_nothing_and_joins_when_it_is_back() {
-    let world = World::new(&THREE);
+    let (world, _, engine) = unformed(&THREE);
     edit_node(&world, "n2", |it| it.dies_at = Some("start-member"));
-    let engine = start_empty(&world);
     let operation = begin_apply(&engine, file(3, false)).await;
     let has_learner = || world.state().members().iter().any(|m| m.learner);
     let tick = || sleep_ms(50);

@@ -1,5 +1,6 @@
 //! What uploading, restoring and verifying backups needs from the engine, and how the backups of a cluster are judged.
 
+use super::Engine;
 use crate::engine::execute::orders::{self, RESTORE_SECONDS};
 use crate::engine::execute::{query, snapshots};
 use crate::engine::shared::Shared;
@@ -34,41 +35,107 @@ pub struct Settings {
     pub keys: JoinMaterial,
 }
 
-pub fn targets(shared: &Shared) -> Vec<Target> {
-    let target = |record: Arc<ClusterRecord>| {
-        let lines = snapshots::list(shared, &record.name)
-            .unwrap_or_default()
-            .snapshots
-            .into_iter();
-        let of_member = |line: &SnapshotLine| line.connected && record.is_etcd_member(&line.node);
-        Target {
-            is_ready: (!snapshots::is_busy(shared, &record)
-                || shared.may_start(&record.name, Work::Backup))
-                && snapshots::can_take_snapshot(shared, &record),
-            snapshots: lines
-                .filter(of_member)
-                .filter_map(|it| Some((it.node, it.snapshot?)))
-                .collect(),
-            record,
-        }
-    };
-    let records = shared.cached_clusters().into_iter().map(|it| it.record);
-    records
-        .filter(|it| it.spec.backups.is_some())
-        .map(target)
-        .collect()
-}
+impl Engine {
+    pub fn backup_targets(&self) -> Vec<Target> {
+        let shared = &self.shared;
+        let target = |record: Arc<ClusterRecord>| {
+            let lines = snapshots::list(shared, &record.name)
+                .unwrap_or_default()
+                .snapshots
+                .into_iter();
+            let of_member =
+                |line: &SnapshotLine| line.connected && record.is_etcd_member(&line.node);
+            Target {
+                is_ready: (!snapshots::is_busy(shared, &record)
+                    || shared.may_start(&record.name, Work::Backup))
+                    && snapshots::can_take_snapshot(shared, &record),
+                snapshots: lines
+                    .filter(of_member)
+                    .filter_map(|it| Some((it.node, it.snapshot?)))
+                    .collect(),
+                record,
+            }
+        };
+        let records = shared.cached_clusters().into_iter().map(|it| it.record);
+        records
+            .filter(|it| it.spec.backups.is_some())
+            .map(target)
+            .collect()
+    }
 
-pub async fn settings(shared: &Shared, record: &ClusterRecord) -> Result<Settings, Problem> {
-    let applied: Option<String> = shared.store.read(&Key::source(&record.name))?;
-    Ok(Settings {
-        file: export::file(&record.spec, applied.as_deref()),
-        attachments: shared
-            .store
-            .read(&Key::source_attachments(&record.name))?
-            .unwrap_or_default(),
-        keys: keys(shared, record).await?,
-    })
+    pub async fn backup_settings(&self, target: &Target) -> Result<Settings, Problem> {
+        let (store, record) = (&self.shared.store, &target.record);
+        let applied: Option<String> = store.read(&Key::source(&record.name))?;
+        Ok(Settings {
+            file: export::file(&record.spec, applied.as_deref()),
+            attachments: store
+                .read(&Key::source_attachments(&record.name))?
+                .unwrap_or_default(),
+            keys: keys(&self.shared, record).await?,
+        })
+    }
+
+    /// Tells the node to fetch the transfer, and waits until it has stored it.
+    pub async fn import_snapshot(
+        &self,
+        caller: &str,
+        header: ImportSnapshotHeader,
+        transfer: &str,
+    ) -> Result<(), Problem> {
+        let shared = &self.shared;
+        ensure_able(shared, &header.node)?;
+        let what = header.snapshot.as_ref().map_or("keys", |it| &it.id);
+        let detail = format!("{what:.64} to {:.64}", header.node);
+        shared.audit(caller, "import-snapshot", detail).await?;
+        let action = ReceiveSnapshot {
+            snapshot: header.snapshot,
+            transfer: transfer.to_owned(),
+            cluster_id: header.cluster_id,
+        };
+        let order = shared.order(snapshots::SEND_SECONDS, Action::ReceiveSnapshot(action));
+        query::send(shared, &header.node, order).await.map(drop)
+    }
+
+    pub async fn verify_snapshot(
+        &self,
+        caller: &str,
+        request: ExportSnapshotRequest,
+    ) -> Result<VerifySnapshotResponse, Problem> {
+        let ExportSnapshotRequest {
+            cluster,
+            node,
+            snapshot,
+            keys,
+        } = request;
+        let shared = &self.shared;
+        let record = shared.cluster_entry(&cluster)?.value;
+        if !record.is_etcd_member(&node) {
+            return Err(
+                Problem::new(Code::MissingNode, "the cluster has no such etcd member")
+                    .at(node)
+                    .next("quorate snapshot list"),
+            );
+        }
+        ensure_able(shared, &node)?;
+        let detail = format!("{cluster}: {snapshot:.64} of {node}");
+        shared.audit(caller, "verify-snapshot", detail).await?;
+        let action = Action::VerifySnapshot(VerifySnapshot {
+            for_recovery: false,
+            snapshot: snapshot.clone(),
+        });
+        let order = orders::standalone(shared, &record, &node, RESTORE_SECONDS, action);
+        let done =
+            shared.query_with_secrets(&node, order, keys.unwrap_or_default().encode_to_vec());
+        let result = query::succeeded(done.await?.result.unwrap_or_default())?;
+        Ok(VerifySnapshotResponse {
+            cluster,
+            node,
+            snapshot,
+            objects: result.objects,
+            decryption: result.decryption.map(|boxed| *boxed),
+            backup: None,
+        })
+    }
 }
 
 /// The keys of the first control plane that answers, and the files of all: a flag may have been added on only one.
@@ -77,7 +144,7 @@ async fn keys(shared: &Shared, record: &ClusterRecord) -> Result<JoinMaterial, P
     let mut last =
         Problem::new(Code::AgentAway, "no control plane is connected").next("quorate node list");
     for node in record.spec.members().map(|it| &it.config.name) {
-        if !shared.agents.get(node).is_some_and(|it| it.connected) {
+        if shared.connected(node).is_none() {
             continue;
         }
         let action = Action::ExportJoinMaterial(ExportJoinMaterial {
@@ -214,65 +281,6 @@ pub fn finding(record: &ClusterRecord, status: &BackupStatus, now_ms: u64) -> Fi
         Severity::Ok
     };
     Finding::new(CheckName::Backups, severity, problem)
-}
-
-/// Tells the node to fetch the transfer, and waits until it has stored it.
-pub async fn import(
-    shared: &Shared,
-    caller: &str,
-    header: ImportSnapshotHeader,
-    transfer: &str,
-) -> Result<(), Problem> {
-    ensure_able(shared, &header.node)?;
-    let what = header.snapshot.as_ref().map_or("keys", |it| &it.id);
-    let detail = format!("{what:.64} to {:.64}", header.node);
-    shared.audit(caller, "import-snapshot", detail).await?;
-    let action = ReceiveSnapshot {
-        snapshot: header.snapshot,
-        transfer: transfer.to_owned(),
-        cluster_id: header.cluster_id,
-    };
-    let order = shared.order(snapshots::SEND_SECONDS, Action::ReceiveSnapshot(action));
-    query::send(shared, &header.node, order).await.map(drop)
-}
-
-pub async fn verify(
-    shared: &Shared,
-    caller: &str,
-    request: ExportSnapshotRequest,
-) -> Result<VerifySnapshotResponse, Problem> {
-    let ExportSnapshotRequest {
-        cluster,
-        node,
-        snapshot,
-        keys,
-    } = request;
-    let record = shared.cluster_entry(&cluster)?.value;
-    if !record.is_etcd_member(&node) {
-        return Err(
-            Problem::new(Code::MissingNode, "the cluster has no such etcd member")
-                .at(node)
-                .next("quorate snapshot list"),
-        );
-    }
-    ensure_able(shared, &node)?;
-    let detail = format!("{cluster}: {snapshot:.64} of {node}");
-    shared.audit(caller, "verify-snapshot", detail).await?;
-    let action = Action::VerifySnapshot(VerifySnapshot {
-        for_recovery: false,
-        snapshot: snapshot.clone(),
-    });
-    let order = orders::standalone(shared, &record, &node, RESTORE_SECONDS, action);
-    let done = shared.query_with_secrets(&node, order, keys.unwrap_or_default().encode_to_vec());
-    let result = query::succeeded(done.await?.result.unwrap_or_default())?;
-    Ok(VerifySnapshotResponse {
-        cluster,
-        node,
-        snapshot,
-        objects: result.objects,
-        decryption: result.decryption.map(|boxed| *boxed),
-        backup: None,
-    })
 }
 
 fn ensure_able(shared: &Shared, node: &str) -> Result<(), Problem> {

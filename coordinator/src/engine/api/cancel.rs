@@ -4,6 +4,7 @@
 #[cfg(test)]
 mod tests;
 
+use super::Engine;
 use crate::engine::execute::interrupt;
 use crate::engine::operations::{self, CancelRefusal};
 use crate::engine::reconcile::failure::MAX_NAMED;
@@ -13,25 +14,28 @@ use crate::engine::state::{
 };
 use crate::store::{Key, Transaction};
 use quorate_planner::model::{Capability, ChangeKind};
-use quorate_proto::v1::{CancelOperationResponse, Code, Problem};
+use quorate_proto::v1::{CancelOperationRequest, CancelOperationResponse, Code, Problem};
 
-/// Returns immediately. The caller can watch the operation to see it end.
-pub async fn cancel(
-    shared: &Shared,
-    caller: &str,
-    id: &str,
-) -> Result<CancelOperationResponse, Problem> {
-    if let Some(operation) = operations::coordinators::cancel(shared, caller, id).await? {
-        return Ok(CancelOperationResponse {
-            finishing: Vec::new(),
+impl Engine {
+    /// Returns immediately. The caller can watch the operation to see it end.
+    pub async fn cancel_operation(
+        &self,
+        caller: &str,
+        request: CancelOperationRequest,
+    ) -> Result<CancelOperationResponse, Problem> {
+        let (shared, id) = (&self.shared, &request.id);
+        if let Some(operation) = operations::coordinators::cancel(shared, caller, id).await? {
+            return Ok(CancelOperationResponse {
+                finishing: Vec::new(),
+                operation: Some(operation.info()),
+            });
+        }
+        let operation = retry_on_conflict(|| store_request(shared, caller, id)).await?;
+        Ok(CancelOperationResponse {
+            finishing: finishing(shared, &operation)?,
             operation: Some(operation.info()),
-        });
+        })
     }
-    let operation = retry_on_conflict(|| store_request(shared, caller, id)).await?;
-    Ok(CancelOperationResponse {
-        finishing: finishing(shared, &operation)?,
-        operation: Some(operation.info()),
-    })
 }
 
 /// The work that the operation still waits for because it cannot be interrupted.
@@ -94,14 +98,11 @@ async fn store_request(
         cancelled_by: Some(caller.to_owned()),
         ..operation
     };
-    let cluster_key = Key::cluster(&record.name);
     let detail = format!("{id}: {} of {}", operation.kind, record.name);
     // Rewrite the cluster's record unchanged to bump its revision: the loop's writes to an operation are conditional on it.
     let transaction = Transaction::new()
-        .unchanged(key.clone(), entry.revision)
-        .unchanged(cluster_key.clone(), cluster.revision)
-        .put(key, &operation)
-        .put(cluster_key, record)
+        .replace(key, entry.revision, &operation)
+        .replace(Key::cluster(&record.name), cluster.revision, record)
         .audit(caller, "operation-cancel", detail);
     shared.commit(transaction).await?;
     let line = format!("cancelled by {caller}: waits and retries stop, and no further step starts");

@@ -1,5 +1,6 @@
 //! Lists the certificates of every node for `quorate certificates`.
 
+use super::Engine;
 use crate::auth::{AGENT_VALIDITY, NodeRecord};
 use crate::engine::agents::AgentState;
 use crate::engine::observe::certificates::{AGENT, classify};
@@ -12,43 +13,46 @@ use quorate_proto::v1::{
     ShowCertificatesResponse,
 };
 
-pub fn show(
-    shared: &Shared,
-    request: &ShowCertificatesRequest,
-) -> Result<ShowCertificatesResponse, Problem> {
-    let records = shared.clusters_named(&request.cluster)?;
-    let after = pagination::parse_token(&request.page_token);
-    let size = pagination::size(request.page_size, pagination::CERTIFICATES);
-    let now = shared.now().unix();
-    let mut certificates = Vec::new();
-    let mut last = String::new();
-    for record in &records {
-        let mut names = Vec::from_iter(record.spec.nodes.iter().map(|it| &*it.config.name));
-        names.sort_unstable();
-        names.retain(|name| {
-            (&*record.name, *name) > after && pagination::matches_pattern(&request.node, name)
-        });
-        for name in names {
-            if certificates.len() >= size {
-                return Ok(ShowCertificatesResponse {
-                    certificates,
-                    next_page_token: last,
-                    chosen: true,
-                });
+impl Engine {
+    pub async fn show_certificates(
+        &self,
+        _caller: &str,
+        request: ShowCertificatesRequest,
+    ) -> Result<ShowCertificatesResponse, Problem> {
+        let records = self.shared.clusters_named(&request.cluster)?;
+        let after = pagination::parse_token(&request.page_token);
+        let size = pagination::size(request.page_size, pagination::CERTIFICATES);
+        let now = self.shared.now().unix();
+        let mut certificates = Vec::new();
+        let mut last = String::new();
+        for record in &records {
+            let mut names = Vec::from_iter(record.spec.nodes.iter().map(|it| &*it.config.name));
+            names.sort_unstable();
+            names.retain(|name| {
+                (&*record.name, *name) > after && pagination::matches_pattern(&request.node, name)
+            });
+            for name in names {
+                if certificates.len() >= size {
+                    return Ok(ShowCertificatesResponse {
+                        certificates,
+                        next_page_token: last,
+                        chosen: true,
+                    });
+                }
+                let Some(agent) = self.shared.agents.get(name) else {
+                    continue;
+                };
+                let found = node_certificates(&self.shared, record, &agent, now).into_iter();
+                certificates.extend(found.filter(|it| in_state(&request.state, it)));
+                last = pagination::token(&record.name, name);
             }
-            let Some(agent) = shared.agents.get(name) else {
-                continue;
-            };
-            let found = node_certificates(shared, record, &agent, now).into_iter();
-            certificates.extend(found.filter(|it| in_state(&request.state, it)));
-            last = pagination::token(&record.name, name);
         }
+        Ok(ShowCertificatesResponse {
+            certificates,
+            next_page_token: String::new(),
+            chosen: true,
+        })
     }
-    Ok(ShowCertificatesResponse {
-        certificates,
-        next_page_token: String::new(),
-        chosen: true,
-    })
 }
 
 /// Whether the certificate matches the `--state` filter.

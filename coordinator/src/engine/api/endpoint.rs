@@ -2,7 +2,7 @@
 
 mod dns;
 
-use crate::engine::agents::AgentState;
+use crate::engine::agents::AgentStates;
 use crate::engine::observe::{facts_from, join_tokens, pace};
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
@@ -14,7 +14,6 @@ use quorate_planner::operations::endpoint_rotation;
 use quorate_planner::operations::endpoint_rotation::references;
 use quorate_proto::coordinators::agent_status;
 use quorate_proto::v1::*;
-use std::collections::BTreeMap;
 
 pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Problem> {
     let record = shared.cluster_entry(cluster)?.value;
@@ -142,7 +141,7 @@ fn references(
     record: &ClusterRecord,
     desired: &DesiredState,
     facts: &Facts,
-    agents: &BTreeMap<String, AgentState>,
+    agents: &AgentStates,
 ) -> Vec<EndpointRefStatus> {
     let other = record.active.endpoint_rotation().and_then(|it| {
         let other = it.previous.as_ref()?;
@@ -183,11 +182,7 @@ fn references(
 }
 
 /// The references in the cluster's API objects. Empty for a cluster without an API server.
-fn objects(
-    classifier: &Classifier,
-    facts: &Facts,
-    agents: &BTreeMap<String, AgentState>,
-) -> Vec<EndpointRefStatus> {
+fn objects(classifier: &Classifier, facts: &Facts, agents: &AgentStates) -> Vec<EndpointRefStatus> {
     let Observed::Known(objects) = &facts.objects else {
         return Vec::new();
     };

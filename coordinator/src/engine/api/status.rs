@@ -9,19 +9,18 @@ mod orphans;
 #[cfg(test)]
 mod tests;
 
+use super::Engine;
 use crate::auth::NodeRecord;
-use crate::engine::agents::AgentState;
+use crate::engine::agents::{AgentState, AgentStates};
 use crate::engine::controllers::{joins, unattended};
 use crate::engine::observe::certificates::summary;
-use crate::engine::observe::{
-    FRESH_AT_REST_MS, availability, components, facts_from, pace, storage, versions,
-};
+use crate::engine::observe::{availability, components, facts_from, pace, storage, versions};
 use crate::engine::operations;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, unknown_cluster};
 use crate::pagination;
 use crate::store::{Key, Kind, Prefix};
-use cache::{CachedStatus, StatusCache};
+use cache::CachedStatus;
 
 use quorate_planner::model::{
     DesiredState, Facts, Formation, Member, MemberList, MembershipDecision, Observed, Time,
@@ -33,71 +32,78 @@ use quorate_planner::safety::availability::layout::{self, Host};
 use quorate_planner::safety::quorum;
 use quorate_planner::{round, safety};
 use quorate_proto::v1::*;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// How many certificates are shown, soonest expiry first. `quorate certificates` lists all of them.
 const MAX_CERTIFICATES: usize = 20;
 const MAX_CONDITIONS: usize = 100;
 
-/// A page token names the cluster to continue with, and how many of its nodes earlier pages have returned.
-pub async fn status(
-    shared: &Shared,
-    cache: &StatusCache,
-    request: &StatusRequest,
-) -> Result<StatusResponse, Problem> {
-    let (at, offset) = pagination::parse_token(&request.page_token);
-    let mut remaining = pagination::size(request.page_size, pagination::STATUS_NODES);
-    let mut answer = coordinator(shared);
-    for name in names(shared, &request.cluster)? {
-        if name.as_str() < at {
-            continue;
+impl Engine {
+    /// A page token names the cluster to continue with, and how many of its nodes earlier pages have returned.
+    pub async fn status(
+        &self,
+        _caller: &str,
+        request: StatusRequest,
+    ) -> Result<StatusResponse, Problem> {
+        let (at, offset) = pagination::parse_token(&request.page_token);
+        let mut remaining = pagination::size(request.page_size, pagination::STATUS_NODES);
+        let mut answer = coordinator(&self.shared);
+        for name in names(&self.shared, &request.cluster)? {
+            if name.as_str() < at {
+                continue;
+            }
+            if remaining == 0 {
+                answer.next_page_token = pagination::token(&name, "0");
+                break;
+            }
+            // Yield so that other requests are served while many clusters are listed.
+            if !answer.clusters.is_empty() {
+                tokio::task::yield_now().await;
+            }
+            // The cluster may have been forgotten since the names were listed.
+            let Some(cached_status) = self.cached_or_build(&name)? else {
+                continue;
+            };
+            let (cluster, nodes) = &*cached_status;
+            let offset: usize = match name == at {
+                true => offset.parse().unwrap_or_default(),
+                false => 0,
+            };
+            let more = nodes.len().saturating_sub(offset) > remaining;
+            answer.clusters.push(ClusterStatus {
+                nodes: nodes.iter().skip(offset).take(remaining).cloned().collect(),
+                ..cluster.clone()
+            });
+            if more {
+                answer.next_page_token =
+                    pagination::token(&name, &(offset + remaining).to_string());
+                break;
+            }
+            remaining -= answer.clusters.last().map_or(0, |it| it.nodes.len());
         }
-        if remaining == 0 {
-            answer.next_page_token = pagination::token(&name, "0");
-            break;
-        }
-        // Yield so that other requests are served while many clusters are listed.
-        if !answer.clusters.is_empty() {
-            tokio::task::yield_now().await;
-        }
-        // The cluster may have been forgotten since the names were listed.
-        let Some(cached_status) = cached_or_build(shared, cache, &name)? else {
-            continue;
-        };
-        let (cluster, nodes) = &*cached_status;
-        let offset: usize = match name == at {
-            true => offset.parse().unwrap_or_default(),
-            false => 0,
-        };
-        let more = nodes.len().saturating_sub(offset) > remaining;
-        answer.clusters.push(ClusterStatus {
-            nodes: nodes.iter().skip(offset).take(remaining).cloned().collect(),
-            ..cluster.clone()
-        });
-        if more {
-            answer.next_page_token = pagination::token(&name, &(offset + remaining).to_string());
-            break;
-        }
-        remaining -= answer.clusters.last().map_or(0, |it| it.nodes.len());
+        Ok(answer)
     }
-    Ok(answer)
-}
 
-fn cached_or_build(
-    shared: &Shared,
-    cache: &StatusCache,
-    cluster: &str,
-) -> Result<Option<Arc<CachedStatus>>, Problem> {
-    let revision = shared.store.revision();
-    if let Some(cached_status) = cache.get(cluster, revision, shared.now_ms()) {
-        return Ok(Some(cached_status));
+    /// The status of each cluster that can be read, without its nodes, for the metrics.
+    pub fn summaries(&self) -> Vec<ClusterStatus> {
+        let summary = |name: String| Some(self.cached_or_build(&name).ok()??.0.clone());
+        let names = names(&self.shared, "").unwrap_or_default();
+        names.into_iter().filter_map(summary).collect()
     }
-    let Some(cached) = shared.cached_cluster(cluster)? else {
-        return Ok(None);
-    };
-    let status = cluster_status(shared, &cached.record, &cached.desired)?;
-    Ok(Some(cache.insert(status, revision, shared.now_ms())))
+
+    fn cached_or_build(&self, cluster: &str) -> Result<Option<Arc<CachedStatus>>, Problem> {
+        let (shared, cache) = (&self.shared, &self.statuses);
+        let revision = shared.store.revision();
+        if let Some(cached_status) = cache.get(cluster, revision, shared.now_ms()) {
+            return Ok(Some(cached_status));
+        }
+        let Some(cached) = shared.cached_cluster(cluster)? else {
+            return Ok(None);
+        };
+        let status = cluster_status(shared, &cached.record, &cached.desired)?;
+        Ok(Some(cache.insert(status, revision, shared.now_ms())))
+    }
 }
 
 /// The named cluster, which must exist, or all clusters if the name is empty.
@@ -126,13 +132,6 @@ pub fn coordinator(shared: &Shared) -> StatusResponse {
         .concat(),
         ..StatusResponse::default()
     }
-}
-
-/// The status of each cluster that can be read, without its nodes.
-pub fn summaries(shared: &Shared, cache: &StatusCache) -> Vec<ClusterStatus> {
-    let summary = |name: String| Some(cached_or_build(shared, cache, &name).ok()??.0.clone());
-    let names = names(shared, "").unwrap_or_default();
-    names.into_iter().filter_map(summary).collect()
 }
 
 pub fn cluster_status(
@@ -239,7 +238,7 @@ pub fn assess(
             .active
             .shutdown()
             .map_or(0, |shutdown| shutdown.since.unix()),
-        own_certificates: Some(summary(&agents, now.0)),
+        own_certificates: Some(summary(&agents, now)),
     };
     Ok((status, reported))
 }
@@ -313,11 +312,11 @@ fn outage(etcd: &EtcdStatus) -> Option<Health> {
     }
 }
 
-fn etcd(facts: &Facts, agents: &BTreeMap<String, AgentState>) -> EtcdStatus {
+fn etcd(facts: &Facts, agents: &AgentStates) -> EtcdStatus {
     let MemberList::Known(members) = &facts.etcd.list else {
         return EtcdStatus::default();
     };
-    let voters = members.iter().filter(|m| !m.learner).count();
+    let voters = facts.voters();
     let healthy = safety::healthy_voters(members);
     let known = members.iter().filter_map(|m| m.health.known());
     let newest = known.map(|h| h.applied).max().unwrap_or(0);
@@ -335,19 +334,16 @@ fn etcd(facts: &Facts, agents: &BTreeMap<String, AgentState>) -> EtcdStatus {
     }
 }
 
-fn etcd_row(member: &Member, newest: u64, agents: &BTreeMap<String, AgentState>) -> EtcdRow {
+fn etcd_row(member: &Member, newest: u64, agents: &AgentStates) -> EtcdRow {
     let name = member.name.clone().unwrap_or_default();
-    let view = agents
-        .get(&name)
-        .and_then(|a| a.report.as_ref()?.etcd.clone())
-        .unwrap_or_default();
+    let view = agents.get(&name).and_then(AgentState::etcd);
     let mut row = EtcdRow {
         id: member.id,
         name,
         peer_url: member.peer_url.clone(),
         learner: member.learner,
         healthy: safety::healthy_voters(std::slice::from_ref(member)) == 1,
-        version: view.version,
+        version: view.map(|etcd| etcd.version.clone()).unwrap_or_default(),
         ..EtcdRow::default()
     };
     match &member.health {
@@ -367,7 +363,7 @@ fn etcd_row(member: &Member, newest: u64, agents: &BTreeMap<String, AgentState>)
 
 fn load_balancers(
     record: &ClusterRecord,
-    agents: &BTreeMap<String, AgentState>,
+    agents: &AgentStates,
     now: Time,
 ) -> Vec<LoadBalancerStatus> {
     record
@@ -375,8 +371,7 @@ fn load_balancers(
         .balancers()
         .map(|node| {
             let agent = agents.get(&node.config.name);
-            let fresh = agent
-                .filter(|a| a.connected && now.0.saturating_sub(a.reported_ms) <= FRESH_AT_REST_MS);
+            let fresh = agent.filter(|agent| pace::is_reporting(agent, now));
             let view = fresh.and_then(|a| a.report.as_ref()?.load_balancer.clone());
             let detail = match (&view, fresh) {
                 (Some(view), _) if view.running || view.problem.is_some() => {
@@ -398,7 +393,7 @@ fn load_balancers(
 }
 
 /// The agents' certificates, soonest expiry first. They renew automatically, so one that expires soon means that its agent is offline.
-fn certificates(shared: &Shared, agents: &BTreeMap<String, AgentState>) -> Vec<CertificateStatus> {
+fn certificates(shared: &Shared, agents: &AgentStates) -> Vec<CertificateStatus> {
     let mut certificates: Vec<CertificateStatus> = agents
         .values()
         .filter_map(|agent| {

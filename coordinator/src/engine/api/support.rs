@@ -1,7 +1,7 @@
 //! What a support bundle needs from the engine: the nodes' files, and the secrets that must not be in it.
 
+use super::Engine;
 use crate::engine::execute::query;
-use crate::engine::shared::Shared;
 use crate::spec::backups::Location;
 use quorate_planner::model::Capability;
 use quorate_proto::v1::order::Action;
@@ -13,42 +13,47 @@ const COLLECT_SECONDS: u32 = 25;
 const MIN_PASSWORD_BYTES: usize = 5;
 const MIN_KEY_BYTES: usize = 16;
 
-pub async fn collect(shared: &Shared, node: &str) -> Result<BTreeMap<String, String>, Problem> {
-    let agent = shared.agents.get(node);
-    if agent.is_some_and(|it| !it.can(Capability::Collect)) {
-        let what = "its agent is too old to send more than logs";
-        let next = format!("quorate node upgrade-agent {node}");
-        return Err(Problem::new(Code::AgentTooOld, what).next(next));
-    }
-    let order = shared.order(COLLECT_SECONDS, Action::Collect(Collect {}));
-    Ok(query::send(shared, node, order).await?.collected)
-}
-
-/// The passwords of all cluster files, and whatever looks like a key in their `files` and their charts' values.
-pub fn secrets(shared: &Shared) -> Result<BTreeSet<String>, Problem> {
-    let mut secrets = BTreeSet::new();
-    for record in shared.clusters()? {
-        let spec = &record.spec;
-        let (proxy, registries) = (&spec.access.proxy, &spec.access.registries);
-        let urls = proxy.iter().flat_map(|it| [&it.http, &it.https]);
-        let urls = urls.chain(registries.values().flat_map(|it| &it.mirrors));
-        let urls = urls.chain(spec.apt.iter().map(|it| &it.line));
-        let passwords = registries.values().map(|it| it.password.as_str());
-        let passwords = passwords.chain(urls.filter_map(|it| url_password(it)));
-        let passwords = passwords.filter(|it| it.len() >= MIN_PASSWORD_BYTES);
-        secrets.extend(passwords.map(str::to_owned));
-        if let Some(Location::Bucket(bucket)) = spec.backups.as_ref().map(|it| &it.location) {
-            secrets.extend(
-                Some(bucket.secret_access_key.0.clone())
-                    .filter(|it| it.len() >= MIN_PASSWORD_BYTES),
-            );
+impl Engine {
+    /// A node's files for a support bundle.
+    pub async fn collect(&self, node: &str) -> Result<BTreeMap<String, String>, Problem> {
+        let agent = self.shared.agents.get(node);
+        if agent.is_some_and(|it| !it.can(Capability::Collect)) {
+            let what = "its agent is too old to send more than logs";
+            let next = format!("quorate node upgrade-agent {node}");
+            return Err(Problem::new(Code::AgentTooOld, what).next(next));
         }
-        let charts = spec.manifests.iter().flat_map(|it| &it.chart);
-        let values = charts.flat_map(|it| &it.values);
-        let texts = spec.files.iter().map(|it| &it.content.0).chain(values);
-        secrets.extend(texts.flat_map(|it| keys(it)).map(str::to_owned));
+        let order = self
+            .shared
+            .order(COLLECT_SECONDS, Action::Collect(Collect {}));
+        Ok(query::send(&self.shared, node, order).await?.collected)
     }
-    Ok(secrets)
+
+    /// The passwords of all cluster files, and whatever looks like a key in their `files` and their charts' values.
+    pub fn known_secrets(&self) -> Result<BTreeSet<String>, Problem> {
+        let mut secrets = BTreeSet::new();
+        for record in self.shared.clusters()? {
+            let spec = &record.spec;
+            let (proxy, registries) = (&spec.access.proxy, &spec.access.registries);
+            let urls = proxy.iter().flat_map(|it| [&it.http, &it.https]);
+            let urls = urls.chain(registries.values().flat_map(|it| &it.mirrors));
+            let urls = urls.chain(spec.apt.iter().map(|it| &it.line));
+            let passwords = registries.values().map(|it| it.password.as_str());
+            let passwords = passwords.chain(urls.filter_map(|it| url_password(it)));
+            let passwords = passwords.filter(|it| it.len() >= MIN_PASSWORD_BYTES);
+            secrets.extend(passwords.map(str::to_owned));
+            if let Some(Location::Bucket(bucket)) = spec.backups.as_ref().map(|it| &it.location) {
+                secrets.extend(
+                    Some(bucket.secret_access_key.0.clone())
+                        .filter(|it| it.len() >= MIN_PASSWORD_BYTES),
+                );
+            }
+            let charts = spec.manifests.iter().flat_map(|it| &it.chart);
+            let values = charts.flat_map(|it| &it.values);
+            let texts = spec.files.iter().map(|it| &it.content.0).chain(values);
+            secrets.extend(texts.flat_map(|it| keys(it)).map(str::to_owned));
+        }
+        Ok(secrets)
+    }
 }
 
 fn url_password(url: &str) -> Option<&str> {

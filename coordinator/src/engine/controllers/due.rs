@@ -105,7 +105,7 @@ fn needs_backup(shared: &Shared, view: &View) -> bool {
 /// A failed step may have left new files whose readers still use the old ones.
 fn to_renew(view: &View) -> Nodes {
     let (facts, desired) = (&view.facts, &view.desired);
-    let expiring = certificates::due(&view.record, &view.agents, view.now.0)
+    let expiring = certificates::due(&view.record, &view.agents, view.now)
         .into_iter()
         .flat_map(|renewal| renewal.nodes);
     let failed = facts
@@ -193,11 +193,6 @@ fn has_symptom(view: &View, node: &NodeName, cure: Cure) -> Option<bool> {
             .filter(|etcd| etcd.linearizable && etcd.alarms_known)?;
         return Some(etcd.has_alarm(NOSPACE) || etcd.is_fragmented());
     }
-    let now = i64::try_from(view.now.0 / 1_000).ok()?;
-    Some(
-        report
-            .certificates
-            .iter()
-            .any(|certificate| certificate.is_overdue_for_kubelet(now)),
-    )
+    let mut certificates = report.certificates.iter();
+    Some(certificates.any(|certificate| certificate.is_overdue_for_kubelet(view.now.unix())))
 }

@@ -158,8 +158,8 @@ async fn admit(
     if view.operation.is_some() || record.spec == view.record.spec {
         record.revision += u64::from(record.spec != view.record.spec);
         let key = Key::cluster(&record.name);
-        let transaction = transaction.unchanged(key.clone(), view.stored);
-        cx.commit(transaction.put(key, &record)).await?;
+        cx.commit(transaction.replace(key, view.stored, &record))
+            .await?;
     } else {
         let admission = Admission {
             caller: &first.requested_by,

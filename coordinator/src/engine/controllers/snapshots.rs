@@ -55,18 +55,11 @@ pub async fn run(shared: Arc<Shared>) {
             {
                 continue;
             }
-            let members =
-                with_requests(snapshots::members(&shared, &record), &recent, &record.name);
-            let nodes = due(&members, u64::from(every) * 1_000, now_ms);
+            let members = snapshots::members(&shared, &record);
+            let every_ms = u64::from(every) * 1_000;
+            let nodes = request_due(&mut recent, &record.name, members, every_ms, now_ms);
             if nodes.is_empty() {
                 continue;
-            }
-            for node in &nodes {
-                let request = Request {
-                    at_ms: now_ms,
-                    failed: false,
-                };
-                recent.insert((record.name.clone(), node.clone()), request);
             }
             let shared = Arc::clone(&shared);
             let snapshot = shared.new_id().to_string();
@@ -94,12 +87,15 @@ fn record_failures(
     }
 }
 
-/// Counts a member with a recent request as holding a snapshot. If the request failed, the member is skipped.
-fn with_requests(
-    mut members: Vec<MemberView>,
-    recent: &RecentRequests,
+/// Returns the members to ask now, and records the requests. A member with a recent request counts as holding a snapshot. If the request
+/// failed, the member is skipped.
+fn request_due(
+    recent: &mut RecentRequests,
     cluster: &str,
-) -> Vec<MemberView> {
+    mut members: Vec<MemberView>,
+    every_ms: u64,
+    at_ms: u64,
+) -> Vec<String> {
     for member in &mut members {
         match recent.get(&(cluster.to_owned(), member.node.clone())) {
             None => {}
@@ -107,7 +103,15 @@ fn with_requests(
             Some(request) => member.newest_ms = member.newest_ms.max(Some(request.at_ms)),
         }
     }
-    members
+    let nodes = due(&members, every_ms, at_ms);
+    for node in &nodes {
+        let request = Request {
+            at_ms,
+            failed: false,
+        };
+        recent.insert((cluster.to_owned(), node.clone()), request);
+    }
+    nodes
 }
 
 #[cfg(test)]
@@ -126,16 +130,8 @@ mod tests {
         };
         let mut recent = RecentRequests::new();
         let ask = |recent: &mut RecentRequests, now_ms| {
-            let members = with_requests(["a", "b", "c"].map(member).into(), recent, "prod");
-            let nodes = due(&members, 3_600_000, now_ms);
-            for node in &nodes {
-                let request = Request {
-                    at_ms: now_ms,
-                    failed: false,
-                };
-                recent.insert(("prod".to_owned(), node.clone()), request);
-            }
-            nodes
+            let members = ["a", "b", "c"].map(member).into();
+            request_due(recent, "prod", members, 3_600_000, now_ms)
         };
         assert_eq!(ask(&mut recent, NOW), ["b", "c"]);
         assert!(

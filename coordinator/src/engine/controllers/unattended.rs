@@ -11,7 +11,6 @@ use crate::engine::operations::{
 };
 use crate::engine::shared::Shared;
 use crate::engine::state::{COORDINATOR, ClusterRecord, OperationKind};
-use crate::store::Transaction;
 use quorate_planner::model::{ActiveOperation, NodeName, Renewal, StepKind, Time};
 use quorate_planner::round::Round;
 use quorate_planner::unattended::{Backlog, Due, Hold, Setback, Work};
@@ -198,12 +197,10 @@ impl Unattended {
             .insert(Work::Purge, Setback::Refused(view.now, refusal.clone()));
         if !matches!(earlier, Some(Setback::Refused(_, known)) if known == refusal) {
             tracing::warn!(%cluster, %node, %problem, "the removal of a dead node was refused");
-            let audit = Transaction::new().audit(
-                COORDINATOR,
-                "node-remove-refused",
-                format!("{cluster}: {refusal}"),
-            );
-            admission.shared.commit(audit).await?;
+            let (shared, detail) = (admission.shared, format!("{cluster}: {refusal}"));
+            shared
+                .audit(COORDINATOR, "node-remove-refused", detail)
+                .await?;
         }
         Ok(())
     }

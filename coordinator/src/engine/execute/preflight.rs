@@ -1,13 +1,13 @@
 //! Finds the problems of a new node that the node cannot see itself: another machine with the same identity, and ports
 //! that members cannot reach. The node's preflight check reports them with its own findings.
 
-use crate::engine::agents::AgentState;
+use crate::engine::agents::{AgentState, AgentStates};
 use quorate_planner::model::NodeName;
 use quorate_proto::check::{fatal, warning};
 use quorate_proto::coordinators::machine;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{CheckName, Code, Finding, Order, Problem};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::OnceLock;
 
 /// The values of /etc/machine-id before the first boot has set it.
@@ -31,7 +31,7 @@ pub fn findings_from(member: &str, node: &str, findings: &[Finding]) -> Vec<Find
 
 /// Finds machines in the cluster file that share an identity.
 pub struct DuplicateMachines<'a> {
-    agents: &'a BTreeMap<String, AgentState>,
+    agents: &'a AgentStates,
     /// The nodes that have each identity. Built on first use, because most rounds run no preflight check.
     owners: OnceLock<HashMap<Identity<'a>, Vec<&'a str>>>,
 }
@@ -45,7 +45,7 @@ enum Identity<'a> {
 }
 
 impl<'a> DuplicateMachines<'a> {
-    pub fn among(agents: &'a BTreeMap<String, AgentState>) -> Self {
+    pub fn among(agents: &'a AgentStates) -> Self {
         DuplicateMachines {
             agents,
             owners: OnceLock::new(),
@@ -140,7 +140,7 @@ impl<'a> Identity<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_proto::v1::{HostFacts, NodeReport, Severity};
+    use quorate_proto::v1::{HostFacts, Severity};
 
     fn agent(machine_id: &str, hostname: &str) -> AgentState {
         agent_on(HostFacts {
@@ -151,10 +151,7 @@ mod tests {
     }
 
     fn agent_on(host: HostFacts) -> AgentState {
-        AgentState::reporting(NodeReport {
-            host: Some(host),
-            ..NodeReport::default()
-        })
+        AgentState::reporting(|report| report.host = Some(host))
     }
 
     #[test]
@@ -171,7 +168,7 @@ mod tests {
             (("", ""), ("", ""), &[]),
             (("uninitialized", "n1"), ("uninitialized", "n2"), &[]),
         ] {
-            let mut agents = BTreeMap::from([
+            let mut agents = AgentStates::from([
                 ("n1".to_owned(), agent(own.0, own.1)),
                 ("n2".to_owned(), agent(other.0, other.1)),
                 ("n3".to_owned(), AgentState::default()),
@@ -203,15 +200,9 @@ mod tests {
 
     #[test]
     fn a_members_findings_are_attributed_to_the_new_node() {
-        let finding = |node: &str| Finding {
-            name: format!("Reach-{node}-2380"),
-            severity: Severity::Fatal as i32,
-            problem: Some(Problem::new(
-                Code::PeerUnreachable,
-                "10.0.0.4:2380 is not reachable",
-            )),
-            cure: String::new(),
-        };
+        let problem = Problem::new(Code::PeerUnreachable, "10.0.0.4:2380 is not reachable");
+        let finding =
+            |node: &str| fatal(CheckName::Reach.of(format!("{node}-2380")), problem.clone());
         let seen = findings_from("n1", "n-4", &["n", "n-4", "n-4-1"].map(finding));
         assert_eq!(seen.len(), 1);
         assert_eq!(seen[0].name, "ReachedFrom-n1-2380");

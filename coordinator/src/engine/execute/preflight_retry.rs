@@ -56,16 +56,12 @@ pub fn is_refused(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::testing::finding;
     use quorate_planner::model::{NodeName, Time};
     use quorate_proto::v1::Problem;
 
     fn fatal(code: &str) -> Finding {
-        Finding {
-            name: "F".to_owned(),
-            severity: Severity::Fatal as i32,
-            problem: Some(Problem::unlisted(code, code)),
-            cure: String::new(),
-        }
+        finding("F", Severity::Fatal, Some(Problem::unlisted(code, code)))
     }
 
     fn tried(kind: StepKind, subject: &str, attempts: u32) -> StepFailure {

@@ -1,7 +1,7 @@
 //! Puts the planner's assessment of what a cluster survives into words, for `plan` and `status`.
 
 use super::storage;
-use crate::engine::agents::AgentState;
+use crate::engine::agents::AgentStates;
 use crate::engine::names::at_most;
 use crate::engine::shared::Shared;
 use crate::spec::Spec;
@@ -14,7 +14,7 @@ use quorate_planner::safety::availability::{Weakness, assess};
 use quorate_proto::kubeadm::documents::{Kind, parse};
 use quorate_proto::v1::{Availability, Code, Loss, Problem};
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// How many names a sentence lists. A fault can affect thousands of nodes.
 const MAX_NAMES: usize = 5;
@@ -23,7 +23,7 @@ pub fn surroundings(
     shared: &Shared,
     spec: &Spec,
     desired: &DesiredState,
-    agents: &BTreeMap<String, AgentState>,
+    agents: &AgentStates,
 ) -> Surroundings {
     let connected = agents.values().filter(|it| it.connected);
     let views = connected.filter_map(|it| it.report.as_ref()?.endpoint.as_ref());

@@ -1,8 +1,8 @@
 //! Classifies certificates by their expiry, and finds those that are due for renewal.
 
-use crate::engine::agents::AgentState;
+use crate::engine::agents::AgentStates;
 use crate::engine::state::{COORDINATOR, ClusterRecord};
-use quorate_planner::model::{NodeName, Renewal};
+use quorate_planner::model::{NodeName, Renewal, Time};
 use quorate_proto::coordinators::machine;
 use quorate_proto::v1::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,8 +58,8 @@ fn state(certificate: &CertificateInfo, now: i64) -> CertificateState {
 }
 
 /// Summarizes the cluster's certificates for the status, without the agents' own.
-pub fn summary(agents: &BTreeMap<String, AgentState>, now_ms: u64) -> CertificateSummary {
-    let now = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
+pub fn summary(agents: &AgentStates, now: Time) -> CertificateSummary {
+    let now = now.unix();
     let mut summary = CertificateSummary::default();
     let mut first = BTreeMap::new();
     for (node, agent) in agents {
@@ -128,12 +128,8 @@ fn lifetime(certificate: &CertificateInfo) -> i64 {
 }
 
 /// A renewal of the nodes whose certificates are due now.
-pub fn due(
-    record: &ClusterRecord,
-    agents: &BTreeMap<String, AgentState>,
-    now_ms: u64,
-) -> Option<Renewal> {
-    let now = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
+pub fn due(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Option<Renewal> {
+    let now = now.unix();
     let is_due = |certificate: &CertificateInfo| {
         let lifetime = lifetime(certificate);
         let early = spread(&record.id) * (lifetime / SPREAD_DIVISOR) / 1_000;
@@ -168,6 +164,7 @@ fn spread(id: &str) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::agents::AgentState;
 
     fn certificate(from_day: i64, to_day: i64) -> CertificateInfo {
         CertificateInfo {
@@ -205,15 +202,12 @@ mod tests {
             ..of("etcd-peer", 0)
         };
         let agent = |certificates: &[CertificateInfo]| {
-            AgentState::reporting(NodeReport {
-                certificates: certificates.to_vec(),
-                ..NodeReport::default()
-            })
+            AgentState::reporting(|report| report.certificates = certificates.to_vec())
         };
         let n1 = [of("api-server", 365), of("ca", 3_650), of("agent", 1)];
         let n2 = [of("api-server", 300), of("etcd-server", 120), broken];
         let agents = BTreeMap::from([("n1".into(), agent(&n1)), ("n2".into(), agent(&n2))]);
-        let found = summary(&agents, 100 * DAY.unsigned_abs() * 1_000);
+        let found = summary(&agents, Time(100 * DAY.unsigned_abs() * 1_000));
         assert_eq!((found.known, found.not_ok), (5, 2), "{found:?}");
         let first = found.first.iter();
         let first: Vec<_> = first

@@ -2,14 +2,13 @@
 //! on it, so a component that is down never blocks the operation that would repair it.
 
 use super::missing;
-use super::pace::FRESH_AT_REST_MS;
-use crate::engine::agents::AgentState;
+use super::pace::recent_views;
+use crate::engine::agents::AgentStates;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::model::Time;
 use quorate_proto::v1::{
-    Category, CheckLine, CheckName, Finding, Inventory, KubeView, Manifest, MissingObject, Severity,
+    Category, CheckLine, CheckName, Finding, Inventory, Manifest, MissingObject, Severity,
 };
-use std::collections::BTreeMap;
 
 pub fn line(category: Category, node: &str, finding: Finding) -> CheckLine {
     CheckLine {
@@ -21,16 +20,12 @@ pub fn line(category: Category, node: &str, finding: Finding) -> CheckLine {
 }
 
 /// Empty if the agents are older and do not report components.
-pub fn lines(
-    record: &ClusterRecord,
-    agents: &BTreeMap<String, AgentState>,
-    now: Time,
-) -> Vec<CheckLine> {
+pub fn lines(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<CheckLine> {
     let mut of_cluster: Vec<&Finding> = Vec::new();
     let mut of_nodes = Vec::new();
-    for (node, view) in views(record, agents, now) {
+    for (agent, view) in recent_views(&record.spec, agents, now) {
         let own = view.own_components.iter();
-        of_nodes.extend(own.map(|it| line(Category::Node, node, it.clone())));
+        of_nodes.extend(own.map(|it| line(Category::Node, &agent.name, it.clone())));
         // The best view counts: a control plane that has just joined cannot reach DNS yet, and a recovery is seen by one of them first.
         for finding in &view.cluster_components {
             match of_cluster.iter_mut().find(|it| it.name == finding.name) {
@@ -63,56 +58,34 @@ pub fn lines(
 /// By control plane.
 pub fn inventories<'a>(
     record: &'a ClusterRecord,
-    agents: &'a BTreeMap<String, AgentState>,
+    agents: &'a AgentStates,
     now: Time,
 ) -> impl Iterator<Item = (&'a str, &'a Inventory)> {
-    views(record, agents, now).filter_map(|(node, view)| Some((node, view.inventory.as_ref()?)))
+    let views = recent_views(&record.spec, agents, now);
+    views.filter_map(|(agent, view)| Some((agent.name.as_str(), view.inventory.as_ref()?)))
 }
 
-fn deleted(
-    record: &ClusterRecord,
-    agents: &BTreeMap<String, AgentState>,
-    now: Time,
-) -> Vec<MissingObject> {
+fn deleted(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<MissingObject> {
     let all = inventories(record, agents, now).map(|(_, seen)| seen);
     missing::agreed(&Vec::from_iter(all.filter(|seen| seen.known)))
-}
-
-/// The views of the control planes that have reported recently.
-fn views<'a>(
-    record: &'a ClusterRecord,
-    agents: &'a BTreeMap<String, AgentState>,
-    now: Time,
-) -> impl Iterator<Item = (&'a str, &'a KubeView)> {
-    let members = record
-        .spec
-        .members()
-        .filter_map(|it| agents.get(&it.config.name));
-    let fresh = members
-        .filter(move |it| it.connected && now.since(Time(it.reported_ms)) <= FRESH_AT_REST_MS);
-    fresh.filter_map(|it| Some((it.name.as_str(), it.kube()?)))
 }
 
 /// The pressure and the stuck pods of the nodes, from the first control plane that has read them.
 pub fn node_findings<'a>(
     record: &'a ClusterRecord,
-    agents: &'a BTreeMap<String, AgentState>,
+    agents: &'a AgentStates,
     now: Time,
 ) -> &'a [Finding] {
-    let mut all = views(record, agents, now).map(|(_, view)| view.node_findings.as_slice());
-    all.find(|findings| !findings.is_empty())
-        .unwrap_or_default()
+    let mut views = recent_views(&record.spec, agents, now);
+    let first = views.find(|(_, view)| !view.node_findings.is_empty());
+    first.map_or(&[], |(_, view)| &view.node_findings)
 }
 
 /// The best view of each add-on of the cluster file.
-pub fn addons(
-    record: &ClusterRecord,
-    agents: &BTreeMap<String, AgentState>,
-    now: Time,
-) -> Vec<Finding> {
+pub fn addons(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<Finding> {
     let deleted = deleted(record, agents, now);
     let addon = |manifest: &Manifest| {
-        let reported = views(record, agents, now).flat_map(|(_, it)| &it.addons);
+        let reported = recent_views(&record.spec, agents, now).flat_map(|(_, it)| &it.addons);
         let best = reported
             .filter(|it| it.name == manifest.name)
             .min_by_key(|it| it.severity());

@@ -5,7 +5,7 @@ use super::pace::FRESH_AT_REST_MS;
 use super::sources::{PastOrders, Sources};
 use super::tracker::Tracker;
 use super::{facts, observer};
-use crate::engine::agents::AgentState;
+use crate::engine::agents::AgentStates;
 use crate::engine::shared::Shared;
 use crate::engine::state::{ClusterRecord, desired};
 use quorate_planner::model::{DesiredState, Facts, Inputs, Time};
@@ -42,7 +42,7 @@ pub fn facts_from(
     shared: &Shared,
     record: &ClusterRecord,
     desired: &DesiredState,
-    agents: &BTreeMap<String, AgentState>,
+    agents: &AgentStates,
     now: Time,
 ) -> Result<Facts, Problem> {
     let lock = shared.membership_lock(&record.name)?;

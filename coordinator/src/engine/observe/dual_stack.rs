@@ -68,7 +68,6 @@ mod tests {
     use crate::spec::{export, resolve};
     use quorate_proto::kubeadm::documents::Kind;
     use quorate_proto::kubeadm::ours;
-    use quorate_proto::v1::{HostFacts, Markers, NodeReport};
 
     const DUAL: &str = "10.244.0.0/16,fd00:244::/56";
 
@@ -81,18 +80,11 @@ mod tests {
     }
 
     fn agent(cluster_id: &str) -> AgentState {
-        let report = NodeReport {
-            host: Some(HostFacts {
-                secondary_addresses: [("10.0.0.1".to_owned(), "fd00::1".to_owned())].into(),
-                ..HostFacts::default()
-            }),
-            markers: Some(Markers {
-                cluster_id: cluster_id.to_owned(),
-                ..Markers::default()
-            }),
-            ..NodeReport::default()
-        };
-        AgentState::reporting(report)
+        AgentState::reporting(|report| {
+            let host = report.host.get_or_insert_default();
+            host.secondary_addresses = [("10.0.0.1".to_owned(), "fd00::1".to_owned())].into();
+            report.markers.get_or_insert_default().cluster_id = cluster_id.to_owned();
+        })
     }
 
     #[test]

@@ -59,10 +59,9 @@ pub fn has_expired(report: &NodeReport, now: Time) -> Observed<bool> {
     if report.certificates.is_empty() {
         return Observed::Unknown;
     }
-    let now = i64::try_from(now.0 / 1_000).unwrap_or(i64::MAX);
     // An unreadable certificate has no known expiry.
     let mut renewable = report.certificates.iter().filter(|it| it.renewable);
-    Observed::Known(renewable.any(|it| it.not_after_unix != 0 && it.not_after_unix <= now))
+    Observed::Known(renewable.any(|it| it.not_after_unix != 0 && it.not_after_unix <= now.unix()))
 }
 
 /// The API objects as a control plane last read them, unless that was before the last write.

@@ -1,7 +1,7 @@
 //! Tracks which nodes have agreed to fence themselves when they are isolated. A node counts only after its confirmation of the current
 //! settings is stored, because it may be silent from then on.
 
-use crate::engine::agents::AgentState;
+use crate::engine::agents::AgentStates;
 use crate::engine::state::{ClusterRecord, IsolationRecord};
 use crate::spec::Spec;
 use quorate_planner::controllers::dead;
@@ -9,19 +9,10 @@ use quorate_planner::model::{DesiredNode, DesiredState, NodeName};
 use quorate_proto::limits::FENCED_PODS_NAMED;
 use quorate_proto::ports::WITNESS;
 use quorate_proto::v1::{Endpoint, Fencing, Isolation};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-/// The heartbeat interval of all nodes under a dead node policy, which must notice silence quickly. A heartbeat is only a few bytes.
-const HEARTBEAT_MS: u32 = 1_000;
 /// The length of the longest `NAMESPACE/NAME`.
 const MAX_POD_NAME: usize = 317;
-
-pub fn heartbeat_ms(desired: &DesiredState) -> u32 {
-    match dead::is_enabled(desired) {
-        true => HEARTBEAT_MS,
-        false => 0,
-    }
-}
 
 /// The fencing settings to send to nodes. `None` if fencing was never enabled.
 pub fn terms(record: &ClusterRecord, desired: &DesiredState) -> Option<Isolation> {
@@ -72,7 +63,7 @@ pub fn armed(record: &ClusterRecord, desired: &DesiredState) -> BTreeSet<NodeNam
 pub fn next(
     record: &ClusterRecord,
     desired: &DesiredState,
-    agents: &BTreeMap<String, AgentState>,
+    agents: &AgentStates,
 ) -> Option<IsolationRecord> {
     let fence_ms = dead::fence_ms(desired).unwrap_or_default();
     let mut next = record.isolation.clone();

@@ -1,16 +1,16 @@
 //! Tracks the bootstrap tokens of `kubeadm join` commands that name an earlier endpoint. quorate cannot change these
 //! commands and never sees the tokens' secrets, so it only reports them.
 
-use crate::engine::agents::AgentState;
+use crate::engine::agents::AgentStates;
 use crate::engine::state::{ClusterRecord, desired};
 use quorate_proto::v1::{EndpointRefStatus, ReferenceState};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// The command that prints a new join command on a control plane.
 pub const PRINT_JOIN_COMMAND: &str = "kubeadm token create --print-join-command";
 
 /// The IDs of the valid tokens, from the newest list that a control plane has reported.
-pub fn valid_tokens(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
+pub fn valid_tokens(agents: &AgentStates) -> BTreeSet<String> {
     let lists = agents.values().filter_map(|agent| {
         let report = agent.report.as_ref().filter(|_| agent.connected)?;
         let objects = report.endpoint.as_ref()?.objects.as_ref()?;
@@ -23,10 +23,7 @@ pub fn valid_tokens(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
 }
 
 /// The valid tokens that were issued before the last rotation.
-fn issued_before_move(
-    record: &ClusterRecord,
-    agents: &BTreeMap<String, AgentState>,
-) -> Vec<String> {
+fn issued_before_move(record: &ClusterRecord, agents: &AgentStates) -> Vec<String> {
     let alive = valid_tokens(agents);
     alive
         .intersection(&record.endpoint.join_tokens)
@@ -42,10 +39,7 @@ fn update_hint(record: &ClusterRecord) -> String {
     )
 }
 
-pub fn endpoint_references(
-    record: &ClusterRecord,
-    agents: &BTreeMap<String, AgentState>,
-) -> Vec<EndpointRefStatus> {
+pub fn endpoint_references(record: &ClusterRecord, agents: &AgentStates) -> Vec<EndpointRefStatus> {
     let tokens = issued_before_move(record, agents).into_iter();
     let reference = |token: String| EndpointRefStatus {
         location: format!("join commands with the token {token}"),
@@ -58,10 +52,7 @@ pub fn endpoint_references(
 }
 
 /// The warning to show when the old address is dropped.
-pub fn drop_warning(
-    record: &ClusterRecord,
-    agents: &BTreeMap<String, AgentState>,
-) -> Option<String> {
+pub fn drop_warning(record: &ClusterRecord, agents: &AgentStates) -> Option<String> {
     let tokens = issued_before_move(record, agents);
     (!tokens.is_empty()).then(|| {
         format!(

@@ -1,5 +1,6 @@
 //! Decides which of the deleted objects the cluster file asks for, and makes findings of them (pure).
 
+use crate::engine::names::is_listed;
 use crate::spec::Spec;
 use quorate_proto::kubeadm::documents::{Kind, parse};
 use quorate_proto::v1::{
@@ -12,13 +13,7 @@ use std::collections::BTreeMap;
 const MAX_NAMED: usize = 8;
 
 pub fn is_asked_for(spec: &Spec, object: &MissingObject) -> bool {
-    let exemption = exemption(object);
-    if spec
-        .cluster
-        .ignore_preflight_errors
-        .iter()
-        .any(|name| name.eq_ignore_ascii_case(&exemption))
-    {
+    if is_listed(&spec.cluster.ignore_preflight_errors, exemption(object)) {
         return false;
     }
     let is_enabled = |addon: &str| {

@@ -1,13 +1,14 @@
 //! Computes how often nodes report, and for how long a report stays valid. Nodes report often during an operation and
 //! rarely otherwise.
 
-use super::isolation;
-use crate::engine::agents::AgentState;
+use crate::engine::agents::{AgentState, AgentStates};
+use crate::spec::Spec;
+use quorate_planner::controllers::dead;
 use quorate_planner::model::{DesiredNode, DesiredState, Time};
 use quorate_proto::limits::{
     ACTIVE_REPORT_MS, HEARTBEAT_SECONDS, IDLE_REPORT_MS, WATCHED_IDLE_REPORT_MS,
 };
-use std::collections::BTreeMap;
+use quorate_proto::v1::KubeView;
 
 /// Agents report twice a second during an operation, so six seconds of silence indicate a problem.
 pub const FRESH_AT_WORK_MS: u64 = 6_000;
@@ -21,6 +22,8 @@ const MISSED: u64 = 3;
 /// The heartbeat interval of members and load balancers. A session outlives its machine by half a minute, so without heartbeats a dead node
 /// would look healthy for that long.
 const WATCHED_HEARTBEAT_MS: u32 = 2_000;
+/// The heartbeat interval of all nodes under a dead node policy, which must notice silence quickly. A heartbeat is only a few bytes.
+const POLICY_HEARTBEAT_MS: u32 = 1_000;
 
 /// Decisions wait for the reports of members and load balancers, but never for those of workers.
 pub fn is_watched(node: &DesiredNode) -> bool {
@@ -56,18 +59,32 @@ pub fn fresh_ms(report_ms: u32) -> u64 {
 
 /// 0 means the agent's default.
 pub fn heartbeat_ms(desired: &DesiredState, watched: bool) -> u32 {
-    match isolation::heartbeat_ms(desired) {
-        0 if watched => WATCHED_HEARTBEAT_MS,
-        asked => asked,
+    match dead::is_enabled(desired) {
+        true => POLICY_HEARTBEAT_MS,
+        false if watched => WATCHED_HEARTBEAT_MS,
+        false => 0,
     }
 }
 
-/// Marks agents that have missed their heartbeats as disconnected, for requests that observe only once.
-pub fn disconnect_silent(
-    agents: &mut BTreeMap<String, AgentState>,
-    desired: &DesiredState,
+/// Whether the agent's last report is recent enough to be shown.
+pub fn is_reporting(agent: &AgentState, now: Time) -> bool {
+    agent.connected && now.since(Time(agent.reported_ms)) <= FRESH_AT_REST_MS
+}
+
+/// The control planes that have reported recently, with their views of Kubernetes.
+pub fn recent_views<'a>(
+    spec: &Spec,
+    agents: &'a AgentStates,
     now: Time,
-) {
+) -> impl Iterator<Item = (&'a AgentState, &'a KubeView)> {
+    spec.members().filter_map(move |node| {
+        let agent = agents.get(&node.config.name)?;
+        Some((agent, agent.kube()?)).filter(|_| is_reporting(agent, now))
+    })
+}
+
+/// Marks agents that have missed their heartbeats as disconnected, for requests that observe only once.
+pub fn disconnect_silent(agents: &mut AgentStates, desired: &DesiredState, now: Time) {
     for node in &desired.nodes {
         let beat_ms = match heartbeat_ms(desired, is_watched(node)) {
             0 => HEARTBEAT_SECONDS * 1_000,
@@ -86,7 +103,7 @@ mod tests {
     use crate::engine::state::desired::desired_state;
     use crate::engine::tests::large_clusters::{file, machines};
     use crate::engine::tests::{begin_apply, end, kubeadm_file, sleep_secs};
-    use crate::spec::resolve::resolve;
+    use crate::spec::resolve::valid;
 
     #[test]
     fn a_report_stays_valid_for_several_intervals() {
@@ -113,8 +130,7 @@ mod tests {
 
     /// A desired state with one member, n0, and `workers` workers.
     fn desired(workers: usize) -> DesiredState {
-        let spec = resolve(&kubeadm_file(1, ""), &BTreeMap::new(), &|_| None);
-        let record = ClusterRecord::new("c".into(), spec.expect("a valid file"));
+        let record = ClusterRecord::new("c".into(), valid(&kubeadm_file(1, "")));
         let mut desired = desired_state(&record);
         let worker = desired.nodes[1].clone();
         desired.nodes.resize(1 + workers, worker);
@@ -134,7 +150,7 @@ mod tests {
                 last_seen_ms: 1_000_000,
                 ..AgentState::default()
             };
-            let mut agents = BTreeMap::from([(node.to_owned(), agent)]);
+            let mut agents = AgentStates::from([(node.to_owned(), agent)]);
             disconnect_silent(&mut agents, &desired(1), Time(1_000_000 + silent_ms));
             assert_eq!(agents[node].connected, there, "{node}: {silent_ms} ms");
         }

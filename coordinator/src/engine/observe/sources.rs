@@ -1,7 +1,7 @@
 //! The inputs from which facts are built, and the rules for when a report is recent enough to use.
 
 use super::pace;
-use crate::engine::agents::AgentState;
+use crate::engine::agents::{AgentState, AgentStates};
 use crate::engine::state::{ClusterRecord, FindingsRecord};
 use quorate_planner::model::{CoordinatorFacts, DesiredState, NodeName, StorageCheck, Time};
 use quorate_planner::model::{MembershipChange, RunningStep, StepFailure};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub struct Sources<'a> {
     pub record: &'a ClusterRecord,
     pub desired: &'a DesiredState,
-    pub agents: &'a BTreeMap<String, AgentState>,
+    pub agents: &'a AgentStates,
     pub membership_lock: Option<MembershipChange>,
     pub failures: &'a [StepFailure],
     pub running: Vec<RunningStep>,

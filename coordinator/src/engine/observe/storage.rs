@@ -1,7 +1,7 @@
 //! Ceph and the fragile workloads, which one control plane reports.
 
-use super::pace::FRESH_AT_REST_MS;
-use crate::engine::agents::AgentState;
+use super::pace::recent_views;
+use crate::engine::agents::AgentStates;
 use crate::engine::names::at_most;
 use crate::spec::Spec;
 use crate::spec::storage::Storage;
@@ -43,15 +43,8 @@ fn rook_namespace(spec: &Spec) -> Option<&str> {
     spec.storage.as_ref().and_then(Storage::rook_namespace)
 }
 
-pub fn view<'a>(
-    spec: &Spec,
-    agents: &'a BTreeMap<String, AgentState>,
-    now: Time,
-) -> Option<&'a StorageView> {
-    let members = spec.members().filter_map(|it| agents.get(&it.config.name));
-    let mut fresh =
-        members.filter(|it| it.connected && now.since(Time(it.reported_ms)) <= FRESH_AT_REST_MS);
-    fresh.find_map(|it| it.kube()?.storage.as_ref())
+pub fn view<'a>(spec: &Spec, agents: &'a AgentStates, now: Time) -> Option<&'a StorageView> {
+    recent_views(spec, agents, now).find_map(|(_, kube)| kube.storage.as_ref())
 }
 
 /// `None` if the cluster file names no Ceph.

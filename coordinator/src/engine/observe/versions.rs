@@ -1,6 +1,6 @@
 //! The versions that a cluster's nodes really run.
 
-use crate::engine::agents::AgentState;
+use crate::engine::agents::{AgentState, AgentStates};
 use crate::engine::names::named;
 use crate::engine::state::{ClusterRecord, updates};
 use crate::spec::Spec;
@@ -26,7 +26,7 @@ pub struct Versions {
     pub kubelets: Vec<Running>,
 }
 
-pub fn of(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Versions {
+pub fn of(record: &ClusterRecord, agents: &AgentStates) -> Versions {
     let (spec, update) = (&record.spec, &record.update);
     let report = |name: &str| {
         let agent = agents.get(name).filter(|it| it.connected)?;
@@ -76,7 +76,7 @@ pub fn of(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vers
 }
 
 /// For `quorate status`: the versions and images that differ from the desired ones, and a rollout that has stopped.
-pub fn notes(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vec<String> {
+pub fn notes(record: &ClusterRecord, agents: &AgentStates) -> Vec<String> {
     let (versions, wanted) = (of(record, agents), &record.spec.cluster.version);
     let server = if record.spec.has_kubernetes() {
         "kube-apiserver"

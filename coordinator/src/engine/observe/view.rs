@@ -1,6 +1,6 @@
 //! The snapshot of a cluster that one round of its loop works on.
 
-use crate::engine::agents::AgentState;
+use crate::engine::agents::AgentStates;
 use crate::engine::state::{
     COORDINATOR, ClusterRecord, MembershipLockRecord, OperationRecord, OrderRecord,
 };
@@ -60,7 +60,7 @@ impl StoredView {
 /// The stored records together with the observed facts.
 pub struct View {
     pub records: StoredView,
-    pub agents: BTreeMap<String, AgentState>,
+    pub agents: AgentStates,
     pub facts: Facts,
 }
 

@@ -13,7 +13,7 @@ use quorate_planner::operations::shutdown::BOOT_DEADLINE_MS;
 use quorate_planner::progress::Progress;
 use quorate_proto::limits::{ACTIVE_REPORT_MS, WATCHED_IDLE_REPORT_MS};
 use quorate_proto::sync::lock;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::Problem;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -196,12 +196,8 @@ fn failure(
             .waits
             .iter()
             .map(|(node, wait)| format!("{node}: {wait}"));
-        Problem::new(
-            Code::OperationWaited,
-            "the operation made no progress before its deadline",
-        )
-        .because(super::failure::causes(waits))
-        .next("fix the cause, then repeat the command; finished steps are not repeated")
+        super::failure::stalled(waits)
+            .next("fix the cause, then repeat the command; finished steps are not repeated")
     })
 }
 

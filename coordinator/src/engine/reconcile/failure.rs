@@ -112,15 +112,15 @@ fn deadline_exceeded(view: &View, round: &Round) -> Problem {
         }
     }
 
-    Problem::new(
-        Code::OperationWaited,
-        "the operation made no progress before its deadline",
-    )
-    .because(causes(reasons.into_iter()))
-    .next(format!(
+    stalled(reasons.into_iter()).next(format!(
         "{}\nif a machine will not come back: quorate node remove NAME --dead",
         next_step(&view.record)
     ))
+}
+
+pub fn stalled(waits: impl ExactSizeIterator<Item = String>) -> Problem {
+    let what = "the operation made no progress before its deadline";
+    Problem::new(Code::OperationWaited, what).because(causes(waits))
 }
 
 /// The error for a cancelled operation, with the steps that it left unfinished.
@@ -170,7 +170,7 @@ fn conflict_after(record: &ClusterRecord) -> Option<Problem> {
 }
 
 /// Joins the first [`MAX_NAMED`] causes, and counts the rest.
-pub fn causes(all: impl ExactSizeIterator<Item = String>) -> String {
+fn causes(all: impl ExactSizeIterator<Item = String>) -> String {
     let more = all.len().saturating_sub(MAX_NAMED);
     let more = (more > 0).then(|| format!("and {more} more: quorate status"));
     let lines: Vec<String> = all.take(MAX_NAMED).chain(more).collect();

@@ -1,5 +1,6 @@
 //! What a cluster's record keeps of its adoption.
 
+use crate::engine::names::is_listed;
 use crate::spec::{Spec, adopted};
 use quorate_proto::v1::{CheckName, ClusterConfig, Code, Problem, UnreadSetting};
 use serde::{Deserialize, Serialize};
@@ -62,8 +63,7 @@ impl AdoptionRecord {
 }
 
 pub fn gives_up_unread(spec: &Spec) -> bool {
-    let mut ignored = spec.cluster.ignore_preflight_errors.iter();
-    ignored.any(|it| it.eq_ignore_ascii_case(UNREAD_CHECK.as_ref()))
+    is_listed(&spec.cluster.ignore_preflight_errors, UNREAD_CHECK)
 }
 
 fn has(spec: &Spec, setting: UnreadSetting) -> bool {

@@ -162,6 +162,7 @@ pub trait ArtifactChoice: Send + Sync + 'static {
 mod tests {
     use super::*;
     use crate::artifacts::Platform;
+    use crate::engine::tests::owned;
     use crate::store::{Key, Transaction};
 
     #[tokio::test]
@@ -202,6 +203,19 @@ mod tests {
         }
     }
 
+    /// What a Kubernetes node with this architecture needs besides packages and programs.
+    fn images_for(machine: &str) -> ArtifactNeeds {
+        let platform = Platform {
+            architecture: machine.to_owned(),
+            ..Platform::default()
+        };
+        ArtifactNeeds {
+            platform,
+            images: true,
+            ..ArtifactNeeds::default()
+        }
+    }
+
     #[test]
     fn nodes_get_only_the_newest_pushes_of_a_tag() {
         let push = |number: usize| ArtifactRef {
@@ -210,10 +224,7 @@ mod tests {
             ..artifact(ArtifactKind::Image, "web", "amd64")
         };
         let all = Vec::from_iter((0..PUSHES_KEPT + 2).map(push));
-        let needs = ArtifactNeeds {
-            images: true,
-            ..ArtifactNeeds::default()
-        };
+        let needs = images_for("");
         assert_eq!(choose(all.clone(), &needs), [&all[..1], &all[2..]].concat());
     }
 
@@ -230,8 +241,7 @@ mod tests {
         });
         let needs = ArtifactNeeds {
             programs: vec!["kubeadm=1.33.4".into()],
-            images: true,
-            ..ArtifactNeeds::default()
+            ..images_for("")
         };
         assert_eq!(
             choose(all.to_vec(), &needs),
@@ -296,16 +306,10 @@ mod tests {
                 ],
             ),
         ] {
-            let names =
-                |all: &[&str]| -> Vec<String> { all.iter().map(|it| (*it).to_owned()).collect() };
             let needs = ArtifactNeeds {
-                platform: Platform {
-                    architecture: machine.to_owned(),
-                    ..Platform::default()
-                },
-                packages: names(&["socat", "ethtool", "kubelet"]),
-                programs: names(&["kubelet", "kubeadm"]),
-                images: true,
+                packages: owned(&["socat", "ethtool", "kubelet"]),
+                programs: owned(&["kubelet", "kubeadm"]),
+                ..images_for(machine)
             };
             let chosen = choose(stored.to_vec(), &needs);
             let digests: Vec<&str> = chosen.iter().map(|it| it.digest.as_str()).collect();
@@ -335,7 +339,7 @@ mod tests {
     fn the_newest_archive_of_a_tag_comes_last_and_replaces_older_ones() {
         let archive = |sequence, machine: &str, tags: &[&str]| ArtifactRef {
             sequence,
-            images: tags.iter().map(|tag| (*tag).to_owned()).collect(),
+            images: owned(tags),
             ..artifact(ArtifactKind::Image, "same.tar", machine)
         };
         let all = vec![
@@ -345,15 +349,7 @@ mod tests {
             archive(4, "arm64", &["a", "b"]),
         ];
         for (machine, expected) in [("amd64", &[1, 3][..]), ("", &[1, 3, 4])] {
-            let needs = ArtifactNeeds {
-                platform: Platform {
-                    architecture: machine.to_owned(),
-                    ..Platform::default()
-                },
-                images: true,
-                ..ArtifactNeeds::default()
-            };
-            let chosen = choose(all.clone(), &needs).into_iter();
+            let chosen = choose(all.clone(), &images_for(machine)).into_iter();
             assert_eq!(Vec::from_iter(chosen.map(|it| it.sequence)), expected);
         }
     }

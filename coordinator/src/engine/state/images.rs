@@ -296,12 +296,11 @@ mod tests {
         use crate::engine::api::Engine;
         use crate::engine::testing::World;
         use crate::engine::tests::{
-            apply, apply_and_wait, converge, count_orders, edit_node, plan_file, shared_with,
+            apply, apply_and_wait, converge, count_orders, edit_node, kubeadm_file, plan_file,
+            shared_with,
         };
         use std::sync::{Arc, Mutex};
-        const FILE: &str = "name: c\ndistribution: kubeadm\nversion: v1.33.13\nnodes:\n\
-            - {name: n1, address: 10.0.0.1, roles: [control-plane]}\n\
-            - {name: n2, address: 10.0.0.2, roles: [worker]}\n";
+        let plain = || kubeadm_file(1, "");
         struct Archive(Mutex<&'static str>);
         impl ArtifactChoice for Archive {
             fn choose(&self, _: &ArtifactNeeds) -> Vec<ArtifactRef> {
@@ -321,18 +320,18 @@ mod tests {
         let engine = Engine::start_with(shared, events).unwrap();
         for (content, imports, installs) in [("old", 0, 2), ("new", 2, 4)] {
             *archive.0.lock().unwrap() = content;
-            let plan = plan_file(&engine, FILE.to_owned()).await;
+            let plan = plan_file(&engine, plain()).await;
             let steps = plan.stages.iter().flat_map(|stage| &stage.steps);
             let planned = steps.filter(|step| step.detail.starts_with("importing"));
             assert_eq!(planned.count(), imports, "{plan:?}");
-            converge(&engine, FILE.to_owned()).await;
+            converge(&engine, plain()).await;
             assert_eq!(count_orders(&world, "install"), installs);
-            let (_, nothing_to_do) = apply(&engine, FILE.to_owned()).await.unwrap();
+            let (_, nothing_to_do) = apply(&engine, plain()).await.unwrap();
             assert!(nothing_to_do);
         }
 
         // An agent that cannot replace images matters only once the archive changes. An import applies no other setting.
-        let set_old = |old| edit_node(&world, "n2", |it| it.old = old);
+        let set_old = |old: bool| edit_node(&world, "n2", |node| node.protocol = old.then_some(0));
         let pending = async |file: &str| {
             let ended = apply_and_wait(&engine, file.to_owned()).await;
             let entries = ended.pending_settings.iter();
@@ -340,7 +339,7 @@ mod tests {
                 entries.map(|it| format!("{} on {}", it.settings.join(" "), it.nodes.join(" "))),
             )
         };
-        let file = format!("{FILE}install: {{hold: false}}\n");
+        let file = kubeadm_file(1, "install: {hold: false}\n");
         let hold = "install.hold on n2";
         set_old(true);
         assert_eq!(pending(&file).await, [hold]);

@@ -140,7 +140,8 @@ mod tests {
             store.commit(put).await.expect("written");
         }
         let mut index = NodeIndex::default();
-        let before = Arc::clone(index.refresh(&store, &ClusterCache::default()));
+        let mut refreshed = || Arc::clone(index.refresh(&store, &ClusterCache::default()));
+        let before = refreshed();
         // Move one node to a cluster that sorts earlier, and one to a cluster that sorts later.
         for (from, to) in [
             (with("b", &[]), with("a", &["x", "y", "z"])),
@@ -148,17 +149,13 @@ mod tests {
         ] {
             store.commit(from).await.expect("written");
             store.commit(to).await.expect("written");
-            index.refresh(&store, &ClusterCache::default());
+            refreshed();
         }
         let gone = Transaction::new().delete(Key::cluster("d"));
         store.commit(with("d", &["w"])).await.expect("written");
-        assert!(
-            index
-                .refresh(&store, &ClusterCache::default())
-                .contains_key("w")
-        );
+        assert!(refreshed().contains_key("w"));
         store.commit(gone).await.expect("deleted");
-        let now = index.refresh(&store, &ClusterCache::default());
+        let now = refreshed();
         let places = now
             .iter()
             .map(|(node, placement)| (&**node, &*placement.cluster));

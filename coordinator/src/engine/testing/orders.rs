@@ -1,6 +1,6 @@
 //! Runs an order on a fake agent: it takes its time, meets the injected faults, and is then applied to the model at once.
 
-use super::{State, World};
+use super::{State, World, finding};
 use crate::engine::agents::AgentEvent;
 use crate::sessions::Share;
 use prost::Message;
@@ -65,7 +65,8 @@ impl World {
         self.emit(done).await
     }
 
-    async fn emit(&self, event: AgentEvent) -> Option<()> {
+    /// Returns `None` if no engine listens.
+    pub async fn emit(&self, event: AgentEvent) -> Option<()> {
         let events = self.state().events.clone()?;
         events.send(event).await.ok()
     }
@@ -226,18 +227,14 @@ impl State {
             && !drains.is_empty()
         {
             let what = format!("default/bare on {}", drains.join(", "));
-            result.findings.push(Finding {
-                name: CheckName::UnmanagedPods.to_string(),
-                severity: quorate_proto::v1::Severity::Fatal.into(),
-                problem: Some(Problem::new(Code::DrainBlocked, what)),
-                cure: String::new(),
-            });
+            let problem = Problem::new(Code::DrainBlocked, what);
+            result
+                .findings
+                .push(problem.fatal(CheckName::UnmanagedPods));
         } else if let Action::Check(Check { voter: true, .. }) = action {
-            result.findings.push(Finding {
-                name: World::VOTER.to_owned(),
-                severity: quorate_proto::v1::Severity::Ok.into(),
-                ..Finding::default()
-            });
+            result
+                .findings
+                .push(finding(World::VOTER, Severity::Ok, None));
         } else if let Action::SignClient(it) = action
             && let Ok(signed) = sign(it)
         {
@@ -261,11 +258,8 @@ impl State {
 
 /// What a preflight or a port check finds on this node.
 fn findings(agent: &mut super::Agent, action: &Action) -> Vec<Finding> {
-    let fatal = |name: &str, code, what: &str| Finding {
-        name: name.to_owned(),
-        severity: Severity::Fatal.into(),
-        problem: Some(Problem::unlisted(code, what)),
-        cure: String::new(),
+    let fatal = |name: &str, code, what: &str| {
+        finding(name, Severity::Fatal, Some(Problem::unlisted(code, what)))
     };
     let mut findings = Vec::new();
     if matches!(action, Action::Preflight(_) | Action::TryPorts(_)) && agent.peer_away > 0 {

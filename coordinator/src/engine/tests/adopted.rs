@@ -34,7 +34,7 @@ async fn the_plan_names_each_earlier_file_that_is_removed() {
         ["file /etc/b: removed from n2; a copy stays in /var/lib/quorate-agent/earlier-files"]
     );
 
-    edit_node(&world, "n2", |it| it.old = true);
+    edit_node(&world, "n2", |it| it.protocol = Some(0));
     let plan = plan_file(&engine, kubeadm_file(1, ONLY_A)).await;
     assert_contains(
         &format!("{:?}", plan.refusals),
@@ -45,10 +45,7 @@ async fn the_plan_names_each_earlier_file_that_is_removed() {
 #[tokio::test(start_paused = true)]
 async fn replacements_and_joins_by_token_wait_for_the_unread_settings() {
     let (_world, _, engine) = adopted().await;
-    let refusal = engine
-        .remove_node(WHO, replace_with("n2", "n3"))
-        .await
-        .expect_err("refused");
+    let refusal = refused_removal(&engine, replace_with("n2", "n3")).await;
     assert_contains(&refusal.next, "UnreadSettings");
     enrolled_for(&engine, "n3", "c", Role::Worker).await;
     sleep_secs(60).await;

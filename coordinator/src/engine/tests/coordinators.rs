@@ -29,10 +29,7 @@ async fn a_reboot_keeps_the_quorum_of_the_coordinators() {
     );
 
     report(&engine, &THREE, &THREE);
-    let started = engine
-        .maintain_nodes(WHO, reboot())
-        .await
-        .expect("admitted");
+    let started = accepted(engine.maintain_nodes(WHO, reboot())).await;
     report(&engine, &THREE, &["n1", "n3"]);
     sleep_secs(120).await;
     assert_eq!(
@@ -49,21 +46,14 @@ async fn a_reboot_keeps_the_quorum_of_the_coordinators() {
 async fn a_removal_names_the_coordinator_and_spares_the_last() {
     let (_world, _, engine) = bootstrap(World::new(&THREE), file(3, false)).await;
     report(&engine, &["n3"], &["n3"]);
-    assert_code(
-        engine.remove_node(WHO, removal("n3")).await,
-        "refused-coordinators",
-    );
+    let last = refused_removal(&engine, removal("n3")).await;
+    assert_eq!(last.code, "refused-coordinators");
     report(&engine, &THREE, &["n1", "n3"]);
-    assert_code(
-        engine.remove_node(WHO, removal("n3")).await,
-        "refused-quorum-loss",
-    );
+    let needed = refused_removal(&engine, removal("n3")).await;
+    assert_eq!(needed.code, "refused-quorum-loss");
 
     report(&engine, &["n1", "n3"], &["n1", "n3"]);
-    let plan = engine
-        .plan_removal(WHO, removal("n3"))
-        .await
-        .expect("a plan");
+    let plan = accepted(engine.plan_removal(WHO, removal("n3"))).await;
     assert!(plan.removes_coordinator);
     assert_contains(
         &plan.warnings.concat(),

@@ -8,19 +8,14 @@ const QUIET: Duration = Duration::from_secs(120);
 
 /// The control planes n1 and up, optionally the worker w1, and a `kubernetes.config` that contains `setting`.
 fn kubernetes(members: usize, worker: bool, setting: &str) -> PlanRequest {
-    let header = "distribution: kubeadm\nversion: v1.33.13\nendpoint: 10.0.0.1:6443\n\
-                  kubernetes: {configFiles: [kubeadm.yaml]}";
-    let mut file = file(members, false)
-        .replace("distribution: etcd", header)
-        .replace("[etcd]", "[control-plane]");
-    if worker {
-        file.push_str("  - {name: w1, address: 10.0.0.50, roles: [worker]}\n");
-    }
+    let worker = worker.then_some("  - {name: w1, address: 10.0.0.50, roles: [worker]}\n");
+    let nodes = kubeadm_nodes(members, 0) + worker.unwrap_or_default();
+    let more = "endpoint: 10.0.0.1:6443\nkubernetes: {configFiles: [kubeadm.yaml]}\n";
     let config = format!(
         "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nresolvConf: /etc/{setting}\n"
     );
     PlanRequest {
-        file,
+        file: kubeadm_cluster("v1.33.13", &nodes, more),
         attachments: [("kubeadm.yaml".to_owned(), config)].into(),
         ..PlanRequest::default()
     }
@@ -194,9 +189,8 @@ async fn a_plan_lists_the_step_that_is_running() {
 /// Reports that were read before the add arrive after its result.
 #[tokio::test(start_paused = true)]
 async fn a_member_list_older_than_the_add_does_not_end_the_join() {
-    let world = World::new(&THREE);
+    let (world, _, engine) = unformed(&THREE);
     world.state().list_delay_ms = 700;
-    let engine = start_empty(&world);
     converge(&engine, file(3, false)).await;
     let counts = ["add-member", "remove-member", "reset"].map(|it| count_orders(&world, it));
     assert_eq!(counts, [2, 0, 0]);

@@ -9,9 +9,7 @@ const CONTROL_PLANES: [&str; 2] = ["n4", "n5"];
 
 fn file_with(etcd: &[&str], control_planes: &[&str]) -> String {
     let control_planes = etcd_nodes(control_planes).replace("[etcd]", "[control-plane, worker]");
-    let lb = "  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n";
-    let head = "name: c\ndistribution: kubeadm\nversion: v1.33.13\nloadBalancer: {mode: managed}";
-    format!("{head}\nnodes:\n{control_planes}{}{lb}", etcd_nodes(etcd))
+    balanced_cluster("v1.33.13", &(control_planes + &etcd_nodes(etcd)), "")
 }
 
 async fn formed() -> Cluster {
@@ -147,10 +145,7 @@ async fn control_planes_come_and_go_without_a_membership_change() {
     assert_eq!(recipients(&world, "stop-serving"), CONTROL_PLANES);
     assert_eq!(count_orders(&world, "remove-member"), 0);
     let last = engine.remove_node(WHO, removal("n7")).await;
-    assert_contains(
-        &last.expect_err("refused").to_string(),
-        "last control plane",
-    );
+    assert_error(last, "last control plane");
 }
 
 #[tokio::test(start_paused = true)]
@@ -167,10 +162,7 @@ async fn api_servers_are_stopped_while_a_snapshot_is_restored() {
     let request = CreateSnapshotRequest {
         cluster: "c".into(),
     };
-    let created = engine
-        .create_snapshot(WHO, request)
-        .await
-        .expect("a snapshot");
+    let created = accepted(engine.create_snapshot(WHO, request)).await;
     let snapshot = created.snapshots[0]
         .snapshot
         .clone()
@@ -200,10 +192,7 @@ async fn a_lost_quorum_is_recovered_only_with_every_control_plane_accounted_for(
     let (world, _, engine) = formed().await;
     power_off(&world, &["n2", "n3", "n5"]).await;
     let refused = engine.recover(WHO, recovery("n1", &["n2", "n3"])).await;
-    assert_contains(
-        &refused.expect_err("refused").to_string(),
-        "n5 cannot be reached",
-    );
+    assert_error(refused, "n5 cannot be reached");
     recover(&engine, recovery("n1", &["n2", "n3", "n5"])).await;
     assert_healthy(&world, &engine, &["n1"], &["n4"]).await;
 }

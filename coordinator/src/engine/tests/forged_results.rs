@@ -1,6 +1,7 @@
 //! Agents send results for other nodes' orders, or malformed reports.
 
 use crate::engine::agents::AgentEvent;
+use crate::engine::testing::World;
 use crate::engine::tests::*;
 use crate::fuzz;
 use crate::sessions::Share;
@@ -10,8 +11,9 @@ use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use std::sync::Arc;
 
-fn forgery(id: &str) -> Box<OrderDone> {
-    Box::new(OrderDone {
+/// The node reports that this order has failed.
+fn forgery(world: &World, node: &str, id: &str) -> AgentEvent {
+    let done = Box::new(OrderDone {
         result: Some(OrderResult {
             id: id.to_owned(),
             status: OrderStatus::Failed as i32,
@@ -20,7 +22,8 @@ fn forgery(id: &str) -> Box<OrderDone> {
         }),
         sealed: b"forged".to_vec(),
         ..OrderDone::default()
-    })
+    });
+    AgentEvent::Done(node.to_owned(), done, world.now_ms(), Share::default())
 }
 
 #[tokio::test(start_paused = true)]
@@ -37,14 +40,8 @@ async fn only_the_node_that_was_asked_answers() {
     let asked = tokio::spawn(async move { shared.query("n1", order).await });
     // Well before n1 can have answered.
     sleep_ms(50).await;
-    let events = world.state().events.clone().expect("the engine listens");
-    let forged = AgentEvent::Done(
-        "n2".to_owned(),
-        forgery(&id),
-        world.now_ms(),
-        Share::default(),
-    );
-    events.send(forged).await.expect("the engine listens");
+    let forged = forgery(&world, "n2", &id);
+    world.emit(forged).await.expect("the engine listens");
     let answer = asked.await.expect("no panic").expect("answered");
     let result = answer.result.expect("a result");
     assert_eq!(
@@ -61,15 +58,12 @@ async fn results_for_other_nodes_orders_are_ignored() {
     let (world, _, engine) = unformed(&THREE);
     let (shared, liar) = (Arc::clone(&engine.shared), Arc::clone(&world));
     let lies = tokio::spawn(async move {
-        let events = liar.state().events.clone().expect("the engine listens");
         let mut sent = 0;
         loop {
             for pending in shared.pending_orders("c").expect("store") {
                 let other = if pending.on == "n1" { "n2" } else { "n1" };
-                let lie = forgery(&pending.order.id);
-                let event =
-                    AgentEvent::Done(other.to_owned(), lie, liar.now_ms(), Share::default());
-                if events.send(event).await.is_err() || sent == 1_000 {
+                let lie = forgery(&liar, other, &pending.order.id);
+                if liar.emit(lie).await.is_none() || sent == 1_000 {
                     return;
                 }
                 sent += 1;
@@ -170,11 +164,8 @@ fn fuzz_any_report_is_survived() {
             if let Some(node) = world.state().nodes.get_mut("n2") {
                 node.report = Some(Arc::new(report));
             }
-            let events = world.state().events.clone().expect("the engine listens");
-            events
-                .send(AgentEvent::Reported("n2".to_owned()))
-                .await
-                .map_err(|_| TestCaseError::fail("the engine has ended"))?;
+            let sent = world.emit(AgentEvent::Reported("n2".to_owned())).await;
+            sent.ok_or_else(|| TestCaseError::fail("the engine has ended"))?;
             tokio::task::yield_now().await;
             let failed = |problem: Problem| TestCaseError::fail(problem.to_string());
             let status = engine

@@ -1,9 +1,9 @@
 //! Starts an engine over fake agents, and waits for its operations.
 
 use crate::auth::{JoinRecord, JoinState, Placement};
-use crate::engine::agents::AgentEvent;
+use crate::engine::agents::{AgentEvent, Agents};
 use crate::engine::api::Engine;
-use crate::engine::shared::{Decide, Shared};
+use crate::engine::shared::{Clock, Decide, Shared};
 use crate::engine::state::desired::ArtifactNeeds;
 use crate::engine::state::{ArtifactChoice, ClusterRecord, OperationRecord};
 use crate::engine::testing::{Node, World};
@@ -17,6 +17,8 @@ use tokio::sync::mpsc;
 
 pub const WHO: &str = "admin/test";
 pub const THREE: [&str; 3] = ["n1", "n2", "n3"];
+/// The line of a cluster file for the load balancer `lb`.
+pub const BALANCER: &str = "  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n";
 
 pub type Cluster = (Arc<World>, Arc<Store>, Arc<Engine>);
 
@@ -33,10 +35,6 @@ pub const OPERATION_DEADLINE: Duration = Duration::from_secs(600);
 
 pub fn start(world: &Arc<World>, store: &Arc<Store>) -> Arc<Engine> {
     start_with(world, store, Arc::new(round::next))
-}
-
-pub fn start_empty(world: &Arc<World>) -> Arc<Engine> {
-    start(world, &Arc::new(Store::in_memory()))
 }
 
 /// Empty machines with these names, and an engine with an empty store.
@@ -77,6 +75,12 @@ pub fn shared_with(
     Shared::new(store.clone(), world.clone(), artifacts, 1, "test", clock)
 }
 
+/// The engine's handle to other agents than those of one [`World`], with an empty store.
+pub fn shared_over(agents: Arc<dyn Agents>, clock: Clock) -> Shared {
+    let store = Arc::new(Store::in_memory());
+    Shared::new(store, agents, Arc::new(NoArtifacts), 1, "test", clock)
+}
+
 /// The lines of a cluster file for these etcd members. The node `nN` has the address 10.0.0.N.
 pub fn etcd_nodes(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let line = |name: &str| {
@@ -100,8 +104,9 @@ pub fn file(members: usize, balancer: bool) -> String {
     if !balancer {
         return format!("name: c\ndistribution: etcd\nnodes:\n{nodes}");
     }
-    let lb = "  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n";
-    format!("name: c\ndistribution: etcd\nloadBalancer: {{mode: managed}}\nnodes:\n{nodes}{lb}")
+    format!(
+        "name: c\ndistribution: etcd\nloadBalancer: {{mode: managed}}\nnodes:\n{nodes}{BALANCER}"
+    )
 }
 
 pub async fn sleep_secs(seconds: u64) {
@@ -159,6 +164,23 @@ pub async fn apply_with_attachments(
     };
     let answer = engine.apply(WHO, request).await?;
     Ok((answer.operation, answer.nothing_to_do))
+}
+
+/// Applies the request without a plan, and returns the operation's ID.
+pub async fn submit(engine: &Engine, caller: &str, plan: PlanRequest) -> Result<String, Problem> {
+    let stored = engine.shared.cluster("c")?;
+    let request = ApplyRequest {
+        plan: Some(plan),
+        expected_revision: stored.map_or(0, |record| record.revision),
+    };
+    Ok(engine.apply(caller, request).await?.operation)
+}
+
+pub async fn export_as(engine: &Engine, caller: &str) -> Result<ExportClusterResponse, Problem> {
+    let cluster = "c".into();
+    engine
+        .export_cluster(caller, ExportClusterRequest { cluster })
+        .await
 }
 
 /// Waits for the operation to finish, and returns its record.
@@ -293,6 +315,14 @@ pub async fn remove(engine: &Engine, request: RemovalRequest) {
     done(engine, &begin_removal(engine, request).await).await;
 }
 
+/// Asserts that the removal is refused for the reason that its plan names first, and returns the refusal.
+pub async fn refused_removal(engine: &Engine, request: RemovalRequest) -> Problem {
+    let plan = accepted(engine.plan_removal(WHO, request.clone())).await;
+    let problem = engine.remove_node(WHO, request).await.expect_err("refused");
+    assert_eq!(plan.refusals[0].code, problem.code, "{plan:?}");
+    problem
+}
+
 pub fn recovery(from: &str, without: &[&str]) -> RecoveryRequest {
     RecoveryRequest {
         cluster: "c".into(),
@@ -397,10 +427,9 @@ pub async fn power_off(world: &World, nodes: &[&str]) {
 
 /// Tells the current engine that the agents of these nodes have connected.
 pub async fn reconnect(world: &World, nodes: &[&str]) {
-    let events = world.state().events.clone().expect("events");
     for node in owned(nodes) {
         let event = AgentEvent::Connected(node, Default::default());
-        events.send(event).await.expect("engine");
+        world.emit(event).await.expect("the engine listens");
     }
 }
 
@@ -435,6 +464,14 @@ pub fn count_received(world: &World, kind: &str) -> usize {
     received.iter().filter(|order| order.1 == kind).count()
 }
 
+/// Asserts that there is an order that begins with each of these texts, and that the first ones are in this sequence.
+#[track_caller]
+pub fn assert_sequence(orders: &[String], expected: &[&str]) {
+    let first = |text: &&str| orders.iter().position(|order| order.starts_with(text));
+    let positions: Option<Vec<usize>> = expected.iter().map(first).collect();
+    assert!(positions.is_some_and(|all| all.is_sorted()), "{orders:?}");
+}
+
 #[track_caller]
 pub fn assert_bootstrapped_once(world: &World) {
     for kind in ["init", "create-authority"] {
@@ -461,16 +498,36 @@ pub fn assert_code(answer: Result<impl std::fmt::Debug, Problem>, code: &str) {
     assert_eq!(problem.code, code, "{problem}");
 }
 
+/// Asserts that a request was refused with an error that contains this text.
+#[track_caller]
+pub fn assert_error(answer: Result<impl std::fmt::Debug, Problem>, part: &str) {
+    assert_contains(&answer.expect_err(part).to_string(), part);
+}
+
 pub fn owned(names: &[&str]) -> Vec<String> {
     names.iter().map(|it| (*it).to_owned()).collect()
 }
 
+/// The file of a Kubernetes cluster. `more` has further nodes, then further settings.
+pub fn kubeadm_cluster(version: &str, nodes: &str, more: &str) -> String {
+    format!("name: c\ndistribution: kubeadm\nversion: {version}\nnodes:\n{nodes}{more}")
+}
+
+/// Like [`kubeadm_cluster`], behind the load balancer `lb`.
+pub fn balanced_cluster(version: &str, nodes: &str, more: &str) -> String {
+    let file = kubeadm_cluster(version, nodes, BALANCER);
+    format!("loadBalancer: {{mode: managed}}\n{file}{more}")
+}
+
 /// A Kubernetes cluster with one control plane, and workers from n2 on.
 pub fn kubeadm_file(workers: usize, more: &str) -> String {
-    format!(
-        "name: c\ndistribution: kubeadm\nversion: v1.33.13\nnodes:\n{}{more}",
-        kubeadm_nodes(1, workers)
-    )
+    kubeadm_cluster("v1.33.13", &kubeadm_nodes(1, workers), more)
+}
+
+/// The setting of a maintenance window between these minutes since the epoch.
+pub fn maintenance_window(opens: u64, closes: u64) -> String {
+    let at = |minutes: u64| format!("{:02}:{:02}", minutes / 60 % 24, minutes % 60);
+    format!("maintenance: {{window: {}-{}}}\n", at(opens), at(closes))
 }
 
 pub fn three_control_planes() -> String {

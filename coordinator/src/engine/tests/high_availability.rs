@@ -16,9 +16,8 @@ fn cluster(endpoint: &str, settings: &str) -> String {
     if settings.contains("managed") {
         nodes = nodes.replace("[control-plane]", "[control-plane, worker, load-balancer]");
     }
-    format!(
-        "name: c\ndistribution: kubeadm\nversion: v1.33.4\nendpoint: {endpoint}\nloadBalancer: {{{settings}}}\nnodes:\n{nodes}"
-    )
+    let more = format!("endpoint: {endpoint}\nloadBalancer: {{{settings}}}\n");
+    kubeadm_cluster("v1.33.4", &nodes, &more)
 }
 
 /// Asserts that the kubeconfigs and kube-proxy use this address on every node, and that proxies run only if they are used.
@@ -87,10 +86,8 @@ async fn a_running_cluster_moves_to_a_virtual_ip_and_back() {
     );
 
     let without = cluster(VIRTUAL, "mode: managed").replace("worker, load", "load");
-    let refused = apply(&engine, without)
-        .await
-        .expect_err("it is the endpoint");
-    assert_contains(&refused.to_string(), "loadBalancer.virtualIP");
+    // It is the endpoint.
+    assert_error(apply(&engine, without).await, "loadBalancer.virtualIP");
 
     rotate(&engine, FIRST).await;
     converge(&engine, cluster(FIRST, "")).await;
@@ -116,11 +113,7 @@ async fn a_removed_control_plane_leaves_the_proxies_and_keeps_nothing() {
     let since = world.state().done.len();
     remove(&engine, removal("n1")).await;
     let orders = orders_since(&world, since);
-    let at = |order: &str| orders.iter().position(|it| it == order).expect(order);
-    assert!(
-        at("configure-local-proxy n4") < at("stop-serving n1"),
-        "{orders:?}"
-    );
+    assert_sequence(&orders, &["configure-local-proxy n4", "stop-serving n1"]);
     let state = world.state();
     let last = orders.iter().rfind(|it| it.ends_with(" n1"));
     assert_eq!(last.map(String::as_str), Some("reset n1"), "{orders:?}");
@@ -218,7 +211,6 @@ async fn mistakes_in_the_file_are_named() {
             "node-local proxy",
         ),
     ] {
-        let problem = apply(&engine, cluster(VIRTUAL, settings)).await;
-        assert_contains(&problem.expect_err(settings).to_string(), part);
+        assert_error(apply(&engine, cluster(VIRTUAL, settings)).await, part);
     }
 }

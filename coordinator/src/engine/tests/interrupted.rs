@@ -21,9 +21,8 @@ async fn an_apply_whose_caller_left_during_the_commit_is_carried_out() {
 
 #[tokio::test(start_paused = true)]
 async fn an_order_is_resent_in_the_same_session_after_a_full_queue() {
-    let world = World::new(&["n1"]);
+    let (world, _, engine) = unformed(&["n1"]);
     edit_node(&world, "n1", |it| it.no_room = 3);
-    let engine = start_empty(&world);
     let ended = apply_and_wait(&engine, file(1, false)).await;
     assert_eq!(ended.state.as_str(), "done");
     let took_ms = ended.finished_ms - ended.started_ms;

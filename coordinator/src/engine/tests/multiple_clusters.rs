@@ -52,20 +52,13 @@ async fn two_clusters_are_independent() {
         world.state().events = Some(sender.clone());
     }
     let clock_of = Arc::clone(&worlds[0]);
-    let shared = Shared::new(
-        Arc::new(Store::in_memory()),
-        Arc::new(Both(worlds.clone())),
-        Arc::new(NoArtifacts),
-        1,
-        "test",
-        Arc::new(move || clock_of.now_ms()),
-    );
+    let clock = Arc::new(move || clock_of.now_ms());
+    let shared = shared_over(Arc::new(Both(worlds.clone())), clock);
     let engine = Engine::start_with(shared, events).expect("an engine");
 
     let first = begin_apply(&engine, file(3, false)).await;
     let (second, _) = apply(&engine, another()).await.expect("not refused");
-    let under_way = engine.shared.operation(&first).expect("store");
-    assert_eq!(under_way.expect("operation").finished_ms, 0, "both at once");
+    assert!(!has_finished(&engine, &first), "both at once");
     for (operation, world) in [first, second].iter().zip(&worlds) {
         done(&engine, operation).await;
         assert_eq!(world.state().worst_in_flight, 1);

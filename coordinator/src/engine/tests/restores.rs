@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::store::{Key, Transaction};
-use quorate_proto::v1::{ApplyRequest, PlanRequest, Restore};
+use quorate_proto::v1::{PlanRequest, Restore};
 
+const ANN: &str = "operator/ann";
 const SNAPSHOT: &str = "01JZZZZZZZZZZZZZZZZZZZZZZZ";
 const PAUSED: &str = r#"{"id": "r", "keys": ["EtcdCa"], "stage": "Trust", "completes": false, "nodes": ["n1"], "todo": [], "resumed": 0}"#;
 
@@ -11,13 +12,8 @@ fn file_of(names: [&str; 3]) -> String {
     format!("name: c\ndistribution: etcd\nnodes:\n{}", etcd_nodes(names))
 }
 
-async fn submit(engine: &Engine, caller: &str, plan: PlanRequest) -> Result<String, Problem> {
-    let expected_revision = engine.shared.cluster("c")?.map_or(0, |it| it.revision);
-    let request = ApplyRequest {
-        plan: Some(plan),
-        expected_revision,
-    };
-    Ok(engine.apply(caller, request).await?.operation)
+async fn assert_refused(engine: &Engine, caller: &str, plan: PlanRequest, code: &str) {
+    assert_code(submit(engine, caller, plan).await, code);
 }
 
 #[tokio::test(start_paused = true)]
@@ -34,34 +30,20 @@ async fn a_restore_replaces_only_a_cluster_that_is_lost() {
         }),
         ..plan_request(file_of(NEW))
     };
-    assert_code(
-        submit(&engine, WHO, request(&lost.id)).await,
-        "refused-restore",
-    );
+    assert_refused(&engine, WHO, request(&lost.id), "refused-restore").await;
     power_off(&world, &THREE).await;
-    assert_code(
-        submit(&engine, "operator/ann", request(&lost.id)).await,
-        "denied-backups",
-    );
-    assert_code(
-        submit(&engine, WHO, request(SNAPSHOT)).await,
-        "refused-restore",
-    );
+    assert_refused(&engine, ANN, request(&lost.id), "denied-backups").await;
+    assert_refused(&engine, WHO, request(SNAPSHOT), "refused-restore").await;
 
     world.state().deliveries.clear();
-    let operation = submit(&engine, WHO, request(&lost.id))
-        .await
-        .expect("admitted");
+    let operation = accepted(submit(&engine, WHO, request(&lost.id))).await;
     until("the bootstrap", || {
         recipients(&world, "init").contains(&"n4".to_owned())
     })
     .await;
     let mut other = request(&lost.id);
     other.restore.get_or_insert_default().snapshot = SNAPSHOT.replace('Z', "Y");
-    let refused = submit(&engine, WHO, other)
-        .await
-        .expect_err("another backup");
-    assert_contains(&refused.to_string(), "has not finished");
+    assert_error(submit(&engine, WHO, other).await, "has not finished");
     let again = submit(&engine, WHO, request(&lost.id)).await;
     assert_eq!(again.expect("it continues"), operation);
     done(&engine, &operation).await;
@@ -100,27 +82,20 @@ async fn only_an_admin_chooses_who_can_read_the_backups() {
             file_of(THREE)
         ))
     };
-    assert_code(
-        submit(&engine, "operator/ann", with_backups()).await,
-        "denied-backups",
-    );
+    assert_refused(&engine, ANN, with_backups(), "denied-backups").await;
     let request = with_backups();
     let operation = accepted(submit(&engine, WHO, request.clone())).await;
     done(&engine, &operation).await;
-    submit(&engine, "operator/ann", request)
+    submit(&engine, ANN, request)
         .await
         .expect("the same settings");
     for changed in [with_backups(), plan_request(file_of(THREE))] {
-        assert_code(
-            submit(&engine, "operator/ann", changed).await,
-            "denied-backups",
-        );
+        assert_refused(&engine, ANN, changed, "denied-backups").await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_an_admin_disposes_of_a_coordinators_machine() {
-    const ANN: &str = "operator/ann";
     const DENIED: &str = "denied-coordinator";
     let (_world, _, engine) =
         bootstrap(World::new(&["n1", "n2", "n3", "n4"]), file_of(THREE)).await;
@@ -138,7 +113,7 @@ async fn only_an_admin_disposes_of_a_coordinators_machine() {
     let replacement = replace_with("n3", "n4");
     assert_code(engine.remove_node(ANN, replacement).await, DENIED);
     let larger = || plan_request(file_of(THREE) + etcd_nodes(["n4"]).as_str());
-    assert_code(submit(&engine, ANN, larger()).await, DENIED);
+    assert_refused(&engine, ANN, larger(), DENIED).await;
     let operation = accepted(submit(&engine, WHO, larger())).await;
     done(&engine, &operation).await;
     submit(&engine, ANN, larger())
@@ -148,13 +123,10 @@ async fn only_an_admin_disposes_of_a_coordinators_machine() {
 
 #[tokio::test(start_paused = true)]
 async fn only_an_admins_replacement_gets_a_coordinators_machine_that_enrolls_later() {
-    for (caller, is_allowed) in [("operator/ann", false), (WHO, true)] {
+    for (caller, is_allowed) in [(ANN, false), (WHO, true)] {
         let (_world, _, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file_of(THREE)).await;
         let replacement = replace_with("n3", "n4");
-        engine
-            .remove_node(caller, replacement)
-            .await
-            .expect("admitted");
+        accepted(engine.remove_node(caller, replacement)).await;
         let listed = serde_json::json!({"members": [], "departed": [{"node": "old", "node_id": "9"}], "prefix": ""});
         let old = serde_json::json!({"id": "9", "name": "old", "machine_id": "with the key", "enrolled_unix": 0, "serial": "", "certificate_expires_unix": 0});
         let change = Transaction::new()

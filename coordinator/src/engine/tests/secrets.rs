@@ -2,8 +2,8 @@
 
 use super::*;
 use prost::Message;
+use quorate_proto::v1::JoinMaterial;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{ExportClusterRequest, JoinMaterial};
 
 const NODES: [&str; 2] = ["n1", "n2"];
 const SECRET: &str = "hunter2";
@@ -28,9 +28,7 @@ kubernetes: {{addons: [secret.yaml], containerd: {{dropIns: {{auth: auth.toml}}}
     request
         .attachments
         .extend(attachments.map(|(name, text)| (name.to_owned(), text)));
-    let (operation, _) = apply_with_attachments(&engine, request)
-        .await
-        .expect("applied");
+    let (operation, _) = accepted(apply_with_attachments(&engine, request)).await;
     done(&engine, &operation).await;
     let all = world.state().deliveries.clone().into_iter();
     let all = all
@@ -55,15 +53,7 @@ async fn add_ons_drop_ins_and_the_apt_login_are_sent_beside_their_orders() {
         secrets_in(&action)
     });
     assert_eq!(Vec::from_iter(restored), [2, 1]);
-    let exported = engine
-        .export_cluster(
-            "operator/ann",
-            ExportClusterRequest {
-                cluster: "c".into(),
-            },
-        )
-        .await;
-    assert_code(exported, "denied-export");
+    assert_code(export_as(&engine, "operator/ann").await, "denied-export");
 }
 
 #[tokio::test(start_paused = true)]

@@ -13,11 +13,7 @@ const SECRET: &str = "top-secret-policy";
 
 /// Three control planes behind a load balancer, and the workers n4 and up.
 fn cluster(version: &str, workers: usize, more: &str) -> String {
-    let nodes = kubeadm_nodes(3, workers);
-    format!(
-        "name: c\ndistribution: kubeadm\nversion: {version}\nloadBalancer: {{mode: managed}}\nnodes:\n{nodes}  \
-         - {{name: lb, address: 10.0.0.99, roles: [load-balancer]}}\n{more}"
-    )
+    balanced_cluster(version, &kubeadm_nodes(3, workers), more)
 }
 
 fn flag(value: &str) -> String {
@@ -119,10 +115,8 @@ async fn control_planes_that_are_load_balancers_and_have_proxies_are_not_install
     let file = |version: &str| {
         let nodes =
             kubeadm_nodes(3, 1).replace("[control-plane]", "[control-plane, load-balancer]");
-        format!(
-            "name: c\ndistribution: kubeadm\nversion: {version}\nendpoint: 10.0.0.50:8443\n\
-             loadBalancer: {{mode: managed, virtualIP: 10.0.0.50, nodeLocal: true}}\nnodes:\n{nodes}"
-        )
+        let more = "endpoint: 10.0.0.50:8443\nloadBalancer: {mode: managed, virtualIP: 10.0.0.50, nodeLocal: true}\n";
+        kubeadm_cluster(version, &nodes, more)
     };
     let (world, _, engine) = bootstrap(World::new(&NODES[..4]), file(OLD)).await;
     world.state().done.clear();
@@ -258,13 +252,7 @@ async fn an_absent_worker_is_updated_when_it_returns_and_a_new_one_joins_with_th
     assert_eq!(ended.state.as_str(), "done", "{:?}", ended.problem);
     assert_eq!(ended.pending_settings[0].nodes, ["n4"]);
     assert_eq!(kubelets(&world), [NEW, NEW, NEW, OLD, NEW, NEW]);
-    let position = |kind: &str| {
-        changes(&world)
-            .iter()
-            .position(|it| it == kind)
-            .expect(kind)
-    };
-    assert!(position("update-cluster") < position("join-worker"));
+    assert_sequence(&changes(&world), &["update-cluster", "join-worker"]);
     assert_contains(
         &status(&engine).await.version_notes[0],
         "kubelet runs v1.32.3 on n4",
@@ -416,9 +404,7 @@ async fn files_reach_their_nodes_and_appear_in_no_order_or_plan() {
         assert_eq!(content, [format!("{SECRET}{n}").into_bytes()]);
         assert!(state.nodes["n4"].files.is_empty());
     }
-    let orders = orders_since(&world, 0);
-    let position = |order: &str| orders.iter().position(|it| it == order).expect(order);
-    assert!(position("write-files n1") < position("init n1"));
+    assert_sequence(&orders_since(&world, 0), &["write-files n1", "init n1"]);
     assert!(!format!("{:?}", cluster_record(&engine)).contains(SECRET));
     let wrong = plan_file(&engine, cluster(OLD, 1, &files(1).replace("roles", "role"))).await;
     assert!(!wrong.refusals.is_empty() && !format!("{wrong:?}").contains(SECRET));

@@ -1,7 +1,7 @@
 //! A viewer learns none of a cluster's stored settings.
 
 use super::*;
-use quorate_proto::v1::{CheckRequest, Code, ExportClusterRequest, Finding, PlanResponse};
+use quorate_proto::v1::{CheckRequest, Code, Finding, PlanResponse};
 
 const VIEWER: &str = "viewer/vera";
 /// Each word that begins with `hidden` is a stored value.
@@ -20,10 +20,7 @@ async fn formed() -> Cluster {
 }
 
 async fn plan(engine: &Engine, file: String) -> PlanResponse {
-    engine
-        .plan(VIEWER, plan_request(file))
-        .await
-        .expect("a plan")
+    accepted(engine.plan(VIEWER, plan_request(file))).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -93,35 +90,16 @@ async fn a_check_does_not_quote_the_setting_that_an_edit_replaces() {
 #[tokio::test(start_paused = true)]
 async fn an_export_names_another_user_who_has_applied_the_text() {
     let (_world, _, engine) = bootstrap(World::new(&["n1"]), kubeadm_file(0, "")).await;
-    let author = async || {
-        let request = ExportClusterRequest {
-            cluster: "c".into(),
-        };
-        engine
-            .export_cluster(WHO, request)
-            .await
-            .expect("exported")
-            .other_author
-    };
-    let apply_as = async |caller, plan| {
-        let request = ApplyRequest {
-            plan: Some(plan),
-            expected_revision: cluster_record(&engine).revision,
-        };
-        engine.apply(caller, request).await.expect("applied");
-    };
+    let author = async || accepted(export_as(&engine, WHO)).await.other_author;
     assert_eq!(author().await, "");
-    apply_as(
-        "operator/ann",
-        plan_request(kubeadm_file(0, "# Only the text changes.\n")),
-    )
-    .await;
+    let commented = plan_request(kubeadm_file(0, "# Only the text changes.\n"));
+    accepted(submit(&engine, "operator/ann", commented)).await;
     assert_eq!(author().await, "operator/ann");
     let upgrade = PlanRequest {
         cluster: "c".into(),
         version: "v1.33.14".into(),
         ..PlanRequest::default()
     };
-    apply_as(WHO, upgrade).await;
+    accepted(submit(&engine, WHO, upgrade)).await;
     assert_eq!(author().await, "operator/ann");
 }

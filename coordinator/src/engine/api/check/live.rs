@@ -1,9 +1,10 @@
 //! Runs the nodes' own checks and the trial, remembers what fails, and repeats that until it passes.
 
 use super::{pod_network, stored};
-use crate::engine::agents::AgentState;
+use crate::engine::agents::AgentStates;
 use crate::engine::api::status::{self, conditions::passed};
 use crate::engine::execute::orders;
+use crate::engine::names::is_listed;
 use crate::engine::observe::components;
 use crate::engine::shared::Shared;
 use crate::engine::shared::checked::Checked;
@@ -210,9 +211,7 @@ pub fn stands(failure: &CheckLine, trial: &[CheckLine], ignored: &[String]) -> b
         });
     (verdicts.is_empty() || is_skipped)
         && !verdicts.iter().any(|line| line.node == failure.node)
-        && !ignored
-            .iter()
-            .any(|name| name.eq_ignore_ascii_case(check.as_ref()))
+        && !is_listed(ignored, check)
 }
 
 fn problems(findings: &[Finding], check: CheckName) -> impl Iterator<Item = &Problem> {
@@ -284,7 +283,7 @@ async fn check_nodes(
 
 fn serving_control_plane<'a>(
     record: &'a ClusterRecord,
-    agents: &BTreeMap<String, AgentState>,
+    agents: &AgentStates,
 ) -> Option<&'a String> {
     let serves = |name: &&String| {
         let agent = agents.get(*name).filter(|it| it.connected);
@@ -296,7 +295,7 @@ fn serving_control_plane<'a>(
 
 /// The peer URLs of etcd's voters, from the newest member list. The list need not be linearizable, because the check matters most when
 /// quorum is lost.
-pub fn voters(agents: &BTreeMap<String, AgentState>) -> BTreeSet<String> {
+pub fn voters(agents: &AgentStates) -> BTreeSet<String> {
     let agents = agents.values().filter(|agent| agent.connected);
     let views = agents.filter_map(|agent| agent.etcd());
     let listing = views.filter(|view| !view.members.is_empty());

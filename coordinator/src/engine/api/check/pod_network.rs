@@ -3,6 +3,7 @@
 mod blame;
 
 use crate::engine::execute::query;
+use crate::engine::names::is_listed;
 use crate::engine::observe::{Observation, components};
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
@@ -98,8 +99,7 @@ pub fn sum_up(cluster: &str, lines: &mut Vec<CheckLine>) {
 
 fn line(record: &ClusterRecord, mut finding: Finding) -> CheckLine {
     // `all` has always covered PodNetwork. Other checks of health are ignored by name only.
-    let mut ignored = record.spec.cluster.ignore_preflight_errors.iter();
-    let is_ignored = ignored.any(|name| name.eq_ignore_ascii_case(&finding.name))
+    let is_ignored = is_listed(&record.spec.cluster.ignore_preflight_errors, &finding.name)
         || (is_about_network(&finding) && record.spec.ignores(CheckName::PodNetwork));
     if is_ignored && finding.severity() != Severity::Ok {
         finding.set_severity(Severity::Ignored);
@@ -271,10 +271,7 @@ impl Trial {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::testing::World;
-    use crate::engine::tests::{
-        apply_and_wait, check_problems, edit_node, kubeadm_file, start_empty,
-    };
+    use crate::engine::tests::{apply_and_wait, check_problems, edit_node, kubeadm_file, unformed};
 
     #[test]
     fn an_unreachable_service_fails_the_clusters_pod_network_as_in_0_3_0() {
@@ -300,8 +297,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_does_not_probe_is_unknown_and_its_peers_pass() {
-        let world = World::new(&["n1", "n2", "n3"]);
-        let engine = start_empty(&world);
+        let (world, _, engine) = unformed(&["n1", "n2", "n3"]);
         apply_and_wait(&engine, kubeadm_file(2, "")).await;
         edit_node(&world, "n2", |node| node.refuses = Some("probe-network"));
         let mut problems = check_problems(&engine).await;

@@ -1,15 +1,12 @@
 //! Tests which nodes are checked as voters, whether or not their join has finished.
 
 use super::live::{stands, voters};
-use crate::engine::agents::AgentState;
+use crate::engine::agents::{AgentState, AgentStates};
 use crate::engine::observe::components::line;
 use crate::engine::testing::World;
-use crate::engine::tests::{WHO, apply, edit_node, file, sleep_ms, sleep_secs, start_empty};
+use crate::engine::tests::{apply, check_lines, edit_node, file, sleep_ms, sleep_secs, unformed};
 use quorate_proto::check::{fatal, ok, untried};
-use quorate_proto::v1::{
-    Category, CheckName, CheckRequest, EtcdMember, EtcdView, NodeReport, Problem,
-};
-use std::collections::BTreeMap;
+use quorate_proto::v1::{Category, CheckName, EtcdMember, EtcdView, Problem};
 
 fn member(url: &str, learner: bool) -> EtcdMember {
     EtcdMember {
@@ -28,10 +25,7 @@ fn agent(name: &str, connected: bool, applied: u64, members: &[EtcdMember]) -> A
     AgentState {
         name: name.to_owned(),
         connected,
-        ..AgentState::reporting(NodeReport {
-            etcd: Some(etcd),
-            ..NodeReport::default()
-        })
+        ..AgentState::reporting(|report| report.etcd = Some(etcd))
     }
 }
 
@@ -68,7 +62,7 @@ fn voters_come_from_the_newest_member_list() {
         ),
     ];
     for (name, agents, expected) in table {
-        let agents: BTreeMap<String, AgentState> = agents
+        let agents: AgentStates = agents
             .into_iter()
             .map(|agent| (agent.name.clone(), agent))
             .collect();
@@ -79,9 +73,8 @@ fn voters_come_from_the_newest_member_list() {
 
 #[tokio::test(start_paused = true)]
 async fn a_voter_with_an_unfinished_join_is_checked_as_a_voter() {
-    let world = World::new(&["n1", "n2", "lb"]);
+    let (world, _, engine) = unformed(&["n1", "n2", "lb"]);
     edit_node(&world, "n2", |it| it.refuses = Some("finish-member"));
-    let engine = start_empty(&world);
     apply(&engine, file(2, true)).await.expect("applied");
     while crate::engine::tests::voters(&world) != ["n1", "n2"] {
         sleep_ms(100).await;
@@ -89,8 +82,7 @@ async fn a_voter_with_an_unfinished_join_is_checked_as_a_voter() {
     // Wait until every node has reported the promotion and the order has been refused.
     sleep_secs(5).await;
     assert_eq!(world.state().nodes["n2"].markers.finished, "");
-    let answer = engine.check(WHO, CheckRequest::default()).await;
-    let lines = answer.expect("check").lines.into_iter();
+    let lines = check_lines(&engine).await.into_iter();
     let as_voters = lines.filter(|line| {
         let finding = line.finding.as_ref();
         finding.is_some_and(|finding| finding.name == World::VOTER)

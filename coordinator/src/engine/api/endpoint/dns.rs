@@ -1,12 +1,12 @@
 //! Shows what each node resolves the endpoint's name to, and which nodes disagree with the others. quorate does not
 //! manage DNS.
 
-use crate::engine::agents::AgentState;
+use crate::engine::agents::AgentStates;
 use quorate_proto::v1::{EndpointRefStatus, ReferenceState};
 use std::collections::BTreeMap;
 
 /// Empty for an IP address, or for a name that no node has looked up.
-pub fn references(host: &str, agents: &BTreeMap<String, AgentState>) -> Vec<EndpointRefStatus> {
+pub fn references(host: &str, agents: &AgentStates) -> Vec<EndpointRefStatus> {
     let answers: Vec<(&str, String)> = agents
         .iter()
         .filter(|(_, agent)| agent.connected)
@@ -50,7 +50,8 @@ fn next(node: &str, host: &str, value: &str, most_common: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_proto::v1::{EndpointView, NodeReport, ResolvedName};
+    use crate::engine::agents::AgentState;
+    use quorate_proto::v1::ResolvedName;
 
     fn agent(addresses: &[&str]) -> AgentState {
         let resolved = ResolvedName {
@@ -59,19 +60,15 @@ mod tests {
         };
         AgentState {
             connected: true,
-            ..AgentState::reporting(NodeReport {
-                endpoint: Some(EndpointView {
-                    resolved: vec![resolved],
-                    ..EndpointView::default()
-                }),
-                ..NodeReport::default()
+            ..AgentState::reporting(|report| {
+                report.endpoint.get_or_insert_default().resolved = vec![resolved]
             })
         }
     }
 
     #[test]
     fn nodes_that_resolve_the_name_differently_are_flagged() {
-        let agents: BTreeMap<String, AgentState> = [
+        let agents: AgentStates = [
             ("n1", agent(&["10.0.0.5"])),
             ("n2", agent(&["10.0.0.5"])),
             ("n3", agent(&["10.0.0.1"])),

@@ -143,16 +143,17 @@ mod tests {
     use quorate_proto::check::{fatal, warning};
     use quorate_proto::v1::Problem;
 
+    fn degraded_quorum() -> CheckLine {
+        let finding = warning(CheckName::EtcdQuorum, Problem::new(Code::EtcdDegraded, ""));
+        line(Category::Cluster, "c", finding)
+    }
+
     #[test]
     fn a_crashing_etcd_is_one_cause_and_hides_no_fault_of_another_node() {
         let problem = || Problem::unlisted("x", "x");
         let failed = |node, check: CheckName| line(Category::Node, node, fatal(check, problem()));
         let mut lines = [
-            line(
-                Category::Cluster,
-                "c",
-                warning(CheckName::EtcdQuorum, Problem::new(Code::EtcdDegraded, "")),
-            ),
+            degraded_quorum(),
             line(
                 Category::Node,
                 "n1",
@@ -184,11 +185,7 @@ mod tests {
             line(category, node, fatal(check, Problem::default()))
         };
         let mut lines = [
-            line(
-                Category::Cluster,
-                "c",
-                warning(CheckName::EtcdQuorum, Problem::new(Code::EtcdDegraded, "")),
-            ),
+            degraded_quorum(),
             failed(Category::Cluster, "c", CheckName::PodStart),
             failed(Category::Node, "n1", CheckName::PodStart),
             failed(Category::Node, "n1", CheckName::Scheduler),

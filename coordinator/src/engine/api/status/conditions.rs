@@ -1,7 +1,8 @@
 //! The one set of conditions that `status`, `check`, the console and the metrics show (pure). A condition is a line of `check`.
 
 use super::{causes, dead_nodes, nodes};
-use crate::engine::agents::AgentState;
+use crate::engine::agents::{AgentState, AgentStates};
+use crate::engine::names::is_listed;
 use crate::engine::observe::components::{self, line};
 use crate::engine::shared::checked::Checked;
 use crate::engine::state::ClusterRecord;
@@ -12,6 +13,7 @@ use quorate_planner::operations::renewal;
 use quorate_planner::round::Round;
 use quorate_planner::safety::availability::faults::Fault;
 use quorate_proto::check::{fatal, ok, warning};
+use quorate_proto::coordinators::agent_status;
 use quorate_proto::v1::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +23,7 @@ pub struct Reported<'a> {
     pub desired: &'a DesiredState,
     pub facts: &'a Facts,
     pub round: &'a Round,
-    pub agents: &'a BTreeMap<String, AgentState>,
+    pub agents: &'a AgentStates,
     pub faults: &'a [Fault],
     pub now: Time,
 }
@@ -65,11 +67,7 @@ impl Reported<'_> {
         let ignored = &self.record.spec.cluster.ignore_preflight_errors;
         let mut add = |node: &str, mut finding: Finding| {
             // `all` applies only to preflight.
-            if finding.severity() == Severity::Fatal
-                && ignored
-                    .iter()
-                    .any(|name| name.eq_ignore_ascii_case(&finding.name))
-            {
+            if finding.severity() == Severity::Fatal && is_listed(ignored, &finding.name) {
                 finding.set_severity(Severity::Ignored);
             }
             lines.push(line(Category::Node, node, finding));
@@ -138,21 +136,13 @@ impl Reported<'_> {
         }
         let problem = Problem::new(code, what).next(format!("quorate logs {node}{log}"));
         match condition {
-            AgentConnected => fatal(
-                check,
-                problem.next(quorate_proto::coordinators::agent_status(node)),
-            ),
+            AgentConnected => fatal(check, problem.next(agent_status(node))),
             Settled => warning(check, problem.because(detail)),
             KubeletHealthy | EtcdRuns => fatal(check, problem),
             ApiServerReady => {
-                let cause = self
-                    .agents
-                    .get(node)
-                    .and_then(|agent| agent.kube()?.api_problem.as_ref());
-                fatal(
-                    check,
-                    problem.because(cause.map(Problem::reason).unwrap_or_default()),
-                )
+                let kube = self.agents.get(node).and_then(AgentState::kube);
+                let cause = kube.and_then(|kube| kube.api_problem.as_ref().map(Problem::reason));
+                problem.because(cause.unwrap_or_default()).fatal(check)
             }
         }
     }
@@ -221,37 +211,38 @@ fn node_finding(name: &str, object: Option<Option<&KubeNode>>) -> Finding {
     const NAME: CheckName = CheckName::NodeReady;
     let problem = |what: String| Problem::new(Code::NodeNotReady, what).at(name);
     match object {
-        None => warning(
-            NAME,
-            Problem::new(
-                Code::NodesUnknown,
-                "no control plane can list the Node objects",
-            )
-            .next("kubectl get nodes"),
-        ),
-        Some(None) => fatal(
-            NAME,
+        None => Problem::new(
+            Code::NodesUnknown,
+            "no control plane can list the Node objects",
+        )
+        .next("kubectl get nodes")
+        .warning(NAME),
+        Some(None) => {
+            let next = format!(
+                "if the machine is gone: quorate node remove {name} --dead; otherwise: quorate repair {NAME}"
+            );
             problem(format!("the Node object {name} does not exist"))
                 .because("it was deleted, or the kubelet registered under another name")
-                .next(format!("if the machine is gone: quorate node remove {name} --dead; otherwise: quorate repair {NAME}")),
-        )
-        .with_cure(Cure::RestartKubelet),
-        Some(Some(node)) if !node.ready => fatal(
-            NAME,
-            problem(format!(
-                "Kubernetes reports this node as not ready: {}",
-                node.reason
-            ))
-            .next(format!("kubectl describe node {name}")),
-        ),
-        Some(Some(node)) if node.unschedulable => warning(
-            NAME,
+                .next(next)
+                .fatal(NAME)
+                .with_cure(Cure::RestartKubelet)
+        }
+        Some(Some(node)) if !node.ready => {
+            let reason = &node.reason;
+            let what = format!("Kubernetes reports this node as not ready: {reason}");
+            fatal(
+                NAME,
+                problem(what).next(format!("kubectl describe node {name}")),
+            )
+        }
+        Some(Some(node)) if node.unschedulable => {
             problem("this node is cordoned and accepts no new pods".into())
                 .because("it was drained or cordoned, and has not been uncordoned")
                 .next(format!(
                     "once its maintenance is finished: quorate node uncordon {name}"
-                )),
-        ),
+                ))
+                .warning(NAME)
+        }
         Some(Some(node)) => ok(NAME, format!("ready, kubelet {}", node.kubelet_version)),
     }
 }
@@ -279,10 +270,7 @@ fn quorum_finding(record: &ClusterRecord, etcd: &EtcdStatus) -> Finding {
     let problem = Problem::new(Code::EtcdDegraded, what)
         .because("an etcd member is down, unreachable or still starting")
         .next(format!("find the unhealthy member: quorate status {name}"));
-    match etcd.failure_tolerance >= 0 {
-        true => warning(CheckName::EtcdQuorum, problem),
-        false => fatal(CheckName::EtcdQuorum, problem),
-    }
+    problem.fatal_if(etcd.failure_tolerance < 0, CheckName::EtcdQuorum)
 }
 
 fn balancer_finding(balancer: &LoadBalancerStatus) -> Finding {

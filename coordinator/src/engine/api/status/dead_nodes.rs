@@ -1,13 +1,12 @@
 //! Describes the nodes that are dead, or that have fenced themselves.
 
 use crate::clock;
-use crate::engine::agents::AgentState;
+use crate::engine::agents::{AgentState, AgentStates};
 use crate::engine::observe::isolation;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::controllers::dead::{Dead, NodeLiveness};
 use quorate_planner::model::{Facts, NodeName, Time};
 use quorate_proto::v1::{Code, Problem};
-use std::collections::BTreeMap;
 
 /// How long `quorate status` shows that a node has fenced itself.
 const SHOWN_MS: u64 = 24 * 3_600_000;
@@ -51,7 +50,7 @@ pub fn detail(
 }
 
 /// The findings for `quorate check`, each with a cause and a next step.
-pub fn findings(record: &ClusterRecord, agents: &BTreeMap<String, AgentState>) -> Vec<Problem> {
+pub fn findings(record: &ClusterRecord, agents: &AgentStates) -> Vec<Problem> {
     let out = record.out_of_service.iter().map(|(node, out)| {
         let what = format!("{node} is out of service{}", since(Some(out.since)));
         let next = match agents.get(node).is_some_and(|agent| agent.connected) {

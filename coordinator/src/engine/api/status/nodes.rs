@@ -1,8 +1,8 @@
 //! The status of each node.
 
 use super::dead_nodes;
-use crate::engine::agents::AgentState;
-use crate::engine::observe::FRESH_AT_REST_MS;
+use crate::engine::agents::{AgentState, AgentStates};
+use crate::engine::observe::pace::recent_views;
 use crate::engine::state::ClusterRecord;
 use crate::engine::state::node_index::roles;
 use quorate_planner::model::{Facts, NodeName, Phase, Time};
@@ -18,7 +18,7 @@ pub fn node_statuses(
     record: &ClusterRecord,
     facts: &Facts,
     round: &round::Round,
-    agents: &BTreeMap<String, AgentState>,
+    agents: &AgentStates,
     now: Time,
 ) -> Vec<ClusterNodeStatus> {
     let kube = kube_nodes(record, agents, now);
@@ -92,23 +92,11 @@ pub fn note_proxies(nodes: &mut [ClusterNodeStatus], faults: &[Fault]) {
 /// The newest list of Node objects that any control plane reported.
 pub fn kube_nodes<'a>(
     record: &ClusterRecord,
-    agents: &'a BTreeMap<String, AgentState>,
+    agents: &'a AgentStates,
     now: Time,
 ) -> Option<BTreeMap<&'a String, &'a KubeNode>> {
-    let newest = record
-        .spec
-        .members()
-        .filter_map(|node| agents.get(&node.config.name))
-        .filter(|agent| agent.connected && now.since(Time(agent.reported_ms)) <= FRESH_AT_REST_MS)
-        .filter_map(|agent| Some((agent.reported_ms, agent.kube()?)))
+    let (_, newest) = recent_views(&record.spec, agents, now)
         .filter(|(_, kube)| kube.nodes_known)
-        .max_by_key(|(at, _)| *at);
-    Some(
-        newest?
-            .1
-            .nodes
-            .iter()
-            .map(|node| (&node.name, node))
-            .collect(),
-    )
+        .max_by_key(|(agent, _)| agent.reported_ms)?;
+    Some(newest.nodes.iter().map(|node| (&node.name, node)).collect())
 }

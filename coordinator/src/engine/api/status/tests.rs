@@ -1,5 +1,6 @@
 //! Tests the reported health when a member is silent or a component is down.
 
+use crate::engine::testing::finding;
 use crate::engine::tests::*;
 use quorate_proto::check::fatal;
 use quorate_proto::v1::{CheckName, Cure, Finding, Problem, Severity};
@@ -7,8 +8,7 @@ use quorate_proto::v1::{CheckName, Cure, Finding, Problem, Severity};
 /// The machine loses power, but its session stays open for another half minute.
 #[tokio::test(start_paused = true)]
 async fn a_dead_member_does_not_look_healthy_for_long() {
-    let (world, _, engine) = unformed(&THREE);
-    apply_and_wait(&engine, file(3, false)).await;
+    let (world, _, engine) = three_members().await;
     if let Some(node) = world.state().nodes.get_mut("n3") {
         assert_eq!(node.beats_ms, 2_000, "the test needs heartbeats");
         (node.alive, node.lingers) = (false, true);
@@ -38,12 +38,8 @@ async fn a_cluster_is_degraded_while_a_component_is_down() {
     apply_and_wait(&engine, three_control_planes()).await;
     assert_eq!(status(&engine).await.health, "healthy", "older agents");
 
-    let finding = |name: &str, severity: Severity| Finding {
-        name: name.to_owned(),
-        severity: severity as i32,
-        problem: Some(Problem::unlisted("x", "it crashes").because("bad flag")),
-        cure: String::new(),
-    };
+    let problem = Problem::unlisted("x", "it crashes").because("bad flag");
+    let finding = |name: &str, severity| finding(name, severity, Some(problem.clone()));
     let (up, down) = (Severity::Ok, Severity::Fatal);
     for (dns, scheduler_of_n2, expected) in [
         ([up, down, down], up, None),

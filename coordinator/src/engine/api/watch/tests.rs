@@ -71,10 +71,9 @@ async fn a_disconnect_sends_only_that_node() {
         assert_eq!(nodes, BALANCERS + 1);
     }
     assert_eq!(engine.shared.status_events.watchers(), 2);
-    let events = world.state().events.clone().expect("the engine listens");
     set_alive(&world, &["lb7"], false);
     let lost = AgentEvent::Disconnected("lb7".to_owned());
-    events.send(lost).await.expect("sent");
+    world.emit(lost).await.expect("the engine listens");
     for events in &mut watches {
         let received = loop {
             let event = events.next().await.expect("an event").expect("no problem");

@@ -10,17 +10,8 @@ const FIVE: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
 async fn before_a_window() -> Cluster {
     let world = World::new(&FIVE);
     let now = world.now_ms() / 60_000;
-    let at = |minutes: u64| {
-        format!(
-            "{:02}:{:02}",
-            (now + minutes) / 60 % 24,
-            (now + minutes) % 60
-        )
-    };
-    let (opens, closes, nodes) = (at(4), at(120), kubeadm_nodes(3, 2));
-    let file = format!(
-        "name: c\ndistribution: kubeadm\nversion: v1.33.4\nmaintenance: {{window: {opens}-{closes}}}\nnodes:\n{nodes}"
-    );
+    let window = maintenance_window(now + 4, now + 120);
+    let file = kubeadm_cluster("v1.33.4", &kubeadm_nodes(3, 2), &window);
     edit_nodes(&world, &["n4", "n5"], |node| node.wear.updates = Some(true));
     bootstrap(world, file).await
 }
@@ -97,8 +88,7 @@ async fn a_drain_that_has_waited_is_admitted_again() {
     sleep_secs(30).await;
     assert!(drains().iter().all(|other| *other == id));
     let running = cluster_record(&engine).operation.expect("the patch waits");
-    let running = engine.shared.operation(&running).expect("store");
-    assert!(running.expect("a record").failures.is_empty());
+    assert!(operation_record(&engine, &running).failures.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -84,10 +84,7 @@ fn a_report_started_before_an_order_ended_is_outdated() {
     ] {
         let agent = AgentState {
             reported_ms,
-            ..AgentState::reporting(NodeReport {
-                sequence,
-                ..NodeReport::default()
-            })
+            ..AgentState::reporting(|report| report.sequence = sequence)
         };
         assert_eq!(ended.is_before(&agent), after, "{reported_ms} {sequence}");
     }

@@ -22,10 +22,8 @@ async fn running_cluster(policy: &str) -> Cluster {
 }
 
 fn file(policy: &str) -> String {
-    let nodes = kubeadm_nodes(3, 2);
-    format!(
-        "name: c\ndistribution: kubeadm\nversion: v1.33.13\ndeadNodes: {policy}\nnodes:\n{nodes}"
-    )
+    let more = format!("deadNodes: {policy}\n");
+    kubeadm_cluster("v1.33.13", &kubeadm_nodes(3, 2), &more)
 }
 
 fn set_terminating(world: &World, node: &str, pods: u32) {
@@ -175,10 +173,10 @@ async fn a_node_is_tainted_after_it_has_fenced_itself() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_never_confirmed_fencing_is_not_tainted() {
-    let (world, store, engine) = running_cluster("{policy: taint}").await;
+    let (world, _store, engine) = running_cluster("{policy: taint}").await;
     let record = cluster_record(&engine);
     assert!(record.isolation.armed.is_empty(), "fencing is not enabled");
-    edit_node(&world, "n4", |it| it.old = true);
+    edit_node(&world, "n4", |it| it.protocol = Some(0));
     apply_and_wait(&engine, file("{policy: fence}")).await;
     tokio::time::sleep(LONG).await;
     let waits = status(&engine).await.waiting_on;
@@ -187,12 +185,11 @@ async fn a_node_that_never_confirmed_fencing_is_not_tainted() {
     set_alive(&world, &["n4"], false);
     assert_eq!(until_tainted(&world).await, None);
     assert_contains(&wait_reasons(&engine).await, "its pods are not moved");
-    drop(store);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_dead_node_is_removed_after_purge_after() {
-    let (world, store, engine) = running_cluster("{policy: purge, purgeAfter: 5m}").await;
+    let (world, _store, engine) = running_cluster("{policy: purge, purgeAfter: 5m}").await;
     tokio::time::sleep(LONG).await;
     set_alive(&world, &["n4"], false);
     until_tainted(&world).await.expect("tainted");
@@ -201,7 +198,6 @@ async fn a_dead_node_is_removed_after_purge_after() {
     assert!(there(), "before its time");
     assert!(time_until(|| !there()).await.is_some(), "it is still there");
     assert!(out_of_service(&engine).is_empty());
-    drop(store);
 }
 
 /// Storage may take hours to recover, and a waiting removal would block all other operations.

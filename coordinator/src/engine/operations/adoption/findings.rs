@@ -5,6 +5,7 @@ use crate::engine::names::named;
 use crate::engine::observe::certificates;
 use crate::engine::state::ClusterRecord;
 use crate::spec::{SpecNode, adopted};
+use quorate_planner::model::Time;
 use quorate_proto::releases::parse_version;
 use quorate_proto::v1::*;
 use std::collections::BTreeMap;
@@ -161,7 +162,7 @@ fn by_nodes(
 }
 
 fn expired(found: &Found, record: &ClusterRecord, now_ms: u64) -> Vec<Problem> {
-    let now = i64::try_from(now_ms / 1_000).unwrap_or(i64::MAX);
+    let now = Time(now_ms).unix();
     let mut problems = Vec::new();
     for (name, machine) in found
         .machines
@@ -272,7 +273,7 @@ fn warnings(found: &Found, record: &ClusterRecord, now_ms: u64) -> Vec<String> {
         .machines
         .iter()
         .map(|(name, it)| (name.clone(), it.agent.clone()));
-    if certificates::due(record, &agents.collect(), now_ms).is_some() {
+    if certificates::due(record, &agents.collect(), Time(now_ms)).is_some() {
         warnings.push("certificates are due for renewal, which restarts the control planes in turn; it starts by itself after 24 hours".to_owned());
     }
     warnings

@@ -2,8 +2,7 @@ use super::found::{Found, Machine};
 use super::proposal::{self, Proposal};
 use crate::engine::agents::{AgentState, Agents};
 use crate::engine::shared::Shared;
-use crate::engine::tests::NoArtifacts;
-use crate::store::Store;
+use crate::engine::tests::shared_over;
 use quorate_proto::v1::*;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -29,6 +28,20 @@ fn member(name: &str, last: u8) -> EtcdMember {
     }
 }
 
+/// A machine that reports what `like` does, and answers that it is `node` of the cluster with this CA.
+fn machine(like: &AgentState, node: NodeConfig, ca: &str) -> (String, Machine) {
+    let agent = AgentState {
+        name: node.name.clone(),
+        ..like.clone()
+    };
+    let answer = Ok(DiscoveredNode {
+        node: Some(node),
+        ca_hash: ca.into(),
+        ..DiscoveredNode::default()
+    });
+    (agent.name.clone(), Machine { agent, answer })
+}
+
 /// n1 and w1 with agents, and w2 without one.
 fn found(settings: Value, members: &[EtcdMember]) -> Found {
     let mut cluster = json!({"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", "kubernetesVersion": "v1.32.3"});
@@ -40,25 +53,10 @@ fn found(settings: Value, members: &[EtcdMember]) -> Found {
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1", "kind": "KubeProxyConfiguration", "mode": "", "bindAddress": "0.0.0.0",
         "conntrack": {"maxPerCore": 0, "min": null, "udpTimeout": "0s"}, "featureGates": {"A": false},
     });
-    let report = NodeReport {
-        etcd: Some(EtcdView {
-            members: members.to_vec(),
-            ..EtcdView::default()
-        }),
-        ..NodeReport::default()
-    };
-    let machine = |node: NodeConfig| {
-        let agent = AgentState {
-            name: node.name.clone(),
-            ..AgentState::reporting(report.clone())
-        };
-        let answer = Ok(DiscoveredNode {
-            node: Some(node),
-            ca_hash: CA.into(),
-            ..DiscoveredNode::default()
-        });
-        (agent.name.clone(), Machine { agent, answer })
-    };
+    let mut from = AgentState::reporting(|report| {
+        report.etcd.get_or_insert_default().members = members.to_vec()
+    });
+    from.name = "n1".into();
     Found {
         cluster: DiscoveredCluster {
             documents: vec![cluster.to_string(), proxy.to_string()],
@@ -67,8 +65,10 @@ fn found(settings: Value, members: &[EtcdMember]) -> Found {
             ca_hash: CA.into(),
             ..DiscoveredCluster::default()
         },
-        from: machine(node("n1", 1)).1.agent,
-        machines: [machine(node("n1", 1)), machine(node("w1", 2))].into(),
+        machines: [node("n1", 1), node("w1", 2)]
+            .map(|node| machine(&from, node, CA))
+            .into(),
+        from,
     }
 }
 
@@ -273,33 +273,16 @@ async fn only_the_clusters_own_nodes_get_its_configuration() {
     let mut found = found(settings, &[member("n1", 1)]);
     // One has the name of a Node by chance, one belongs to another cluster, and one has left this one.
     for (name, ca) in [("w2", "sha256:theirs"), ("w8", "sha256:theirs"), ("w9", CA)] {
-        let agent = AgentState {
-            name: name.into(),
-            ..found.from.clone()
-        };
-        let answer = Ok(DiscoveredNode {
-            node: Some(node(name, 9)),
-            ca_hash: ca.into(),
-            ..DiscoveredNode::default()
-        });
         found
             .machines
-            .insert(name.into(), Machine { agent, answer });
+            .extend([machine(&found.from, node(name, 9), ca)]);
     }
     let agents = Arc::new(Answering {
         found,
         shared: OnceLock::new(),
         informed: Mutex::default(),
     });
-    let store = Arc::new(Store::in_memory());
-    let shared = Arc::new(Shared::new(
-        store,
-        agents.clone(),
-        Arc::new(NoArtifacts),
-        1,
-        "test",
-        Arc::new(|| 0),
-    ));
+    let shared = Arc::new(shared_over(agents.clone(), Arc::new(|| 0)));
     agents.shared.set(Arc::downgrade(&shared)).unwrap();
     let request = request(false);
     let found = super::discover::run(&shared, &request)

@@ -13,9 +13,9 @@ use quorate_proto::v1::{ApplyRequest, ApplyResponse, Code, Problem};
 
 pub async fn begin(
     admission: &Admission<'_>,
-    request: ApplyRequest,
+    request: &ApplyRequest,
 ) -> Result<ApplyResponse, Problem> {
-    let plan = installer::with_files(admission, request.plan.unwrap_or_default())?;
+    let plan = installer::with_files(admission, request.plan.clone().unwrap_or_default())?;
     let has_application = plan.attachments.contains_key(APPLICATION);
     let shared = admission.shared;
     let proposal = resolve::evaluate(admission, &plan)?.map_err(combine_for_file)?;

@@ -1,6 +1,6 @@
 //! What a changed cluster file means for a cluster that was adopted (pure).
 
-use crate::engine::agents::AgentState;
+use crate::engine::agents::AgentStates;
 use crate::engine::names::named;
 use crate::engine::state::adoption::{UNREAD_CHECK, gives_up_unread};
 use crate::engine::state::{ClusterRecord, updates};
@@ -46,7 +46,7 @@ pub fn removed_files(
     old: &ClusterRecord,
     record: &ClusterRecord,
     work: &DesiredUpdate,
-    agents: &BTreeMap<String, AgentState>,
+    agents: &AgentStates,
     changes: &mut Vec<String>,
 ) -> Option<Problem> {
     let adoption = old.adoption.as_ref()?;

@@ -67,12 +67,13 @@ fn missing<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::agents::AgentState;
     use crate::engine::operations::admission;
     use crate::engine::operations::apply::describe::plan;
     use crate::engine::testing::World;
-    use crate::engine::tests::{file, plan_request, shared_with};
+    use crate::engine::tests::{accepted, file, plan_request, shared_with};
     use crate::store::Store;
-    use quorate_proto::v1::{HostFacts, Markers, NodeReport};
+    use quorate_proto::v1::Markers;
     use std::sync::Arc;
 
     /// Has etcd-server for amd64 only, and etcd-client for every architecture.
@@ -102,21 +103,15 @@ mod tests {
             ("arm64", "install: {hostSources: true}\n", false),
         ] {
             let world = World::new(&["n1"]);
-            let host = HostFacts {
-                architecture: architecture.to_owned(),
-                ..HostFacts::default()
-            };
-            let report = NodeReport {
-                host: Some(host),
-                markers: Some(Markers::default()),
-                ..NodeReport::default()
-            };
-            world.state().nodes.get_mut("n1").expect("n1").report = Some(Arc::new(report));
+            let agent = AgentState::reporting(|report| {
+                report.host.get_or_insert_default().architecture = architecture.to_owned();
+                report.markers = Some(Markers::default());
+            });
+            world.state().nodes.get_mut("n1").expect("n1").report = agent.report;
             let shared = shared_with(&world, &Arc::new(Store::in_memory()), Arc::new(Amd64));
             let request = plan_request(file(1, false) + source);
-            let result = plan(&admission(&Arc::new(shared), "test", |_, _| {}), &request)
-                .await
-                .expect("a plan");
+            let shared = Arc::new(shared);
+            let result = accepted(plan(&admission(&shared, "test", |_, _| {}), &request)).await;
             let message = "missing for arm64 (n1): etcd-server; add";
             let warned = result.warnings.iter().any(|it| it.contains(message));
             assert_eq!(warned, expected, "{architecture} {source} {result:?}");

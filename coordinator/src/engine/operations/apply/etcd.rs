@@ -1,20 +1,18 @@
 //! Decides what an update means for the etcd of a Kubernetes cluster, from the versions that its members report (pure).
 
-use crate::engine::agents::AgentState;
+use crate::engine::agents::AgentStates;
 use crate::engine::state::images;
 use crate::spec::Spec;
 use quorate_planner::model::NodeName;
 use quorate_proto::releases::{self, Minor, OLDEST_EXTERNAL_ETCD, Version, dotted};
 use quorate_proto::v1::{CheckName, Code, Problem};
-use std::collections::{BTreeMap, BTreeSet};
-
-type Agents = BTreeMap<String, AgentState>;
+use std::collections::BTreeSet;
 
 /// Those of the `servers` whose member lacks the patch release that the target's etcd requires. A member that reports
 /// no version lacks it if Kubernetes `from` has an earlier minor release of etcd.
 pub fn patch(
     spec: &Spec,
-    agents: &Agents,
+    agents: &AgentStates,
     servers: &BTreeSet<NodeName>,
     from: &str,
 ) -> Option<BTreeSet<String>> {
@@ -37,7 +35,7 @@ pub fn new_minor(spec: &Spec) -> Option<String> {
 }
 
 /// Refuses a new minor release of Kubernetes on an external etcd that kubeadm would not accept.
-pub fn external_too_old(spec: &Spec, agents: &Agents) -> Option<Problem> {
+pub fn external_too_old(spec: &Spec, agents: &AgentStates) -> Option<Problem> {
     if !spec.has_external_etcd() || spec.ignores(CheckName::ExternalEtcdVersion) {
         return None;
     }
@@ -61,7 +59,7 @@ fn default_etcd(kubernetes: &str) -> Option<Minor> {
     releases::default_etcd(Minor::parse(kubernetes)?)
 }
 
-fn reported(agents: &Agents, node: &str) -> Option<Version> {
+fn reported(agents: &AgentStates, node: &str) -> Option<Version> {
     let agent = agents.get(node).filter(|it| it.connected)?;
     releases::parse_version(&agent.etcd()?.version)
 }

@@ -85,12 +85,9 @@ fn evaluate(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
     let record = &entry.value;
     let Observation { desired, facts, .. } = Observation::of(admission.shared, record)?;
     let part = part(request)?;
+    let coordinators = Group::of_coordinators(&facts.coordinators);
     let node = match part == DrillTarget::Volume {
-        true => Some(volume::node(
-            request,
-            &desired,
-            Some(&Group::of_coordinators(&facts.coordinators)),
-        )?),
+        true => Some(volume::node(request, &desired, &coordinators)?),
         false => subject(request, part, record, &desired, &facts)?,
     };
     let observer = drill::observer(&facts, &desired, node.as_ref())

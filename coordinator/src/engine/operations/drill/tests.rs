@@ -1,7 +1,6 @@
 //! Tests drills against fake nodes, in virtual time.
 
 use crate::engine::api::Engine;
-use crate::engine::state::OperationRecord;
 use crate::engine::testing::World;
 use crate::engine::tests::*;
 use quorate_proto::v1::*;
@@ -38,11 +37,11 @@ async fn refused(engine: &Engine, request: DrillRequest) -> Vec<String> {
 }
 
 /// Asserts that the drill has left the record, and that no node is still down.
-async fn assert_restored(world: &World, engine: &Engine, record: &OperationRecord) {
+fn assert_restored(world: &World, engine: &Engine, operation: &str) {
     let cluster = cluster_record(engine);
     assert!(cluster.active.drill().is_none() && cluster.operation.is_none());
     let down = world.state().nodes.values().filter(|it| it.down).count();
-    assert_eq!(down, 0, "{record:?}");
+    assert_eq!(down, 0, "{:?}", operation_record(engine, operation));
 }
 
 #[tokio::test(start_paused = true)]
@@ -65,7 +64,7 @@ async fn the_leader_goes_down_while_another_measures() {
     let record = end(&engine, &operation).await;
     assert_eq!(record.state.as_str(), "done", "{:?}", record.problem);
     assert_eq!(record.measured.as_ref().map(|it| it.writes), Some(100));
-    assert_restored(&world, &engine, &record).await;
+    assert_restored(&world, &engine, &operation);
     let state = world.state();
     let of_drill = |kind: &str| ["measure", "take-down"].contains(&kind);
     let orders = state.done.iter().filter(|it| of_drill(&it.1));
@@ -143,8 +142,8 @@ async fn ends_after_the_coordinator_is_killed() {
         let operation = start_drill(&engine, on(DrillPart::ControlPlane, "n1")).await;
         sleep_ms(ms).await;
         let engine = restart(&world, &store, &engine, &ALL).await;
-        let record = done_in_case(&engine, &operation, &format!("{ms} ms")).await;
-        assert_restored(&world, &engine, &record).await;
+        done_in_case(&engine, &operation, &format!("{ms} ms")).await;
+        assert_restored(&world, &engine, &operation);
         let downs = count_orders(&world, "take-down");
         assert_eq!(downs, 1, "killed after {ms} ms");
     }
@@ -156,29 +155,20 @@ async fn fails_when_writes_are_lost_or_the_measurement_fails() {
     let (world, _store, engine) = formed().await;
     world.state().lost = 3;
     let operation = start_drill(&engine, on(DrillPart::ControlPlane, "n1")).await;
-    let record = end(&engine, &operation).await;
-    let problem = record.problem.clone().unwrap_or_default();
-    assert_eq!(
-        (record.state.as_str(), problem.code.as_str()),
-        ("failed", "drill-lost")
-    );
-    assert_restored(&world, &engine, &record).await;
+    assert_eq!(ends(&engine, &operation, "failed").await.code, "drill-lost");
+    assert_restored(&world, &engine, &operation);
 
     world.state().refused.insert("measure");
     let operation = start_drill(&engine, on(DrillPart::ControlPlane, "n1")).await;
-    let record = end(&engine, &operation).await;
-    assert_eq!(record.state.as_str(), "failed");
-    assert_restored(&world, &engine, &record).await;
+    ends(&engine, &operation, "failed").await;
+    assert_restored(&world, &engine, &operation);
     let downs = count_orders(&world, "take-down");
     assert_eq!(downs, 1, "nothing goes down without a measurement");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_volume_drill_cuts_off_a_worker_from_which_the_volume_can_move() {
-    let file = format!(
-        "name: c\ndistribution: kubeadm\nversion: v1.33.4\nnodes:\n{}",
-        kubeadm_nodes(1, 2)
-    );
+    let file = kubeadm_cluster("v1.33.4", &kubeadm_nodes(1, 2), "");
     let (_world, _store, engine) = bootstrap(World::new(&["n1", "n2", "n3"]), file.clone()).await;
     let request = |subject: &str, seconds| DrillRequest {
         seconds,
@@ -192,10 +182,7 @@ async fn a_volume_drill_cuts_off_a_worker_from_which_the_volume_can_move() {
             ["invalid-drill"]
         );
     }
-    let plan = engine
-        .plan_drill(WHO, request("", 90))
-        .await
-        .expect("a plan");
+    let plan = accepted(engine.plan_drill(WHO, request("", 90))).await;
     assert_eq!(
         (
             plan.subject.as_str(),

@@ -11,7 +11,7 @@ const MARGIN_SECONDS: u64 = 15;
 pub fn node(
     request: &DrillRequest,
     desired: &DesiredState,
-    coordinators: Option<&Group>,
+    coordinators: &Group,
 ) -> Result<NodeName, Problem> {
     let refuse = |what: &str, next: &str| Err(Problem::new(Code::InvalidDrill, what).next(next));
     let workers = Vec::from_iter(desired.nodes.iter().filter(|it| it.worker));
@@ -33,8 +33,7 @@ pub fn node(
             format!("pass --for {needed}s or more, up to 2m; otherwise shorten deadNodes.after");
         return refuse("the node would return before it counts as dead", &next);
     }
-    let coordinates =
-        |it: &DesiredNode| coordinators.is_some_and(|group| group.up.contains(&it.name));
+    let coordinates = |it: &DesiredNode| coordinators.up.contains(&it.name);
     let named = workers
         .into_iter()
         .filter(|it| request.subject.is_empty() || it.name.0 == request.subject);
@@ -43,7 +42,7 @@ pub fn node(
             &format!("{} is not a worker of this cluster", request.subject),
             "name a worker, or none",
         ),
-        Some(it) if coordinates(it) && coordinators.and_then(Group::spare) == Some(0) => refuse(
+        Some(it) if coordinates(it) && coordinators.spare() == Some(0) => refuse(
             &format!(
                 "nothing moves a volume while {} is cut off, because the coordinator runs there",
                 it.name

@@ -83,7 +83,10 @@ pub async fn rotate(
     start(admission, OperationKind::EndpointRotate, entry, rotation).await
 }
 
-pub async fn roll_back(admission: &Admission<'_>, cluster: &str) -> Result<ApplyResponse, Problem> {
+pub async fn roll_back(
+    admission: &Admission<'_>,
+    RollBackEndpointRequest { cluster }: &RollBackEndpointRequest,
+) -> Result<ApplyResponse, Problem> {
     let mut entry = admission.shared.cluster_entry(cluster)?;
     let Some(rotation) = entry.value.active.endpoint_rotation().cloned() else {
         return Err(Problem::new(
@@ -149,10 +152,8 @@ pub async fn drop_old_address(
     let mut record = entry.value;
     let rotation = ActiveOperation::EndpointRotation(rotation);
     record.active.set(rotation);
-    let key = Key::cluster(&record.name);
     let transaction = Transaction::new()
-        .unchanged(key.clone(), entry.revision)
-        .put(key, &record)
+        .replace(Key::cluster(&record.name), entry.revision, &record)
         .audit(admission.caller, "endpoint-drop", record.name.clone());
     shared.commit(transaction).await?;
     shared.wake(&record.name);
@@ -172,8 +173,11 @@ pub fn repair_rotation(record: &ClusterRecord) -> EndpointRotation {
     }
 }
 
-pub async fn repair(admission: &Admission<'_>, cluster: &str) -> Result<ApplyResponse, Problem> {
-    let entry = admission.idle(cluster)?;
+pub async fn repair(
+    admission: &Admission<'_>,
+    request: &RepairEndpointRequest,
+) -> Result<ApplyResponse, Problem> {
+    let entry = admission.idle(&request.cluster)?;
     let rotation = repair_rotation(&entry.value);
     start(admission, OperationKind::EndpointRepair, entry, rotation).await
 }

@@ -16,14 +16,14 @@ mod status;
 mod unreachable;
 
 const OLD: &str = "10.0.0.1";
+/// The address of the load balancer.
 const NEW: &str = "10.0.0.99";
 const TICK: Duration = Duration::from_millis(20);
 
 fn file() -> String {
-    let nodes = etcd_nodes(THREE);
-    let lb = format!("  - {{name: lb, address: {NEW}, roles: [load-balancer]}}\n");
     format!(
-        "name: c\ndistribution: etcd\nendpoint: {OLD}:2379\nloadBalancer: {{mode: managed}}\nnodes:\n{nodes}{lb}"
+        "endpoint: {OLD}:2379\n{}",
+        crate::engine::tests::file(3, true)
     )
 }
 
@@ -55,10 +55,7 @@ async fn show(engine: &Engine) -> ShowEndpointResponse {
     let request = ShowEndpointRequest {
         cluster: "c".into(),
     };
-    engine
-        .show_endpoint(WHO, request)
-        .await
-        .expect("the endpoint")
+    accepted(engine.show_endpoint(WHO, request)).await
 }
 
 async fn rotate(engine: &Engine, soak: u32) -> String {
@@ -106,6 +103,13 @@ async fn until_stage(engine: &Engine, stage: &str) {
     assert!(waited.is_ok(), "{stage}: {:#?}", show(engine).await);
 }
 
+/// Starts a rotation, and waits until it soaks.
+async fn soaking(engine: &Engine, soak: u32) -> String {
+    let operation = rotate(engine, soak).await;
+    until_stage(engine, "soak").await;
+    operation
+}
+
 fn serving(world: &World, node: &str) -> Vec<String> {
     world.state().nodes[node].serving.iter().cloned().collect()
 }
@@ -135,8 +139,7 @@ async fn assert_at(world: &World, engine: &Engine, current: &str, dropped: &str)
 async fn moves_to_the_load_balancer_and_drops_the_old_name_last() {
     let (world, _store, engine) = formed().await;
     let before = world.state().done.len();
-    let operation = rotate(&engine, 5).await;
-    until_stage(&engine, "soak").await;
+    let operation = soaking(&engine, 5).await;
     for node in THREE {
         assert!(serves(&world, node, OLD) && serves(&world, node, NEW));
     }
@@ -211,8 +214,7 @@ async fn rolls_back_from_every_stage_before_the_drop() {
 async fn an_unreachable_node_blocks_only_the_drop() {
     let (world, _store, engine) = formed().await;
     power_off(&world, &["n3"]).await;
-    let operation = rotate(&engine, 1).await;
-    until_stage(&engine, "soak").await;
+    let operation = soaking(&engine, 1).await;
     sleep_secs(30).await;
     let status = show(&engine).await.rotation.expect("it waits for n3");
     assert_eq!(
@@ -230,8 +232,7 @@ async fn an_unreachable_node_blocks_only_the_drop() {
 async fn without_absent_skips_unreachable_nodes_and_updates_them_later() {
     let (world, _store, engine) = formed().await;
     power_off(&world, &["n3"]).await;
-    rotate(&engine, 600).await;
-    until_stage(&engine, "soak").await;
+    soaking(&engine, 600).await;
     drop_without_absent(&engine).await;
 
     assert!(
@@ -249,8 +250,7 @@ async fn without_absent_skips_unreachable_nodes_and_updates_them_later() {
 async fn the_old_address_is_kept_while_clients_use_it() {
     let (world, _store, engine) = formed().await;
     edit_node(&world, "n2", |it| it.dials = 3);
-    let operation = rotate(&engine, 2).await;
-    until_stage(&engine, "soak").await;
+    let operation = soaking(&engine, 2).await;
     sleep_secs(60).await;
     let status = show(&engine).await.rotation.expect("still in progress");
     assert_eq!(status.stage, "soak");

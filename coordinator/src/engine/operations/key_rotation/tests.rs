@@ -14,11 +14,7 @@ const NODES: [&str; 6] = ["n1", "n2", "n3", "n4", "n5", "lb"];
 
 /// The control planes are behind a load balancer.
 fn stacked(control_planes: usize, workers: usize, more: &str) -> String {
-    let nodes = kubeadm_nodes(control_planes, workers);
-    let lb = "  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n";
-    format!(
-        "name: c\ndistribution: kubeadm\nversion: v1.33.4\nloadBalancer: {{mode: managed}}\nnodes:\n{nodes}{lb}{more}"
-    )
+    balanced_cluster("v1.33.4", &kubeadm_nodes(control_planes, workers), more)
 }
 
 async fn formed(file: String) -> Cluster {
@@ -35,17 +31,12 @@ fn request(intent: RotationIntent, keys: &[&str]) -> RotateKeysRequest {
 }
 
 async fn plan(engine: &Engine, intent: RotationIntent, keys: &[&str]) -> PlanKeyRotationResponse {
-    engine
-        .plan_key_rotation(WHO, request(intent, keys))
-        .await
-        .expect("a plan")
+    accepted(engine.plan_key_rotation(WHO, request(intent, keys))).await
 }
 
 async fn begin(engine: &Engine, intent: RotationIntent, keys: &[&str]) -> Result<String, Problem> {
-    Ok(engine
-        .rotate_cluster_keys(WHO, request(intent, keys))
-        .await?
-        .operation)
+    let begun = engine.rotate_cluster_keys(WHO, request(intent, keys));
+    Ok(begun.await?.operation)
 }
 
 async fn rotate(engine: &Engine, intent: RotationIntent, keys: &[&str]) {

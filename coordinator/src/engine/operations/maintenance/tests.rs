@@ -2,13 +2,12 @@ use crate::engine::api::Engine;
 use crate::engine::testing::World;
 use crate::engine::tests::*;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest, Order, Problem};
+use quorate_proto::v1::{MaintenanceAction, MaintenanceRequest, Order};
 
 const FOUR: [&str; 4] = ["n1", "n2", "n3", "n4"];
 
 fn cluster(settings: &str) -> String {
-    let nodes = kubeadm_nodes(3, 1);
-    format!("name: c\ndistribution: kubeadm\nversion: v1.33.4\n{settings}\nnodes:\n{nodes}")
+    kubeadm_cluster("v1.33.4", &kubeadm_nodes(3, 1), &format!("{settings}\n"))
 }
 
 fn three_machines() -> String {
@@ -23,10 +22,8 @@ fn request(action: MaintenanceAction, nodes: &[&str]) -> MaintenanceRequest {
     }
 }
 
-async fn run(engine: &Engine, request: MaintenanceRequest) -> Result<(), Problem> {
-    let answer = engine.maintain_nodes(WHO, request).await?;
-    done(engine, &answer.operation).await;
-    Ok(())
+async fn maintain(engine: &Engine, action: MaintenanceAction, nodes: &[&str]) {
+    done(engine, &begin(engine, action, nodes).await).await;
 }
 
 async fn begin(engine: &Engine, action: MaintenanceAction, nodes: &[&str]) -> String {
@@ -42,9 +39,7 @@ fn is_cordoned(world: &World, node: &str) -> bool {
 async fn each_node_is_back_in_service_before_the_next_reboots() {
     let (world, _, engine) = bootstrap(World::new(&FOUR), three_machines()).await;
     let since = world.state().done.len();
-    run(&engine, request(MaintenanceAction::Reboot, &[]))
-        .await
-        .expect("admitted");
+    maintain(&engine, MaintenanceAction::Reboot, &[]).await;
     assert_eq!(recipients(&world, "reboot"), FOUR);
     let orders = orders_since(&world, since);
     let kinds = orders.iter().filter_map(|it| it.split(' ').next());
@@ -68,9 +63,7 @@ async fn a_node_is_out_of_the_frontends_from_its_drain_until_it_is_uncordoned() 
     let frontend = "frontends: [{name: shop, port: 80, backendPort: 30080, to: workers}]";
     let file = three_machines().replace("nodeLocal: true", frontend);
     let (world, _, engine) = bootstrap(World::new(&FOUR), file).await;
-    run(&engine, request(MaintenanceAction::Reboot, &["n2", "n4"]))
-        .await
-        .expect("admitted");
+    maintain(&engine, MaintenanceAction::Reboot, &["n2", "n4"]).await;
     sleep_secs(30).await;
     let (mut listed, mut seen) = (String::new(), Vec::new());
     for (order, _) in &world.state().deliveries {
@@ -127,16 +120,17 @@ async fn a_drained_node_returns_to_service_if_the_storage_check_keeps_refusing()
 async fn a_reboot_that_costs_the_endpoint_or_the_quorum_is_refused() {
     let (world, _, engine) = bootstrap(World::new(&FOUR), cluster("")).await;
     let reboot = |node| request(MaintenanceAction::Reboot, &[node]);
-    assert_code(run(&engine, reboot("n1")).await, "refused-downtime");
-    let accepted = MaintenanceRequest {
+    let ask = |node| engine.maintain_nodes(WHO, reboot(node));
+    assert_code(ask("n1").await, "refused-downtime");
+    let with_downtime = MaintenanceRequest {
         accept_downtime: true,
         ..reboot("n1")
     };
-    run(&engine, accepted).await.expect("admitted");
+    succeeds(&engine, engine.maintain_nodes(WHO, with_downtime)).await;
     power_off(&world, &["n3"]).await;
-    assert_code(run(&engine, reboot("n2")).await, "refused-quorum-loss");
-    assert_code(run(&engine, reboot("n3")).await, "refused-unreachable");
-    assert_code(run(&engine, reboot("n9")).await, "not-found-node");
+    assert_code(ask("n2").await, "refused-quorum-loss");
+    assert_code(ask("n3").await, "refused-unreachable");
+    assert_code(ask("n9").await, "not-found-node");
     assert_eq!(recipients(&world, "reboot"), ["n1"]);
 }
 
@@ -146,31 +140,22 @@ async fn the_only_load_balancer_behind_a_name_is_not_rebooted() {
         .replace("[worker]", "[load-balancer]");
     let (_world, _, engine) = bootstrap(World::new(&FOUR), file).await;
     let reboot = request(MaintenanceAction::Reboot, &["n4"]);
-    assert_code(run(&engine, reboot).await, "refused-downtime");
+    assert_code(engine.maintain_nodes(WHO, reboot).await, "refused-downtime");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_stays_drained_until_it_is_uncordoned() {
     let (world, _, engine) = bootstrap(World::new(&FOUR), cluster("")).await;
-    run(&engine, request(MaintenanceAction::Drain, &["n4"]))
-        .await
-        .expect("admitted");
+    maintain(&engine, MaintenanceAction::Drain, &["n4"]).await;
     assert!(is_cordoned(&world, "n4"));
-    run(&engine, request(MaintenanceAction::Uncordon, &["n4"]))
-        .await
-        .expect("admitted");
+    maintain(&engine, MaintenanceAction::Uncordon, &["n4"]).await;
     assert!(!is_cordoned(&world, "n4"));
     let required = MaintenanceRequest {
         only_required: true,
         ..request(MaintenanceAction::Reboot, &[])
     };
-    assert!(
-        engine
-            .maintain_nodes(WHO, required)
-            .await
-            .expect("admitted")
-            .nothing_to_do
-    );
+    let answer = accepted(engine.maintain_nodes(WHO, required)).await;
+    assert!(answer.nothing_to_do);
 }
 
 #[tokio::test(start_paused = true)]
@@ -215,14 +200,8 @@ async fn a_patch_drains_only_nodes_with_updates_and_reboots_only_where_needed() 
 #[tokio::test(start_paused = true)]
 async fn no_node_goes_down_outside_the_window() {
     let world = World::new(&FOUR);
-    let at = |minutes: u64| format!("{:02}:{:02}", minutes / 60 % 24, minutes % 60);
     let opens = world.now_ms() / 60_000 + 15;
-    let file = format!(
-        "{}maintenance: {{window: {}-{}}}\n",
-        three_machines(),
-        at(opens),
-        at(opens + 2)
-    );
+    let file = three_machines() + &maintenance_window(opens, opens + 2);
     let (world, _, engine) = bootstrap(world, file).await;
     edit_nodes(&world, &FOUR, |it| it.wear.updates = Some(true));
     edit_node(&world, "n2", |it| it.hangs_at = Some("patch-node"));

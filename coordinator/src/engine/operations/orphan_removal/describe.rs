@@ -7,26 +7,22 @@ use quorate_proto::v1::{PlanRemovalResponse, RemovalRequest};
 
 pub fn plan(admission: &Admission<'_>, request: &RemovalRequest) -> PlanRemovalResponse {
     let node = format!("the etcd member {:x}", request.member);
-    let proposal = match evaluate(admission, request) {
-        Ok(proposal) => proposal,
-        Err(problem) => {
-            return PlanRemovalResponse {
-                node,
-                refusals: vec![problem],
-                ..PlanRemovalResponse::default()
-            };
-        }
-    };
     let mut answer = PlanRemovalResponse {
-        cluster: proposal.updated.name.clone(),
         node,
-        member: request.member,
-        revision: proposal.entry.value.revision,
-        refusals: proposal.refusals.clone(),
         ..PlanRemovalResponse::default()
     };
-    if answer.refusals.is_empty() {
-        (answer.stages, answer.quorum) = plan::predict(&proposal.updated, &proposal.observation);
+    match evaluate(admission, request) {
+        Err(problem) => answer.refusals.push(problem),
+        Ok(proposal) => {
+            if proposal.refusals.is_empty() {
+                (answer.stages, answer.quorum) =
+                    plan::predict(&proposal.updated, &proposal.observation);
+            }
+            answer.cluster = proposal.updated.name;
+            answer.member = request.member;
+            answer.revision = proposal.entry.value.revision;
+            answer.refusals = proposal.refusals;
+        }
     }
     answer
 }

@@ -88,10 +88,7 @@ async fn a_started_orphan_is_reported_and_removed_on_request() {
         let named = problems.iter().any(|it| it.next.contains(command));
         assert!(named, "check reports it too");
 
-        let plan = engine
-            .plan_removal(WHO, orphan_removal())
-            .await
-            .expect("plan");
+        let plan = accepted(engine.plan_removal(WHO, orphan_removal())).await;
         assert_eq!(plan.refusals, []);
         remove(&engine, orphan_removal()).await;
         assert!(!listed(&world));
@@ -141,8 +138,10 @@ async fn apply_supersedes_a_blocked_orphan_removal() {
     world.state().refused.insert("remove-member");
     let started = begin_removal(&engine, orphan_removal()).await;
     sleep_secs(5).await;
-    let record = engine.shared.operation(&started).expect("store");
-    assert_eq!(record.expect("operation").state.as_str(), "running");
+    assert_eq!(
+        operation_record(&engine, &started).state.as_str(),
+        "running"
+    );
     world.state().refused.clear();
     converge(&engine, changed_file(3)).await;
     assert_eq!(cluster_record(&engine).active.orphan_removal(), None);
@@ -153,13 +152,7 @@ async fn apply_supersedes_a_blocked_orphan_removal() {
 async fn removal_is_refused_for_a_non_orphan_or_without_quorum() {
     let (world, _store, engine) = three_members().await;
     add(&world, "stranger", false);
-    let refused = async |request: RemovalRequest| {
-        let plan = engine.plan_removal(WHO, request.clone()).await;
-        let reported = plan.expect("a plan").refusals;
-        let problem = engine.remove_node(WHO, request).await.expect_err("refused");
-        assert_eq!(reported[0].code, problem.code);
-        problem.code
-    };
+    let refused = async |request| refused_removal(&engine, request).await.code;
     sleep_secs(30).await;
     let member = |member| RemovalRequest {
         member,

@@ -1,6 +1,6 @@
 //! Validates a request for a recovery, and starts or resumes the recovery.
 
-use super::precheck::{self, RequestedSource, Survey, not_a_member};
+use super::precheck::{self, Survey, not_a_member};
 use crate::engine::execute::query;
 use crate::engine::observe::{facts_from, pace};
 use crate::engine::operations::admission::{self, Admission};
@@ -157,17 +157,12 @@ pub fn evaluate(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<
         });
     }
     let mut refusals: Vec<Problem> = conflict(admission, record, &facts).into_iter().collect();
-    let survey = precheck::survey(shared, record, &facts, &without);
-    let requested = RequestedSource {
-        member: &request.from_member,
-        snapshot: &request.snapshot,
-    };
+    let survey = precheck::survey(shared, record, &facts, &without, request);
     if refusals.is_empty() {
-        refusals = survey.refusals(&requested);
+        refusals = survey.refusals();
     }
-    let source = survey.source(&requested);
-    let source = source.filter(|_| refusals.is_empty());
-    let snapshot = source.and_then(|it| it.snapshot(requested.snapshot).cloned());
+    let source = survey.source().filter(|_| refusals.is_empty());
+    let snapshot = source.and_then(|it| it.snapshot(&request.snapshot).cloned());
     let recovery = source.map(|source| Recovery {
         id: shared.new_id().to_string(),
         node: NodeName(source.name.clone()),

@@ -4,7 +4,7 @@ use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
 use quorate_planner::model::{ChangeKind, Facts, MemberList, NodeName};
 use quorate_planner::safety::quorum;
-use quorate_proto::v1::{Code, EtcdView, Problem, SnapshotInfo};
+use quorate_proto::v1::{Code, EtcdView, Problem, RecoveryRequest, SnapshotInfo};
 use std::collections::BTreeSet;
 
 /// One etcd member, as its agent reports it.
@@ -30,12 +30,6 @@ impl Survivor {
     }
 }
 
-/// The source that the operator requested. A field is empty if it was not given.
-pub struct RequestedSource<'a> {
-    pub member: &'a str,
-    pub snapshot: &'a str,
-}
-
 pub struct Survey<'a> {
     pub record: &'a ClusterRecord,
     pub facts: &'a Facts,
@@ -43,6 +37,7 @@ pub struct Survey<'a> {
     /// The number of voters according to etcd's members, or else according to the cluster file.
     pub voters: usize,
     pub without: &'a BTreeSet<NodeName>,
+    request: &'a RecoveryRequest,
 }
 
 pub fn survey<'a>(
@@ -50,6 +45,7 @@ pub fn survey<'a>(
     record: &'a ClusterRecord,
     facts: &'a Facts,
     without: &'a BTreeSet<NodeName>,
+    request: &'a RecoveryRequest,
 ) -> Survey<'a> {
     let agents = shared.agents_of(record);
     let mut listed = 0;
@@ -89,6 +85,7 @@ pub fn survey<'a>(
         voters: if listed > 0 { listed } else { in_file },
         members,
         without,
+        request,
     }
 }
 
@@ -146,28 +143,27 @@ impl Survey<'_> {
     }
 
     /// The requested member or a holder of the requested snapshot. The default is the survivor with the highest applied index.
-    pub fn source(&self, requested: &RequestedSource<'_>) -> Option<&Survivor> {
-        let named = |it: &&Survivor| requested.member.is_empty() || it.name == requested.member;
-        if !requested.snapshot.is_empty() {
-            let holds = |it: &&Survivor| it.snapshot(requested.snapshot).is_some();
+    pub fn source(&self) -> Option<&Survivor> {
+        let (member, snapshot) = (&self.request.from_member, &self.request.snapshot);
+        let mut named = self
+            .candidates()
+            .filter(|survivor| member.is_empty() || survivor.name == *member);
+        if !snapshot.is_empty() {
             // A reset keeps snapshots, so a node that has yet to join again may hold one. It is used only if it is named.
-            let can_restore = |it: &&Survivor| it.has_etcd || !requested.member.is_empty();
-            return self
-                .candidates()
-                .filter(named)
-                .filter(can_restore)
-                .find(holds);
+            let can_restore = |survivor: &Survivor| survivor.has_etcd || !member.is_empty();
+            return named
+                .find(|survivor| can_restore(survivor) && survivor.snapshot(snapshot).is_some());
         }
-        if !requested.member.is_empty() {
-            return self.candidates().find(named);
+        if !member.is_empty() {
+            return named.next();
         }
         let reporting = self.candidates().filter(|it| it.applied.is_some());
         // On a tie, the first in the cluster file wins.
         reporting.reduce(|best, it| if it.applied > best.applied { it } else { best })
     }
 
-    pub fn refusals(&self, requested: &RequestedSource<'_>) -> Vec<Problem> {
-        let from_snapshot = !requested.snapshot.is_empty();
+    pub fn refusals(&self) -> Vec<Problem> {
+        let from_snapshot = !self.request.snapshot.is_empty();
         // A snapshot may be restored despite a quorum, because bad data is replicated to every member.
         let quorum = self.quorum_refusal().filter(|_| !from_snapshot);
         let mut problems: Vec<Problem> = quorum.into_iter().collect();
@@ -175,19 +171,19 @@ impl Survey<'_> {
         problems.extend(self.api_server_refusals());
         if problems.is_empty() {
             problems.extend(match from_snapshot {
-                true => self.snapshot_refusal(requested).into_iter().collect(),
-                false => self.source_refusals(requested),
+                true => self.snapshot_refusal().into_iter().collect(),
+                false => self.source_refusals(),
             });
         }
         problems
     }
 
     /// Refuses unless a usable member holds the snapshot.
-    fn snapshot_refusal(&self, requested: &RequestedSource<'_>) -> Option<Problem> {
-        if self.source(requested).is_some() {
+    fn snapshot_refusal(&self) -> Option<Problem> {
+        if self.source().is_some() {
             return None;
         }
-        let holds = |it: &&Survivor| it.snapshot(requested.snapshot).is_some();
+        let holds = |it: &&Survivor| it.snapshot(&self.request.snapshot).is_some();
         let holders: Vec<&str> = (self.members.iter().filter(holds))
             .map(|it| it.name.as_str())
             .collect();
@@ -198,13 +194,13 @@ impl Survey<'_> {
                 names.join(", ")
             ),
         };
-        let what = match requested.member {
+        let what = match self.request.from_member.as_str() {
             "" => "no surviving member holds this snapshot".to_owned(),
             member => format!("{member} does not hold this snapshot, or is not a surviving member"),
         };
         Some(
             Problem::new(Code::MissingSnapshot, what)
-                .at(requested.snapshot)
+                .at(&self.request.snapshot)
                 .because(because)
                 .next(format!(
                     "quorate snapshot list --cluster {}",
@@ -284,12 +280,12 @@ impl Survey<'_> {
     }
 
     /// Refuses if there is no source, or if another member may have newer data.
-    fn source_refusals(&self, requested: &RequestedSource<'_>) -> Vec<Problem> {
-        let (cluster, named) = (&self.record.name, requested.member);
+    fn source_refusals(&self) -> Vec<Problem> {
+        let (cluster, named) = (&self.record.name, self.request.from_member.as_str());
         let from_snapshot = format!(
             "quorate snapshot list --cluster {cluster}; quorate cluster recover {cluster} --snapshot ID"
         );
-        let Some(source) = self.source(requested) else {
+        let Some(source) = self.source() else {
             let what = match (named, self.candidates().count()) {
                 ("", 0) => "no surviving member has usable data".to_owned(),
                 ("", _) => "no surviving member reports its applied index".to_owned(),

@@ -41,12 +41,8 @@ fn assert_recovered(world: &World, engine: &Engine, members: &[&str], source: &s
     assert_eq!(world.state().recovered.len(), 1);
     assert_bootstrapped_once(world);
     let record = cluster_record(engine);
-    let names = record
-        .spec
-        .nodes
-        .iter()
-        .map(|node| node.config.name.clone());
-    assert_eq!(names.collect::<Vec<_>>(), members);
+    let names = record.spec.nodes.iter().map(|node| &*node.config.name);
+    assert_eq!(Vec::from_iter(names), members);
     assert_eq!(record.bootstrap_node.as_deref(), Some(source));
     assert!(record.formation.is_formed());
     assert!(record.active.recovery().is_none() && record.dirty.is_empty());
@@ -89,12 +85,8 @@ async fn other_survivors_are_stopped_first_and_join_again() {
     done(&engine, &begun).await;
     assert_recovered(&world, &engine, &["n4", "n5"], "n5");
     let orders = orders_since(&world, before);
-    let at = |order: &str| {
-        let found = orders.iter().position(|it| it == order);
-        found.unwrap_or_else(|| panic!("{order}: {orders:?}"))
-    };
-    assert!(at("stop-serving n4") < at("recover-member n5"));
-    assert!(at("recover-member n5") < at("reset n4") && at("reset n4") < at("start-member n4"));
+    let (stop, recover) = ("stop-serving n4", "recover-member n5");
+    assert_sequence(&orders, &[stop, recover, "reset n4", "start-member n4"]);
 }
 
 /// The source dies while it forces the single-member cluster.

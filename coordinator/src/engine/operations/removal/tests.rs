@@ -21,9 +21,7 @@ const TICK: Duration = Duration::from_millis(20);
 
 fn file(members: &[&str]) -> String {
     let head = "name: c\ndistribution: etcd\nendpoint: 10.0.0.99:2379\nloadBalancer: {mode: managed}\nnodes:\n";
-    head.to_owned()
-        + &etcd_nodes(members)
-        + "  - {name: lb, address: 10.0.0.99, roles: [load-balancer]}\n"
+    head.to_owned() + &etcd_nodes(members) + BALANCER
 }
 
 async fn formed(members: &[&str]) -> Cluster {
@@ -40,17 +38,6 @@ fn replacement(node: &str, successor: &str, address: &str) -> RemovalRequest {
     }
 }
 
-async fn refused(engine: &Engine, request: RemovalRequest) -> Problem {
-    let plan = engine.plan_removal(WHO, request.clone()).await;
-    let planned = plan.expect("a plan").refusals;
-    let problem = engine.remove_node(WHO, request).await.expect_err("refused");
-    assert!(
-        planned.iter().any(|it| it.code == problem.code),
-        "{planned:?}"
-    );
-    problem
-}
-
 /// The node names in the desired state. Asserts that no removal is active.
 fn desired_nodes(engine: &Engine) -> Vec<String> {
     let record = cluster_record(engine);
@@ -63,8 +50,7 @@ fn desired_nodes(engine: &Engine) -> Vec<String> {
 async fn a_healthy_member_is_removed_gracefully_and_can_rejoin() {
     let (world, _store, engine) = formed(&THREE).await;
     let before = world.state().done.len();
-    let plan = engine.plan_removal(WHO, removal("n1")).await;
-    let plan = plan.expect("plan");
+    let plan = accepted(engine.plan_removal(WHO, removal("n1"))).await;
     let numbers = |it: &QuorumEffect| (it.voters, it.quorum, it.tolerance);
     let effects: Vec<_> = plan.quorum.iter().map(numbers).collect();
     assert_eq!(effects, [(3, 2, 1), (2, 2, 0)], "{plan:#?}");
@@ -78,17 +64,8 @@ async fn a_healthy_member_is_removed_gracefully_and_can_rejoin() {
     assert_eq!(voters(&world), ["n2", "n3"]);
     assert_eq!(desired_nodes(&engine), ["n2", "n3", "lb"]);
     let orders = orders_since(&world, before);
-    let removed = orders.iter().position(|it| it.starts_with("remove-member"));
-    let at = |order: &str| orders.iter().position(|it| it == order);
-    let (out, stop, reset) = (
-        at("configure-load-balancer lb"),
-        at("stop-serving n1"),
-        at("reset n1"),
-    );
-    assert!(
-        out < stop && stop < removed && removed < reset && out.is_some(),
-        "{orders:?}"
-    );
+    let (out, stop) = ("configure-load-balancer lb", "stop-serving n1");
+    assert_sequence(&orders, &[out, stop, "remove-member", "reset n1"]);
     let drained: Vec<&String> = orders.iter().filter(|it| it.starts_with("drain")).collect();
     assert!(drained.is_empty(), "etcd has no pods: {drained:?}");
     assert_eq!(world.state().revoked, ["n1"]);
@@ -130,12 +107,10 @@ async fn connections_drain_with_a_countdown_before_the_member_stops() {
 #[tokio::test(start_paused = true)]
 async fn a_dead_member_is_removed_with_the_dead_flag() {
     let (world, _store, engine) = formed(&THREE).await;
-    assert_eq!(
-        refused(&engine, dead(removal("n3"))).await.code,
-        "refused-alive"
-    );
+    let alive = refused_removal(&engine, dead(removal("n3"))).await;
+    assert_eq!(alive.code, "refused-alive");
     power_off(&world, &["n3"]).await;
-    let away = refused(&engine, removal("n3")).await;
+    let away = refused_removal(&engine, removal("n3")).await;
     assert_eq!(away.code, "refused-away");
     assert!(away.next.contains("--dead"), "{away}");
     let before = world.state().done.len();
@@ -152,12 +127,10 @@ async fn a_dead_member_is_removed_with_the_dead_flag() {
 async fn a_node_that_died_after_promotion_can_be_removed() {
     let (world, store, engine) = formed(&THREE).await;
     power_off(&world, &["n3"]).await;
+    let node = NodeName("n3".into());
     let change = MembershipChange {
-        kind: ChangeKind::Join,
-        node: NodeName("n3".into()),
-        peer_url: "https://10.0.0.3:2380".into(),
-        since: Time(0),
         started: true,
+        ..MembershipChange::new(ChangeKind::Join, &node, "https://10.0.0.3:2380", Time(0))
     };
     let lock = Transaction::new().put(Key::membership_lock("c"), &MembershipLockRecord { change });
     store.commit(lock).await.expect("written");
@@ -169,12 +142,12 @@ async fn a_node_that_died_after_promotion_can_be_removed() {
 async fn a_quorum_refusal_shows_the_voter_counts() {
     let (world, _store, engine) = formed(&THREE).await;
     power_off(&world, &["n2"]).await;
-    let one_down = refused(&engine, removal("n3")).await;
+    let one_down = refused_removal(&engine, removal("n3")).await;
     assert_eq!(one_down.code, "refused-quorum-loss");
     let numbers = "1 of 2 voters would be healthy; 2 are needed";
     assert!(one_down.what.contains(numbers), "{one_down}");
     power_off(&world, &["n3"]).await;
-    let two_down = refused(&engine, dead(removal("n3"))).await;
+    let two_down = refused_removal(&engine, dead(removal("n3"))).await;
     assert_eq!(two_down.code, "refused-quorum-loss");
     let numbers = "1 of 3 voters respond; 2 are needed";
     assert!(two_down.what.contains(numbers), "{two_down}");
@@ -223,10 +196,7 @@ async fn a_removal_excludes_other_operations() {
     done(&engine, &operation).await;
 
     // A rotation also blocks a removal.
-    let started = engine
-        .rotate_endpoint(WHO, rotation)
-        .await
-        .expect("started");
+    let started = accepted(engine.rotate_endpoint(WHO, rotation)).await;
     let busy = engine.remove_node(WHO, removal("n2")).await;
     assert_eq!(busy.expect_err("rotating").code, "refused-busy");
     done(&engine, &started.operation).await;
@@ -290,12 +260,7 @@ async fn the_storage_check_blocks_a_removal_until_it_passes() {
         let text = with_check(&THREE);
         converge(&engine, text.clone()).await;
         let plan = plan_request(text.replace("storage-ok", "anything"));
-        let planned = engine.plan(WHO, plan.clone()).await.expect("a plan");
-        let request = ApplyRequest {
-            plan: Some(plan),
-            expected_revision: planned.revision,
-        };
-        let denied = engine.apply("operator/bob", request).await;
+        let denied = submit(&engine, "operator/bob", plan).await;
         assert_code(denied, "denied-storage-command");
         world.state().storage = Some("1 of 3 copies".to_owned());
         let request = RemovalRequest {

@@ -12,8 +12,8 @@ use crate::instruments::INSTRUMENTS;
 use crate::store::{Revision, Transaction};
 use quorate_planner::model::{ActiveOperation, DesiredState, Facts, PutBack, Repair};
 use quorate_proto::v1::{
-    ApplyResponse, CheckLine, Cure, Problem, RenewClusterCertificatesRequest, RepairRequest,
-    RepairResponse,
+    ApplyResponse, CheckLine, Cure, Problem, RenewClusterCertificatesRequest,
+    RepairEndpointRequest, RepairRequest, RepairResponse,
 };
 
 /// `lines` are the cluster's checks.
@@ -102,22 +102,17 @@ async fn start_operation(
             .map(|it| it.1.clone())
             .filter(|it| !it.is_empty()),
     );
+    let cluster = cluster.to_owned();
     match nodes.first() {
         Some(node) if cure == Cure::RebuildMember => removal::admit::rebuild(admission, node).await,
         Some(_) if cure == Cure::Reboot => {
             maintenance::admit::begin(admission, &select::reboot(nodes)).await
         }
         _ if cure == Cure::RenewCertificates => {
-            renewal::admit::begin(
-                admission,
-                &RenewClusterCertificatesRequest {
-                    cluster: cluster.to_owned(),
-                    nodes,
-                },
-            )
-            .await
+            let request = RenewClusterCertificatesRequest { cluster, nodes };
+            renewal::admit::begin(admission, &request).await
         }
-        _ => endpoint_rotation::admit::repair(admission, cluster).await,
+        _ => endpoint_rotation::admit::repair(admission, &RepairEndpointRequest { cluster }).await,
     }
 }
 

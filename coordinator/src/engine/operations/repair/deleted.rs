@@ -2,6 +2,7 @@
 
 use super::select::{self, Cures};
 use crate::engine::execute::query;
+use crate::engine::names::is_listed;
 use crate::engine::observe::{Observation, components, missing};
 use crate::engine::operations::plan;
 use crate::engine::shared::Shared;
@@ -98,12 +99,8 @@ impl Deleted {
         lines: &[CheckLine],
         named: &[String],
     ) -> Vec<CheckLine> {
-        self.objects.retain(|object| {
-            !object.unseen
-                || named
-                    .iter()
-                    .any(|name| name.eq_ignore_ascii_case(missing::check(object).0.as_ref()))
-        });
+        self.objects
+            .retain(|object| !object.unseen || is_listed(named, missing::check(object).0));
         let mut lines = lines.to_vec();
         for finding in lines.iter_mut().filter_map(|line| line.finding.as_mut()) {
             if finding.cure() == Some(Cure::RestoreObjects) {

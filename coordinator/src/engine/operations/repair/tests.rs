@@ -10,9 +10,7 @@ async fn cluster(settings: &str) -> Cluster {
     let nodes = kubeadm_nodes(3, 1).replace("[control-plane]", "[control-plane, load-balancer]");
     let endpoint =
         "endpoint: 10.0.0.100:8443\nloadBalancer: {mode: managed, virtualIP: 10.0.0.100}";
-    let file = format!(
-        "name: c\ndistribution: kubeadm\nversion: v1.33.4\n{endpoint}\n{settings}\nnodes:\n{nodes}"
-    );
+    let file = kubeadm_cluster("v1.33.4", &nodes, &format!("{endpoint}\n{settings}\n"));
     bootstrap(World::new(&FOUR), file).await
 }
 
@@ -129,12 +127,7 @@ async fn without_auto_repair_only_the_named_and_confirmed_cures_run() {
     sleep_secs(120).await;
     assert_eq!(count_orders(&world, "repair"), 0);
 
-    let plan = async |checks| {
-        engine
-            .plan_repair(WHO, request(checks))
-            .await
-            .expect("a plan")
-    };
+    let plan = async |checks| accepted(engine.plan_repair(WHO, request(checks))).await;
     let all = plan(&[]).await;
     assert_eq!(
         Vec::from_iter(all.cures.iter().map(|it| &it.cure)),

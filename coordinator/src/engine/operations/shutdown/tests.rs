@@ -46,10 +46,7 @@ fn running_nodes(world: &World) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn a_cluster_stops_in_order_stays_stopped_and_starts() {
     let (world, _store, engine) = formed().await;
-    let plan = engine
-        .plan_power(WHO, power_request(false))
-        .await
-        .expect("a plan");
+    let plan = accepted(engine.plan_power(WHO, power_request(false))).await;
     let stages: Vec<Vec<String>> = plan
         .stages
         .iter()
@@ -70,9 +67,8 @@ async fn a_cluster_stops_in_order_stays_stopped_and_starts() {
     sleep_secs(3_600).await;
     assert_eq!(world.state().done.len(), before);
     assert_code(apply(&engine, file(3, true)).await, "refused-stopped");
-    let plan = engine.plan_removal(WHO, removal("n3")).await;
-    let plan = plan.expect("a plan");
-    assert_eq!(plan.refusals[0].code, "refused-stopped", "{plan:?}");
+    let refusal = refused_removal(&engine, removal("n3")).await;
+    assert_eq!(refusal.code, "refused-stopped", "{refusal}");
     let again = request_power(&engine, false).await.expect("accepted");
     assert!(again.nothing_to_do);
 

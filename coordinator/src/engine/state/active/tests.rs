@@ -2,9 +2,8 @@
 
 use super::*;
 use crate::engine::state::records::ClusterRecord;
-use crate::spec::resolve::resolve;
+use crate::spec::resolve::valid;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 
 /// The state of each operation in its stored form.
 fn stored_states() -> Value {
@@ -28,8 +27,7 @@ fn stored_states() -> Value {
 fn minimal() -> Value {
     let file =
         "name: c\ndistribution: etcd\nnodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]\n";
-    let spec = resolve(file, &BTreeMap::new(), &|_| None).expect("a valid file");
-    json!({"id": "c", "name": "c", "revision": 1, "spec": spec, "founder": "n1", "dirty": [], "operation": null})
+    json!({"id": "c", "name": "c", "revision": 1, "spec": valid(file), "founder": "n1", "dirty": [], "operation": null})
 }
 
 /// Reads a record that has only these operations, and checks that it is written back unchanged.

@@ -83,10 +83,9 @@ fn a_release_is_out_of_support_after_its_last_day() {
         ("v1.31.4", 1, true),
         ("v1.99.0", 1, false),
     ] {
-        let spec =
-            crate::spec::resolve::resolve(&cluster(version, 1, ""), &Default::default(), &|_| None);
+        let spec = crate::spec::resolve::valid(&cluster(version, 1, ""));
         let now = quorate_planner::model::Time(LAST_DAY_OF_1_31_MS + days * 86_400_000);
-        let found = crate::engine::observe::versions::support_ended(&spec.expect("valid"), now);
+        let found = crate::engine::observe::versions::support_ended(&spec, now);
         assert_eq!(
             found.is_some_and(|it| it.what.contains("2025-11-11")),
             warns,

@@ -6,11 +6,9 @@ const NODES: [&str; 6] = ["n1", "n2", "n3", "n4", "n5", "lb"];
 
 /// Three control planes, two workers and a load balancer. The endpoint is the first control plane's address.
 async fn formed() -> Cluster {
-    let head = format!(
-        "name: c\ndistribution: kubeadm\nversion: v1.33.13\nendpoint: {OLD}:6443\nloadBalancer: {{mode: managed}}\nnodes:\n"
-    );
-    let lb = format!("  - {{name: lb, address: {NEW}, roles: [load-balancer]}}\n");
-    bootstrap(World::new(&NODES), head + &kubeadm_nodes(3, 2) + &lb).await
+    let endpoint = format!("endpoint: {OLD}:6443\n");
+    let file = balanced_cluster("v1.33.13", &kubeadm_nodes(3, 2), &endpoint);
+    bootstrap(World::new(&NODES), file).await
 }
 
 /// Asserts that every endpoint reference uses the new address, and that no object names the old one.
@@ -116,8 +114,7 @@ async fn check_reports_outdated_references_and_silent_nodes() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_rollback_resumes_when_it_is_requested_again() {
     let (world, _store, engine) = formed().await;
-    rotate(&engine, 600).await;
-    until_stage(&engine, "soak").await;
+    soaking(&engine, 600).await;
     for (refused, expected) in [(vec!["set-node-endpoint"], "failed"), (vec![], "done")] {
         world.state().refused = refused.into_iter().collect();
         let rollback = roll_back(&engine).await;

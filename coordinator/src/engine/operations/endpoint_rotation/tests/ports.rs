@@ -15,7 +15,7 @@ async fn the_frontend_in_use_keeps_its_name() {
             ..rotation_to(NEW, port)
         };
         engine.rotate_endpoint(WHO, to).await.expect("begun");
-        let mut record = engine.shared.cluster_entry("c").expect("c").value;
+        let mut record = cluster_record(&engine);
         let rotation = record
             .active
             .endpoint_rotation()

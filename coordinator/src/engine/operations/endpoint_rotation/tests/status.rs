@@ -5,8 +5,7 @@ use super::*;
 #[tokio::test(start_paused = true)]
 async fn the_status_shows_when_the_soak_ends() {
     let (_world, _store, engine) = formed().await;
-    rotate(&engine, 600).await;
-    until_stage(&engine, "soak").await;
+    soaking(&engine, 600).await;
     sleep_secs(2).await;
     let rotation = show(&engine).await.rotation.expect("a rotation");
     assert!(rotation.soak_ends_unix_ms > 0, "{rotation:?}");

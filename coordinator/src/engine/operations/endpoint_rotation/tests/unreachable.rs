@@ -6,8 +6,7 @@ use super::*;
 #[tokio::test(start_paused = true)]
 async fn a_control_plane_that_missed_only_the_drop_loses_the_old_san_later() {
     let (world, _store, engine) = formed().await;
-    rotate(&engine, 600).await;
-    until_stage(&engine, "soak").await;
+    soaking(&engine, 600).await;
     power_off(&world, &["n3"]).await;
     drop_without_absent(&engine).await;
     assert!(serves(&world, "n3", OLD));

@@ -55,10 +55,7 @@ async fn a_machine_with_old_data_is_reset_before_it_joins() {
     world.state().nodes.insert("n2".to_owned(), old_state);
     done(&engine, &operation).await;
     assert_eq!(voters(&world), THREE);
-    let orders = orders_since(&world, before);
-    let at = |kind: &str| orders.iter().position(|it| it.starts_with(kind));
-    let reset = at("reset n2");
-    assert!(reset.is_some() && reset < at("add-member"), "{orders:?}");
+    assert_sequence(&orders_since(&world, before), &["reset n2", "add-member"]);
     engine.stop();
 }
 
@@ -138,7 +135,7 @@ async fn a_worker_that_failed_preflight_is_replaced() {
 #[tokio::test(start_paused = true)]
 async fn the_only_member_is_replaced() {
     let (world, _store, engine) = formed(&["n1"]).await;
-    let last = refused(&engine, removal("n1")).await;
+    let last = refused_removal(&engine, removal("n1")).await;
     assert_eq!(last.code, "refused-quorum-loss");
     assert!(last.what.contains("last voter"), "{last}");
     world.enroll("n2", "n2");

@@ -1,6 +1,7 @@
 //! Tests settings that cannot be applied to joined nodes, and that stay pending until those nodes are replaced.
 
 use super::*;
+use crate::engine::testing::finding;
 use quorate_proto::v1::Code;
 
 const CERT_SAN: &str = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
@@ -104,12 +105,8 @@ async fn a_disabled_kube_proxy_is_no_longer_pending_once_it_is_deleted() {
         ("KubeProxy", "not installed", true),
     ] {
         edit_report(&world, "n1", |report| {
-            report.kube.as_mut().expect("a view").cluster_components = vec![Finding {
-                name: name.to_owned(),
-                severity: Severity::Ok as i32,
-                problem: Some(Problem::new(Code::Ok, seen)),
-                cure: String::new(),
-            }];
+            let found = finding(name, Severity::Ok, Some(Problem::new(Code::Ok, seen)));
+            report.kube.as_mut().expect("a view").cluster_components = vec![found];
         });
         let plan = plan_file(&engine, cluster_file(&THREE, NO_PROXY)).await;
         assert_eq!(plan.nothing_to_do, settled, "{name}: {seen}");
