@@ -39,7 +39,7 @@ impl Downloads {
         fetches
     }
 
-    /// Starts the downloads that are not running yet.
+    /// Starts the downloads that are not running yet, and announces those that the cache does not have in full.
     pub fn add<'a>(&mut self, artifacts: impl IntoIterator<Item = &'a ArtifactRef>) {
         let semaphore = Arc::new(Semaphore::new(MAX_CONCURRENT));
         let (mut count, mut bytes) = (0, 0);
@@ -47,8 +47,11 @@ impl Downloads {
             if self.running.contains_key(&artifact.digest) {
                 continue;
             }
-            count += 1;
-            bytes += artifact.size;
+            let received = self.context.artifacts.received(artifact);
+            if received == 0 || received < artifact.size {
+                count += 1;
+                bytes += artifact.size - received;
+            }
             let (semaphore, source) = (semaphore.clone(), self.context.artifacts.clone());
             let wanted = artifact.clone();
             let download = tokio::spawn(async move {
@@ -61,8 +64,9 @@ impl Downloads {
         }
         if count > 0 {
             let mebibytes = bytes.div_ceil(1024 * 1024);
+            let noun = if count == 1 { "artifact" } else { "artifacts" };
             self.context
-                .say(format!("fetching {count} artifacts, {mebibytes} MiB"));
+                .say(format!("fetching {count} {noun}, {mebibytes} MiB"));
         }
     }
 
@@ -110,7 +114,7 @@ mod tests {
             }
 
             fn received(&self, artifact: &ArtifactRef) -> u64 {
-                artifact.size / 2
+                artifact.size.min(10)
             }
         }
         let (mut context, said) = context(FakeArtifacts::of(&[]));
@@ -125,6 +129,7 @@ mod tests {
         let waited = tokio::time::timeout(crate::activity::INTERVAL / 2, wait).await;
         assert!(waited.is_err());
         assert_eq!(said.activities(), [Task::DownloadArtifacts.at(20, 40, "")]);
+        assert_eq!(said.lines(), ["fetching 1 artifact, 1 MiB"]);
     }
 
     #[tokio::test]
