@@ -316,9 +316,15 @@ impl Engine {
         caller: &str,
         request: PowerRequest,
     ) -> Result<ApplyResponse, Problem> {
-        match request.forget.is_empty() {
-            true => shutdown::admit::begin(&self.admission(caller), &request).await,
-            false => shutdown::forget::begin(&self.admission(caller), &request).await,
+        let admission = self.admission(caller);
+        let stop_or_start = || shutdown::admit::begin(&admission, &request);
+        if !request.forget.is_empty() {
+            retry_on_conflict(|| shutdown::forget::begin(&admission, &request)).await
+        } else if request.on || request.without_snapshot {
+            retry_on_conflict(stop_or_start).await
+        } else {
+            // Each attempt would take another snapshot.
+            stop_or_start().await
         }
     }
 
