@@ -81,12 +81,19 @@ pub struct IssuedArgs {
     /// Filter by identity, such as agent/* or admin/root; * is a wildcard
     pub identity: Option<String>,
     /// Filter by state
-    #[arg(long, value_parser = ["live", "expired", "revoked"])]
-    pub state: Option<String>,
+    #[arg(long, value_enum)]
+    pub state: Option<IssuedState>,
     #[command(flatten)]
     pub limit: LimitArgs,
     #[command(flatten)]
     pub output: OutputArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum IssuedState {
+    Live,
+    Expired,
+    Revoked,
 }
 
 impl CertificatesListArgs {

@@ -73,7 +73,7 @@ async fn issued(session: &Session<'_>, args: IssuedArgs) -> Outcome<Exit> {
     let api = &session.open().await?;
     let request = ListCertificatesRequest {
         identity: args.identity.clone().unwrap_or_default(),
-        state: args.state.clone().unwrap_or_default(),
+        state: word(args.state),
         ..ListCertificatesRequest::default()
     };
     let limit = args.limit.limit;
