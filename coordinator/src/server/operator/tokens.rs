@@ -100,7 +100,7 @@ pub fn list(
                     .any(|it| pagination::matches_pattern(&request.node, it)))
     });
     let size = pagination::size(request.page_size, pagination::TOKENS);
-    let mut tokens = Vec::from_iter(wanted);
+    let mut tokens = Vec::from_iter(wanted.take(size.saturating_add(1)));
     Ok(ListTokensResponse {
         next_page_token: pagination::cut(&mut tokens, size, |last| last.id.clone()),
         chosen: true,
