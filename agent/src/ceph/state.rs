@@ -137,7 +137,7 @@ impl State {
                 .map(|(name, check)| check.summary.message.unwrap_or(name))
                 .collect(),
             osds: osds.collect::<Option<_>>()?,
-            monitors: monitors_of(monitors, &status.quorum),
+            monitors: monitors_of(serde_json::from_value(monitors).ok()?, &status.quorum),
             monitor_count: status.monmap.count?,
             groups: groups.collect::<Option<_>>()?,
             nearly_full: map.nearly_full?.as_f64()?,
@@ -221,9 +221,9 @@ fn osd(entry: OsdEntry, tree: &Tree, machines: &Hosts<OsdId>) -> Option<(OsdId, 
     Some((id, osd))
 }
 
-fn monitors_of(hosts: Value, quorum: &[String]) -> BTreeMap<String, Monitor> {
+fn monitors_of(hosts: Hosts<String>, quorum: &[String]) -> BTreeMap<String, Monitor> {
     let mut monitors = BTreeMap::new();
-    for (host, names) in serde_json::from_value::<Hosts<String>>(hosts).unwrap_or_default() {
+    for (host, names) in hosts {
         for name in names {
             let (host, in_quorum) = (host.clone(), quorum.contains(&name));
             monitors.insert(name, Monitor { host, in_quorum });

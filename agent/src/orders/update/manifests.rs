@@ -1,5 +1,6 @@
 //! Adapts the static pod manifests that kubeadm generates to a running control plane, and compares them. Pure.
 
+use crate::json::array;
 use crate::kube::types::Pod;
 use crate::kubeadm::etcd_data_guard;
 use crate::kubeadm::etcd_manifest::{self, arguments_mut, parse, to_yaml};
@@ -88,9 +89,14 @@ pub fn mounts(manifest: &str, file: &str) -> bool {
 
 /// Whether a container with this command line was made from the manifest. The kubelet expands variables, so those words are not compared.
 pub fn is_run_by(manifest: &str, arguments: &[String]) -> bool {
-    let pod = Pod::from(parse(manifest).unwrap_or_default());
-    let container = pod.spec.containers.into_iter().next().unwrap_or_default();
-    let wanted = [container.command, container.args].concat();
+    let pod = parse(manifest).unwrap_or_default();
+    // Read as a `Pod`, one word that is no string would empty the command, and every container would match.
+    let words = |key: &str| {
+        array(&pod["spec"]["containers"][0][key])
+            .iter()
+            .filter_map(Value::as_str)
+    };
+    let wanted = Vec::from_iter(words("command").chain(words("args")));
     let mut pairs = wanted.iter().rev().zip(arguments.iter().rev());
     wanted.len() <= arguments.len()
         && pairs.all(|(wanted, it)| wanted == it || wanted.contains('$'))
