@@ -199,7 +199,8 @@ fn an_apply_waits_until_the_external_balancer_is_verified() {
     // No probe runs while a control plane is still joining, since the probe would not reach it.
     let mut growing = desired.clone();
     growing.nodes.push(desired_node(4));
-    assert!(!kinds(&controller_steps(&facts, &growing)).contains(&StepKind::Probe));
+    let round = crate::round::next(&facts, &growing, NOW);
+    assert!(!kinds(&round.steps).contains(&StepKind::Probe));
     // A member that was just promoted is not known to serve yet.
     members_mut(&mut facts)[2].health = Observed::Unknown;
     assert_eq!(controller_steps(&facts, &desired), []);

@@ -352,7 +352,6 @@ impl StepKind {
                 max_attempts: u32::MAX,
                 ..row("approve", Phase::Finish, 30)
             },
-            // kubectl's own timeout expires first, and the drain is then undone.
             StepKind::SetEtcdServers => Properties {
                 description: "pointing its API server to the etcd members",
                 lost_when: LostWhen::SilentForLong,
@@ -361,6 +360,7 @@ impl StepKind {
                 disrupts_control_plane: true,
                 ..row("etcd-servers", Phase::Finish, 420)
             },
+            // kubectl's own timeout expires first, and the drain is then undone.
             StepKind::Drain => Properties {
                 description: "draining the node",
                 lost_when: LostWhen::SilentPastTimeout,
