@@ -124,6 +124,21 @@ pub fn installed(facts: &Facts, node: &DesiredNode) -> bool {
         .is_marked(|m| m.install == node.markers.install)
 }
 
+/// Whether the node's load balancer has been set up, even if it does not run now.
+pub fn has_balanced(facts: &Facts, node: &DesiredNode) -> bool {
+    let balancer = facts.node(&node.name).balancer.known();
+    balancer.is_some_and(|it| it.running || it.current || !it.members.is_empty())
+}
+
+/// Whether the node can join etcd again with the certificates and the installation that it has. No upgrade of Kubernetes reaches a node of
+/// an external etcd, so its marker may name an earlier version.
+pub fn can_rejoin(facts: &Facts, node: &DesiredNode) -> bool {
+    let is_dedicated = node.etcd == EtcdPlacement::Dedicated;
+    let has_software = is_dedicated && (!node.balancer || has_balanced(facts, node));
+    let known = facts.node(&node.name);
+    known.is_marked(|it| it.prepared || it.finished) && (has_software || installed(facts, node))
+}
+
 /// Whether the node is part of the cluster. Such a node gets no more preflight checks and is not reinstalled.
 pub fn joined(facts: &Facts, node: &DesiredNode) -> bool {
     let known = facts.node(&node.name);

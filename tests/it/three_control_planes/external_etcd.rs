@@ -4,7 +4,7 @@ use crate::support::certificates::change_certificates;
 use crate::support::expect::{
     all_ready, ensure_apply_fails, ensure_voters, findings, says_nothing_to_do, system_field,
 };
-use crate::support::fleets::{CLUSTER, FORM, SOON, api_on};
+use crate::support::fleets::{CLUSTER, FORM, SOON, api_on, edit};
 use crate::support::nodes::begin_node_command;
 use crate::support::recovery::restore_new_snapshot;
 use crate::support::steps::steps;
@@ -23,7 +23,7 @@ const MANIFESTS: &str = "/etc/kubernetes/manifests";
 fn a_cluster_with_external_etcd_through_its_life() -> Result<()> {
     let fleet = kubernetes::fleet(Lab::open()?, &HOSTS)?;
     fleet.add_artifacts(&fleet.lab.debs(&["etcd-server", "etcd-client"])?)?;
-    steps!(&fleet => form, replace_etcd_node, replace_control_plane, renew, restore_snapshot)
+    steps!(&fleet => form, rebuild_member, replace_etcd_node, replace_control_plane, renew, restore_snapshot)
 }
 
 /// Exactly the nodes in `etcd` vote, and the API servers and kubeadm-config list exactly them.
@@ -69,6 +69,17 @@ fn form(fleet: &Fleet) -> Result<()> {
     let unexpected = fatal.find(|it| it["name"] != "Backends-web");
     ensure!(unexpected.is_none(), "{unexpected:?}");
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
+}
+
+/// Like an upgrade, the change of containerd passes the etcd nodes by.
+fn rebuild_member(fleet: &Fleet) -> Result<()> {
+    fleet.write_file("empty.toml", "version = 2\n")?;
+    let drop_in = "containerd: {dropIns: {empty: empty.toml}, ";
+    fleet.apply(&edit(&fleet.applied()?, "containerd: {", drop_in)?, FORM)?;
+    fleet.succeeds(&["repair", "--rebuild-member", "e3", "--yes"], FORM)?;
+    let kept = "/var/lib/etcd/quorate/quorate-discarded/snap/db";
+    fleet.node("e3")?.ok(["test", "-s", kept])?;
+    ensure_topology(fleet, &FIRST, &["n1", "n2"])
 }
 
 /// Replaces a node while a client writes through the load balancer. The load is light, because eight hosts share two cores.

@@ -119,7 +119,8 @@ fn node_step(cx: Inputs<'_>, node: &DesiredNode, shared: &Shared<'_>) -> Option<
         return Some(Step::StartNode { node: name.clone() });
     }
     let set_up = preflight_done(facts, node) && installed(facts, node);
-    if !set_up && !joined(facts, node) && !keeps_installation(facts, desired, node) {
+    let is_kept = || keeps_installation(facts, desired, node) || health::can_rejoin(facts, node);
+    if !set_up && !joined(facts, node) && !is_kept() {
         return install_step(facts, node, shared);
     }
     if !has_packages {
@@ -172,8 +173,7 @@ fn cleanup_step(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> St
 /// update may change what is installed on it. A node that has just become a load balancer still needs its package.
 fn keeps_installation(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> bool {
     let known = facts.node(&node.name);
-    let balancer = known.balancer.known();
-    let balances = balancer.is_some_and(|it| it.running || it.current || !it.members.is_empty());
+    let balances = health::has_balanced(facts, node);
     let earlier = desired.update.installed_earlier.contains(&node.name);
     known.is_marked(|it| match (it.finished || it.worker, node.balancer) {
         (true, true) => balances,

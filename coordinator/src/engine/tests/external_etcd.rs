@@ -2,7 +2,7 @@
 
 use super::*;
 use quorate_planner::model::{DesiredState, Facts, Formation, NodeName, Time};
-use quorate_proto::v1::{CreateSnapshotRequest, RecoveryRequest};
+use quorate_proto::v1::{CreateSnapshotRequest, RecoveryRequest, RepairRequest};
 
 const HOSTS: [&str; 8] = ["n1", "n2", "n3", "n4", "n5", "n6", "n7", "lb"];
 const CONTROL_PLANES: [&str; 2] = ["n4", "n5"];
@@ -133,6 +133,25 @@ async fn a_dead_etcd_node_is_replaced() {
     remove(&engine, dead(replace_with("n1", "n6"))).await;
     assert_eq!(recipients(&world, "set-etcd-servers"), CONTROL_PLANES);
     assert_healthy(&world, &engine, &["n2", "n3", "n6"], &CONTROL_PLANES).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_is_rebuilt_after_an_upgrade_without_a_new_installation() {
+    let file = file_with(&THREE, &CONTROL_PLANES);
+    let earlier = file.replace("v1.33.13", "v1.33.4");
+    let (world, _, engine) = bootstrap(World::new(&HOSTS), earlier).await;
+    converge(&engine, file).await;
+    let installed = count_orders(&world, "install");
+    let request = RepairRequest {
+        cluster: "c".into(),
+        rebuild_member: "n1".into(),
+        ..RepairRequest::default()
+    };
+    let started = engine.repair(WHO, request).await.expect("admitted");
+    done(&engine, &started.operation).await;
+    assert_eq!(recipients(&world, "discard-member"), ["n1"]);
+    assert_eq!(count_orders(&world, "install"), installed);
+    assert_healthy(&world, &engine, &THREE, &CONTROL_PLANES).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -75,13 +75,13 @@ fn halted_rollout(case: &Case<'_>) -> Option<Problem> {
 /// A node that joins again is first brought to the cluster file's installation, which its preflight checks refuse while it runs.
 fn not_installed(case: &Case<'_>) -> Option<Problem> {
     let (name, node) = (name(case), case.desired.node(&case.removal.node)?);
-    (!health::installed(case.facts, node)).then(|| {
+    (!health::can_rejoin(case.facts, node)).then(|| {
         Problem::new(
             Code::RefusedRepair,
             format!("the etcd member of {name} cannot be rebuilt in place"),
         )
         .at(name)
-        .because("the node lacks a change of the cluster file, or has not reported")
+        .because("the node has been reset, lacks a change of the cluster file, or has not reported")
         .next(format!("quorate node replace {name}"))
     })
 }

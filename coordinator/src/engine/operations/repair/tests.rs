@@ -192,6 +192,23 @@ async fn any_member_is_rebuilt_on_request_while_the_others_are_sound() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_member_of_a_reset_machine_is_replaced_and_not_rebuilt() {
+    let (world, _, engine) = cluster("").await;
+    edit_node(&world, "n2", |it| {
+        it.etcd.stop();
+        it.markers.prepared.clear();
+        it.markers.finished.clear();
+    });
+    sleep_secs(2).await;
+    let request = RepairRequest {
+        rebuild_member: "n2".into(),
+        ..request(&[])
+    };
+    let refusal = engine.repair(WHO, request).await.unwrap_err();
+    assert_eq!(refusal.next, "quorate node replace n2");
+}
+
+#[tokio::test(start_paused = true)]
 async fn apply_and_repair_put_back_only_what_the_file_asks_for() {
     let config =
         "{apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, proxy: {disabled: true}}";
