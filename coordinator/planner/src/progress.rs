@@ -187,7 +187,23 @@ pub fn join(reasons: &[WaitReason]) -> String {
         }
         !matches!(reason, StepRunning(_))
     };
-    let texts = reasons.iter().filter(is_news).map(ToString::to_string);
+    let news = || reasons.iter().filter(is_news);
+    let balancers = BTreeSet::from_iter(news().filter_map(|reason| {
+        let BalancerOutdated(node) = reason else {
+            return None;
+        };
+        Some(node.0.as_str())
+    }));
+    let several = Vec::from_iter(balancers.iter().copied()).join(", ");
+    let texts =
+        news().map(
+            |reason| match matches!(reason, BalancerOutdated(_)) && balancers.len() > 1 {
+                true => format!(
+                    "the load balancers on {several} do not have the desired configuration yet"
+                ),
+                false => reason.to_string(),
+            },
+        );
     Vec::from_iter(texts.filter(|it| seen.insert(it.clone()))).join("; ")
 }
 
@@ -277,6 +293,13 @@ mod tests {
             ApiNotReady(name("n2")),
         ];
         let expected = "the state of n1 is unknown; kube-apiserver on n2 is not ready";
+        assert_eq!(super::join(&reasons), expected);
+    }
+
+    #[test]
+    fn outdated_load_balancers_share_a_sentence() {
+        let reasons = ["n1", "n2"].map(|it| crate::model::WaitReason::BalancerOutdated(name(it)));
+        let expected = "the load balancers on n1, n2 do not have the desired configuration yet";
         assert_eq!(super::join(&reasons), expected);
     }
 
