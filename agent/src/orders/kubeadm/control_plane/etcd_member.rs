@@ -75,7 +75,7 @@ pub async fn wait_stopped(context: &Context, config: &Config) -> Result<(), Prob
         STOP_TIMEOUT,
         async || match check_responds(&context.paths).await {
             Err(_) => released(&database),
-            Ok(()) => Err(Problem::new(Code::EtcdRunning, "etcd is still responding")),
+            Ok(()) => Err(Problem::new(Code::NotReady, "etcd is still responding")),
         },
     )
     .await
@@ -88,7 +88,7 @@ fn released(database: &Path) -> Result<(), Problem> {
     };
     match Flock::lock(file, FlockArg::LockSharedNonblock) {
         Ok(_) => Ok(()),
-        Err(_) => Err(Problem::new(Code::EtcdRunning, "etcd still locks its data")
+        Err(_) => Err(Problem::new(Code::NotReady, "etcd still locks its data")
             .at(database.display().to_string())),
     }
 }
@@ -133,7 +133,7 @@ mod tests {
         assert_eq!(released(&database), Ok(()));
         let file = File::create(&database).unwrap();
         let held = Flock::lock(file, FlockArg::LockExclusiveNonblock).unwrap();
-        assert_eq!(released(&database).unwrap_err().code, "etcd-running");
+        assert_eq!(released(&database).unwrap_err().code, Code::NotReady);
         drop(held);
         assert_eq!(released(&database), Ok(()));
     }

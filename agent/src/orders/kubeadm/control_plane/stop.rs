@@ -169,9 +169,9 @@ async fn wait_closed(context: &Context, limit: Duration) -> Result<(), Problem> 
         .await
         {
             Ok(Err(_)) | Err(_) => Ok(()),
-            Ok(Ok(_)) => Err(
-                Problem::new(Code::ApiStillServes, "it still accepts connections").at(target.url()),
-            ),
+            Ok(Ok(_)) => {
+                Err(Problem::new(Code::NotReady, "it still accepts connections").at(target.url()))
+            }
         }
     })
     .await

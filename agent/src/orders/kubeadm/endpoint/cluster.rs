@@ -8,7 +8,7 @@ use crate::kube::objects::tokens::{self, TOKENS};
 use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config};
 use crate::kube::types::ConfigMap;
 use crate::kubeadm::ownership;
-use crate::kubeadm::wait::until;
+use crate::kubeadm::wait::{ready_if, until};
 use quorate_proto::v1::{Code, Problem, SetClusterEndpoint};
 use std::time::Duration;
 
@@ -56,14 +56,9 @@ async fn wait_until_signed(context: &Context, api: &mut Api) -> Result<(), Probl
         async || {
             let list = api.list(TOKENS).await?;
             let info = api.get_or_empty(cluster_info::PATH).await?;
-            match tokens::unsigned(&info, &list) { 0 => Ok(()), count => Err(Problem::new(
-                    Code::ClusterInfoUnsigned,
-                    format!(
-                        "{count} bootstrap tokens have no signature; kube-controller-manager may have no leader"
-                    ),
-                )
-                .at(cluster_info::PATH)),
-            }
+            let count = tokens::unsigned(&info, &list);
+            let otherwise = format!("{count} bootstrap tokens have no signature; kube-controller-manager may have no leader");
+            ready_if(count == 0, &otherwise).map_err(|it| it.at(cluster_info::PATH))
         },
     )
     .await

@@ -8,8 +8,8 @@ use crate::kube::endpoint::format_host_port;
 use crate::kube::objects::kube_proxy::{self, DAEMON_SET, PODS, endpoint_of};
 use crate::kube::types::{Pod, WorkloadObject};
 use crate::kubeadm::ownership;
-use crate::kubeadm::wait::until;
-use quorate_proto::v1::{Code, Problem, RestartKubeProxy};
+use crate::kubeadm::wait::{ready_if, until};
+use quorate_proto::v1::{Problem, RestartKubeProxy};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -76,14 +76,9 @@ async fn template_observed(context: &Context, api: &mut Api, wanted: &str) -> Re
         OBSERVE_TIMEOUT,
         async || {
             let present: WorkloadObject = api.get_or_empty(&cached(DAEMON_SET)).await?;
-            match endpoint_of(&present.spec.template) == wanted && present.is_observed() {
-                true => Ok(()),
-                false => Err(Problem::new(
-                    Code::DaemonSetUnnoticed,
-                    "its new pod template has not been observed; kube-controller-manager may have no leader",
-                )
-                .at(DAEMON_SET)),
-            }
+            let is_observed = endpoint_of(&present.spec.template) == wanted && present.is_observed();
+            let otherwise = "its new pod template has not been observed; kube-controller-manager may have no leader";
+            ready_if(is_observed, otherwise).map_err(|it| it.at(DAEMON_SET))
         },
     )
     .await
@@ -113,16 +108,9 @@ async fn wait_until_replaced(
         for name in deleting.join_all().await {
             deleted.insert(name?);
         }
-        match waiting.is_empty() {
-            true => Ok(()),
-            false => Err(Problem::new(
-                Code::KubeProxyNotReady,
-                format!(
-                    "kube-proxy is not ready with the new configuration on {}",
-                    waiting.join(", ")
-                ),
-            )),
-        }
+        let nodes = waiting.join(", ");
+        let otherwise = format!("kube-proxy is not ready with the new configuration on {nodes}");
+        ready_if(waiting.is_empty(), &otherwise)
     })
     .await
 }
