@@ -16,14 +16,16 @@ use std::time::{Duration, Instant};
 
 const QUOTA_MIB: usize = 64;
 
+/// In a cluster this young, a new member replays the whole log. After `full_of_history`, that can fill its own quota, and etcd then refuses
+/// writes until quorate has defragmented it. `corrupt` rebuilds a member in that state, and `restored`, where no request may fail, before it.
 #[test]
 #[ignore = "runs in tests/run full"]
 fn etcd_is_kept_well() -> Result<()> {
     production_steps![
         small_quota_and_another_metrics_port,
+        restored,
         fragmented,
         full_of_history,
-        restored,
         corrupt,
         stale_alarm,
         full_of_data
@@ -93,35 +95,6 @@ fn ensure_all_take_writes(fleet: &Fleet) -> Result<()> {
         .try_for_each(|it| etcd::put(it, None, "/history", ""))
 }
 
-fn fragmented(cluster: &Production) -> Result<()> {
-    let fleet = &cluster.fleet;
-    ensure!(write(fleet, "/history", QUOTA_MIB / 2)?, "etcd is full");
-    without_failed_requests(fleet, || {
-        compact(fleet.node("n1")?)?;
-        let texts = ["defragment on n1", "defragment on n2", "defragment on n3"];
-        wait_for_texts(FORM, &texts, || fleet.quorate(&["audit"]))?;
-        fleet.wait_operation(&fleet.newest_operation()?, FORM)
-    })
-}
-
-fn full_of_history(cluster: &Production) -> Result<()> {
-    let fleet = &cluster.fleet;
-    cluster.may_restart(&LEASE_HOLDERS, "etcd takes no writes");
-    ensure!(
-        !write(fleet, "/history", 2 * QUOTA_MIB)?,
-        "etcd is not full"
-    );
-    let start = Instant::now();
-    eventually(
-        Duration::from_secs(120),
-        "every member to take writes",
-        || ensure_all_take_writes(fleet).map(Some),
-    )?;
-    println!("etcd took writes again after {:.0?}", start.elapsed());
-    fleet.wait_operation(&fleet.newest_operation()?, FORM)?;
-    fleet.wait_health(CLUSTER, "healthy", FORM).map(drop)
-}
-
 /// n3 gets back the data that it had before the latest writes, as from a snapshot of its machine.
 fn restored(cluster: &Production) -> Result<()> {
     let fleet = &cluster.fleet;
@@ -150,6 +123,35 @@ fn restored(cluster: &Production) -> Result<()> {
     ensure_voters(n1, &MEMBERS)?;
     ensure!(etcd::get(n3, None, "/later")?.trim() == "19" && uid()? == before);
     Ok(())
+}
+
+fn fragmented(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    ensure!(write(fleet, "/history", QUOTA_MIB / 2)?, "etcd is full");
+    without_failed_requests(fleet, || {
+        compact(fleet.node("n1")?)?;
+        let texts = ["defragment on n1", "defragment on n2", "defragment on n3"];
+        wait_for_texts(FORM, &texts, || fleet.quorate(&["audit"]))?;
+        fleet.wait_operation(&fleet.newest_operation()?, FORM)
+    })
+}
+
+fn full_of_history(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    cluster.may_restart(&LEASE_HOLDERS, "etcd takes no writes");
+    ensure!(
+        !write(fleet, "/history", 2 * QUOTA_MIB)?,
+        "etcd is not full"
+    );
+    let start = Instant::now();
+    eventually(
+        Duration::from_secs(120),
+        "every member to take writes",
+        || ensure_all_take_writes(fleet).map(Some),
+    )?;
+    println!("etcd took writes again after {:.0?}", start.elapsed());
+    fleet.wait_operation(&fleet.newest_operation()?, FORM)?;
+    fleet.wait_health(CLUSTER, "healthy", FORM).map(drop)
 }
 
 /// A byte of a value changes on the disk of a running member.
