@@ -96,9 +96,10 @@ fn committed(fleet: &Fleet) -> Result<Vec<String>> {
 }
 
 /// A process that is frozen or has been killed does not count. The latter stays for as long as the kernel waits for its last call to the unreachable storage.
+/// Nor does one that is exiting or has not been reaped, which cgroup v1 shows in the root cgroup.
 fn runs(host: &Host) -> bool {
     let alive = r"for pid in $(pgrep -x postgres); do
-        grep -qsE 'THAWED|frozen 0' $(sed -nE 's|.*:freezer:(.*)|/sys/fs/cgroup/freezer\1/freezer.state|p; s|^0::(.*)|/sys/fs/cgroup\1/cgroup.events|p' /proc/$pid/cgroup) /dev/null &&
+        grep -qsE 'THAWED|frozen 0' $(sed -nE 's|.*:freezer:(/.+)|/sys/fs/cgroup/freezer\1/freezer.state|p; s|^0::(.*)|/sys/fs/cgroup\1/cgroup.events|p' /proc/$pid/cgroup) /dev/null &&
         grep '^ShdPnd' /proc/$pid/status; done | grep -qv '[13579bdf]..$'";
     host.running() && sh(host, alive).is_ok()
 }
@@ -128,7 +129,11 @@ fn outage(
             .any(|it| it.name() != old.name() && runs(it));
         ensure!(
             !(elsewhere && runs(old)),
-            "the database runs on {old} and on another node"
+            "the database runs on {old} and on another node:\n{}",
+            sh(
+                old,
+                "for pid in $(pgrep -x postgres); do grep -sE 'freezer|^0::|^State|^ShdPnd' /proc/$pid/cgroup /proc/$pid/status || true; done"
+            )?
         );
         if committed(fleet)?.len() > before {
             ensure!(node_of_database(fleet)?.name() != old.name());
