@@ -35,6 +35,10 @@ fn add_a_worker(cluster: &mut Production) -> Result<()> {
 fn drift(cluster: &Production) -> Result<()> {
     let fleet = &cluster.fleet;
     cluster.may_fail_visits(FORM, "w1 forwards no packets to its pods");
+    cluster.may_restart(
+        &["kube-scheduler-n2"],
+        "the kubelet takes the manifest's copy for a new pod",
+    );
     let (n2, w1) = (fleet.node("n2")?, fleet.node("w1")?);
     w1.write(
         "/etc/containerd/config.toml",
