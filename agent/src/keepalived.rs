@@ -22,9 +22,16 @@ pub const HEALTH_SCRIPT_FILE: &str = "/etc/quorate/keepalived-check.sh";
 const PID_FILE: &str = "/run/quorate-keepalived/vrrp.pid";
 const ADDRESS_LINE: &str = "# address ";
 
-/// It uses only bash, so the address also moves while the agent is stopped or uninstalled.
+/// It needs no program of quorate, so the address also moves while the agent is stopped or uninstalled.
+///
+/// A node that has lost its own address hears no advertisements, and would take the virtual IP from its holder. The script reads that address
+/// from the configuration, so that its arguments stay the same across a reload. keepalived's `track_src_ip` does not reliably notice the loss.
 pub const HEALTH_SCRIPT: &str = r#"# Written by quorate-agent; changes are overwritten.
 # Usage: PORT PATH [STATUS]. Succeeds if HAProxy answers, and with STATUS if that is given.
+# Without STATUS, the machine must also still have the address to which the other load balancers advertise.
+[ -n "$3" ] || while read -r key own; do
+    if [ "$key" = unicast_src_ip ] && found=$(ip -oneline address show to "$own") && [ -z "$found" ]; then exit 1; fi
+done <"${0%/*}/keepalived.conf"
 exec 3<>"/dev/tcp/127.0.0.1/$1" || exit 1
 printf 'GET %s HTTP/1.0\r\n\r\n' "$2" >&3
 read -r _ status _ <&3 && [ "$status" = "${3:-$status}" ]
@@ -257,6 +264,29 @@ mod tests {
         for own in interfaces::addresses() {
             assert!(on(&own.interface));
         }
+    }
+
+    #[test]
+    fn the_script_fails_before_it_asks_haproxy_if_the_nodes_address_is_gone() {
+        let (_root, paths) = temp_paths();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port().to_string();
+        let start = |own: &str| {
+            let settings = Settings {
+                own: own.parse().unwrap(),
+                ..settings("10.0.0.100", &["10.0.0.2"])
+            };
+            write_private(&paths, CONFIG_FILE, &settings.config());
+            let mut script = Command::new("timeout");
+            script.args(["5", "bash", "-c", HEALTH_SCRIPT]);
+            script.arg(paths.at(HEALTH_SCRIPT_FILE));
+            script.args([&port, HEALTH_PATH]).spawn().unwrap()
+        };
+        assert_eq!(start("198.51.100.77").wait().unwrap().code(), Some(1));
+        let mut script = start("127.0.0.1");
+        let (mut client, _) = listener.accept().unwrap();
+        client.write_all(b"HTTP/1.0 200 OK\r\n").unwrap();
+        assert!(script.wait().unwrap().success());
     }
 
     #[test]
