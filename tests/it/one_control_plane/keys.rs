@@ -147,6 +147,7 @@ fn w1_catches_up(fleet: &Fleet) -> Result<()> {
         let file = "/etc/kubernetes/pki/ca.crt";
         Ok((w1.read(file)? == n1.read(file)?).then_some(()))
     })?;
+    fleet.wait_operation(&fleet.newest_operation()?, FORM)?;
     fleet.wait_health(CLUSTER, "healthy", FORM)?;
     all_ready(fleet, &NODES)?;
     kubectl_retried(n1, &["get", "--raw", "/api/v1/nodes/w1/proxy/healthz"])?;
