@@ -24,13 +24,19 @@ pub fn leaving(cx: Inputs<'_>) -> Option<&DesiredNode> {
 
 /// The client URLs that API servers should use: those of the voters that stay. Empty while the member list is unknown.
 pub fn servers(cx: Inputs<'_>) -> BTreeSet<String> {
-    let leaving = leaving(cx).map(|it| &it.name);
     let votes = |node: &&DesiredNode| {
         let member = cx.facts.member(&node.peer_url);
-        Some(&node.name) != leaving && member.is_some_and(|it| !it.learner && it.started())
+        member.is_some_and(|it| !it.learner && it.started())
     };
-    let voters = cx.desired.etcd_members().filter(votes);
-    voters.map(|it| client_url(&it.peer_url)).collect()
+    let mut voters = Vec::from_iter(cx.desired.etcd_members().filter(votes));
+    if let Some(removal) = cx.desired.removal() {
+        // A replacement is awaited again after each of its steps, until it reports. That must not bring the old member back.
+        let replaces = |node: &&DesiredNode| removal.replacement.as_ref() == Some(&node.name);
+        if leaving(cx).is_some() || voters.iter().any(replaces) {
+            voters.retain(|node| node.name != removal.node);
+        }
+    }
+    voters.iter().map(|it| client_url(&it.peer_url)).collect()
 }
 
 /// Whether no etcd node is about to join. Waiting for that saves each API server one restart for every member.

@@ -149,3 +149,18 @@ fn a_member_stays_until_no_api_server_uses_it() {
         );
     }
 }
+
+/// After a transfer of etcd's leadership, the replacement has yet to report, and the API servers may be unready for a moment.
+#[test]
+fn no_api_server_returns_to_a_member_whose_replacement_votes() {
+    let (mut facts, mut desired) = using(&[2, 3]);
+    desired.operation = Some(ActiveOperation::Removal(Removal {
+        replacement: Some(name("n3")),
+        ..removal("n1")
+    }));
+    node_mut(&mut facts, "n3").markers = Observed::Unknown;
+    for node in ["n4", "n5"] {
+        node_mut(&mut facts, node).api_ready = Observed::Known(false);
+    }
+    assert_eq!(next(inputs(&facts, &desired, NOW)).steps, []);
+}
