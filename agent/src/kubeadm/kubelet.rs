@@ -44,10 +44,11 @@ pub async fn write_kubeconfigs(
         }
     }
     phase(context, &["kubeconfig", "all"], &config.for_init()).await?;
-    if let Some(server) = server_override(context, first)? {
-        let file = paths.kubernetes("kubelet.conf");
+    if context.cluster()?.node_local {
+        // kubeadm points a control plane's kubelet to its own API server.
+        let (file, (host, port)) = (paths.kubernetes("kubelet.conf"), LOCAL_PROXY);
         let text = zeroize::Zeroizing::new(files::read_text(&file)?);
-        let text = zeroize::Zeroizing::new(with_server(&text, &server));
+        let text = zeroize::Zeroizing::new(with_server(&text, &format!("https://{host}:{port}")));
         files::write_atomic(&file, text.as_bytes(), 0o600)?;
     }
     if !first {
@@ -66,19 +67,6 @@ pub async fn write_kubeconfigs(
         files::flush(&file)?;
     }
     extract_client_pair(paths)
-}
-
-/// kubeadm points a control plane's kubelet to its own API server, like the scheduler, and before 1.33 to the endpoint. The first node has to
-/// register without an external load balancer, because the probe that explains a faulty one comes later.
-fn server_override(context: &Context, first: bool) -> Result<Option<String>, Problem> {
-    Ok(if context.cluster()?.node_local {
-        let (host, port) = LOCAL_PROXY;
-        Some(format!("https://{host}:{port}"))
-    } else if first && context.has_external_balancer() {
-        Some(Kubeconfig::read(&context.paths.kubernetes("scheduler.conf"))?.server)
-    } else {
-        None
-    })
 }
 
 /// Moves the certificate and key embedded in kubelet.conf to the file that the kubelet rotates. Idempotent.

@@ -7,8 +7,8 @@ mod cni;
 mod firewall;
 pub mod kubelet_data;
 
+use super::control_plane::kubelet_server;
 use super::control_plane::recover;
-use super::control_plane::rejoin::KUBELET_SERVER;
 use crate::containerd::sandboxes;
 use crate::context::Context;
 use crate::etcd::DISCARDED_DATA;
@@ -75,7 +75,7 @@ fn remove_control_plane(context: &Context) -> Result<(), Problem> {
     crate::kubeadm::security::remove_policies(paths)?;
     for folder in [paths.manifests(), paths.kubernetes("tmp")] {
         files::remove_entries(&folder, |name| {
-            STATIC_PODS.contains(&name) || [KEPT_MANIFEST, KUBELET_SERVER].contains(&name)
+            STATIC_PODS.contains(&name) || [KEPT_MANIFEST, kubelet_server::RECORD].contains(&name)
         })?;
     }
     root_kubeconfig::remove(paths)?;

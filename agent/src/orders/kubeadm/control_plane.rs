@@ -11,6 +11,7 @@ pub mod etcd_servers;
 pub mod finish;
 pub mod images;
 pub mod init;
+pub mod kubelet_server;
 mod notice;
 pub mod prepare;
 pub mod reconfigure;

@@ -6,6 +6,7 @@ use crate::etcd::{DISCARDED_DATA, EtcdAccess, EtcdClient};
 use crate::host::{files, service};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::{etcd_manifest, ownership};
+use crate::orders::kubeadm::control_plane::kubelet_server::{self, Server};
 use crate::orders::kubeadm::control_plane::{rejoin, stop};
 use crate::state::markers;
 use quorate_proto::v1::{Code, DiscardMember, Problem};
@@ -68,7 +69,7 @@ async fn stop_control_plane(context: &Context) -> Result<PathBuf, Problem> {
         .next(format!("quorate node replace {}", context.node()?.name)));
     }
     // A failure of this order would lead to a reset, which ends the pods for certain.
-    if let Err(problem) = rejoin::divert_kubelet(&context.paths).await {
+    if let Err(problem) = kubelet_server::divert(&context.paths, Server::Endpoint).await {
         context.warn(format!(
             "the kubelet has no API server until this node has rejoined: {problem}"
         ));

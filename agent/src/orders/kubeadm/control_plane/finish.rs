@@ -4,7 +4,7 @@
 pub mod controllers;
 
 use super::reconfigure::{self, Role};
-use super::{bootstrap, images, recover, rejoin, stop};
+use super::{bootstrap, images, kubelet_server, recover, stop};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::alarms;
 use crate::host::files;
@@ -95,6 +95,10 @@ pub async fn run(context: &Context, action: &FinishMember) -> Done {
 /// Starts the controllers as soon as the API server responds. Any earlier, they would fail to get their lease and retry seconds later.
 pub async fn bootstrap_cluster(context: &Context, config: &Config) -> Result<(), Problem> {
     images::report_pulls_during(context, wait::api_responding(context)).await?;
+    // Only the probe after the bootstrap can say what is wrong with a load balancer.
+    if context.has_external_balancer() {
+        kubelet_server::divert(&context.paths, kubelet_server::Server::Own).await?;
+    }
     kubelet::restart_if_backed_off(context).await?;
     // The controllers of a restored cluster would create pods that get the endpoint of the lost one.
     let is_restored = context.restored_snapshot().is_some();
@@ -109,7 +113,8 @@ pub async fn bootstrap_cluster(context: &Context, config: &Config) -> Result<(),
         start_controllers(context, config).await?;
         bootstrap::wait_for_current_statuses(context).await?;
     }
-    mark_control_plane(context, config).await
+    mark_control_plane(context, config).await?;
+    kubelet_server::restore(&context.paths).await
 }
 
 async fn join_cluster(context: &Context, config: &Config) -> Result<(), Problem> {
@@ -123,7 +128,7 @@ async fn join_cluster(context: &Context, config: &Config) -> Result<(), Problem>
 async fn wait_api_server(context: &Context) -> Result<(), Problem> {
     // The API server responds some seconds before it is ready, so restarting the kubelet now costs no time.
     wait::api_responding(context).await?;
-    rejoin::return_kubelet(&context.paths).await?;
+    kubelet_server::restore(&context.paths).await?;
     kubelet::restart_if_backed_off(context).await?;
     wait::api_ready(context).await?;
     context.say("the API server on this node is ready");
