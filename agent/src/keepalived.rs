@@ -24,13 +24,19 @@ const ADDRESS_LINE: &str = "# address ";
 
 /// It needs no program of quorate, so the address also moves while the agent is stopped or uninstalled.
 ///
-/// A node that has lost its own address hears no advertisements, and would take the virtual IP from its holder. The script reads that address
-/// from the configuration, so that its arguments stay the same across a reload. keepalived's `track_src_ip` does not reliably notice the loss.
+/// A node that has lost its own address hears no advertisements, and would take the virtual IP from its holder. It still has to take it if no
+/// other load balancer is left. The script reads the addresses from the configuration, so that its arguments stay the same across a reload.
+/// keepalived's `track_src_ip` does not reliably notice the loss.
 pub const HEALTH_SCRIPT: &str = r#"# Written by quorate-agent; changes are overwritten.
 # Usage: PORT PATH [STATUS]. Succeeds if HAProxy answers, and with STATUS if that is given.
-# Without STATUS, the machine must also still have the address to which the other load balancers advertise.
-[ -n "$3" ] || while read -r key own; do
-    if [ "$key" = unicast_src_ip ] && found=$(ip -oneline address show to "$own") && [ -z "$found" ]; then exit 1; fi
+# Without STATUS, it also fails if the machine has lost its own address and the HAProxy of a peer listens.
+lost=
+[ -n "$3" ] || while read -r key value; do
+    case $lost$key in
+    unicast_src_ip) found=$(ip -oneline address show to "$value") && [ -z "$found" ] && lost=lost ;;
+    'lost}') break ;;
+    lost*[.:]*) timeout 0.4 bash -c ': <>"/dev/tcp/$0/$1"' "$key" "$1" 2>/dev/null && exit 1 ;;
+    esac
 done <"${0%/*}/keepalived.conf"
 exec 3<>"/dev/tcp/127.0.0.1/$1" || exit 1
 printf 'GET %s HTTP/1.0\r\n\r\n' "$2" >&3
@@ -267,14 +273,15 @@ mod tests {
     }
 
     #[test]
-    fn the_script_fails_before_it_asks_haproxy_if_the_nodes_address_is_gone() {
+    fn a_node_without_its_address_yields_only_to_a_peer_that_listens() {
         let (_root, paths) = temp_paths();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port().to_string();
-        let start = |own: &str| {
+        let _peer = TcpListener::bind(format!("127.0.0.3:{port}")).unwrap();
+        let start = |own: &str, peer: &str| {
             let settings = Settings {
                 own: own.parse().unwrap(),
-                ..settings("10.0.0.100", &["10.0.0.2"])
+                ..settings("127.0.0.100", &["127.0.0.2", peer])
             };
             write_private(&paths, CONFIG_FILE, &settings.config());
             let mut script = Command::new("timeout");
@@ -282,11 +289,18 @@ mod tests {
             script.arg(paths.at(HEALTH_SCRIPT_FILE));
             script.args([&port, HEALTH_PATH]).spawn().unwrap()
         };
-        assert_eq!(start("198.51.100.77").wait().unwrap().code(), Some(1));
-        let mut script = start("127.0.0.1");
-        let (mut client, _) = listener.accept().unwrap();
-        client.write_all(b"HTTP/1.0 200 OK\r\n").unwrap();
-        assert!(script.wait().unwrap().success());
+        let lost = "198.51.100.77";
+        assert_eq!(start(lost, "127.0.0.3").wait().unwrap().code(), Some(1));
+        std::thread::spawn(move || {
+            for _ in 0..2 {
+                let (mut client, _) = listener.accept().unwrap();
+                client.write_all(b"HTTP/1.0 200 OK\r\n").unwrap();
+                let _ = client.read_to_end(&mut Vec::new());
+            }
+        });
+        for (own, peer) in [("127.0.0.1", "127.0.0.3"), (lost, "127.0.0.4")] {
+            assert!(start(own, peer).wait().unwrap().success(), "{own} {peer}");
+        }
     }
 
     #[test]
