@@ -23,6 +23,7 @@ mod crash_loops;
 mod external_etcd;
 mod first_reports;
 mod forged_results;
+mod frontends;
 mod harness;
 mod high_availability;
 mod interrupted;

@@ -93,8 +93,15 @@ fn backend(node: &SpecNode, port: u16) -> Backend {
 /// Whether `node` is being removed and must leave the extra frontends. A control plane stays for as long as it is an API backend.
 fn is_being_removed(record: &ClusterRecord, node: &SpecNode, members: &BTreeSet<NodeName>) -> bool {
     let name = NodeName(node.config.name.clone());
-    let leaves = record.active.removal().is_some_and(|it| it.node == name);
-    leaves && !(node.config.member && members.contains(&name))
+    let Some(removal) = record.active.removal().filter(|it| it.node == name) else {
+        return false;
+    };
+    if node.config.member {
+        return !members.contains(&name);
+    }
+    // Another machine joins before the drain, and this node may be the only backend until then.
+    let is_replaced = removal.replacement.as_ref().is_some_and(|new| *new != name);
+    !is_replaced || removal.dead || removal.drained || removal.is_irreversible()
 }
 
 /// Health checks would notice a reboot only after some clients have.

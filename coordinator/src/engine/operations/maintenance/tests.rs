@@ -59,32 +59,6 @@ async fn each_node_is_back_in_service_before_the_next_reboots() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_is_out_of_the_frontends_from_its_drain_until_it_is_uncordoned() {
-    let frontend = "frontends: [{name: shop, port: 80, backendPort: 30080, to: workers}]";
-    let file = three_machines().replace("nodeLocal: true", frontend);
-    let (world, _, engine) = bootstrap(World::new(&FOUR), file).await;
-    maintain(&engine, MaintenanceAction::Reboot, &["n2", "n4"]).await;
-    sleep_secs(30).await;
-    let (mut listed, mut seen) = (String::new(), Vec::new());
-    for (order, _) in &world.state().deliveries {
-        let action = order.action.as_ref().expect("an action");
-        if let Action::ConfigureLoadBalancer(config) = action
-            && order.node.as_ref().is_some_and(|node| node.name == "n1")
-        {
-            listed = config.frontends[1]
-                .backends
-                .iter()
-                .map(|node| &node.name[1..])
-                .collect();
-        } else if ["drain-node", "reboot", "uncordon-node"].contains(&action.kind()) {
-            seen.push(listed.clone());
-        }
-    }
-    seen.push(listed);
-    assert_eq!(seen, ["1234", "134", "134", "1234", "123", "123", "1234"]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_drained_node_returns_to_service_if_the_storage_check_keeps_refusing() {
     let file = three_machines() + "storage: {check: {command: [/bin/storage-ok]}}\n";
     for (removes, next_order) in [(false, "reboot"), (true, "stop-serving")] {
