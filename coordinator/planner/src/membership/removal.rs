@@ -115,7 +115,7 @@ fn replacement_order(
     // A node counts as serving until it is known to be unreachable.
     let awaited = !removal.dead && known.may_reconnect(now);
     if !old.holds_etcd() {
-        return match known.connected || awaited {
+        return match (known.connected || awaited) && !removal.reset {
             true => Replacement::JoinFirst,
             false => Replacement::RemoveFirst,
         };

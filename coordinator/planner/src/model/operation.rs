@@ -148,7 +148,7 @@ pub struct Removal {
     /// The replacement. It has the same name if it is a new or reinstalled machine that takes over that name.
     #[serde(rename = "successor")]
     pub replacement: Option<NodeName>,
-    /// The same machine joins again, so it is not drained and keeps its identity.
+    /// The same machine joins again, so it keeps its identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rejoin: Option<Rejoin>,
     /// The operator has overridden the storage check.

@@ -15,8 +15,8 @@ use crate::controllers::external_etcd;
 use crate::health::{self, Presence, balancers, presence};
 use crate::membership::{removal, restart};
 use crate::model::{
-    Decision, DesiredNode, Facts, Inputs, NodeName, Observed, Outcome, Phase, Removal, Step,
-    StepKind, StoragePurpose, WaitReason,
+    Decision, DesiredNode, Facts, Inputs, NodeName, Observed, Outcome, Phase, Rejoin, Removal,
+    Step, StepKind, StoragePurpose, WaitReason,
 };
 use crate::progress::{self, Progress};
 use crate::rollout::{self, Batch, NodeState, Rollout, attempt};
@@ -105,10 +105,13 @@ impl Rollout for Removal {
     }
 
     fn needs_drain(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
-        !self.drained
-            && self.rejoin.is_none()
-            && cx.desired.has_kubelet(node)
-            && is_live(self, cx.facts, node)
+        let evicts = match self.rejoin {
+            None => true,
+            Some(Rejoin::Member) => false,
+            // Its pods may still serve. Those of a node that is not Ready do not, and their budgets would block the repair.
+            Some(Rejoin::AtAddress(_)) => !cx.facts.node(&node.name).node_ready.is(&false),
+        };
+        !self.drained && evicts && cx.desired.has_kubelet(node) && is_live(self, cx.facts, node)
     }
 
     fn checks_storage(&self, _: Inputs<'_>, _: &DesiredNode) -> bool {

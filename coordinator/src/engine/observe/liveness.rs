@@ -40,6 +40,8 @@ pub fn observe(
     let active = &sources.record.active;
     let off = off && active.shutdown().is_none() && active.maintenance().is_none();
     let off = off && sources.record.spec.maintenance.window.is_none();
+    // A node that joins again is drained only if it is Ready.
+    let off = off && active.removal().is_none_or(|it| it.rejoin.is_none());
     if off || !sources.desired.has_kubernetes() {
         return;
     }

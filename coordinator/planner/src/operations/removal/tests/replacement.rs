@@ -67,3 +67,32 @@ fn a_replacement_is_planned_in_the_safer_order() {
         assert_eq!(voters, expected, "well: {old_is_well}");
     }
 }
+
+#[test]
+fn a_node_with_a_new_address_is_drained_unless_it_is_known_not_to_be_ready() {
+    for (ready, drains) in [
+        (Observed::Known(true), true),
+        (Observed::Unknown, true),
+        (Observed::Known(false), false),
+    ] {
+        let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
+        removal_mut(&mut desired).rejoin = Some(Rejoin::AtAddress("10.0.0.57".into()));
+        node_mut(&mut facts, "n3").node_ready = ready;
+        assert_eq!(steps(&facts, &desired) == [StepKind::Drain], drains);
+    }
+}
+
+#[test]
+fn a_worker_that_was_reset_does_not_wait_for_a_lost_replacement() {
+    let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2", "n3"]);
+    for number in [4, 5] {
+        add_node(&mut facts, &mut desired, worker(number), fresh_node());
+    }
+    disconnect(&mut facts, "n5");
+    *removal_mut(&mut desired) = Removal {
+        replacement: Some(name("n5")),
+        reset: true,
+        ..removal("n4")
+    };
+    assert_eq!(steps(&facts, &desired), [StepKind::DeleteNode]);
+}
