@@ -119,7 +119,8 @@ fn node_step(cx: Inputs<'_>, node: &DesiredNode, shared: &Shared<'_>) -> Option<
         return Some(Step::StartNode { node: name.clone() });
     }
     let set_up = preflight_done(facts, node) && installed(facts, node);
-    let is_kept = || keeps_installation(facts, desired, node) || health::can_rejoin(facts, node);
+    let rejoins = || facts.formation.is_formed() && health::can_rejoin(facts, node);
+    let is_kept = || keeps_installation(facts, desired, node) || rejoins();
     if !set_up && !joined(facts, node) && !is_kept() {
         return install_step(facts, node, shared);
     }

@@ -164,3 +164,16 @@ fn no_api_server_returns_to_a_member_whose_replacement_votes() {
     }
     assert_eq!(next(inputs(&facts, &desired, NOW)).steps, []);
 }
+
+#[test]
+fn a_prepared_etcd_node_gets_a_corrected_installation_until_the_cluster_has_formed() {
+    for (formation, installs) in [(Formation::Bootstrapped, true), (Formation::Formed, false)] {
+        let (mut facts, desired) = installed();
+        facts.formation = formation;
+        members_mut(&mut facts).pop();
+        facts.nodes.insert(name("n3"), prepared_node());
+        markers_mut(node_mut(&mut facts, "n3")).install = Digest("earlier".into());
+        let steps = crate::round::next(&facts, &desired, NOW).steps;
+        assert_eq!(kinds(&steps).contains(&StepKind::Install), installs);
+    }
+}
