@@ -173,7 +173,7 @@ fn blocked(order: &DrainNode, said: &str) -> Problem {
         .because(said)
         .next(match order.temporary {
             true => "check the pods and their budgets with `kubectl get pdb -A`; raise rollout.drainTimeout to wait longer, or set rollout.forceDrain to delete the pods",
-            false => "check the PodDisruptionBudgets with `kubectl get pdb -A`, then remove the node again",
+            false => "check the PodDisruptionBudgets with `kubectl get pdb -A`, then repeat the removal or replacement",
         })
 }
 
