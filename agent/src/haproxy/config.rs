@@ -57,6 +57,10 @@ global
     group haproxy
     daemon
     nbthread 1
+.if version_atleast(2.6)
+    # Nothing uses the built-in HTTP client. Loading the system's CAs for it would take most of a reload's CPU time.
+    httpclient.ssl.verify none
+.endif
 
 defaults
     log global
