@@ -30,12 +30,13 @@ const ADDRESS_LINE: &str = "# address ";
 pub const HEALTH_SCRIPT: &str = r#"# Written by quorate-agent; changes are overwritten.
 # Usage: PORT PATH [STATUS]. Succeeds if HAProxy answers, and with STATUS if that is given.
 # Without STATUS, it also fails if the machine has lost its own address and the HAProxy of a peer listens.
+lacks() { found=$(ip -oneline address show to "$1") && [ -z "$found" ]; }
 lost=
 [ -n "$3" ] || while read -r key value; do
     case $lost$key in
-    unicast_src_ip) found=$(ip -oneline address show to "$value") && [ -z "$found" ] && lost=lost ;;
+    unicast_src_ip) lacks "$value" && lost=lost ;;
     'lost}') break ;;
-    lost*[.:]*) timeout 0.4 bash -c ': <>"/dev/tcp/$0/$1"' "$key" "$1" 2>/dev/null && exit 1 ;;
+    lost*[.:]*) lacks "$key" && timeout 0.4 bash -c ': <>"/dev/tcp/$0/$1"' "$key" "$1" 2>/dev/null && exit 1 ;;
     esac
 done <"${0%/*}/keepalived.conf"
 exec 3<>"/dev/tcp/127.0.0.1/$1" || exit 1
@@ -291,14 +292,20 @@ mod tests {
         };
         let lost = "198.51.100.77";
         assert_eq!(start(lost, "127.0.0.3").wait().unwrap().code(), Some(1));
+        // In the last case, the machine has been given its peer's address.
+        let holders = [
+            ("127.0.0.1", "127.0.0.3"),
+            (lost, "127.0.0.4"),
+            (lost, "127.0.0.1"),
+        ];
         std::thread::spawn(move || {
-            for _ in 0..2 {
+            for _ in holders {
                 let (mut client, _) = listener.accept().unwrap();
                 client.write_all(b"HTTP/1.0 200 OK\r\n").unwrap();
                 let _ = client.read_to_end(&mut Vec::new());
             }
         });
-        for (own, peer) in [("127.0.0.1", "127.0.0.3"), (lost, "127.0.0.4")] {
+        for (own, peer) in holders {
             assert!(start(own, peer).wait().unwrap().success(), "{own} {peer}");
         }
     }
