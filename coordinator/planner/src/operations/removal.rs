@@ -108,8 +108,10 @@ impl Rollout for Removal {
         let evicts = match self.rejoin {
             None => true,
             Some(Rejoin::Member) => false,
-            // Its pods may still serve. Those of a node that is not Ready do not, and their budgets would block the repair.
-            Some(Rejoin::AtAddress(_)) => !cx.facts.node(&node.name).node_ready.is(&false),
+            Some(Rejoin::AtAddress(_)) => {
+                cx.facts.is_running(StepKind::Drain, &node.name)
+                    || (!self.is_irreversible() && drain_spares_pods(cx, &node.name))
+            }
         };
         !self.drained && evicts && cx.desired.has_kubelet(node) && is_live(self, cx.facts, node)
     }
@@ -146,6 +148,12 @@ impl Rollout for Removal {
             .or_else(|| teardown.reset())
             .or_else(|| teardown.delete_node_object())
     }
+}
+
+/// Whether the node's pods may still serve, and another node can take them. Otherwise their budgets would only block the node's repair.
+fn drain_spares_pods(cx: Inputs<'_>, node: &NodeName) -> bool {
+    !cx.facts.node(node).node_ready.is(&false)
+        && outage::schedulable_workers(cx).any(|other| other.name != *node)
 }
 
 /// Whether the node can be reached and still holds a part of the cluster.

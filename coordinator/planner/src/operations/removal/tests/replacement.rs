@@ -68,18 +68,44 @@ fn a_replacement_is_planned_in_the_safer_order() {
     }
 }
 
+/// n3 is to join again at another address, and the worker n4 can take its pods.
+fn with_new_address() -> (Facts, DesiredState) {
+    let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
+    add_node(
+        &mut facts,
+        &mut desired,
+        worker(4),
+        as_worker(member_node(false)),
+    );
+    removal_mut(&mut desired).rejoin = Some(Rejoin::AtAddress("10.0.0.57".into()));
+    (facts, desired)
+}
+
 #[test]
-fn a_node_with_a_new_address_is_drained_unless_it_is_known_not_to_be_ready() {
-    for (ready, drains) in [
-        (Observed::Known(true), true),
-        (Observed::Unknown, true),
-        (Observed::Known(false), false),
+fn a_node_with_a_new_address_is_drained_if_that_can_spare_its_pods() {
+    for (node, ready, first) in [
+        ("n3", Observed::Known(true), StepKind::Drain),
+        ("n3", Observed::Unknown, StepKind::Drain),
+        ("n3", Observed::Known(false), StepKind::StopServing),
+        ("n4", Observed::Known(false), StepKind::StopServing),
     ] {
-        let (mut facts, mut desired) = cluster(Distribution::Kubeadm, &["n1", "n2"]);
-        removal_mut(&mut desired).rejoin = Some(Rejoin::AtAddress("10.0.0.57".into()));
-        node_mut(&mut facts, "n3").node_ready = ready;
-        assert_eq!(steps(&facts, &desired) == [StepKind::Drain], drains);
+        let (mut facts, desired) = with_new_address();
+        node_mut(&mut facts, node).node_ready = ready;
+        assert_eq!(steps(&facts, &desired), [first], "{node}");
     }
+}
+
+#[test]
+fn a_change_of_readiness_neither_cuts_a_drain_short_nor_starts_a_late_one() {
+    let (mut facts, desired) = with_new_address();
+    facts.running.push(running_via("n1", StepKind::Drain, "n3"));
+    node_mut(&mut facts, "n3").node_ready = Observed::Known(false);
+    assert_eq!(steps(&facts, &desired), []);
+
+    let (mut facts, mut desired) = with_new_address();
+    removal_mut(&mut desired).stopped = true;
+    node_mut(&mut facts, "n3").api_ready = Observed::Known(false);
+    assert!(removes(&facts, &desired));
 }
 
 #[test]
