@@ -83,9 +83,17 @@ fn replace(cluster: &mut Production) -> Result<()> {
     kubernetes::install_etcdctl(fleet)?;
     let goes = not_the_holder(fleet, &["n3", "n2"])?;
     cluster.may_restart(&[goes], "it is replaced");
-    under_load(fleet, || {
+    let replace = || {
         node_command(fleet, &["replace", goes, "n4"]).map(|output| println!("{}", output.printed()))
-    })?;
+    };
+    // The step is kinder to unoptimized packages. With them, four control planes and the API's clients need more than two slow cores,
+    // and requests time out. The visits and the containers are checked either way.
+    if std::env::var_os("QUORATE_UNOPTIMIZED").is_some() {
+        println!("no API requests are sent in this step; tests/run full sends them");
+        replace()?;
+    } else {
+        under_load(fleet, replace)?;
+    }
     let members = Vec::from_iter(
         ["n1", "n2", "n3", "n4"]
             .into_iter()
