@@ -55,7 +55,7 @@ pub struct Settings {
 
 impl Settings {
     /// Another load balancer takes over after three missed advertisements, which is 1.8 s. After a start, keepalived listens for a second
-    /// longer, because a new link may drop its first packets.
+    /// longer, because a new link may drop its first packets. It repeats its announcement only as a last resort: see `traffic::announcements`.
     pub fn config(&self) -> String {
         let Settings {
             address,
@@ -73,7 +73,7 @@ global_defs {{
     vrrp_priority -20
     max_auto_priority -1
     vrrp_startup_delay 1
-    vrrp_garp_master_refresh 10
+    vrrp_garp_master_refresh 300
     vrrp_higher_prio_send_advert true
     vrrp_mcast_group4 224.0.0.254
     vrrp_mcast_group6 ff02::114

@@ -7,5 +7,6 @@ pub mod http;
 pub mod interfaces;
 pub mod kill_connections;
 pub mod listeners;
+pub mod neighbors;
 pub mod tls_probe;
 pub mod traffic_pause;

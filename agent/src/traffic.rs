@@ -5,7 +5,9 @@
 //! - [`watcher`] runs on each control plane. It learns from `probe` which machines are silent, and from `verdict` which of them are lost.
 //! - `endpoints` decides what to change in the Services that [`scope`] names, and `objects` reads and writes it.
 //! - [`api_proxies`] runs on each node, so that kube-proxy does not wait for that news from the lost machine.
+//! - [`announcements`] keeps the clients of the virtual IP with a load balancer that is not cut off.
 
+pub mod announcements;
 pub mod api_proxies;
 mod endpoints;
 mod objects;

@@ -56,6 +56,11 @@ impl Row {
         self.status.starts_with("DOWN")
     }
 
+    /// Whether the last HTTP check has reached the server's machine, whatever its result.
+    pub fn has_answered(&self) -> bool {
+        self.check_status.starts_with("L7") || self.check_detail.contains("Connection refused")
+    }
+
     /// The status with the last check's result, such as "DOWN: L4CON Connection refused".
     pub fn detail(&self) -> String {
         let check = [self.check_status.as_str(), self.check_detail.as_str()]

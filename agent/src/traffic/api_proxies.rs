@@ -74,7 +74,7 @@ pub async fn before_reload(paths: &Paths, instance: Instance) {
     }
 }
 
-async fn servers(paths: &Paths, instance: Instance) -> Option<Vec<Row>> {
+pub(super) async fn servers(paths: &Paths, instance: Instance) -> Option<Vec<Row>> {
     // The numbers select all servers.
     let table = send_command(paths, instance, &format!("show stat {API} 4 -1")).await;
     stats::parse(&table.ok()?)
@@ -112,9 +112,13 @@ async fn is_silent(address: Option<SocketAddr>) -> bool {
     probe::knock(&addresses, ATTEMPTS_TO_CONFIRM).await.reach() == Reach::Silent
 }
 
+pub(super) fn is_sound(server: &Row) -> bool {
+    server.is_up() && !server.is_failing()
+}
+
 /// The servers that still get or have connections although their checks fail, provided that another is sound.
 fn doubted(servers: &[Row]) -> Vec<&Row> {
-    let has_other = servers.iter().any(|row| row.is_up() && !row.is_failing());
+    let has_other = servers.iter().any(is_sound);
     let holds_clients = |row: &Row| row.is_down() && row.connections().0 > 0;
     servers
         .iter()

@@ -23,6 +23,7 @@ fn quorate_does_no_harm() -> Result<()> {
         withdrawal::closed_ports_move_no_traffic,
         withdrawal::a_stopped_kubelet_moves_no_traffic,
         withdrawal::one_cut_link_moves_no_traffic,
+        withdrawal::a_holder_that_is_cut_off_draws_no_visitors,
         withdrawal::traffic_leaves_and_returns_without_a_coordinator,
         coordinators::a_reboot_keeps_their_quorum,
         coordinator_ca::rotates_with_standbys,

@@ -4,6 +4,7 @@ use crate::support::fleets::SOON;
 use crate::support::production::{LEASE_HOLDERS, Production, WITHDRAWAL};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, each, eventually};
+use quorate_tests::product::virtual_ip;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -93,6 +94,33 @@ pub fn one_cut_link_moves_no_traffic(cluster: &Production) -> Result<()> {
     })?;
     ensure!(noticed, "no control plane noticed the cut");
     Ok(())
+}
+
+/// The visitors reach both holders of the virtual IP.
+pub fn a_holder_that_is_cut_off_draws_no_visitors(cluster: &Production) -> Result<()> {
+    const WRONG_MAC: &str = "02:00:00:00:00:99";
+    const NEXT_ANNOUNCEMENT: Duration = Duration::from_secs(12);
+    /// The next holder takes over within two seconds, and says so again five seconds later.
+    const TAKEOVER: Duration = Duration::from_secs(8);
+    let holder = virtual_ip::holder(&cluster.fleet.nodes)?;
+    let mut others = cluster.fleet.nodes.clone();
+    others.retain(|host| host.name() != holder.name());
+
+    let entry = format!("{} dev eth0", virtual_ip::ADDRESS);
+    let ip = |line: String| others[0].ok(line.split(' '));
+    ip(format!(
+        "ip neighbour replace {entry} lladdr {WRONG_MAC} nud reachable"
+    ))?;
+    eventually(NEXT_ANNOUNCEMENT, "the holder's announcement", || {
+        Ok((!ip(format!("ip neighbour show {entry}"))?.contains(WRONG_MAC)).then_some(()))
+    })?;
+
+    cluster.may_restart(&[holder.name()], "it is cut off");
+    cluster.may_restart(&LEASE_HOLDERS, "etcd may lose its leader");
+    cluster.may_fail_visits(TAKEOVER, "the holder is cut off");
+    each(&others, |other| holder.cut_from(other))?;
+    sleep(TAKEOVER + NEXT_ANNOUNCEMENT);
+    each(&others, |other| holder.heal_from(other)).map(drop)
 }
 
 pub fn traffic_leaves_and_returns_without_a_coordinator(cluster: &Production) -> Result<()> {
