@@ -208,6 +208,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         Action::UpdateControlPlane(it) => steps![
             RequireClaim, WriteFiles(it.files.as_ref()), Settle, RequireQuorumOfOthers, StopEtcd, Settle,
             Work(100, 2_000), InstallEtcd, EnableEtcd, Settle, Await(EtcdServes),
+            Mark(|m| &mut m.install, it.install.as_ref().map_or("", |it| &it.digest)),
         ],
         Action::UpdateCluster(_) => api(steps![UploadConfig]),
         Action::UpdateNode(it) => steps![

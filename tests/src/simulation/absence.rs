@@ -1,8 +1,10 @@
 //! Leaves a cluster that has converged to the coordinator, and checks what that does unattended.
 
 use super::cluster::{Cluster, Policy, address_of};
+use super::goals::Goal;
 use super::host::Host;
 use super::requests::{WHO, apply_file, running_operation};
+use super::scenario::Scenario;
 use super::{POLL, World, agent};
 use anyhow::{Result, bail, ensure};
 use quorate::engine::Engine;
@@ -26,8 +28,11 @@ pub enum Absence {
 
 impl Absence {
     /// Few schedules have one, because they last long.
-    pub fn of(seed: u64, cluster: &Cluster) -> Option<Self> {
+    pub fn of(seed: u64, scenario: &Scenario) -> Option<Self> {
+        let cluster = &scenario.last;
         match seed % 100 {
+            // Patches and renewals wait for a day after an adoption.
+            _ if scenario.has(&Goal::Adoption) => None,
             _ if cluster.stopped || cluster.policy == Policy::Purge => None,
             13 => Some(Absence::StuckOperation),
             rest => (rest % 10 == 4).then_some(Absence::Window {

@@ -168,7 +168,7 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
         }
     }
     // A restore may still be to come, and would abandon the operations.
-    let drawn = Absence::of(seed, last).filter(|_| options.scenario.is_none());
+    let drawn = Absence::of(seed, &scenario).filter(|_| options.scenario.is_none());
     let is_calm = !fails_over && world.lock().checks.violations().is_empty();
     if let Some(absence) = options.absence.or(drawn).filter(|_| is_calm)
         && let Some(engine) = coordinators.engine()
