@@ -217,19 +217,21 @@ fn is_stalled(cx: Inputs<'_>, node: &DesiredNode) -> bool {
     let Some(markers) = known.markers.known().filter(|it| !it.finished) else {
         return false;
     };
-    let since = known.etcd_down_since;
-    let down = since.is_some_and(|since| cx.now.since(since) >= JOINER_DOWN_MS);
+    let has_lasted = |since| cx.now.since(since) >= JOINER_DOWN_MS;
+    let down = known.etcd_down_since.is_some_and(has_lasted);
     let change = facts
         .membership_lock
         .as_ref()
         .filter(|it| it.node == node.name);
     let joins = change.is_some_and(|it| it.kind == ChangeKind::Join && it.started);
+    // The member list is also briefly unknown after each attempt to promote a learner.
+    let has_cost_quorum = joins && facts.etcd.unknown_since.is_some_and(has_lasted);
     let votes = match facts.member(&node.peer_url) {
         Some(member) => !member.learner && member.started(),
         // Without its vote there may be no quorum, and so no member list.
         None => {
             facts.etcd.list == MemberList::Unknown
-                && (joins || (markers.bootstrapped && !facts.formation.is_formed()))
+                && (has_cost_quorum || (markers.bootstrapped && !facts.formation.is_formed()))
         }
     };
     cx.desired.runs_static_pods(node) && down && votes

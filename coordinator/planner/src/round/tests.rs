@@ -338,3 +338,17 @@ fn a_released_lock_and_a_dropped_learner_have_a_reason() {
     let reason = reason::undone(inputs(&facts, &desired, later), change);
     assert_eq!(reason, "its etcd was started but has not run for 30 s");
 }
+
+#[test]
+fn a_joiner_whose_etcd_is_down_is_finished_only_if_the_member_list_stays_unknown() {
+    let (mut facts, mut desired) = joining(None, true);
+    desired.distribution = Distribution::Kubeadm;
+    facts.etcd.list = MemberList::Unknown;
+    node_mut(&mut facts, "n3").etcd_down_since = Some(ago(JOINER_DOWN_MS));
+    for (unknown_ms, is_finished) in [(0, false), (JOINER_DOWN_MS, true)] {
+        facts.etcd.unknown_since = Some(ago(unknown_ms));
+        let steps = round::next(&facts, &desired, NOW).steps;
+        let finish = Step::Finish { node: name("n3") };
+        assert_eq!(steps.contains(&finish), is_finished, "{steps:?}");
+    }
+}
