@@ -89,6 +89,8 @@ struct State {
     pub faults: BTreeMap<&'static str, u64>,
     pub faults_over: bool,
     pub completed: Vec<Operation>,
+    /// The elapsed time at which the operator began to pursue the current goal.
+    pub goal_since_ms: u64,
     /// A StatefulSet keeps one pod running, on any node.
     pub has_stateful_set: bool,
     pub storage: Answer,

@@ -46,6 +46,8 @@ impl Operator {
     async fn pursue(&self, task: &Task<'_>) {
         let (world, goal) = (&self.world, task.goal);
         world.trace(&format!("goal: {goal:?}"));
+        let now_ms = world.elapsed_ms();
+        world.lock().goal_since_ms = now_ms;
         prepare(world, goal).await;
         if let Goal::Outage { calm } = goal {
             faults::outage(world, &self.coordinators, *calm).await;

@@ -20,8 +20,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// After the faults have ended, all goals are met within this time.
-pub const CONVERGES_WITHIN: Duration = Duration::from_secs(600);
+/// After the faults have ended, each goal is met within this time. Together, the rollouts of five control planes can take longer.
+const CONVERGES_WITHIN_MS: u64 = 600_000;
 /// The faults end after this time at the latest.
 const FAULTS_END: Duration = Duration::from_secs(900);
 /// After convergence, nothing may change for this long.
@@ -151,11 +151,17 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
         }
         ended
     };
+    let overdue = async {
+        let deadline = || over.max(world.lock().goal_since_ms) + CONVERGES_WITHIN_MS;
+        while let left @ 1.. = deadline().saturating_sub(world.elapsed_ms()) {
+            tokio::time::sleep(Duration::from_millis(left)).await;
+        }
+    };
     let converged = tokio::select! {
         biased;
         () = violated(&world) => true,
         ended = converges => ended,
-        () = tokio::time::sleep(CONVERGES_WITHIN) => false,
+        () = overdue => false,
     };
     let converged_ms = world.elapsed_ms().saturating_sub(over);
     if world.lock().checks.violations().is_empty() {

@@ -53,6 +53,7 @@ impl World {
                 faults: BTreeMap::new(),
                 faults_over: false,
                 completed: Vec::new(),
+                goal_since_ms: 0,
                 has_stateful_set: false,
                 storage: Answer::default(),
                 orphans: BTreeSet::new(),
