@@ -63,7 +63,8 @@ fn control_plane(member: &Host, from: &Target, to: &Target) -> Result<()> {
         "kube-controller-manager",
         "kube-scheduler",
     ] {
-        member.ok(["pkill", "--full", &format!("^{program} ")])?;
+        // After SIGTERM, an API server would wait a minute for its watches to end, and serve nothing meanwhile.
+        member.ok(["pkill", "-KILL", "--full", &format!("^{program} ")])?;
     }
     member.ok(["systemctl", "restart", "kubelet.service"])?;
     Ok(())
