@@ -50,6 +50,16 @@ fn a_peer_that_does_not_serve_only_delays_a_renewal() {
 }
 
 #[test]
+fn a_new_adoption_delays_renewals_and_patches_but_no_snapshot() {
+    let mut due = backlog(&[Work::Snapshot, Work::Renewal, Work::Patch], PATIENCE_MS);
+    due.newly_adopted = true;
+    let chosen = agenda(&healthy(3), &due);
+    assert_eq!(chosen.background, [Work::Snapshot].into());
+    let held = [Work::Renewal, Work::Patch].map(|work| (work, Hold::NewlyAdopted));
+    assert_eq!(chosen.postponed, held.into());
+}
+
+#[test]
 fn a_failure_delays_only_its_own_kind() {
     let mut due = backlog(&[Work::EndpointRepair, Work::Renewal], 0);
     due.setbacks
