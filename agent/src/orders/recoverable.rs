@@ -1,11 +1,11 @@
-//! Checks what a recovery from a snapshot needs on this member, before anything is stopped: the file, the tool and the disk space.
+//! Checks what a recovery from a snapshot needs on this member, before anything is stopped: the file, etcd's configuration, the tool and the disk space.
 
 use super::kubeadm::control_plane::recover::manifest;
 use super::preflight::disk;
 use crate::context::{Context, Distro, Done, Outcome};
 use crate::etcd::image_tool::{EtcdTool, Purpose};
 use crate::etcd::restore::{self, Restorer};
-use crate::etcd::standalone::data_folder;
+use crate::etcd::standalone::{data_folder, environment_file};
 use crate::host::files::nearest_existing;
 use crate::kubeadm::etcd_manifest;
 use quorate_proto::v1::{Code, Problem};
@@ -26,6 +26,11 @@ pub async fn run(context: &Context, snapshot: &str) -> Done {
             ensure_room(paths.at(&etcd_manifest::data_dir(&manifest)?), info.bytes)?;
         }
         Distro::Etcd => {
+            if !environment_file(paths).exists() {
+                let what = "etcd is not configured on this node";
+                return Err(Problem::new(Code::EtcdDataMissing, what)
+                    .next("if it is joining, wait for that: quorate status"));
+            }
             Restorer::find(&restore::programs()).await?;
             ensure_room(data_folder(paths), info.bytes)?;
         }

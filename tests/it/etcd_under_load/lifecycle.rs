@@ -24,7 +24,7 @@ const ETCD: [&str; 2] = ["etcd-server", "etcd-client"];
 #[ignore = "runs in tests/run full"]
 fn an_etcd_cluster_through_its_life() -> Result<()> {
     let fleet = etcd_fleet_alone(&["n1", "n2", "n3", "lb"])?;
-    steps!(&fleet => form_from_a_corrected_file, certificates::change_under_load, rotate_the_ca, remove_the_leader, upgrade, stop_and_start, restores_an_exported_snapshot, forget_and_form_again)
+    steps!(&fleet => form_from_a_corrected_file, certificates::change_under_load, rotate_the_ca, remove_the_leader, upgrade, rebuild_an_upgraded_member, stop_and_start, restores_an_exported_snapshot, forget_and_form_again)
 }
 
 fn text(fleet: &Fleet) -> Result<String> {
@@ -120,6 +120,15 @@ fn upgrade(fleet: &Fleet) -> Result<()> {
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
 }
 
+fn rebuild_an_upgraded_member(fleet: &Fleet) -> Result<()> {
+    let rebuild = ["repair", "--rebuild-member", "n2", "--yes"];
+    under_load(fleet, || fleet.succeeds(&rebuild, FORM).map(drop))?;
+    let n2 = fleet.node("n2")?;
+    let kept = "/var/lib/etcd/quorate/quorate-discarded/snap/db";
+    n2.ok(["test", "-s", kept])?;
+    ensure_voters(n2, &MEMBERS)
+}
+
 /// The upstream version of the folder's etcd-server package.
 fn etcd_version(debs: &Path) -> Result<String> {
     let version = std::fs::read_dir(debs)?.flatten().find_map(|entry| {
@@ -180,6 +189,7 @@ fn restores_an_exported_snapshot(fleet: &Fleet) -> Result<()> {
         plan.contains("restore snapshot") && plan.contains("are lost"),
         "{plan}"
     );
+    refuses_a_source_without_configuration(fleet, holder, id)?;
 
     recover_with_answer(fleet, &format!("--snapshot {id} --no-wait"), CLUSTER)?;
     kill(&fleet.coordinator, "quorate-coordinator")?;
@@ -194,6 +204,16 @@ fn restores_an_exported_snapshot(fleet: &Fleet) -> Result<()> {
     let aside = holder.ok(["sh", "-c", "ls -d /var/lib/etcd/quorate.before-*"])?;
     ensure!(!aside.is_empty(), "the old data directory was not kept");
     fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
+}
+
+/// A node lacks this file between its reset and its next join.
+fn refuses_a_source_without_configuration(fleet: &Fleet, holder: &Host, id: &str) -> Result<()> {
+    let (file, aside) = ("/etc/quorate/etcd/etcd.env", "/root/etcd.env");
+    holder.ok(["mv", file, aside])?;
+    let said = recover_with_answer(fleet, &format!("--snapshot {id}"), CLUSTER)?.stdout;
+    ensure!(said.contains("etcd is not configured"), "{said}");
+    fleet.node("n3")?.ok(["systemctl", "is-active", "etcd"])?;
+    holder.ok(["mv", aside, file]).map(drop)
 }
 
 fn forget_and_form_again(fleet: &Fleet) -> Result<()> {

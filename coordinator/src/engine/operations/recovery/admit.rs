@@ -37,24 +37,15 @@ pub async fn begin(
     request: &RecoveryRequest,
 ) -> Result<ApplyResponse, Problem> {
     let mut proposal = evaluate(admission, request)?;
+    let mut verified = BTreeSet::new();
     // The plan of a resumed recovery has no snapshot.
-    if let (Some(recovery), Some(snapshot)) = (&proposal.recovery, &proposal.plan.snapshot) {
-        let from_member = recovery.node.0.clone();
-        verify(
-            admission.shared,
-            &proposal.entry.value,
-            &from_member,
-            &snapshot.id,
-        )
-        .await?;
-        // The cluster may have changed meanwhile.
-        proposal = evaluate(
-            admission,
-            &RecoveryRequest {
-                from_member,
-                ..request.clone()
-            },
-        )?;
+    while let (Some(recovery), Some(snapshot)) = (&proposal.recovery, &proposal.plan.snapshot)
+        && verified.insert(recovery.node.clone())
+    {
+        let record = &proposal.entry.value;
+        verify(admission.shared, record, &recovery.node.0, &snapshot.id).await?;
+        // The cluster may have changed meanwhile, and with it the source.
+        proposal = evaluate(admission, request)?;
     }
     let record = proposal.entry.value;
     let Some(recovery) = proposal.recovery else {

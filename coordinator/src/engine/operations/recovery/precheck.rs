@@ -2,7 +2,7 @@
 
 use crate::engine::shared::Shared;
 use crate::engine::state::ClusterRecord;
-use quorate_planner::model::{ChangeKind, Facts, MemberList, NodeName};
+use quorate_planner::model::{ChangeKind, Facts, MemberList, NodeName, StepKind};
 use quorate_planner::safety::quorum;
 use quorate_proto::v1::{Code, EtcdView, Problem, RecoveryRequest, SnapshotInfo};
 use std::collections::BTreeSet;
@@ -15,9 +15,10 @@ pub struct Survivor {
     pub running: Option<bool>,
     /// The applied Raft index, or `None` if etcd does not report it.
     pub applied: Option<u64>,
-    /// It has no committed data, because it never joined or is still joining.
+    /// It has no committed data, because it never joined, is still joining or is being reset.
     pub holds_no_data: bool,
-    /// Its etcd is running, or its join was finished. A node that was only prepared has no etcd configuration to start a snapshot with.
+    /// Its etcd is running, or its join was finished. A node that was only prepared has no etcd configuration to start a snapshot with,
+    /// and one that awaits its cleanup may be about to lose it.
     has_etcd: bool,
     /// The last key space revision that it reported.
     revision: u64,
@@ -66,12 +67,14 @@ pub fn survey<'a>(
                 known.is_marked(|it| !(it.ca || it.bootstrapped || it.prepared || it.finished));
             let change = facts.membership_lock.as_ref();
             let joins = change.is_some_and(|it| it.kind == ChangeKind::Join && it.node.0 == name);
+            let resets = (facts.running.by_name(&name)).any(|run| run.kind == StepKind::Reset);
             Survivor {
                 connected: known.connected,
                 running: known.etcd_running.known().copied(),
                 applied: etcd.map(|etcd| etcd.applied_index),
-                holds_no_data: clean || joins || etcd.is_some_and(|etcd| etcd.learner),
-                has_etcd: etcd.is_some() || known.is_marked(|it| it.bootstrapped || it.finished),
+                holds_no_data: clean || joins || resets || etcd.is_some_and(|etcd| etcd.learner),
+                has_etcd: !record.dirty.contains(&name)
+                    && (etcd.is_some() || known.is_marked(|it| it.bootstrapped || it.finished)),
                 revision,
                 snapshots: snapshots.unwrap_or_default(),
                 name,
@@ -198,14 +201,15 @@ impl Survey<'_> {
             "" => "no surviving member holds this snapshot".to_owned(),
             member => format!("{member} does not hold this snapshot, or is not a surviving member"),
         };
+        let next = match self.candidates().find(holds) {
+            Some(holder) => format!("to use the copy on {0}: --from-member {0}", holder.name),
+            None => format!("quorate snapshot list --cluster {}", self.record.name),
+        };
         Some(
             Problem::new(Code::MissingSnapshot, what)
                 .at(&self.request.snapshot)
                 .because(because)
-                .next(format!(
-                    "quorate snapshot list --cluster {}",
-                    self.record.name
-                )),
+                .next(next),
         )
     }
 

@@ -77,8 +77,30 @@ async fn a_node_that_was_only_prepared_is_not_chosen_for_a_snapshot() {
     let plan = engine.plan_recovery(WHO, restore("S1", "", &[])).await;
     assert_eq!(plan.expect("plan").source, "n3");
     assert_refused(&engine, restore("S2", "", &[]), &["missing-snapshot"]).await;
+    let refused = plan_recovery(&engine, restore("S2", "", &[])).await;
+    assert_contains(&refused.refusals[0].next, "--from-member n2");
     let named = engine.plan_recovery(WHO, restore("S2", "n2", &[])).await;
     assert_eq!(named.expect("plan").source, "n2");
+}
+
+/// n1 and n2 still look joined after the first restore, because the reset of one has failed, and that of the other runs.
+#[tokio::test(start_paused = true)]
+async fn a_second_restore_does_not_use_a_node_that_awaits_its_reset() {
+    let (world, _store, engine) = formed(&THREE).await;
+    for node in THREE {
+        add_snapshot(&world, node, "S1");
+    }
+    edit_node(&world, "n1", |node| node.refuses = Some("reset"));
+    edit_node(&world, "n2", |node| node.hangs_at = Some("reset"));
+    sleep_secs(20).await;
+    begin_recovery(&engine, restore("S1", "n3", &[])).await;
+    until("the resets", || count_received(&world, "reset") >= 2).await;
+    sleep_ms(500).await;
+    assert!(cluster_record(&engine).active.recovery().is_none());
+    let plan = plan_recovery(&engine, restore("S1", "", &[])).await;
+    assert_eq!(plan.source, "n3");
+    let named = engine.recover(WHO, restore("S1", "n2", &[])).await;
+    assert_code(named, "missing-snapshot");
 }
 
 #[tokio::test(start_paused = true)]
