@@ -1,4 +1,5 @@
-//! Checks what a recovery from a snapshot needs on this member, before anything is stopped: the file, etcd's configuration, the tool and the disk space.
+//! Checks what a recovery from a snapshot needs on this member, before anything is stopped: the file, etcd's configuration, the kubelet,
+//! the tool and the disk space.
 
 use super::kubeadm::control_plane::recover::manifest;
 use super::preflight::disk;
@@ -7,7 +8,7 @@ use crate::etcd::image_tool::{EtcdTool, Purpose};
 use crate::etcd::restore::{self, Restorer};
 use crate::etcd::standalone::{data_folder, environment_file};
 use crate::host::files::nearest_existing;
-use crate::kubeadm::etcd_manifest;
+use crate::kubeadm::{crash_loop, etcd_manifest};
 use quorate_proto::v1::{Code, Problem};
 use std::path::PathBuf;
 
@@ -20,6 +21,9 @@ pub async fn run(context: &Context, snapshot: &str) -> Done {
     match context.distro()? {
         Distro::Kubeadm => {
             let manifest = manifest(paths)?;
+            if let Some(problem) = crash_loop::kubelet_failure(context).await {
+                return Err(problem);
+            }
             let image = etcd_manifest::image(&manifest)?;
             // Its copy takes space during the recovery too.
             let _tool = EtcdTool::find(paths, &image, Purpose::RecoveryCheck).await?;

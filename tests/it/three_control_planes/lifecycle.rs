@@ -9,7 +9,7 @@ use crate::support::expect::{all_ready, ensure_nodes, ensure_serves, ensure_vote
 use crate::support::fleets::CLUSTER;
 use crate::support::nodes::{ensure_leadership_transfer, make_etcd_leader, node_command};
 use crate::support::production::{LEASE_HOLDERS, Production, ledger, production_steps};
-use crate::support::recovery::{recover, restore_new_snapshot, snapshot_on};
+use crate::support::recovery::{recover, recover_with_answer, restore_new_snapshot, snapshot_on};
 use crate::support::rotation::move_clients;
 use crate::support::traffic::{ensure_undisturbed, start_load, without_failed_requests_at};
 use anyhow::{Context, Result, ensure};
@@ -144,9 +144,22 @@ fn restore(cluster: &Production) -> Result<()> {
 #[ignore = "runs in tests/run full"]
 fn a_restore_runs_no_pod_twice_and_replacements_keep_a_coordinator() -> Result<()> {
     production_steps![
+        a_source_without_a_kubelet_is_refused,
         restore_after_the_ledger_has_moved,
         coordinators::the_role_moves_and_the_last_stays
     ]
+}
+
+fn a_source_without_a_kubelet_is_refused(cluster: &Production) -> Result<()> {
+    let fleet = &cluster.fleet;
+    let (id, source) = snapshot_on(fleet, &["n1", "n2", "n3"])?;
+    let host = fleet.node(&source)?;
+    host.ok(["systemctl", "stop", "kubelet"])?;
+    let words = format!("--snapshot {id} --from-member {source}");
+    let said = recover_with_answer(fleet, &words, CLUSTER)?.stdout;
+    println!("{said}");
+    ensure!(said.contains("has not started: the kubelet is not running"));
+    host.ok(["systemctl", "start", "kubelet"]).map(drop)
 }
 
 fn restore_after_the_ledger_has_moved(cluster: &Production) -> Result<()> {
