@@ -207,7 +207,7 @@ pub enum Command {
     ///
     /// Examples:
     ///   quorate support-bundle
-    ///   quorate support-bundle --cluster prod --node cp1,cp2 -f prod.tar.gz
+    ///   quorate support-bundle --cluster prod --node cp1,cp2 --write prod.tar.gz
     #[command(verbatim_doc_comment)]
     SupportBundle(SupportBundleArgs),
     /// Print a link that signs you in to the web console
@@ -250,7 +250,7 @@ pub enum Command {
     ///   quorate kubeconfig prod
     ///
     ///   # Write a separate kubeconfig that is valid for 7 days
-    ///   quorate kubeconfig prod --ttl 7d -f prod.kubeconfig
+    ///   quorate kubeconfig prod --ttl 7d --write prod.kubeconfig
     #[command(verbatim_doc_comment)]
     Kubeconfig(KubeconfigArgs),
     /// Pull, add, list or remove the packages, images and charts that nodes install

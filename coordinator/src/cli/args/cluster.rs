@@ -35,7 +35,7 @@ pub enum ClusterCommand {
     Start(StartArgs),
     /// Stop managing a cluster, so that its name and nodes can be reused
     Forget(ForgetArgs),
-    /// Recover a cluster that has permanently lost etcd quorum
+    /// Recover from a lost etcd quorum, or go back to a snapshot
     ///
     /// Rebuilds etcd from the most up-to-date surviving member or from a snapshot.
     /// Writes that are missing from that source are lost. See quorate-recovery(7).

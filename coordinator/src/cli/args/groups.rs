@@ -37,6 +37,7 @@ const LOSSES: &str = "\
 If you have lost:
   One machine               quorate node replace OLD NEW --dead
   Most of a cluster's etcd  quorate cluster recover
+  Data in etcd              quorate cluster recover --snapshot ID
   A whole cluster           quorate cluster restore
   Most coordinators         quorate coordinator recover
   Every coordinator         quorate coordinator restore";
