@@ -482,7 +482,7 @@ impl StepKind {
             },
             // The timeout allows for copying the largest database at 20 MiB/s, and for etcd to read it.
             StepKind::Recover => Properties {
-                description: "forcing a single-member cluster from its data",
+                description: "starting a single-member cluster from the chosen data",
                 lost_when: LostWhen::NodeGivenUp,
                 occupies_node: true,
                 changes_membership: true,
