@@ -137,6 +137,15 @@ impl Survey<'_> {
         self.members.iter().filter(usable)
     }
 
+    /// The candidates that can restore the requested snapshot. One that awaits its cleanup may be half reset, so it counts only if
+    /// there is no intact member to stop.
+    fn holders(&self) -> impl Iterator<Item = &Survivor> {
+        let any_intact = self.candidates().any(|it| it.has_etcd);
+        self.candidates()
+            .filter(|it| it.snapshot(&self.request.snapshot).is_some())
+            .filter(move |it| !(any_intact && self.record.dirty.contains(&it.name)))
+    }
+
     /// The highest known revision of any member or snapshot, or 0 if none is known.
     pub fn last_revision(&self) -> u64 {
         let reported = self.members.iter().map(|it| it.revision);
@@ -148,17 +157,14 @@ impl Survey<'_> {
     /// The requested member or a holder of the requested snapshot. The default is the survivor with the highest applied index.
     pub fn source(&self) -> Option<&Survivor> {
         let (member, snapshot) = (&self.request.from_member, &self.request.snapshot);
-        let mut named = self
-            .candidates()
-            .filter(|survivor| member.is_empty() || survivor.name == *member);
         if !snapshot.is_empty() {
             // A reset keeps snapshots, so a node that has yet to join again may hold one. It is used only if it is named.
-            let can_restore = |survivor: &Survivor| survivor.has_etcd || !member.is_empty();
-            return named
-                .find(|survivor| can_restore(survivor) && survivor.snapshot(snapshot).is_some());
+            return self
+                .holders()
+                .find(|it| it.name == *member || member.is_empty() && it.has_etcd);
         }
         if !member.is_empty() {
-            return named.next();
+            return self.candidates().find(|it| it.name == *member);
         }
         let reporting = self.candidates().filter(|it| it.applied.is_some());
         // On a tie, the first in the cluster file wins.
@@ -193,7 +199,7 @@ impl Survey<'_> {
         let because = match holders.as_slice() {
             [] => "no member has reported it".to_owned(),
             names => format!(
-                "the members that hold it ({}) are unreachable, not joined, or excluded by --without or --from-member",
+                "the members that hold it ({}) are unreachable, not joined, being reset, or excluded by --without or --from-member",
                 names.join(", ")
             ),
         };
@@ -201,8 +207,11 @@ impl Survey<'_> {
             "" => "no surviving member holds this snapshot".to_owned(),
             member => format!("{member} does not hold this snapshot, or is not a surviving member"),
         };
-        let next = match self.candidates().find(holds) {
+        let next = match self.holders().next() {
             Some(holder) => format!("to use the copy on {0}: --from-member {0}", holder.name),
+            None if self.candidates().any(|it| holds(&it)) => {
+                "repeat this once a holder has joined again, or restore an exported file: man quorate-recovery".to_owned()
+            }
             None => format!("quorate snapshot list --cluster {}", self.record.name),
         };
         Some(

@@ -90,6 +90,7 @@ async fn a_second_restore_does_not_use_a_node_that_awaits_its_reset() {
     for node in THREE {
         add_snapshot(&world, node, "S1");
     }
+    add_snapshot(&world, "n1", "S2");
     edit_node(&world, "n1", |node| node.refuses = Some("reset"));
     edit_node(&world, "n2", |node| node.hangs_at = Some("reset"));
     sleep_secs(20).await;
@@ -99,8 +100,16 @@ async fn a_second_restore_does_not_use_a_node_that_awaits_its_reset() {
     assert!(cluster_record(&engine).active.recovery().is_none());
     let plan = plan_recovery(&engine, restore("S1", "", &[])).await;
     assert_eq!(plan.source, "n3");
-    let named = engine.recover(WHO, restore("S1", "n2", &[])).await;
-    assert_code(named, "missing-snapshot");
+    for (snapshot, node, next) in [
+        ("S1", "n1", "--from-member n3"),
+        ("S1", "n2", "--from-member n3"),
+        ("S2", "", "has joined again"),
+    ] {
+        let refused = plan_recovery(&engine, restore(snapshot, node, &[])).await;
+        assert_contains(&refused.refusals[0].next, next);
+        let begun = engine.recover(WHO, restore(snapshot, node, &[])).await;
+        assert_code(begun, "missing-snapshot");
+    }
 }
 
 #[tokio::test(start_paused = true)]
