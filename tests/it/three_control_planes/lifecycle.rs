@@ -14,6 +14,7 @@ use crate::support::rotation::move_clients;
 use crate::support::traffic::{ensure_undisturbed, start_load, without_failed_requests_at};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::product::load::Target;
+use quorate_tests::product::packages::are_unoptimized;
 use quorate_tests::product::{Fleet, endpoint, etcd, kubernetes, virtual_ip};
 
 #[test]
@@ -88,7 +89,7 @@ fn replace(cluster: &mut Production) -> Result<()> {
     };
     // The step is kinder to unoptimized packages. With them, four control planes and the API's clients need more than two slow cores,
     // and requests time out. The visits and the containers are checked either way.
-    if std::env::var_os("QUORATE_UNOPTIMIZED").is_some() {
+    if are_unoptimized() {
         println!("no API requests are sent in this step; tests/run full sends them");
         replace()?;
     } else {

@@ -15,7 +15,7 @@ use quorate_tests::lab::{Host, Lab, each};
 use quorate_tests::product::internet::Internet;
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::load::{Access, Load};
-use quorate_tests::product::packages::packages;
+use quorate_tests::product::packages::{are_unoptimized, packages};
 use quorate_tests::product::{kubernetes, virtual_ip, workload};
 use sha2::{Digest, Sha256};
 use std::time::Instant;
@@ -78,7 +78,8 @@ fn the_quick_start_word_for_word() -> Result<()> {
         Access::kubernetes(n1)?.writing(),
         &[virtual_ip::api()],
     )?;
-    load.at_rate(10);
+    // The test is kinder to unoptimized packages, whose agents leave two slow cores little time for the upgrade itself.
+    load.at_rate(if are_unoptimized() { 3 } else { 10 });
     load.handshake_every(10.try_into()?);
     follow(n1, 6)?;
     ensure_none_failed(&load.finish()?)?;
@@ -112,7 +113,8 @@ fn type_in(host: &Host, command: &str) -> Result<String> {
     const TERMINAL: &str = r#"cd /root; mkfifo /run/keys; exec 3<>/run/keys; rm /run/keys; echo y >&3
 HOME=/root TERM=dumb NO_COLOR=1 script --quiet --return --echo never --command "$1" /dev/null <&3"#;
     let began = Instant::now();
-    let output = host.run_within(2 * FORM, ["sh", "-c", TERMINAL, "sh", command])?;
+    // This is kind to a VM with steal time, on which the upgrade can take twice as long. `bench upgrade` measures its speed.
+    let output = host.run_within(3 * FORM, ["sh", "-c", TERMINAL, "sh", command])?;
     let printed = output.stdout.replace('\r', "");
     println!("{host}# {command}\n{printed}({:.0?})", began.elapsed());
     let mut warnings = printed.lines().filter(|line| line.contains('‼'));

@@ -30,6 +30,11 @@ fn build() -> Result<Packages> {
     build_into(build, "target/deb-test")
 }
 
+/// Whether the packages under test are a debug build.
+pub fn are_unoptimized() -> bool {
+    std::env::var_os("QUORATE_UNOPTIMIZED").is_some()
+}
+
 /// The workspace's directory.
 pub fn root() -> &'static Path {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
