@@ -110,8 +110,17 @@ pub fn kill_agents(fleet: &Fleet) -> Result<()> {
 
 pub fn run_drill(fleet: &Fleet, words: &[&str]) -> Result<Value> {
     let command = [&["drill"], words, &["--yes", "-o", "json"]].concat();
-    let output = fleet.succeeds(&command, FORM)?;
-    let shown: Value = serde_json::from_str(&output.stdout)?;
+    let mut output = fleet.quorate_output(&command, FORM)?;
+    // This is kind to a busy machine, where one missed probe makes quorate refuse the drill.
+    if output
+        .printed()
+        .contains("a drill requires a healthy cluster")
+    {
+        println!("trying once more after: {}", output.printed());
+        fleet.wait_health("prod", "healthy", SOON)?;
+        output = fleet.quorate_output(&command, FORM)?;
+    }
+    let shown: Value = serde_json::from_str(&output.or_fail("the drill")?)?;
     ensure!(shown["lost"] == 0, "{shown}");
     fleet.wait_health("prod", "healthy", FORM)?;
     Ok(shown)
