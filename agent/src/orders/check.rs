@@ -106,8 +106,12 @@ async fn check_all(
         findings.extend(kube::evaluate(&kube.unwrap_or_default(), roles.etcd));
         findings.extend(host::installed(context, cluster, documents).await);
         findings.extend(kube::local_edits(paths));
-        findings.extend(kube::flannel_address(paths).await);
-        findings.extend(crate::isolation::check(paths, &node.name).await);
+        // In an outage, each waits for its timeout.
+        let (flannel, fencing) = tokio::join!(
+            kube::flannel_address(paths),
+            crate::isolation::check(paths, &node.name)
+        );
+        findings.extend(flannel.into_iter().chain(fencing));
         crashes::add(&mut findings, causes);
     }
     if local_etcd {

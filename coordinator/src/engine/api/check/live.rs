@@ -19,8 +19,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-/// A node's checks time out sooner than this, so a slower answer means that the node is unhealthy.
-const CHECK_SECONDS: u32 = 20;
+/// Allows for a busy node whose probes of etcd, the API and its peers all time out. The trial's limits come on top of this one.
+const CHECK_SECONDS: u32 = 30;
 /// High enough that ten thousand nodes finish before the CLI times out, even if each takes its full time.
 const MAX_CONCURRENT_CHECKS: usize = 2_048;
 const EARLIER: &str = " (in an earlier trial)";

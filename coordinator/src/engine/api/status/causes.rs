@@ -130,6 +130,8 @@ pub fn link(lines: &mut [CheckLine]) {
                     !line.caused_by.is_empty(),
                     line.severity() != Severity::Fatal,
                     part(line),
+                    // A node may be slow to answer because it waits for one that is lost.
+                    line.has_code(&[Code::AgentNoAnswer]),
                 )
             }),
         )
@@ -196,6 +198,20 @@ mod tests {
             lines.map(|line| line.key()),
             ["n1/Scheduler", "n1/PodStart", "c/EtcdQuorum", "c/PodStart"]
         );
+    }
+
+    #[test]
+    fn a_lost_node_precedes_a_slow_one() {
+        let mut lines =
+            [("n1", Code::AgentNoAnswer), ("n2", Code::AgentAway)].map(|(node, code)| {
+                line(
+                    Category::Node,
+                    node,
+                    fatal(CheckName::Agent, Problem::new(code, "")),
+                )
+            });
+        link(&mut lines);
+        assert_eq!(lines.map(|line| line.node), ["n2", "n1"]);
     }
 
     #[test]
