@@ -1,6 +1,7 @@
 //! A pod on every node that serves the Service `probe`, and resolves and calls it twice a second.
 //!
-//! The pods log to their node's disk, so that the results can be read while the API is down.
+//! The pods log to their node's disk, so that the results can be read while the API is down. They request CPU time, which is kinder
+//! than none: a BestEffort pod on a busy machine may wait so long for a core that its own delay counts as a failure.
 
 use super::kubernetes::kubectl;
 use crate::kit::BUSYBOX;
@@ -43,6 +44,7 @@ spec:
       containers:
         - name: probe
           image: {BUSYBOX}
+          resources: {{requests: {{cpu: 100m}}}}
           volumeMounts: [{{name: log, mountPath: /log}}]
           command:
             - sh
