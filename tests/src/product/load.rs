@@ -214,6 +214,8 @@ async fn drive(shared: Arc<Shared>, mut stopped: oneshot::Receiver<()>) {
     let mut owed = 0;
     loop {
         tokio::select! {
+            // The runtime may be gone after the stop, and its timer would panic.
+            biased;
             _ = &mut stopped => break,
             _ = ticks.tick() => {}
         }
