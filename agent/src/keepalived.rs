@@ -149,8 +149,12 @@ vrrp_instance quorate {{
 
     /// The unit starts after HAProxy and stops before it, so every planned stop hands the address over first. A killed keepalived leaves
     /// the address behind, so the unit removes it.
+    ///
+    /// A holder that is cut off retransmits to its former clients. By default, its ARP requests for them name the virtual IP as their sender,
+    /// which draws the clients back to it just as the partition ends. With `arp_announce`, they name the machine's own address.
     pub fn unit(&self) -> String {
         let (haproxy, prefixed, interface) = (Balancer.unit(), self.prefixed(), &self.interface);
+        let own_sender = format!("-sysctl --quiet net/ipv4/conf/{interface}/arp_announce=2");
         format!(
             "# Written by quorate-agent; changes are overwritten.
 [Unit]
@@ -162,7 +166,9 @@ StartLimitIntervalSec=0
 [Service]
 Type=notify
 RuntimeDirectory=quorate-keepalived
+ExecStartPre={own_sender}
 ExecStart=/usr/sbin/keepalived --dont-fork --vrrp --use-file {CONFIG_FILE} --pid /run/quorate-keepalived/main.pid --vrrp_pid {PID_FILE}
+ExecReload={own_sender}
 ExecReload=/bin/kill -HUP $MAINPID
 ExecStopPost=-ip address flush dev {interface} to {prefixed}
 Restart=always

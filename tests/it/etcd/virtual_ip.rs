@@ -29,7 +29,7 @@ fn a_virtual_ip_has_one_holder_or_the_cause_is_named() -> Result<()> {
     virtual_ip::add_artifacts(&fleet)?;
     let lb1 = fleet.node("lb1")?;
     lb1.write(USERS_FILE, USERS_CONFIG, 0o644)?;
-    steps!(&fleet => address_in_use, not_carried, two_holders, stop_and_start, add_and_remove, forget)?;
+    steps!(&fleet => address_in_use, not_carried, two_holders, arp_requests_draw_no_client, stop_and_start, add_and_remove, forget)?;
     ensure!(
         lb1.read_text(USERS_FILE)? == USERS_CONFIG,
         "{USERS_FILE} was changed"
@@ -111,6 +111,26 @@ fn two_holders(fleet: &Fleet) -> Result<()> {
     eventually(SOON, "check to find one holder", || {
         Ok((!check_fails(fleet)?).then_some(()))
     })
+}
+
+/// The client knows the address at another machine, as after a partition. A regular announcement may spoil an attempt.
+fn arp_requests_draw_no_client(fleet: &Fleet) -> Result<()> {
+    const CLIENT: &str = "10.77.0.1";
+    const HEIR: &str = "02:00:00:00:00:02";
+    let holder = virtual_ip::holder(&fleet.nodes)?;
+    let entry = |verb: &str, values: &str| {
+        let line = format!("ip neighbour {verb} {ADDRESS} dev br0 {values}");
+        let words = Vec::from_iter(line.split_whitespace());
+        fleet.lab.run_beside_hosts(&words)
+    };
+    eventually(SOON, "the client to stay with the heir", || {
+        entry("replace", &format!("lladdr {HEIR} nud stale"))?;
+        holder.ok(["ip", "neighbour", "flush", "to", CLIENT])?;
+        let ping = holder.run(["ping", "-c1", "-W1", "-I", &ADDRESS.to_string(), CLIENT])?;
+        ensure!(ping.stdout.contains("1 packets transmitted"), "{ping:?}");
+        Ok(entry("show", "")?.contains(HEIR).then_some(()))
+    })?;
+    entry("delete", "").map(drop)
 }
 
 /// Whether `check` has a fatal finding about the virtual IP.
