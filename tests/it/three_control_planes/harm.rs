@@ -19,6 +19,7 @@ fn quorate_does_no_harm() -> Result<()> {
         fencing::two_machines_lose_power,
         fencing::a_hung_node_is_cut_off,
         fencing::a_finalizer_keeps_no_node_out_of_service,
+        fencing::a_pod_of_a_crowded_node_is_replaced_once,
         fencing::check_names_what_hinders_fencing,
         withdrawal::closed_ports_move_no_traffic,
         withdrawal::a_stopped_kubelet_moves_no_traffic,

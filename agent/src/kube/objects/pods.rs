@@ -24,6 +24,12 @@ pub fn must_force_delete(pod: &Pod, taint: &Taint) -> bool {
         }
 }
 
+/// Whether its replacement may have the same name. Only these built-in controllers are known to choose a new one.
+pub fn may_reuse_name(pod: &Pod) -> bool {
+    let mut owners = pod.metadata.owner_references.iter();
+    !owners.any(|owner| ["DaemonSet", "Job", "ReplicaSet"].contains(&owner.kind.as_str()))
+}
+
 /// Only finalizers keep such a pod, and its kubelet cannot remove them.
 pub fn is_force_deleted(pod: &Pod) -> bool {
     pod.metadata.is_terminating() && pod.metadata.deletion_grace_period_seconds == Some(0)

@@ -140,7 +140,7 @@ pub fn taint_node() -> Case {
         let lease = json!({"metadata": {}, "spec": {"renewTime": "1970-01-01T00:00:05Z"}});
         env.api.put(&nodes::lease_path(NODE), lease);
         let pod = json!({
-            "metadata": {"name": "a", "namespace": "d", "uid": "a"},
+            "metadata": {"name": "a", "namespace": "d", "uid": "a", "ownerReferences": [{"kind": "ReplicaSet"}]},
             "spec": {},
             "status": {"phase": "Running"},
         });

@@ -4,9 +4,9 @@ use crate::support::failover::{BACK, FAILOVER};
 use crate::support::fleets::{SOON, hosts, sh};
 use crate::support::production::{LEASE_HOLDERS, Production, WITHDRAWAL, containers, ledger};
 use crate::three_control_planes::dead_nodes::volume;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
-use quorate_tests::product::virtual_ip;
+use quorate_tests::product::{kubernetes, virtual_ip};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -178,6 +178,38 @@ pub fn a_finalizer_keeps_no_node_out_of_service(cluster: &Production) -> Result<
     cluster.healthy()?;
     let release = r#"--patch={"metadata": {"finalizers": null}}"#;
     cluster.kubectl(&["patch", "pod/held", release]).map(drop)
+}
+
+/// Kubernetes needs about ten seconds to evict this many pods. They are created after the cut, so that they never run.
+pub fn a_pod_of_a_crowded_node_is_replaced_once(cluster: &Production) -> Result<()> {
+    let host = ledger::writer(&cluster.fleet)?;
+    let mut others = cluster.fleet.nodes.iter();
+    let survivor = others.find(|other| other.name() != host.name());
+    let survivor = survivor.context("no other node")?;
+    let crowd = String::from_iter((0..60).map(|number| format!(
+        "---\n{{apiVersion: v1, kind: Pod, metadata: {{name: tenant-{number}}}, spec: {{nodeName: {host}, containers: [{{name: c, image: none}}]}}}}\n"
+    )));
+    survivor.write("/root/crowd.yaml", crowd, 0o600)?;
+    let scheduled = || {
+        let selector = "--field-selector=reason=Scheduled,involvedObject.name=ledger-0";
+        cluster.kubectl(&["get", "events", selector, "-o=name"])
+    };
+    let earlier = scheduled()?;
+    cluster.may_restart(&[host.name()], "it loses power");
+    cluster.may_restart(&LEASE_HOLDERS, "etcd may lose its leader");
+    cluster.may_fail_visits(WITHDRAWAL, "a machine is lost");
+    host.power_cut()?;
+    let moved = eventually(SOON, "the pods to be created", || {
+        let apply = ["apply", "--server-side", "--filename=/root/crowd.yaml"];
+        kubernetes::kubectl(survivor, &apply).map(Some)
+    })
+    .and_then(|_| ledger_leaves(cluster, host));
+    host.boot().and(moved)?;
+    cluster.healthy()?;
+    let all = scheduled()?;
+    let replacements = all.lines().filter(|event| !earlier.contains(event)).count();
+    ensure!(replacements == 1, "it was replaced {replacements} times");
+    Ok(())
 }
 
 /// A firewall closes the witness's port on n2, and the cgroups are read-only for the fencing service on n3.

@@ -4,10 +4,17 @@ use crate::context::{Context, Done, Outcome};
 use crate::isolation::record;
 use crate::kube::api::{ATTEMPTS, Api, conflict};
 use crate::kube::objects::{nodes, pods};
-use crate::kube::types::Pod;
+use crate::kube::types::{Node, Pod};
 use crate::kubeadm::ownership;
 use jiff::Timestamp;
 use quorate_proto::v1::{Code, Problem, TaintNode, UntaintNode};
+use std::time::{Duration, Instant};
+
+/// By default, the taint eviction controller makes 20 requests a second. It needs three for each pod.
+const EVICTION_TIME: Duration = Duration::from_millis(150);
+/// That controller may be turned off.
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The force-deleted pods would run twice if the node were alive, so its lease is checked both before and after the taint is set. A kubelet
 /// that renews its lease after the second check sees the taint and admits none of these pods.
@@ -55,24 +62,49 @@ async fn verify_still_dead(api: &mut Api, order: &TaintNode) -> Result<(), Probl
 
 /// Force-deletes the node's pods as the pod garbage collector would, but without waiting most of a minute for NotReady and then for its
 /// next run. Because of the taint, volumes are detached as soon as no pod on the node uses them.
+///
+/// Whenever the `NoExecute` taints change, Kubernetes queues an eviction of each pod by name, which must not hit a replacement. A pod that
+/// was terminating before does not show that its turn has come, so the time for the whole queue has to pass too.
 async fn force_delete_pods(context: &Context, api: &mut Api, order: &TaintNode) -> Done {
-    let all: Vec<Pod> = api.list(&nodes::pods_path(&order.name)).await?;
+    let deadline = Instant::now() + EVICTION_TIMEOUT.min(context.time_left() / 2);
     let (taint, mut freed) = (nodes::out_of_service(), 0);
-    for pod in all.iter().filter(|it| pods::must_force_delete(it, &taint)) {
-        let path = pod.path();
-        if let Some(patch) = pods::failed_patch(pod, &Timestamp::now().to_string()) {
-            // This fails if the pod is gone or was replaced. The deletion handles both cases.
-            if let Err(problem) = api.merge(&format!("{path}/status"), &patch).await {
-                context.say(format!("cannot update the status of {path}: {problem}"));
-            }
+    let (mut known_taints, mut evicted_at) = (0, Instant::now());
+    loop {
+        let mut left: Vec<Pod> = api.list(&nodes::pods_path(&order.name)).await?;
+        left.retain(|pod| pods::must_force_delete(pod, &taint));
+        let node: Node = api.get_or_empty(&nodes::node_path(&order.name)).await?;
+        let taints = node.spec.taints.iter();
+        let taints = taints.filter(|other| other.effect == taint.effect).count();
+        let now = Instant::now();
+        if std::mem::replace(&mut known_taints, taints) != taints {
+            evicted_at = evicted_at.max(now) + EVICTION_TIME.mul_f64(left.len() as f64);
         }
-        freed += usize::from(
-            api.delete_with_options(&path, &pods::delete_options(pod))
-                .await?,
-        );
+        let is_evicted = |pod: &Pod| pod.metadata.is_terminating() && now >= evicted_at;
+        let (due, waiting): (Vec<_>, Vec<_>) = left
+            .iter()
+            .partition(|pod| !pods::may_reuse_name(pod) || is_evicted(pod) || now >= deadline);
+        for pod in due {
+            freed += usize::from(force_delete(context, api, pod).await?);
+        }
+        if waiting.is_empty() {
+            context.say(format!("force-deleted {freed} pods on {}", order.name));
+            return Ok(Outcome::done());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        verify_still_dead(api, order).await?;
     }
-    context.say(format!("force-deleted {freed} pods on {}", order.name));
-    Ok(Outcome::done())
+}
+
+async fn force_delete(context: &Context, api: &mut Api, pod: &Pod) -> Result<bool, Problem> {
+    let path = pod.path();
+    if let Some(patch) = pods::failed_patch(pod, &Timestamp::now().to_string()) {
+        // This fails if the pod is gone or was replaced. The deletion handles both cases.
+        if let Err(problem) = api.merge(&format!("{path}/status"), &patch).await {
+            context.say(format!("cannot update the status of {path}: {problem}"));
+        }
+    }
+    api.delete_with_options(&path, &pods::delete_options(pod))
+        .await
 }
 
 pub async fn untaint(context: &Context, order: &UntaintNode) -> Done {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::kube::testing::{FakeApi, merge};
-use crate::orders::testing::api_in_cluster;
+use crate::orders::testing::{api_in_cluster, eventually};
 use crate::state::markers;
 use crate::testing::context::on_control_plane;
 use serde_json::{Value, json};
@@ -11,11 +11,15 @@ const NODE: &str = "w1";
 const LEASE: i64 = 5_000_000;
 
 async fn run_taint(api: &FakeApi) -> Done {
+    taint_in(&on_control_plane(api)).await
+}
+
+async fn taint_in(context: &Context) -> Done {
     let order = TaintNode {
         name: NODE.into(),
         lease_unix_us: LEASE,
     };
-    taint(&on_control_plane(api), &order).await
+    taint(context, &order).await
 }
 
 async fn run_untaint(api: &FakeApi) {
@@ -79,7 +83,7 @@ async fn a_live_node_is_not_tainted() {
 }
 
 fn pod(name: &str, more: Value) -> Value {
-    let mut pod = json!({"metadata": {"name": name, "namespace": "d", "uid": name}, "spec": {}, "status": {"phase": "Running"}});
+    let mut pod = json!({"metadata": {"name": name, "namespace": "d", "uid": name, "ownerReferences": [{"kind": "ReplicaSet"}]}, "spec": {}, "status": {"phase": "Running"}});
     merge(&mut pod, &more);
     pod
 }
@@ -133,6 +137,60 @@ async fn pods_are_deleted_unless_they_tolerate_the_taint() {
         Some(json!("Failed")),
         "the pod is marked as failed before it is deleted"
     );
+}
+
+fn stateful_pod(evicted_at: Option<&str>) -> Value {
+    let owners = json!([{"kind": "StatefulSet"}]);
+    let metadata = json!({"ownerReferences": owners, "deletionTimestamp": evicted_at});
+    pod("db-0", json!({"metadata": metadata}))
+}
+
+#[tokio::test]
+async fn a_pod_whose_name_returns_is_deleted_after_its_eviction_if_the_node_is_still_dead() {
+    for has_returned in [false, true] {
+        let api = api(json!([])).await;
+        put_pods(&api, &[stateful_pod(None), pod("web", json!({}))]);
+        let evict = async {
+            eventually(async || !is_there(&api, "web")).await;
+            assert!(is_there(&api, "db-0"));
+            match has_returned {
+                true => renew(&api, "1970-01-01T00:00:07Z"),
+                false => put_pods(&api, &[stateful_pod(Some("2026-01-01T00:00:00Z"))]),
+            }
+        };
+        let start = Instant::now();
+        let (done, ()) = tokio::join!(run_taint(&api), evict);
+        assert_eq!([done.is_err(), is_there(&api, "db-0")], [has_returned; 2]);
+        assert!(start.elapsed() < EVICTION_TIMEOUT);
+    }
+}
+
+#[tokio::test]
+async fn a_terminating_pod_waits_for_the_evictions_of_each_new_taint() {
+    let api = api(json!([])).await;
+    let mut pods = vec![pod("web", json!({})); 9];
+    pods.push(stateful_pod(Some("2026-01-01T00:00:00Z")));
+    put_pods(&api, &pods);
+    api.before(Box::new(|method, _, objects| {
+        if method == "DELETE" {
+            let node = objects.get_mut(&nodes::node_path(NODE)).unwrap();
+            node["spec"]["taints"] = json!([ours(), {"key": "unreachable", "effect": "NoExecute"}]);
+        }
+    }));
+    let start = Instant::now();
+    run_taint(&api).await.unwrap();
+    // The fake keeps listing all ten pods.
+    assert!(!is_there(&api, "db-0") && start.elapsed() >= 2 * 10 * EVICTION_TIME);
+}
+
+#[tokio::test]
+async fn a_pod_that_is_never_evicted_is_deleted_in_the_end() {
+    let api = api(json!([])).await;
+    put_pods(&api, &[stateful_pod(None)]);
+    let mut context = on_control_plane(&api);
+    context.deadline = Instant::now() + Duration::from_secs(1);
+    taint_in(&context).await.unwrap();
+    assert!(!is_there(&api, "db-0"));
 }
 
 /// A kubelet that returns right after the taint is set stops its pods itself, gracefully.
