@@ -11,7 +11,7 @@ use crate::orders::install::prepare_host;
 use crate::orders::snapshot::import;
 use crate::paths::Paths;
 use crate::state::identity::not_enrolled;
-use crate::traffic::{announcements, api_proxies};
+use crate::traffic::{announcements, api_proxies, returning_nodes};
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use nix::unistd::geteuid;
 use quorate_proto::token::JoinToken;
@@ -164,6 +164,7 @@ fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
         Command::Fence => in_runtime(async {
             tokio::spawn(api_proxies::run(paths.clone()));
             tokio::spawn(announcements::run(paths.clone()));
+            tokio::spawn(returning_nodes::run(paths.clone()));
             isolation::service::run(paths).await
         })?,
         Command::Execute { id } => in_runtime(daemon::execute(paths, &id))?,

@@ -6,12 +6,14 @@
 //! - `endpoints` decides what to change in the Services that [`scope`] names, and `objects` reads and writes it.
 //! - [`api_proxies`] runs on each node, so that kube-proxy does not wait for that news from the lost machine.
 //! - [`announcements`] keeps the clients of the virtual IP with a load balancer that is not cut off.
+//! - [`returning_nodes`] keeps visitors away from a node until its kube-proxy has had time to catch up.
 
 pub mod announcements;
 pub mod api_proxies;
 mod endpoints;
 mod objects;
 mod probe;
+pub mod returning_nodes;
 pub mod scope;
 #[cfg(test)]
 mod testing;

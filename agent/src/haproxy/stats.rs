@@ -15,6 +15,8 @@ pub struct Row {
     status: String,
     /// The time since the server went up or down.
     pub status_age: Duration,
+    /// A server without weight gets no new connections, even while it is up.
+    pub has_weight: bool,
     check_status: String,
     check_detail: String,
     kind: String,
@@ -102,6 +104,7 @@ pub fn parse(table: &str) -> Option<Vec<Row>> {
             check_status: get("check_status").trim_start_matches("* ").to_owned(),
             check_detail: last,
             kind: get("type"),
+            has_weight: get("weight") != "0",
             // These columns are empty in rows without counters.
             status_age: Duration::from_secs(get("lastchg").parse().unwrap_or_default()),
             current: get("scur").parse().unwrap_or_default(),

@@ -33,13 +33,16 @@ pub async fn run(paths: Paths) {
 async fn watch(paths: &Paths, instance: Instance) {
     let mut done = BTreeSet::new();
     loop {
-        let is_ours =
-            markers::load(paths).is_ok_and(|markers| !instance.marker(&markers).is_empty());
+        let is_ours = is_managed(paths, instance);
         while is_ours && round(paths, instance, &mut done).await.is_some() {
             sleep(ROUND).await;
         }
         sleep(ROUND_WITHOUT_PROXY).await;
     }
+}
+
+pub(super) fn is_managed(paths: &Paths, instance: Instance) -> bool {
+    markers::load(paths).is_ok_and(|markers| !instance.marker(&markers).is_empty())
 }
 
 /// `None` if the process does not answer or has no API frontend. `done` has the servers that were disconnected in their present outage,

@@ -92,7 +92,18 @@ pub fn partition_of_the_holder(production: &Production) -> Result<()> {
 
 fn long_partition(production: &Production) -> Result<()> {
     let cluster = Cluster::watch(production)?;
-    cluster.lose(cluster.holder()?, Cut::Packets, Until::NotReady)
+    let victim = cluster.holder()?;
+    cluster.lose(victim, Cut::Packets, Until::NotReady)?;
+    eventually(SOON, "the node to get visitors again", || {
+        Ok((shop_weight(cluster.holder()?, victim)? > 0).then_some(()))
+    })
+}
+
+fn shop_weight(balancer: &Host, node: &Host) -> Result<u32> {
+    let ask = format!("echo get weight shop/{node} | socat - /run/haproxy/admin.sock");
+    let answer = balancer.ok(["sh", "-c", &ask])?;
+    let (weight, _) = answer.split_once(' ').context("no weight")?;
+    Ok(weight.parse()?)
 }
 
 pub fn haproxy_stops(production: &Production) -> Result<()> {
@@ -214,6 +225,9 @@ impl<'a> Cluster<'a> {
             std::thread::sleep(PARTITION.saturating_sub(start.elapsed()));
         }
         let heir = virtual_ip::holder(&others)?;
+        if until == Until::NotReady {
+            ensure!(shop_weight(heir, victim)? == 0, "{victim} is not held back");
+        }
         let away = start.elapsed();
         match cut {
             Cut::Power => victim.boot()?,
