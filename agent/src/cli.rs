@@ -13,6 +13,7 @@ use crate::paths::Paths;
 use crate::state::identity::not_enrolled;
 use crate::traffic::{announcements, api_proxies, returning_nodes};
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
+use nix::sys::stat::{Mode, umask};
 use nix::unistd::geteuid;
 use quorate_proto::token::JoinToken;
 use quorate_proto::v1::{Code, Problem};
@@ -117,6 +118,7 @@ pub fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
+    umask(umask_for(&command));
     let done = reexec_as_root(&command, &cli.root);
     match done.and_then(|()| dispatch(command, Paths::under(cli.root))) {
         Ok(code) => code,
@@ -124,6 +126,14 @@ pub fn main() -> ExitCode {
             eprintln!("quorate-agent: {problem}");
             ExitCode::FAILURE
         }
+    }
+}
+
+/// The services get the umask of their units, and the other commands that of an order's unit. The caller's does not count.
+fn umask_for(command: &Command) -> Mode {
+    match matches!(command, Command::Run | Command::Fence) {
+        true => Mode::S_IRWXG | Mode::S_IRWXO,
+        false => Mode::S_IWGRP | Mode::S_IWOTH,
     }
 }
 

@@ -38,6 +38,7 @@ use commands::{
 use context::ContextPaths;
 use exit::Exit;
 use failure::Outcome;
+use nix::sys::stat::{Mode, umask};
 use quorate_proto::v1::{Code, Problem};
 use std::process::ExitCode;
 use streams::Streams;
@@ -49,6 +50,7 @@ pub use context::SYSTEM_CONTEXT;
 /// Parses the arguments and runs the command. On a usage error, clap exits with 2.
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
+    umask(umask_for(&cli.command));
     let globals = &cli.globals;
     let streams = Streams::of_process(globals.no_color, globals.quiet, globals.verbose);
     let paths = ContextPaths::of_process(globals.context.clone());
@@ -59,6 +61,15 @@ pub fn main() -> ExitCode {
         result
     });
     ExitCode::from(finish(&streams, result).code())
+}
+
+/// The caller's umask does not count: a strict one would lock the daemon's user out, and a loose one would let others replace what root
+/// installs. Secrets get their modes explicitly.
+fn umask_for(command: &Command) -> Mode {
+    match matches!(command, Command::Serve(_)) {
+        true => Mode::S_IRWXG | Mode::S_IRWXO,
+        false => Mode::S_IWGRP | Mode::S_IWOTH,
+    }
 }
 
 /// The daemon uses every core; a client needs one thread.

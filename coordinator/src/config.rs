@@ -59,9 +59,22 @@ pub struct ConsoleSettings {
     pub certificate: Option<(PathBuf, PathBuf)>,
 }
 
+fn unreadable(path: &Path, error: &std::io::Error) -> Problem {
+    let folder = path.parent().unwrap_or(path);
+    let next = match error.kind() == std::io::ErrorKind::PermissionDenied {
+        true => format!(
+            "as root: chmod 755 {}; chmod 644 {}",
+            folder.display(),
+            path.display()
+        ),
+        false => "quorate init".to_owned(),
+    };
+    files::problem("read", path, error).next(next)
+}
+
 impl Config {
     pub fn load(path: &Path) -> Result<Self, Problem> {
-        let text = files::read_text(path).map_err(|problem| problem.next("quorate init"))?;
+        let text = std::fs::read_to_string(path).map_err(|error| unreadable(path, &error))?;
         Config::parse(&text).map_err(|problem| problem.at(path.display().to_string()))
     }
 
@@ -193,6 +206,17 @@ mod tests {
 
     const FULL: &str =
         "advertise: '[fd00::1]:7443'\nlisten: '[::]:7443'\nstate_dir: /var/lib/quorate\n";
+
+    #[test]
+    fn a_denied_read_names_the_permissions() {
+        let folder = tempfile::tempdir().unwrap();
+        let closed = folder.path().join("etc");
+        files::make_folder(&closed, 0o700).unwrap();
+        let denied = std::io::ErrorKind::PermissionDenied.into();
+        let problem = unreadable(&closed.join("coordinator.yaml"), &denied);
+        assert!(problem.cause.contains("/etc has mode 0700"), "{problem}");
+        assert!(problem.next.contains("chmod 755"), "{problem}");
+    }
 
     #[test]
     fn enrollment_defaults_to_the_next_port() {

@@ -1,10 +1,11 @@
 //! File helpers, including atomic and durable writes.
 
 use nix::fcntl::{Flock, FlockArg};
+use nix::unistd::{Uid, User};
 use quorate_proto::v1::{Code, Problem};
 use std::fs::{self, File, Permissions};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::Path;
 
 /// Replaces the file atomically: temporary file, fsync, rename, fsync of the directory. The directory must exist.
@@ -60,7 +61,32 @@ pub fn problem(verb: &str, path: &Path, error: &std::io::Error) -> Problem {
         true => Code::ExhaustedDisk,
         false => Code::File,
     };
-    Problem::new(code, format!("cannot {verb} a file: {error}")).at(path.display().to_string())
+    let cause = match error.kind() == ErrorKind::PermissionDenied {
+        true => obstacle(path).unwrap_or_default(),
+        false => String::new(),
+    };
+    Problem::new(code, format!("cannot {verb} a file: {error}"))
+        .at(path.display().to_string())
+        .because(cause)
+}
+
+/// Describes the last part of the path that this process can see, because its permissions are those that deny access.
+fn obstacle(path: &Path) -> Option<String> {
+    let (part, found) = path
+        .ancestors()
+        .find_map(|part| Some((part, part.metadata().ok()?)))?;
+    Some(format!(
+        "{} has mode {:04o} and belongs to {}, and this program runs as {}",
+        part.display(),
+        found.mode() & 0o7777,
+        user_name(Uid::from_raw(found.uid())),
+        user_name(Uid::effective()),
+    ))
+}
+
+fn user_name(id: Uid) -> String {
+    let user = User::from_uid(id).ok().flatten();
+    user.map_or_else(|| format!("user {id}"), |user| user.name)
 }
 
 /// Empty if the host name cannot be read.

@@ -1,17 +1,19 @@
 //! `quorate init`: creates the CA, the store, the configuration and root's context. The configuration is written last, so an interrupted
 //! init can be run again and a finished one cannot.
 
+mod folders;
 mod ownership;
 mod privileges;
 pub mod standby;
 
+pub use folders::{make_config_folder, make_state_folder, open_config_folder};
 pub(crate) use privileges::{as_owner, with_owner};
 
 use crate::auth::{Auth, Files, server_names};
 use crate::clock;
 use crate::config::{Config, METRICS};
 use crate::context_file::ContextFile;
-use crate::files::{hostname, make_folder, write_atomic};
+use crate::files::{hostname, write_atomic};
 use crate::store::Store;
 use nix::unistd::{User, geteuid};
 use quorate_pki::KeyRequest;
@@ -56,8 +58,8 @@ pub async fn initialize(
         .at(config_path.display().to_string())
         .next("quorate status; to start over, stop it and move its state and configuration away"));
     }
-    make_folder(state_dir, 0o700)?;
-    make_folder(config_dir, 0o755)?;
+    make_state_folder(state_dir)?;
+    make_config_folder(config_dir)?;
     let (context, pin) = as_owner(state_dir, make_state(&config)).await?;
     write_configuration(&config, config_dir, &context, pin)
 }
@@ -165,20 +167,24 @@ pub(crate) fn config_text(config: &Config) -> Result<String, Problem> {
     ))
 }
 
-/// Makes the daemon's user the owner of the state, if running as root. Unit tests skip this: that user cannot reach their directories, and
-/// they share sled's threads, some of which would keep its privileges.
+/// Makes the daemon's user the owner of the state, and returns its name.
 fn chown_to_daemon(state_dir: &Path) -> Result<Option<String>, Problem> {
-    if cfg!(test) || !geteuid().is_root() {
-        return Ok(None);
-    }
-    let user = User::from_name(DAEMON_USER).map_err(|errno| {
-        Problem::new(Code::UserUnknown, format!("cannot look up a user: {errno}")).at(DAEMON_USER)
-    })?;
-    let Some(user) = user else {
+    let Some(user) = daemon_user()? else {
         return Ok(None);
     };
     ownership::chown_tree(state_dir, &user)?;
     Ok(Some(user.name))
+}
+
+/// `None` if the daemon will run as the caller, who is not root or lacks the package. Unit tests get none either: that user cannot reach
+/// their directories, and they share sled's threads, some of which would keep its privileges.
+fn daemon_user() -> Result<Option<User>, Problem> {
+    if cfg!(test) || !geteuid().is_root() {
+        return Ok(None);
+    }
+    User::from_name(DAEMON_USER).map_err(|errno| {
+        Problem::new(Code::UserUnknown, format!("cannot look up a user: {errno}")).at(DAEMON_USER)
+    })
 }
 
 #[cfg(test)]

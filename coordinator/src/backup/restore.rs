@@ -11,7 +11,7 @@ use crate::engine::state::records::{
 };
 use crate::epoch::{machine, restored_key, superseded_key};
 use crate::files::{make_folder, problem};
-use crate::init::{
+use crate::init::{make_config_folder, make_state_folder, 
     InitReport, as_owner, config_files, config_for, config_text, first_admin, write_configuration,
 };
 use crate::store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
@@ -71,8 +71,8 @@ pub async fn restore(wanted: RestoreOptions<'_>) -> Result<RestoreReport, Proble
     let backup = &wanted.backup;
     let config = config(&wanted)?;
     let present = present(&wanted)?;
-    make_folder(wanted.state_dir, 0o700)?;
-    make_folder(wanted.config_dir, 0o755)?;
+    make_state_folder(wanted.state_dir)?;
+    make_config_folder(wanted.config_dir)?;
     let moved = move_existing_aside(wanted.state_dir, present).await?;
     let state = put_state(&config, backup);
     let (invalidated, context, pin) = as_owner(wanted.state_dir, state).await?;

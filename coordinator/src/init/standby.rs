@@ -1,12 +1,12 @@
 //! Writes and removes the files of a standby coordinator. The machine's agent runs both, and may repeat them after a crash.
 
-use super::{as_owner, chown_to_daemon, config_files, config_for, config_text};
+use super::{as_owner, chown_to_daemon, config_files, config_for, config_text, make_config_folder, make_state_folder};
 use crate::artifacts::Artifacts;
 use crate::auth::Files;
 use crate::config::Config;
 use crate::context_file::ContextFile;
 use crate::coordinators::local::{self, StandbySetUp};
-use crate::files::{self, make_folder, problem, write_atomic};
+use crate::files::{self, problem, write_atomic};
 use crate::store::Store;
 use quorate_proto::v1::{Code, Problem};
 use std::path::Path;
@@ -25,8 +25,8 @@ pub async fn set_up(
         ..config_for(state_dir, std::slice::from_ref(&given.advertise))?
     };
     let [config_path, context_path] = config_files(config_dir);
-    make_folder(state_dir, 0o700)?;
-    make_folder(config_dir, 0o755)?;
+    make_state_folder(state_dir)?;
+    make_config_folder(config_dir)?;
     let state = async {
         let ca = Files::new(state_dir);
         let foreign = [config_path.clone(), ca.ca_key(), state_dir.join("store")]

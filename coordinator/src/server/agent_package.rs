@@ -40,6 +40,7 @@ pub fn install_command(
     let unverified = "-o Acquire::https::Verify-Peer=false -o Acquire::https::Verify-Host=false -o Acquire::https::Proxy=DIRECT";
     let steps = [
         "set -e",
+        "umask 022",
         &format!(
             "case $(dpkg --print-architecture) in {cases}*) echo 'the artifacts have no quorate-agent for this architecture' >&2; exit 1;; esac"
         ),

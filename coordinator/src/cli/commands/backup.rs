@@ -13,8 +13,7 @@ use crate::cli::progress;
 use crate::cli::render::count;
 use crate::cli::streams::Streams;
 use crate::config::Config;
-use crate::files::make_folder;
-use crate::init::as_owner;
+use crate::init::{as_owner, make_state_folder};
 use crate::text::{clean, clean_path, one_line, units};
 use quorate_proto::v1::{BackupRequest, Problem};
 use std::io::BufWriter;
@@ -105,7 +104,7 @@ async fn fetch_artifacts(
     source: &Arc<Source>,
     state_dir: &Path,
 ) -> Result<(), Problem> {
-    make_folder(state_dir, 0o700)?;
+    make_state_folder(state_dir)?;
     let all = &source.entry.artifacts;
     let bar = progress::percent(
         streams,

@@ -7,7 +7,7 @@ use crate::cli::failure::{Failure, Outcome};
 use crate::cli::streams::Streams;
 use crate::config::Config;
 use crate::files::problem;
-use crate::init::{InitReport, initialize};
+use crate::init::{InitReport, config_files, initialize, open_config_folder};
 use crate::serve;
 use clap::CommandFactory;
 use clap_complete::Shell;
@@ -22,6 +22,10 @@ pub(super) const UNIT: &str = "quorate-coordinator.service";
 pub(super) const SYSTEMD: &str = "/run/systemd/system";
 
 pub async fn init(streams: &Streams, args: &InitArgs) -> Outcome<Exit> {
+    if mend(streams, &args.setup.config_dir)? {
+        start(streams, &args.setup)?;
+        return Ok(Exit::Ok);
+    }
     let report = initialize(
         &args.setup.state_dir,
         &args.setup.config_dir,
@@ -32,6 +36,19 @@ pub async fn init(streams: &Streams, args: &InitArgs) -> Outcome<Exit> {
     let started = start(streams, &args.setup)?;
     streams.note(next_steps(started, &report));
     Ok(Exit::Ok)
+}
+
+/// Lets an existing coordinator read its configuration. Returns whether it could not.
+pub(super) fn mend(streams: &Streams, config_dir: &Path) -> Result<bool, Problem> {
+    let [config, _] = config_files(config_dir);
+    let was_closed = config.exists() && open_config_folder(config_dir)?;
+    if was_closed {
+        streams.note(format!(
+            "This machine's coordinator could not enter {}, which now has mode 0755. Its configuration is unchanged.",
+            config_dir.display()
+        ));
+    }
+    Ok(was_closed)
 }
 
 /// Suggests sudo to a non-root user if the problem has no next step of its own.
@@ -85,8 +102,20 @@ pub(super) fn systemctl(command: &[&str], unit: &str) -> Result<(), Problem> {
             Code::StartFailed,
             format!("systemctl {} {unit} has failed", command.join(" ")),
         )
+        .because(last_words(unit))
         .next(format!("systemctl status {unit}; journalctl -u {unit}"))),
     }
+}
+
+/// What the unit's program has last written, without systemd's own lines. Empty if the journal cannot be read.
+fn last_words(unit: &str) -> String {
+    let name = unit.trim_end_matches(".service");
+    let journal = Command::new("journalctl")
+        .args(["--quiet", "--output=cat", "--since=-1min", "--lines=4"])
+        .arg(format!("_SYSTEMD_UNIT={name}.service"))
+        .output();
+    let text = journal.map(|output| output.stdout).unwrap_or_default();
+    String::from_utf8_lossy(&text).trim().to_owned()
 }
 
 fn next_steps(started: bool, report: &InitReport) -> String {

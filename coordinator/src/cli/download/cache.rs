@@ -13,6 +13,7 @@ use reqwest::{StatusCode, header};
 use sha2::{Digest, Sha256};
 use std::fs::File;
 use std::io::{self, Seek, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::time::Duration;
@@ -51,7 +52,11 @@ impl<'a> Cache<'a> {
     }
 
     pub fn open(streams: &'a Streams, folder: PathBuf) -> Result<Self, Problem> {
-        let scratch = std::fs::create_dir_all(folder.join("blobs"))
+        // Images and charts may come from private registries.
+        let scratch = std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(folder.join("blobs"))
             .and_then(|()| tempfile::tempdir_in(&folder));
         let scratch = scratch.map_err(|error| {
             problem("create", &folder, &error).next("set XDG_CACHE_HOME to a writable directory")

@@ -1,10 +1,10 @@
 //! What an installer does when it is run.
 
 use super::machine::{self, Machine};
-use crate::cli::args::{RunArgs, VendorArgs};
+use crate::cli::args::{CONFIG_DIR, RunArgs, VendorArgs};
 use crate::cli::bundle::LocalArtifact;
 use crate::cli::commands::application::{Answers, Application, POLL, check_no_other_update};
-use crate::cli::commands::{Session, console};
+use crate::cli::commands::{Session, console, local};
 use crate::cli::connect::{Api, Client, SHORT};
 use crate::cli::context::ContextPaths;
 use crate::cli::exit::Exit;
@@ -105,6 +105,7 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
         machine.set_up_coordinator(address).await?;
     }
     if is_local && !args.deploy.dry_run {
+        local::mend(streams, Path::new(CONFIG_DIR))?;
         machine::start(PACKAGE)?;
     }
     let application = Application::open(session).await?;
