@@ -226,13 +226,15 @@ impl Runner {
         let id = result.id.clone();
         let entry = self.records().journal.get(&id).ok().flatten();
         let order = entry.map(|entry| entry.order).unwrap_or_default();
+        let problem = result.problem.as_ref();
+        let reason = problem.map(|problem| problem.reason_of_order(kind_of(&order)));
         tracing::info!(
             order = %id,
             operation = %order.operation,
             kind = %kind_of(&order),
             outcome = %result.outcome(),
             duration_ms = result.duration_ms,
-            reason = result.problem.as_ref().map(Problem::reason),
+            reason,
             "order finished"
         );
         if order

@@ -2,12 +2,13 @@
 //!
 //! What runs is a `deployment`, which is stored with the cluster's desired state by the same apply. The `record` has only the draft and
 //! the change in progress. `draft` takes files, settings and licences, `plan` admits a change, `steps` requests its operations one after
-//! the other, and `status` describes it all.
+//! the other, `status` describes it all, and `failures` decides who sees why a change has failed.
 
 mod cluster_file;
 pub mod deployment;
 mod describe;
 mod draft;
+mod failures;
 mod high_availability;
 mod plan;
 mod record;

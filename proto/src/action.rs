@@ -2,6 +2,9 @@
 
 use crate::v1::order::Action;
 
+/// The kind of the order that applies the add-ons or puts them back.
+pub const APPLY_MANIFESTS: &str = "apply-manifests";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Properties {
     /// The name in logs, progress and the audit trail.
@@ -61,7 +64,7 @@ impl Action {
             Action::FinishMember(_) => Properties { kind: "finish-member", cancellable: true, ..UNIT },
             Action::JoinWorker(_) => Properties { kind: "join-worker", needs_kubernetes: true, cancellable: true, ..UNIT },
             Action::ConfigureLoadBalancer(_) => Properties { kind: "configure-load-balancer", ..UNIT },
-            Action::ApplyManifests(_) => Properties { kind: "apply-manifests", needs_kubernetes: true, cancellable: true, ..UNIT },
+            Action::ApplyManifests(_) => Properties { kind: APPLY_MANIFESTS, needs_kubernetes: true, cancellable: true, ..UNIT },
             Action::UploadConfig(_) => Properties { kind: "upload-config", needs_kubernetes: true, ..UNIT },
             Action::ConfigureLocalProxy(_) => Properties { kind: "configure-local-proxy", needs_kubernetes: true, ..UNIT },
             Action::SpreadDns(_) => Properties { kind: "spread-dns", needs_kubernetes: true, writes_objects: true, ..CALL },

@@ -1,54 +1,172 @@
-//! Masks a known secret in a text.
+//! Masks known secrets in a text, in the forms that programs give them.
 
+mod forms;
+#[cfg(test)]
+mod tests;
+
+use crate::v1::{Manifest, OrderResult, Problem};
+use forms::Words;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+pub const MASK: &str = "[redacted]";
+/// What follows a text that was cut short.
+pub const CUT: &str = " [cut]";
+/// What stands for the middle of a long line.
+pub const GAP: &str = " [...] ";
 /// A shorter value may be in any text by chance.
 pub const DISTINCT_BYTES: usize = 6;
+/// A shorter secret is a part of so many words that masking it in all of them would garble a text, and so reveal it.
+const MASKED_IN_WORDS_BYTES: usize = 4;
+/// Less of a secret may stand beside a cut by chance.
+const REMNANT_BYTES: usize = 3;
 
-/// Replaces the secret, except where it is part of a longer name, such as that of a pod.
-///
-/// One that could be an ordinary word or a count is replaced only where a value stands. Anything more would garble the text, and reveal
-/// the secret by what is missing.
-pub fn without(text: &str, secret: &str) -> String {
-    let is_short = secret.len() < DISTINCT_BYTES;
-    let is_ordinary =
-        secret.len() < 3 || (is_short && secret.bytes().all(|byte| byte.is_ascii_lowercase()));
-    let is_name = |letter: char| letter.is_alphanumeric() || letter == '-';
-    let (mut kept, mut done) = (String::new(), 0);
-    for (at, _) in text.match_indices(secret).filter(|_| !secret.is_empty()) {
-        let (before, after) = (&text[..at], &text[at + secret.len()..]);
-        let is_dotted = before.ends_with('.')
-            || after
-                .strip_prefix('.')
-                .is_some_and(|rest| rest.starts_with(is_name));
-        let is_part =
-            before.ends_with(is_name) || after.starts_with(is_name) || (is_short && is_dotted);
-        let ends_phrase = !after
-            .strip_prefix(' ')
-            .is_some_and(|rest| rest.starts_with(is_name));
-        let is_value = ends_phrase || before.ends_with(['=', ':']);
-        if !is_part && (is_value || !is_ordinary) {
-            kept = kept + &text[done..at] + "[redacted]";
-            done = at + secret.len();
-        }
-    }
-    kept + &text[done..]
+/// It has no `Debug`, so that nothing prints it.
+#[derive(Clone, Default)]
+pub struct Secrets {
+    /// Each form of the declared secrets.
+    declared: BTreeSet<String>,
+    /// The declared secrets that have characters which a program may escape.
+    escapable: BTreeSet<Words>,
+    /// Each form of the values that may be secret.
+    suspected: BTreeSet<String>,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+impl Secrets {
+    /// Those that the add-ons' charts declare.
+    pub fn of_addons(addons: &[Manifest]) -> Self {
+        let charts = addons.iter().flat_map(|addon| &addon.chart);
+        let mut secrets = Secrets::default();
+        secrets.declare_all(charts.flat_map(|chart| &chart.secrets));
+        secrets
+    }
 
-    #[test]
-    fn a_short_secret_is_masked_and_ordinary_text_stays() {
-        for (secret, text) in [
-            ("4711", "the PIN # is wrong in web-4711"),
-            ("the", "error: the value '#' of another key=# is #"),
-            ("1", "10.0.0.1 has 1 of 11 pods, pin: #"),
-            ("", "a, b"),
-        ] {
-            assert_eq!(
-                without(&text.replace('#', secret), secret),
-                text.replace('#', "[redacted]")
-            );
+    /// Adds a secret that is masked wherever it stands. Each of its lines counts by itself, because a log shows them apart.
+    pub fn declare(&mut self, secret: &str) {
+        self.declared.extend(forms::encoded(secret));
+        for line in secret.split(['\n', '\r']).map(str::trim) {
+            self.declared.extend(forms::quoted(line));
+            self.declared.extend(forms::encoded(line));
+            self.escapable.extend(Words::of(line));
+        }
+        self.declared.remove("");
+    }
+
+    pub fn declare_all(&mut self, secrets: impl IntoIterator<Item = impl AsRef<str>>) {
+        for secret in secrets {
+            self.declare(secret.as_ref());
         }
     }
+
+    /// Adds a value that is probably no secret. It stays where it is part of a longer name, such as that of a pod.
+    pub fn suspect(&mut self, value: &str) {
+        self.suspected.extend(forms::quoted(value));
+        self.suspected.extend(forms::encoded(value));
+        self.suspected.remove("");
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.declared.is_empty() && self.suspected.is_empty()
+    }
+
+    /// For a text with quorate's own words. The shortest secrets are masked only where a value stands.
+    pub fn mask(&self, text: &str) -> String {
+        self.replace(text, |found| {
+            found.len() >= MASKED_IN_WORDS_BYTES || is_value(text, found)
+        })
+    }
+
+    /// For the output of a program that was given the secrets. However short they are, none of them stays.
+    pub fn mask_output(&self, text: &str) -> String {
+        self.replace(text, |_| true)
+    }
+
+    pub fn mask_problem(&self, problem: &mut Problem) {
+        for text in [&mut problem.what, &mut problem.r#where, &mut problem.cause] {
+            *text = self.mask(text);
+        }
+    }
+
+    pub fn mask_result(&self, result: &mut OrderResult) {
+        for text in result.texts_mut() {
+            *text = self.mask(text);
+        }
+    }
+
+    /// All secrets are looked for in the original text, because they may overlap.
+    fn replace(&self, text: &str, counts: impl Fn(&Range<usize>) -> bool) -> String {
+        let mut found = Vec::new();
+        for form in &self.declared {
+            found.extend(occurrences(text, form).filter(&counts));
+        }
+        for words in &self.escapable {
+            found.extend(words.find_in(text).filter(&counts));
+        }
+        for form in &self.suspected {
+            found.extend(occurrences(text, form).filter(|at| !is_part_of_name(text, at)));
+        }
+        found.extend(self.remnants(text));
+        // A text may be masked again, and a secret may be a part of the mask.
+        found.extend(occurrences(text, MASK));
+        with_masks(text, found)
+    }
+
+    /// What is left of a secret where the text was cut, or redacted in part, by someone who did not know the secret.
+    fn remnants(&self, text: &str) -> Vec<Range<usize>> {
+        let mut found = Vec::new();
+        let marks = [MASK, CUT, GAP].map(|mark| occurrences(text, mark));
+        for mark in marks.into_iter().flatten() {
+            let before = &text[..mark.start];
+            let after = &text[mark.end..];
+            for form in &self.declared {
+                let halves = || form.char_indices().map(|(at, _)| form.split_at(at));
+                let head = halves().rfind(|(head, _)| before.ends_with(head));
+                let tail = halves().find(|(_, tail)| after.starts_with(tail));
+                found.extend(head.map(|(head, _)| mark.start - head.len()..mark.start));
+                found.extend(tail.map(|(_, tail)| mark.end..mark.end + tail.len()));
+            }
+        }
+        found.retain(|remnant| remnant.len() >= REMNANT_BYTES);
+        found
+    }
+}
+
+fn occurrences<'a>(text: &'a str, part: &'a str) -> impl Iterator<Item = Range<usize>> + 'a {
+    text.match_indices(part).map(|(at, _)| at..at + part.len())
+}
+
+/// Replaces these parts of the text. Those that overlap or touch get one mask.
+pub fn with_masks(text: &str, mut ranges: Vec<Range<usize>>) -> String {
+    ranges.sort_by_key(|range| range.start);
+    let mut masked = String::new();
+    let mut done = 0;
+    for range in ranges {
+        if range.start > done || masked.is_empty() {
+            masked.push_str(&text[done..range.start]);
+            masked.push_str(MASK);
+        }
+        done = done.max(range.end);
+    }
+    masked + &text[done..]
+}
+
+fn is_in_names(letter: char) -> bool {
+    letter.is_alphanumeric() || letter == '-'
+}
+
+fn is_part_of_name(text: &str, found: &Range<usize>) -> bool {
+    text[..found.start].ends_with(is_in_names) || text[found.end..].starts_with(is_in_names)
+}
+
+/// Whether it is neither punctuation, nor part of a name or an address, nor a word or a count in the middle of a sentence.
+fn is_value(text: &str, found: &Range<usize>) -> bool {
+    let before = &text[..found.start];
+    let continues_after = |separator: char| {
+        let rest = text[found.end..].strip_prefix(separator);
+        rest.is_some_and(|rest| rest.starts_with(is_in_names))
+    };
+    let is_punctuation = !text[found.clone()].contains(char::is_alphanumeric);
+    let is_dotted = before.ends_with('.') || continues_after('.');
+    let is_in_sentence = continues_after(' ') && !before.ends_with(['=', ':']);
+    !(is_punctuation || is_part_of_name(text, found) || is_dotted || is_in_sentence)
 }

@@ -5,6 +5,9 @@ use std::fmt;
 
 /// The text of the DNS or kube-proxy finding if the cluster does not have that component.
 pub const NOT_INSTALLED: &str = "not installed";
+/// What a finding has in place of the log of a chart's pod.
+pub const LOG_WITHHELD: &str =
+    "its log may have the chart's secret values; read it with kubectl logs";
 /// The prefix of a progress line that is shown even without `--verbose`.
 pub const WARNING: &str = "warning: ";
 

@@ -3,15 +3,18 @@
 //! Everything that is returned is bounded in lines and bytes, has its secrets redacted and its control characters escaped.
 
 mod journal;
+mod known;
 mod pods;
 mod redact;
 #[cfg(test)]
 mod tests;
 
 pub use journal::{Unit, read as journal};
+pub use known::known_secrets;
 pub use pods::{Attempt, Container, read as container};
 pub use redact::{redact, redact_flag, redact_value};
 
+use quorate_proto::mask::CUT;
 pub use quorate_proto::v1::LogLine as Line;
 use std::collections::VecDeque;
 
@@ -98,7 +101,7 @@ fn printable(raw: &str) -> String {
     let mut text = String::new();
     for character in raw.chars() {
         if text.len() >= MAX_LINE_BYTES {
-            text.push_str(" [cut]");
+            text.push_str(CUT);
             break;
         }
         match character {

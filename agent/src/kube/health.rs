@@ -13,10 +13,19 @@ pub mod nodes;
 pub mod pod;
 pub mod workload;
 
+use crate::host::logs::redact;
+use quorate_proto::mask::{GAP, Secrets};
+
 /// Log lines quoted in an error.
 pub const QUOTED_LINES: usize = 8;
 /// Longer log lines are cut. Go programs put the reason for a failure at the end of the line, so the middle is dropped.
 const QUOTED_CHARS: usize = 600;
+
+/// Like [`quote`], for the raw output of a program. The known secrets go first, because neither half of one may be recognized.
+pub fn quote_output(lines: &[String], secrets: &Secrets) -> String {
+    let text = redact(&secrets.mask_output(&lines.join("\n")));
+    quote(&Vec::from_iter(text.lines().map(str::to_owned)))
+}
 
 /// Log lines as the cause of a [`quorate_proto::v1::Problem`], aligned under its first line.
 pub fn quote(lines: &[String]) -> String {
@@ -52,7 +61,7 @@ fn shorten(line: &str) -> String {
     }
     let start = String::from_iter(&characters[..QUOTED_CHARS / 2]);
     let end = String::from_iter(&characters[characters.len() - QUOTED_CHARS / 2..]);
-    format!("{start} [...] {end}")
+    format!("{start}{GAP}{end}")
 }
 
 /// Whether a program's last lines say that it exited because another service was unavailable or slow. A restart may cure that.
@@ -121,6 +130,17 @@ mod tests {
     fn a_long_line_keeps_its_end() {
         let quoted = quote(&[format!("{}: no such file", "é".repeat(5_000))]);
         assert!(quoted.ends_with(": no such file") && quoted.chars().count() < 700);
+    }
+
+    #[test]
+    fn a_secret_is_masked_before_its_line_is_cut_or_redacted() {
+        let mut secrets = Secrets::default();
+        secrets.declare("QZ XJ-KW");
+        for padding in 280..320 {
+            let line = format!("{}-pQZ XJ-KW{}", "a".repeat(padding), "b".repeat(600));
+            let quoted = quote_output(&[line, "password=QZ XJ-KW".to_owned()], &secrets);
+            assert!(!quoted.contains(char::is_uppercase), "{quoted}");
+        }
     }
 
     #[test]

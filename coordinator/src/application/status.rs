@@ -2,12 +2,12 @@
 
 use super::Application;
 use super::deployment::Deployment;
+use super::failures::is_admin;
 use super::record::{Change, State};
 use crate::coordinators::local::PACKAGE_VERSION;
 use crate::engine::observe::components;
 use crate::engine::state::ClusterRecord;
 use crate::spec::address::bracketed;
-use data_encoding::BASE64;
 use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::*;
@@ -73,35 +73,18 @@ impl Application {
             needs_licence: release.needs_licence,
             licence: self.licence(&drafted).unwrap_or_default(),
             has_draft: installed != Some(&drafted),
-            forms: match who.starts_with("admin/") {
+            forms: match is_admin(who) {
                 true => self.forms(&drafted)?,
                 false => Vec::new(),
             },
             steps: steps(change),
             busy: change.step().is_some(),
-            failure: change.failure.clone(),
+            failure: state.failure_for(who),
             workloads,
             highly_available: installed.is_some_and(|old| old.is_highly_available)
                 && control_planes.len() > 2,
             machines: [control_planes, free].concat(),
         })
-    }
-
-    /// What a support bundle must not have: each line of the secret settings, and the form that they have in a Secret.
-    pub fn secrets(&self) -> Result<Vec<String>, Problem> {
-        let state = self.load()?;
-        let all = [state.drafted().ok(), state.applied, state.installed];
-        let mut texts = Vec::new();
-        for secret in all.iter().flatten().flat_map(Deployment::secrets) {
-            texts.extend(
-                secret
-                    .lines()
-                    .map(str::to_owned)
-                    .chain([BASE64.encode(secret.as_bytes())]),
-            );
-        }
-        texts.retain(|text| !text.trim().is_empty());
-        Ok(texts)
     }
 
     fn forms(&self, drafted: &Deployment) -> Result<Vec<ApplicationForm>, Problem> {

@@ -216,16 +216,7 @@ impl Application {
     fn for_customer(&self, step: Step, operation: &str, problem: Problem) -> Problem {
         let of_charts = history::last_problem(&self.store, operation, StepKind::ApplyManifests);
         match of_charts.filter(|_| problem.code == Code::OperationFailed) {
-            Some(own) => {
-                // The history adds the order's log to the cause.
-                let lines = own
-                    .cause
-                    .lines()
-                    .map(str::trim)
-                    .filter(|line| problem.cause.contains(line));
-                let cause = Vec::from_iter(lines).join("\n");
-                own.because(cause).next("if a setting is the cause, correct it and try again; otherwise send the vendor a support bundle: quorate support-bundle")
-            }
+            Some(own) => own.next("if a setting is the cause, correct it and try again; otherwise send the vendor a support bundle: quorate support-bundle"),
             None => Problem {
                 what: format!(
                     "the step \"{}\" has failed: {}",

@@ -1,5 +1,7 @@
 //! The customer's flows, with the real engine on the model.
 
+mod secrets;
+
 use super::*;
 use crate::engine::agents::AgentEvent;
 use crate::engine::state::artifacts::ArtifactChooser;
@@ -11,6 +13,7 @@ use crate::engine::tests::{
 use crate::installer::testing;
 use crate::spec::charts;
 use crate::store::Key;
+use quorate_proto::mask::MASK;
 use quorate_proto::v1::*;
 use serde_json::{Value, json};
 
@@ -272,7 +275,7 @@ async fn an_installation_needs_its_licence_settings_and_checks_and_shows_no_secr
     assert_eq!(status.forms[0].secrets, ["pin"]);
     let (export, audit) = (site.export().await, site.app.store.audit(99));
     assert!(!format!("{status:?} {export} {audit:?}").contains("hunter2"));
-    assert!(site.app.secrets().unwrap().contains(&SECRET.to_owned()));
+    assert_eq!(site.app.secrets().unwrap().mask(SECRET), MASK);
     assert!(site.app.show("operator/bob").unwrap().forms.is_empty());
 
     let same = file(1, "1.0.0", "v1.33.4");
@@ -458,7 +461,7 @@ async fn updates_lose_no_setting_and_fill_no_disk() {
     });
     site.stage(renaming).await.unwrap();
     assert_contains(&site.refusals(Default::default()).await, "the setting pin");
-    assert!(site.app.secrets().unwrap().contains(&"sesame".to_owned()));
+    assert_eq!(site.app.secrets().unwrap().mask("sesame"), MASK);
 
     let stale = site.export().await;
     for version in ["2.0.0", "3.0.0"] {

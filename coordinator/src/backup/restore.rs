@@ -11,8 +11,9 @@ use crate::engine::state::records::{
 };
 use crate::epoch::{machine, restored_key, superseded_key};
 use crate::files::{make_folder, problem};
-use crate::init::{make_config_folder, make_state_folder, 
-    InitReport, as_owner, config_files, config_for, config_text, first_admin, write_configuration,
+use crate::init::{
+    InitReport, as_owner, config_files, config_for, config_text, first_admin, make_config_folder,
+    make_state_folder, write_configuration,
 };
 use crate::store::{GAP, Key, Kind, Prefix, Store, StoreError, Transaction};
 use quorate_planner::model::{ActiveOperation, ChangeKind, ShutdownTarget};

@@ -22,8 +22,8 @@ use crate::engine::reconcile::{cluster, router};
 use crate::engine::shared::{Clock, Shared};
 use crate::engine::state::node_index::NodePlacements;
 use crate::engine::state::{
-    ArtifactChoice, ClusterRecord, OperationRecord, history, retry_on_conflict, store_error,
-    unknown_operation,
+    ArtifactChoice, ClusterRecord, OperationRecord, disclosure, history, retry_on_conflict,
+    store_error, unknown_operation,
 };
 use crate::engine::{clock, controllers};
 use crate::store::{Kind, Store};
@@ -158,7 +158,8 @@ impl Engine {
     ) -> Result<ListOperationsResponse, Problem> {
         let found = self.shared.store.all::<OperationRecord>(Kind::Operation);
         let found = found.map_err(store_error)?;
-        let operations = found.iter().rev().map(OperationRecord::info).collect();
+        let info = |operation| disclosure::public(&self.shared.store, operation).info();
+        let operations = found.into_iter().rev().map(info).collect();
         Ok(ListOperationsResponse { operations })
     }
 
@@ -180,6 +181,7 @@ impl Engine {
         Ok(Box::pin(ReceiverStream::new(receiver)))
     }
 
+    /// With the causes that only an admin may see.
     pub fn show_operation(&self, id: &str) -> Result<ShowOperationResponse, Problem> {
         let operation = self.shared.operation(id)?;
         let operation = operation.ok_or_else(|| unknown_operation(id))?;

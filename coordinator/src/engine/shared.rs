@@ -12,6 +12,7 @@ use crate::engine::events::operation::OperationEvents;
 use crate::engine::events::status::StatusEvents;
 use crate::engine::state::artifacts::ArtifactChoice;
 use crate::engine::state::cache::{CachedCluster, ClusterCache};
+use crate::engine::state::disclosure;
 use crate::engine::state::node_index::{NodeIndex, NodePlacements};
 use crate::engine::state::{
     ClusterRecord, MembershipLockRecord, OperationRecord, OrderRecord, store_error, unknown_cluster,
@@ -26,6 +27,7 @@ use quorate_planner::model::{
 use quorate_planner::round;
 use quorate_planner::round::Round;
 use quorate_planner::unattended::{self, Agenda, Backlog};
+use quorate_proto::mask::Secrets;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
@@ -244,7 +246,8 @@ impl Shared {
     }
 
     pub fn operation(&self, id: &str) -> Result<Option<OperationRecord>, Problem> {
-        self.store.read(&Key::operation(id)).map_err(store_error)
+        let stored = self.store.read(&Key::operation(id)).map_err(store_error)?;
+        Ok(stored.map(|operation| disclosure::public(&self.store, operation)))
     }
 
     /// The running operation, unless it was cancelled. Repeating a cancelled request starts a new operation.
@@ -311,6 +314,14 @@ impl Shared {
         match self.cluster_of(node) {
             Some(cluster) => Ok(self.cached_cluster(&cluster)?.map(|it| it.record)),
             None => Ok(None),
+        }
+    }
+
+    /// Those that the charts of the node's cluster declare. An older agent does not mask them everywhere.
+    pub fn secrets_on(&self, node: &str) -> Secrets {
+        match self.record_of(node) {
+            Ok(Some(record)) => Secrets::of_addons(&record.spec.manifests),
+            Ok(None) | Err(_) => Secrets::default(),
         }
     }
 

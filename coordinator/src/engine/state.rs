@@ -6,6 +6,7 @@ pub mod artifacts;
 pub mod cache;
 pub mod cures;
 pub mod desired;
+pub mod disclosure;
 pub mod errors;
 pub mod history;
 pub mod images;

@@ -1,6 +1,9 @@
 //! Writes and removes the files of a standby coordinator. The machine's agent runs both, and may repeat them after a crash.
 
-use super::{as_owner, chown_to_daemon, config_files, config_for, config_text, make_config_folder, make_state_folder};
+use super::{
+    as_owner, chown_to_daemon, config_files, config_for, config_text, make_config_folder,
+    make_state_folder,
+};
 use crate::artifacts::Artifacts;
 use crate::auth::Files;
 use crate::config::Config;

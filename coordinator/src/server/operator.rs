@@ -184,8 +184,8 @@ impl Operator for OperatorService {
         &self,
         request: Request<ShowOperationRequest>,
     ) -> Answer<ShowOperationResponse> {
-        let (_, request) = open(request)?;
-        answer(self.parts.engine.show_operation(&request.id))
+        let (who, request) = open(request)?;
+        answer(self.parts.application.show_operation(&who, &request.id))
     }
 
     type ReadLogsStream = logs::Pages;

@@ -5,9 +5,9 @@ mod structure;
 
 pub use structure::{redact_flag, redact_value};
 
+use quorate_proto::mask::{MASK, with_masks};
 use std::ops::Range;
 
-const MASK: &str = "[redacted]";
 /// Endings of the names of secret values, in lower case and without dashes or underscores.
 const SECRET_NAMES: [&str; 17] = [
     "token",
@@ -55,17 +55,7 @@ impl Redactor {
         }
         secrets.extend(runs(line, is_base64).filter(|run| is_key_material(&line[run.clone()])));
         secrets.extend(url_passwords(line));
-        secrets.sort_by_key(|secret| secret.start);
-        let mut text = String::new();
-        let mut done = 0;
-        for secret in secrets {
-            if secret.start > done || text.is_empty() {
-                text.push_str(&line[done..secret.start]);
-                text.push_str(MASK);
-            }
-            done = done.max(secret.end);
-        }
-        text + &line[done..]
+        with_masks(line, secrets)
     }
 
     /// The bodies of PEM private keys that start in this line.
@@ -131,12 +121,21 @@ fn token(line: &str, word: Range<usize>) -> Option<Range<usize>> {
     (is_bootstrap || (id == "q1" && secret.len() >= 20)).then(|| end - secret.len()..end)
 }
 
+fn normalized(name: &str) -> String {
+    name.replace(['-', '_'], "").to_ascii_lowercase()
+}
+
+pub(super) fn names_secret(name: &str) -> bool {
+    let name = normalized(name);
+    SECRET_NAMES.iter().any(|ending| name.ends_with(ending))
+}
+
 /// The value after a word that names a secret: `token=x`, `"password": "x"`, `--token x` or `Bearer x`.
 fn named_value(line: &str, word: Range<usize>) -> Option<Range<usize>> {
     let written = &line[word.clone()];
-    let name = written.replace(['-', '_'], "").to_ascii_lowercase();
+    let name = normalized(written);
     let is_bearer = name == "bearer";
-    if !is_bearer && !SECRET_NAMES.iter().any(|ending| name.ends_with(ending)) {
+    if !is_bearer && !names_secret(written) {
         return None;
     }
     let after = &line[word.end..];

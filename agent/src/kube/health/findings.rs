@@ -7,7 +7,8 @@ use crate::kube::api::{Api, cached};
 use crate::kube::objects::nodes::NODES;
 use crate::kube::types::Node;
 use crate::paths::Paths;
-use quorate_proto::problem::NOT_INSTALLED;
+use quorate_proto::mask::Secrets;
+use quorate_proto::problem::{LOG_WITHHELD, NOT_INSTALLED};
 use quorate_proto::v1::{CheckName, Code, Finding, Problem, Severity};
 
 /// A pod that is not ready this many seconds after its start counts as down.
@@ -17,8 +18,6 @@ pub const CONTROLLERS: [(CheckName, &str); 2] = [
     (CheckName::ControllerManager, "kube-controller-manager"),
     (CheckName::Scheduler, "kube-scheduler"),
 ];
-
-const LOG_WITHHELD: &str = "its log may have the chart's secret values; read it with kubectl logs";
 
 type Verdict = (Severity, Problem);
 
@@ -114,7 +113,10 @@ async fn check_static_pod(
     Ok(match &pod.state {
         State::Failing(failure) => {
             let lines = last_lines(api, pod, failure).await;
-            (Severity::Fatal, explain(pod, failure, &lines))
+            (
+                Severity::Fatal,
+                explain(pod, failure, &lines, &Secrets::default()),
+            )
         }
         _ if pod.is_ready() => ok("ready"),
         // Its first probe comes ten seconds after its start.
@@ -204,7 +206,9 @@ async fn assess(api: &mut Api, workload: &Workload) -> Result<Option<Verdict>, P
         true => Severity::Fatal,
         false => Severity::Warning,
     };
-    Ok(Some((severity, rollout.problem(api, workload).await)))
+    // Only the order that applies the add-ons has their secrets. The coordinator masks them in a report.
+    let problem = rollout.problem(api, workload, &Secrets::default()).await;
+    Ok(Some((severity, problem)))
 }
 
 /// A pod that is still starting, as on a node that has just joined, does not make a workload count as down. Nor does a spare replica

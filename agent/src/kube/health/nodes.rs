@@ -8,6 +8,7 @@ use crate::kube::objects::cloud;
 use crate::kube::objects::nodes::{NODES, pods_path};
 use crate::kube::types::{ConditionStatus, ConditionType, Node, Pod};
 use jiff::Timestamp;
+use quorate_proto::mask::Secrets;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem, Severity};
 use std::collections::BTreeMap;
 
@@ -94,7 +95,10 @@ pub async fn stuck_pods(api: &mut Api) -> Result<(Vec<Finding>, usize), Problem>
             let failure = pod
                 .failure()
                 .filter(|failure| failure.kind == FailureKind::Sandbox)?;
-            Some((explain(pod, failure, &[]), created(object)))
+            Some((
+                explain(pod, failure, &[], &Secrets::default()),
+                created(object),
+            ))
         });
         let Some((problem, since)) = failed else {
             continue;

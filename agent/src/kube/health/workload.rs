@@ -1,14 +1,14 @@
 //! Deployments, DaemonSets and StatefulSets: how far they have rolled out, and why their pods do not run.
 
 use super::pod::{FailureKind, PodFailure, PodHealth, State, failure_in_events};
-use super::quote;
-use crate::host::logs::redact;
+use super::quote_output;
 use crate::json::lenient_structs;
 use crate::kube::api::{Api, cached, percent_encode};
 use crate::kube::types::{
     ConditionType, ConfigMap, Event, Operator, Pod, Selector, WorkloadObject,
 };
 use jiff::Timestamp;
+use quorate_proto::mask::{CUT, Secrets};
 use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -23,6 +23,7 @@ const ADDONS: &str = "quorate-addons";
 const PODS_EXPLAINED: usize = 3;
 /// A log comes from the pod's kubelet, which may be unreachable.
 const LOG_TIMEOUT: Duration = Duration::from_secs(2);
+const LOG_BYTES: usize = 256 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Controller {
@@ -192,10 +193,10 @@ impl Rollout {
     }
 
     /// Explains why the rollout is incomplete. A failing pod takes precedence over a slow one.
-    pub async fn problem(&self, api: &mut Api, workload: &Workload) -> Problem {
+    pub async fn problem(&self, api: &mut Api, workload: &Workload, secrets: &Secrets) -> Problem {
         let failing = self.pods.iter().find_map(|pod| Some((pod, pod.failure()?)));
         if let Some((pod, failure)) = failing {
-            return explain(pod, failure, &last_lines(api, pod, failure).await);
+            return explain(pod, failure, &last_lines(api, pod, failure).await, secrets);
         }
         if let Some(message) = workload.refusal(api, self).await {
             let next = match message.contains("violates PodSecurity") {
@@ -208,7 +209,7 @@ impl Rollout {
                 Code::PodRefused,
                 format!("the pods of {workload} are refused"),
             )
-            .because(quote(&[format!("FailedCreate: {}", redact(&message))]))
+            .because(quote_output(&[format!("FailedCreate: {message}")], secrets))
             .next(next);
         }
         let unready = self.pods.iter().find_map(|pod| match &pod.state {
@@ -293,7 +294,7 @@ pub async fn last_lines(api: &mut Api, pod: &PodHealth, failure: &PodFailure) ->
     log_lines(api, pod, container, *restarted).await
 }
 
-/// The last lines of a container's current or previous run. Empty if the log cannot be read.
+/// The last lines of a container's current or previous run, with their secrets. Empty if the log cannot be read.
 pub async fn log_lines(
     api: &mut Api,
     pod: &PodHealth,
@@ -301,15 +302,24 @@ pub async fn log_lines(
     previous: bool,
 ) -> Vec<String> {
     let path = format!(
-        "{}/log?container={container}&previous={previous}&tailLines=100&limitBytes=262144",
+        "{}/log?container={container}&previous={previous}&tailLines=100&limitBytes={LOG_BYTES}",
         pod.path()
     );
-    let text = api.text(&path, LOG_TIMEOUT).await.unwrap_or_default();
+    let mut text = api.text(&path, LOG_TIMEOUT).await.unwrap_or_default();
+    // The kubelet may have stopped within a secret, whose start is masked only before this mark.
+    if text.len() >= LOG_BYTES {
+        text.push_str(CUT);
+    }
     let printable = |line: &str| line.replace(char::is_control, " ");
-    redact(&text).lines().map(printable).collect()
+    text.lines().map(printable).collect()
 }
 
-pub fn explain(pod: &PodHealth, failure: &PodFailure, lines: &[String]) -> Problem {
+pub fn explain(
+    pod: &PodHealth,
+    failure: &PodFailure,
+    lines: &[String],
+    secrets: &Secrets,
+) -> Problem {
     let name = format!("pod {}/{}", pod.namespace, pod.name);
     let cannot_start = |what| (Code::PodCannotStart, what);
     let (code, what) = match &failure.kind {
@@ -327,10 +337,10 @@ pub fn explain(pod: &PodHealth, failure: &PodFailure, lines: &[String]) -> Probl
     } else {
         "correct the cause, then apply the cluster file again"
     };
-    let lines = [lines, &[redact(&failure.message)]].concat();
+    let lines = [lines, std::slice::from_ref(&failure.message)].concat();
     Problem::new(code, what)
         .at(&pod.node)
-        .because(quote(&lines))
+        .because(quote_output(&lines, secrets))
         .next(next)
 }
 
@@ -440,7 +450,11 @@ mod tests {
         let object = json!({"metadata": {"uid": "u"}, "status": {"desiredNumberScheduled": 3}});
         let rollout = Rollout::read(Controller::DaemonSet, &object.into());
         let problem = rollout
-            .problem(&mut fake.client(), &Workload::kube_proxy())
+            .problem(
+                &mut fake.client(),
+                &Workload::kube_proxy(),
+                &Secrets::default(),
+            )
             .await;
         assert_eq!(problem.cause, "FailedCreate: violates PodSecurity");
     }

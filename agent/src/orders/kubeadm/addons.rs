@@ -12,8 +12,9 @@ pub use put_back::put_back;
 
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
+use crate::host::logs::known_secrets;
 use crate::kube::api::Api;
-use crate::kube::health::quote;
+use crate::kube::health::quote_output;
 use crate::kube::health::workload::{self, Addon, Workload};
 use crate::kube::kubectl::kubectl;
 use crate::kubeadm::{crash_loop, flannel, ownership};
@@ -260,11 +261,8 @@ async fn apply<'a>(context: &Context, files: &'a [&'a Manifest]) -> Result<Defer
             context.say(format!("applied {}", file.name));
             continue;
         }
-        let lines: Vec<String> = output
-            .stderr
-            .lines()
-            .map(crate::host::logs::redact)
-            .collect();
+        let lines = Vec::from_iter(output.stderr.lines().map(str::to_owned));
+        let secrets = known_secrets(context.material.as_deref());
         let mentions = |signs: &[&str]| signs.iter().any(|sign| output.stderr.contains(sign));
         let (not_yet, unavailable) = (mentions(&TRANSIENT_ERRORS), mentions(&UNAVAILABLE));
         let code = if unavailable && !not_yet {
@@ -273,7 +271,7 @@ async fn apply<'a>(context: &Context, files: &'a [&'a Manifest]) -> Result<Defer
             Code::ManifestsRefused
         };
         let problem = Problem::new(code, format!("the API server did not accept {}", file.name))
-            .because(quote(&lines))
+            .because(quote_output(&lines, &secrets))
             .next("correct the manifest and apply the cluster file again");
         if !not_yet && !unavailable {
             return Err(problem);

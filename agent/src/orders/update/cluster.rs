@@ -3,6 +3,7 @@
 
 use super::daemon_set::Replaced;
 use crate::context::{Context, Done, Outcome};
+use crate::host::logs::known_secrets;
 use crate::kube::api::Api;
 use crate::kube::health::workload::Workload;
 use crate::kube::objects::kube_proxy;
@@ -81,6 +82,7 @@ async fn wait_for_rollout(
 ) -> Result<(), Problem> {
     let what = format!("the rollout of {}", workload.name);
     let (mut failures, mut replaced) = (Failures::default(), Replaced::default());
+    let secrets = known_secrets(context.material.as_deref());
     // The inner result ends the wait.
     wait::until(context, &what, context.time_left(), async || {
         let seen = read_workloads(api, std::slice::from_ref(workload)).await?;
@@ -90,13 +92,13 @@ async fn wait_for_rollout(
         if rollout.updated && rollout.available >= available.min(rollout.desired) {
             return Ok(Ok(()));
         }
-        if let Some(problem) = failures.permanent(api, &seen, false).await? {
+        if let Some(problem) = failures.permanent(api, &seen, false, &secrets).await? {
             return Ok(Err(problem));
         }
         if *workload == Workload::kube_proxy() && replaced.advance(context, api).await? {
             return Ok(Ok(()));
         }
-        Err(rollout.problem(api, workload).await)
+        Err(rollout.problem(api, workload, &secrets).await)
     })
     .await?
 }

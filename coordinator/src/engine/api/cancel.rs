@@ -12,6 +12,7 @@ use crate::engine::shared::Shared;
 use crate::engine::state::{
     ClusterRecord, OperationRecord, retry_on_conflict, store_error, unknown_operation,
 };
+use crate::engine::state::disclosure;
 use crate::store::{Key, Transaction};
 use quorate_planner::model::{Capability, ChangeKind};
 use quorate_proto::v1::{CancelOperationRequest, CancelOperationResponse, Code, Problem};
@@ -85,7 +86,7 @@ async fn store_request(
     let entry = entry
         .map_err(store_error)?
         .ok_or_else(|| unknown_operation(id))?;
-    let operation = entry.value;
+    let operation = disclosure::public(&shared.store, entry.value);
     if operation.finished_ms != 0 || operation.cancelled_by.is_some() {
         return Ok(operation);
     }

@@ -3,12 +3,14 @@
 use super::loop_state::LoopState;
 use crate::engine::observe::{StoredView, View};
 use crate::engine::state::OrderRecord;
+use crate::engine::state::disclosure::{self, has_application};
 use crate::engine::state::history::{self, StepEntry, is_not_ready};
 use crate::store::{Key, Transaction};
 use quorate_planner::membership::join::JOINER_SILENT_MS;
 use quorate_planner::model::{LostWhen, NodeName, StepFailure, StepKind, Time};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Code, OrderResult, Problem};
+use std::borrow::Cow;
 
 /// An agent ends an order at its deadline. The order counts as lost if no result has arrived this long afterwards.
 const LOST_AFTER_DEADLINE_MS: u64 = 60_000;
@@ -18,6 +20,7 @@ const LONG_SILENCE_MS: u64 = 30_000;
 const RETRY_AT_REST_MS: u64 = 300_000;
 
 pub fn failed(cx: &mut LoopState, view: &StoredView, pending: &OrderRecord, result: &OrderResult) {
+    let result = &*public(cx, pending, result);
     let problem = result
         .problem
         .clone()
@@ -56,6 +59,23 @@ pub fn failed(cx: &mut LoopState, view: &StoredView, pending: &OrderRecord, resu
             failure.permanent |= failure.attempts >= view.record.spec.probes;
         }
     }
+}
+
+/// The result as every role may see it.
+fn public<'a>(
+    cx: &LoopState,
+    pending: &OrderRecord,
+    result: &'a OrderResult,
+) -> Cow<'a, OrderResult> {
+    let is_of_addons = matches!(pending.order.action, Some(Action::ApplyManifests(_)));
+    if !is_of_addons || !has_application(&cx.shared.store, &cx.cluster) {
+        return Cow::Borrowed(result);
+    }
+    Cow::Owned(OrderResult {
+        problem: result.problem.clone().map(disclosure::withheld),
+        log_tail: Vec::new(),
+        ..result.clone()
+    })
 }
 
 /// An import outside an operation is never given up, because that would also stop the node's other steps.

@@ -5,7 +5,9 @@ use super::missing;
 use super::pace::recent_views;
 use crate::engine::agents::AgentStates;
 use crate::engine::state::ClusterRecord;
+use crate::engine::state::disclosure::mask_finding;
 use quorate_planner::model::Time;
+use quorate_proto::mask::Secrets;
 use quorate_proto::v1::{
     Category, CheckLine, CheckName, Finding, Inventory, Manifest, MissingObject, Severity,
 };
@@ -37,9 +39,13 @@ pub fn lines(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<Che
     }
     // The cluster remembers add-ons that the file no longer lists.
     of_cluster.retain(|it| it.name != CheckName::Addons || !record.spec.manifests.is_empty());
-    let of_cluster = of_cluster
-        .into_iter()
-        .map(|it| line(Category::Cluster, &record.name, it.clone()));
+    let secrets = Secrets::of_addons(&record.spec.manifests);
+    let of_cluster = of_cluster.into_iter().cloned().map(|mut finding| {
+        if finding.name == CheckName::Addons {
+            mask_finding(&secrets, &mut finding);
+        }
+        line(Category::Cluster, &record.name, finding)
+    });
     let mut lines = Vec::from_iter(of_cluster.chain(of_nodes));
     for (node, agent) in agents.iter().filter(|(_, agent)| agent.connected) {
         let view = agent.kube();
@@ -84,16 +90,17 @@ pub fn node_findings<'a>(
 /// The best view of each add-on of the cluster file.
 pub fn addons(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<Finding> {
     let deleted = deleted(record, agents, now);
+    let secrets = Secrets::of_addons(&record.spec.manifests);
     let addon = |manifest: &Manifest| {
         let reported = recent_views(&record.spec, agents, now).flat_map(|(_, it)| &it.addons);
         let best = reported
             .filter(|it| it.name == manifest.name)
             .min_by_key(|it| it.severity());
         let own = Vec::from_iter(deleted.iter().filter(|object| object.of == manifest.name));
-        Finding {
-            name: manifest.name.clone(),
-            ..missing::finding(&own).or(best.cloned()).unwrap_or_default()
-        }
+        let mut finding = missing::finding(&own).or(best.cloned()).unwrap_or_default();
+        finding.name.clone_from(&manifest.name);
+        mask_finding(&secrets, &mut finding);
+        finding
     };
     record.spec.manifests.iter().map(addon).collect()
 }

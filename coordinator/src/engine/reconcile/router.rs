@@ -13,7 +13,7 @@ const DROP_THRESHOLD: usize = 4_096;
 
 pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<impl Into<AgentEvent>>) {
     while let Some(event) = events.recv().await {
-        let (node, event) = match event.into() {
+        let (node, event) = match masked(&shared, event.into()) {
             AgentEvent::Connected(node, share) => (node.clone(), LoopEvent::Connected(node, share)),
             AgentEvent::Disconnected(node) | AgentEvent::Reported(node) => (node, LoopEvent::Wake),
             AgentEvent::Progress(node, progress) => {
@@ -50,4 +50,20 @@ pub async fn run(shared: Arc<Shared>, mut events: mpsc::Receiver<impl Into<Agent
             }
         }
     }
+}
+
+/// Masks the secrets before anything stores, cuts or shows the agent's text.
+fn masked(shared: &Shared, mut event: AgentEvent) -> AgentEvent {
+    match &mut event {
+        AgentEvent::Progress(node, progress) => {
+            progress.line = shared.secrets_on(node).mask(&progress.line);
+        }
+        AgentEvent::Done(node, done, ..) => {
+            if let Some(result) = &mut done.result {
+                shared.secrets_on(node).mask_result(result);
+            }
+        }
+        AgentEvent::Connected(..) | AgentEvent::Disconnected(_) | AgentEvent::Reported(_) => {}
+    }
+    event
 }

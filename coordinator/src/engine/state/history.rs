@@ -8,6 +8,7 @@ use super::errors::store_error;
 use super::records::{OperationRecord, OrderRecord};
 use crate::store::{FINISHED_OPERATIONS_KEPT, Key, Kind, Prefix, Store, Transaction};
 use quorate_planner::model::{StepKind, Time};
+use quorate_proto::mask::GAP;
 use quorate_proto::v1::{
     Code, OperationStep, OrderResult, OrderStatus, Problem, Severity, ShowOperationResponse,
     StepOutcome,
@@ -159,7 +160,8 @@ impl StepEntry {
 
     fn log(&self) {
         if !self.order.is_empty() {
-            let reason = self.problem.as_ref().map(Problem::reason);
+            let problem = self.problem.as_ref();
+            let reason = problem.map(|problem| problem.reason_of_order(&self.kind));
             tracing::info!(
                 operation = %self.operation,
                 order = %self.order,
@@ -353,7 +355,7 @@ fn shorten(text: &mut String, bytes: usize) {
         let boundary = |from| (from..text.len()).find(|at| text.is_char_boundary(*at));
         let start = boundary(bytes / 3).unwrap_or(text.len());
         let end = boundary(text.len() - 2 * bytes / 3).unwrap_or(text.len());
-        text.replace_range(start..end, " [...] ");
+        text.replace_range(start..end, GAP);
     }
 }
 

@@ -162,7 +162,13 @@ pub async fn page(parts: &Components, node: &str, query: LogQuery) -> Result<Log
         let next = problem.next.replace("quorate logs NODE", &named);
         return Err(problem.at(node).next(next));
     }
-    Ok(reply.page.unwrap_or_default())
+    let mut page = reply.page.unwrap_or_default();
+    // The agent does not have the application's secrets, which the kubelet may quote.
+    let secrets = parts.application.secrets()?;
+    for line in &mut page.lines {
+        line.text = secrets.mask(&line.text);
+    }
+    Ok(page)
 }
 
 fn validate(parts: &Components, request: &ReadLogsRequest) -> Result<(), Problem> {

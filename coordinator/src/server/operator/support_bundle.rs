@@ -52,8 +52,8 @@ pub async fn create(
     evidence.not_asked = others;
     let audit = Transaction::new().audit(who, "support-bundle", format!("{} nodes", asked.len()));
     parts.store.commit(audit).await?;
-    let mut secrets = parts.engine.known_secrets()?;
-    secrets.extend(parts.application.secrets()?);
+    let mut secrets = parts.application.secrets()?;
+    secrets.declare_all(parts.engine.known_secrets()?);
     files = files.finish(&secrets, COORDINATOR_BYTES);
 
     let budget = NODE_BYTES.min(ALL_NODES_BYTES / asked.len().max(1));
@@ -134,7 +134,7 @@ async fn of_coordinator(
         files.add(&format!("{name}.json"), json::pretty(&document?));
     }
     for operation in operations.operations.iter().take(OPERATIONS) {
-        let steps = json::document(&engine.show_operation(&operation.id)?)?;
+        let steps = json::document(&parts.application.show_operation(who, &operation.id)?)?;
         files.add(
             &format!("operations/{}.json", operation.id),
             json::pretty(&steps),

@@ -7,10 +7,10 @@
 use super::objects::{namespace, read};
 use crate::context::{Context, malformed};
 use crate::host::files;
-use crate::host::logs::redact;
+use crate::host::logs::known_secrets;
 use crate::host::tool::Tool;
 use crate::kube::api::{Api, conflict, local_endpoint};
-use crate::kube::health::{blames_dependency, quote};
+use crate::kube::health::{blames_dependency, quote_output};
 use crate::kube::types::Object;
 use crate::kubeadm::flannel;
 use crate::net::http::authority;
@@ -223,7 +223,8 @@ async fn upgrade(
     if output.success() {
         return Ok(());
     }
-    let lines = Vec::from_iter(output.stderr.lines().map(redact));
+    let lines = Vec::from_iter(output.stderr.lines().map(str::to_owned));
+    let secrets = known_secrets(context.material.as_deref());
     let is_transient = blames_dependency(&lines)
         || lines
             .iter()
@@ -240,7 +241,7 @@ async fn upgrade(
     };
     Err(
         Problem::new(code, format!("helm cannot install the chart {name}"))
-            .because(quote(&lines))
+            .because(quote_output(&lines, &secrets))
             .next(next),
     )
 }

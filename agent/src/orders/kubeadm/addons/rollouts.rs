@@ -6,6 +6,7 @@ use crate::kube::health::pod::{FailureKind, PodFailure, PodHealth, State};
 use crate::kube::health::workload::{Rollout, Workload, explain, last_lines};
 use crate::kube::types::Pod;
 use jiff::Timestamp;
+use quorate_proto::mask::Secrets;
 use quorate_proto::v1::Problem;
 use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
@@ -109,6 +110,7 @@ impl Failures {
         api: &mut Api,
         seen: &WorkloadStatus,
         nodes_missing: bool,
+        secrets: &Secrets,
     ) -> Result<Option<Problem>, Problem> {
         let pods = || seen.iter().flat_map(|(_, rollout)| &rollout.pods);
         self.0
@@ -137,7 +139,7 @@ impl Failures {
                 }
                 let lines = last_lines(api, pod, failure).await;
                 if !blames_dependency(&lines) || failure.attempt >= RESTARTS_FOR_DEPENDENCIES {
-                    return Ok(Some(explain(pod, failure, &lines)));
+                    return Ok(Some(explain(pod, failure, &lines, secrets)));
                 }
             }
         }

@@ -3,15 +3,17 @@
 use super::pod_security;
 use super::rollouts::{self, Failures, WorkloadStatus};
 use crate::context::Context;
+use crate::host::logs::known_secrets;
 use crate::kube::api::{Api, cached};
 use crate::kube::health::dns::{self, Resolution};
 use crate::kube::health::findings::{lacks_network, no_network};
 use crate::kube::health::pod::{PodHealth, State};
-use crate::kube::health::quote;
+use crate::kube::health::quote_output;
 use crate::kube::health::workload::{self, Controller, Workload};
 use crate::kube::objects::cloud;
 use crate::kube::objects::nodes::NODES;
 use crate::kube::types::{ConditionStatus, Node, Pod};
+use quorate_proto::mask::Secrets;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
@@ -32,6 +34,7 @@ pub struct AddonWaiter<'a> {
     /// The add-ons, kube-proxy, CoreDNS, and a pod network that an operator has created.
     pub workloads: Vec<Workload>,
     failures: Failures,
+    secrets: Secrets,
     /// When the add-ons' workloads finished rolling out.
     pub rolled_out: Option<Instant>,
     /// When a DNS pod started to answer on its pod IP but not on the Service IP.
@@ -61,6 +64,7 @@ impl<'a> AddonWaiter<'a> {
             .concat(),
             addons,
             failures: Failures::default(),
+            secrets: known_secrets(context.material.as_deref()),
             rolled_out: None,
             pod_responds_since: None,
             dns_failing_since: None,
@@ -91,7 +95,7 @@ impl<'a> AddonWaiter<'a> {
         let nodes_missing = nodes.len() < self.expected_nodes;
         if let Some(problem) = self
             .failures
-            .permanent(&mut self.api, &seen, nodes_missing)
+            .permanent(&mut self.api, &seen, nodes_missing, &self.secrets)
             .await?
         {
             return Err(problem);
@@ -128,7 +132,11 @@ impl<'a> AddonWaiter<'a> {
                 } else if applying {
                     continue;
                 }
-                return Ok(Some(rollout.problem(&mut self.api, workload).await));
+                return Ok(Some(
+                    rollout
+                        .problem(&mut self.api, workload, &self.secrets)
+                        .await,
+                ));
             }
         }
         self.rolled_out.get_or_insert_with(Instant::now);
@@ -173,7 +181,7 @@ impl<'a> AddonWaiter<'a> {
                 "pod {} on {} runs but is not ready",
                 pod.name, pod.node
             ));
-            problem.cause = quote(&lines);
+            problem.cause = quote_output(&lines, &self.secrets);
         }
         problem
     }
@@ -218,7 +226,9 @@ impl<'a> AddonWaiter<'a> {
         let Some((workload, rollout)) = coredns else {
             return Ok(Some(unresolved));
         };
-        let problem = rollout.problem(&mut self.api, workload).await;
+        let problem = rollout
+            .problem(&mut self.api, workload, &self.secrets)
+            .await;
         let unscheduled = rollout
             .pods
             .iter()

@@ -3,8 +3,7 @@
 use crate::files::tar_header;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use quorate_proto::mask;
-use std::collections::BTreeSet;
+use quorate_proto::mask::Secrets;
 
 const ROOT: &str = "support-bundle";
 const CUT: &str = "\n[cut]\n";
@@ -14,9 +13,6 @@ const MAX_NAME_BYTES: usize = 100;
 
 #[derive(Default)]
 pub struct Files(Vec<(String, String)>);
-
-/// A secret of this length is masked even inside a longer word, because a bundle leaves the site.
-const MASKED_ANYWHERE_BYTES: usize = 5;
 
 impl Files {
     /// Ignores a name that would lead out of its directory.
@@ -43,18 +39,11 @@ impl Files {
     }
 
     /// Removes the secrets, and then cuts the largest files until all fit into `bytes`. A log keeps its end.
-    pub fn finish(mut self, secrets: &BTreeSet<String>, mut bytes: usize) -> Self {
+    pub fn finish(mut self, secrets: &Secrets, mut bytes: usize) -> Self {
         self.0.sort_by_key(|(_, text)| text.len());
         let count = self.0.len();
         for (at, (name, text)) in self.0.iter_mut().enumerate() {
-            // In reverse, a secret comes before those that it starts with.
-            for secret in secrets.iter().rev() {
-                if secret.len() < MASKED_ANYWHERE_BYTES {
-                    *text = mask::without(text, secret);
-                } else if text.contains(secret) {
-                    *text = text.replace(secret, "[redacted]");
-                }
-            }
+            *text = secrets.mask(text);
             let share = bytes / (count - at);
             if text.len() > share {
                 let kept = share.saturating_sub(CUT.len());
@@ -85,6 +74,12 @@ impl Files {
 mod tests {
     use super::*;
 
+    fn declared(all: [&str; 2]) -> Secrets {
+        let mut secrets = Secrets::default();
+        secrets.declare_all(all);
+        secrets
+    }
+
     #[test]
     fn files_are_scrubbed_and_share_their_limit() {
         let mut files = Files::default();
@@ -94,7 +89,7 @@ mod tests {
         for name in ["../outside", "/etc/passwd", "a//b", "a b"] {
             files.add(name, String::new());
         }
-        let Files(files) = files.finish(&["hunter2", "hunter22"].map(str::to_owned).into(), 500);
+        let Files(files) = files.finish(&declared(["hunter2", "hunter22"]), 500);
         let [(_, text), (_, log), (_, small)] = &files[..] else {
             panic!("{files:?}")
         };
@@ -112,7 +107,7 @@ mod tests {
     fn only_the_shortest_secrets_stay_inside_words() {
         let mut files = Files::default();
         files.add("a.txt", "admins log in with pin=in".to_owned());
-        let files = files.finish(&["admin", "in"].map(String::from).into(), 100);
+        let files = files.finish(&declared(["admin", "in"]), 100);
         assert_eq!(files.0[0].1, "[redacted]s log in with pin=[redacted]");
     }
 }
