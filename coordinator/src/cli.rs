@@ -5,6 +5,7 @@
 mod args;
 mod attachments;
 mod bundle;
+mod chart;
 mod commands;
 mod confirm;
 mod connect;

@@ -1,15 +1,12 @@
 //! Bundles a cluster file and the files that it references into one request. The coordinator validates the contents;
 //! this module only finds the paths.
 
-use super::{bundle, files};
+use super::{chart, files};
 use crate::spec::{INSTALLER, addons, items};
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::{Code, PlanRequest, Problem};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::io;
 use std::path::Path;
 
 /// A file cannot be larger than the request that carries it.
@@ -106,13 +103,11 @@ pub fn collect_over(
             && !attachments.contains_key(path)
             && !path.starts_with(INSTALLER)
         {
-            match read_chart(&folder.join(path)) {
-                Ok(archive) => attachments.extend(source.attachment(archive).map(|it| (path.to_owned(), it))),
-                Err(error) => problems.push(
-                    Problem::new(Code::FileUnreadable, format!("cannot read the chart {}: {error}", folder.join(path).display()))
-                        .at(format!("{label}, kubernetes.addons"))
-                        .next("give the path of a chart's directory or .tgz file; a chart in a repository needs repo and version"),
-                ),
+            match chart::read(&folder.join(path)) {
+                Ok(archive) => {
+                    attachments.extend(source.attachment(archive).map(|it| (path.to_owned(), it)))
+                }
+                Err(problem) => problems.push(problem.at(format!("{label}, kubernetes.addons"))),
             }
         }
     }
@@ -126,30 +121,6 @@ pub fn collect_over(
     };
     check_size(&request, label).map_err(|problem| vec![problem])?;
     Ok(request)
-}
-
-/// A directory is packed without its hidden files, and always gives the same archive.
-fn read_chart(path: &Path) -> io::Result<Vec<u8>> {
-    if !path.is_dir() {
-        return match path.metadata()? {
-            it if it.is_file() && it.len() <= MAX_FILE_BYTES => std::fs::read(path),
-            _ => Err(io::Error::other("it is not a file of at most 4 MiB")),
-        };
-    }
-    if !path.join("Chart.yaml").is_file() {
-        return Err(io::Error::other("it has no Chart.yaml"));
-    }
-    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
-    for file in files::below(path)? {
-        let name = Path::new("chart").join(file.strip_prefix(path).unwrap_or(&file));
-        bundle::append(
-            &mut archive,
-            &name.to_string_lossy(),
-            file.metadata()?.len(),
-            std::fs::File::open(&file)?,
-        )?;
-    }
-    archive.into_inner()?.finish()
 }
 
 pub fn check_size(request: &PlanRequest, label: &str) -> Result<(), Problem> {

@@ -7,12 +7,13 @@ use super::attachments::{MAX_FILE_BYTES, PathField, path_fields};
 use super::exit::Exit;
 use super::failure::{Failure, Outcome};
 use super::streams::Streams;
-use super::{confirm, files};
+use super::{chart, confirm, files};
 use crate::context_file::ContextFile;
 use crate::spec::addons::{self, Source};
 use crate::text::clean;
 use quorate_proto::v1::{Code, Problem};
-use std::path::{Component, Path};
+use std::collections::BTreeSet;
+use std::path::{Component, Path, PathBuf};
 
 /// The author follows it.
 const NOTE: &str = "# Check the paths in this file, then delete this line. It was applied by ";
@@ -73,18 +74,47 @@ pub fn review(streams: &Streams, text: &str, folder: &Path, label: &str) -> Outc
 }
 
 fn sensitive(text: &str, folder: &Path) -> Vec<PathField> {
+    let mut found = path_fields(text);
+    found.retain(|one| is_sensitive(folder, &one.path));
     let sources = addons::sources(text);
     let charts = sources.iter().filter(|source| source.is_chart);
-    let charts = charts.filter_map(Source::path).map(|path| PathField {
-        field: "kubernetes.addons".to_owned(),
-        path: path.to_owned(),
-    });
-    let all = path_fields(text).into_iter().chain(charts);
-    all.filter(|one| is_sensitive(folder, &one.path)).collect()
+    for chart in charts.filter_map(Source::path) {
+        let paths = sensitive_in_chart(folder, chart).into_iter();
+        found.extend(paths.map(|path| PathField {
+            field: "kubernetes.addons".to_owned(),
+            path,
+        }));
+    }
+    found
+}
+
+/// The chart itself, or else what is packed with it. A directory stands for its files.
+fn sensitive_in_chart(folder: &Path, chart: &str) -> BTreeSet<String> {
+    if is_sensitive(folder, chart) {
+        return BTreeSet::from([chart.to_owned()]);
+    }
+    // A chart that cannot be packed is reported when it is read.
+    let packed = chart::files(&folder.join(chart)).unwrap_or_default();
+    let topmost = |file: &PathBuf| {
+        let paths = file.ancestors().map(|path| Path::new(chart).join(path));
+        paths
+            .filter(|path| is_hidden_or_outside(folder, path))
+            .last()
+    };
+    let paths = packed.iter().filter_map(topmost);
+    paths.map(|path| path.display().to_string()).collect()
+}
+
+fn is_sensitive(folder: &Path, path: &str) -> bool {
+    let content = files::read_text(&folder.join(path), MAX_FILE_BYTES).unwrap_or_default();
+    is_hidden_or_outside(folder, Path::new(path))
+        || ["PRIVATE KEY-----", "client-key-data:"]
+            .iter()
+            .any(|it| content.contains(it))
 }
 
 /// The directory may be the user's home, so being inside it is not enough.
-fn is_sensitive(folder: &Path, path: &str) -> bool {
+fn is_hidden_or_outside(folder: &Path, path: &Path) -> bool {
     let is_plain = |part: Component<'_>| match part {
         Component::Normal(name) => !name.as_encoded_bytes().starts_with(b"."),
         Component::CurDir => true,
@@ -92,10 +122,6 @@ fn is_sensitive(folder: &Path, path: &str) -> bool {
     };
     let file = folder.join(path);
     let resolved = file.canonicalize().ok().zip(folder.canonicalize().ok());
-    let content = files::read_text(&file, MAX_FILE_BYTES).unwrap_or_default();
-    !Path::new(path).components().all(is_plain)
+    !path.components().all(is_plain)
         || resolved.is_some_and(|(file, folder)| !file.starts_with(folder))
-        || ["PRIVATE KEY-----", "client-key-data:"]
-            .iter()
-            .any(|it| content.contains(it))
 }
