@@ -186,8 +186,8 @@ fn sibling_modules_form_no_cycle() {
     let mut cycles = Vec::new();
     for member in members.split('"').skip(1).step_by(2) {
         let source = repository.join(member).join("src");
-        let program = Some(source.join("main.rs")).filter(|it| it.exists());
-        for root in program.into_iter().chain([source.join("lib.rs")]) {
+        let roots = ["main.rs", "lib.rs"].map(|file| source.join(file));
+        for root in roots.into_iter().filter(|root| root.exists()) {
             let found = Crate::new(parse(&root), &source).cycles();
             cycles.extend(found.iter().map(|it| format!("{member}: {it}")));
         }

@@ -31,7 +31,7 @@ pub struct Release {
 impl Release {
     pub fn unpack(commit: &'static str) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let archive = format!("{}/compat/{commit}/data.tar.xz", env!("CARGO_MANIFEST_DIR"));
+        let archive = format!("{}/{commit}/data.tar.xz", env!("CARGO_MANIFEST_DIR"));
         let mut tar = Command::new("tar");
         run(tar.arg("-xf").arg(archive).current_dir(&folder))?;
         Ok(Release { commit, folder })

@@ -25,7 +25,7 @@ mod host;
 mod journals;
 mod layout;
 mod lock;
-pub(crate) mod machine;
+pub mod machine;
 mod names;
 mod network;
 mod open;

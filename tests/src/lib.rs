@@ -1,13 +1,10 @@
 //! Test support: a lab of real Debian hosts with systemd on one machine, faults to inject into it, and quorate
-//! installed on it as a user would install it. [`loadgen`] and [`simulation`] need no hosts.
+//! installed on it as a user would install it.
 
-pub mod bench;
 pub mod demo;
 pub mod kit;
 pub mod lab;
-pub mod loadgen;
 pub mod product;
-pub mod simulation;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -9,17 +9,14 @@ use std::thread;
 use anyhow::{Context, Result, bail};
 
 /// Runs a command and returns its standard output; any exit status but 0 is an error with its stderr.
-pub(crate) fn run<S: AsRef<OsStr>>(
-    program: &str,
-    args: impl IntoIterator<Item = S>,
-) -> Result<String> {
+pub fn run<S: AsRef<OsStr>>(program: &str, args: impl IntoIterator<Item = S>) -> Result<String> {
     let mut command = Command::new(program);
     command.args(args);
     finish(&mut command, &[])
 }
 
 /// Runs a prepared command to its end; any exit status but 0 is an error with its stderr.
-pub(crate) fn finish(command: &mut Command, input: &[u8]) -> Result<String> {
+pub fn finish(command: &mut Command, input: &[u8]) -> Result<String> {
     let output = output(command, input)?;
     if !output.status.success() {
         bail!(
@@ -67,7 +64,7 @@ fn start(command: &mut Command, stdin: Stdio) -> Result<Child> {
 }
 
 /// The paths of a folder's entries.
-pub(crate) fn files(folder: &Path) -> Result<Vec<PathBuf>> {
+pub fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     std::fs::read_dir(folder)
         .with_context(|| format!("cannot list {}", folder.display()))?
         .map(|entry| Ok(entry?.path()))

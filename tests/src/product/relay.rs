@@ -8,14 +8,12 @@ use crate::lab::{Host, Lab, each};
 use crate::product::Fleet;
 use anyhow::{Context, Result, ensure};
 use proxy::{Proxy, Recorder};
-use quorate_agent::link::dial::Dialer;
-use quorate_agent::paths::Paths;
-use quorate_agent::state::identity::AgentIdentity;
-use quorate_pki::{Ca, Leaf, Name, Usage};
+use quorate_pki::{Ca, Leaf, Name, TlsMaterial, Usage};
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::agent_server::AgentServer;
-use rustls::ServerConfig;
+use rustls::{ClientConfig, ServerConfig};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::io::{DuplexStream, copy_bidirectional, duplex};
@@ -27,6 +25,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 
 const CA: &str = "/var/lib/quorate/ca/ca";
+const IDENTITY: &str = "/var/lib/quorate-agent/identity";
 const COORDINATORS: u16 = 7443;
 const FIRST_PORT: u16 = 7500;
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -45,15 +44,12 @@ impl Relay {
     pub fn between(fleet: &Fleet) -> Result<Self> {
         let config = server_config(fleet)?;
         let recorder = Arc::new(Recorder::default());
-        let upstream = format!("{}:{COORDINATORS}", fleet.coordinator.ip());
+        let upstream = SocketAddr::from((fleet.coordinator.ip(), COORDINATORS));
         let mut proxies = Vec::new();
         for node in &fleet.nodes {
-            let identity = AgentIdentity::load(&Paths::under(node.disk()));
-            let identity = identity.map_err(|problem| anyhow::anyhow!("{node}: {problem}"))?;
-            let material = identity.context("the node has no identity")?.material;
             let proxy = Proxy {
-                dialer: Dialer::fixed(material),
-                upstream: upstream.clone(),
+                tls: client_config(node)?,
+                upstream,
                 recorder: Arc::clone(&recorder),
             };
             proxies.push((port_of(node), proxy));
@@ -80,6 +76,17 @@ impl Relay {
             counts.orders, counts.swapped, counts.late, counts.lost
         ))
     }
+}
+
+/// A TLS configuration that the coordinator accepts as this node's.
+fn client_config(node: &Host) -> Result<Arc<ClientConfig>> {
+    let read = |file: &str| node.read_text(&format!("{IDENTITY}/{file}"));
+    let material = TlsMaterial {
+        cert_chain_pem: read("cert.pem")?,
+        key_pem: read("key.pem")?.into(),
+        ca_bundle_pem: read("ca.pem")?,
+    };
+    Ok(Arc::new(quorate_pki::client_config(&material)?))
 }
 
 /// A TLS configuration that agents accept as their coordinator's.

@@ -2,7 +2,7 @@
 
 use crate::locked;
 use anyhow::{Result, ensure};
-use quorate_agent::link::dial::Dialer;
+use hyper_util::rt::TokioIo;
 use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::agent_client::AgentClient;
 use quorate_proto::v1::agent_message::Message as FromAgent;
@@ -12,16 +12,21 @@ use quorate_proto::v1::{
     AgentMessage, ArtifactChunk, CoordinatorMessage, Delivery, FetchArtifactRequest, OrderResult,
     ReceiveSnapshotRequest, RenewRequest, RenewResponse, SendSnapshotResponse, SnapshotPart,
 };
+use rustls::ClientConfig;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::sync::mpsc::{self, Sender};
 use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status, Streaming};
 
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an order is held back so that a later one can overtake it.
 const HELD: Duration = Duration::from_millis(700);
 const QUEUE: usize = 16;
@@ -92,16 +97,27 @@ impl Recorder {
 }
 
 pub struct Proxy {
-    pub dialer: Dialer,
-    pub upstream: String,
+    pub tls: Arc<ClientConfig>,
+    pub upstream: SocketAddr,
     pub recorder: Arc<Recorder>,
 }
 
 impl Proxy {
     async fn client(&self) -> Result<AgentClient<Channel>, Status> {
-        let channel = self.dialer.channel(&self.upstream).await;
-        let channel =
-            channel.map_err(|failure| Status::unavailable(failure.problem.to_string()))?;
+        let upstream = self.upstream;
+        let tls = TlsConnector::from(Arc::clone(&self.tls));
+        let connector = tower::service_fn(move |_: http::Uri| {
+            let tls = tls.clone();
+            async move {
+                let tcp = TcpStream::connect(upstream).await?;
+                tcp.set_nodelay(true)?;
+                let stream = tls.connect(upstream.ip().into(), tcp).await?;
+                std::io::Result::Ok(TokioIo::new(stream))
+            }
+        });
+        let endpoint = Endpoint::from_static("http://quorate").connect_timeout(CONNECT_TIMEOUT);
+        let channel = endpoint.connect_with_connector(connector).await;
+        let channel = channel.map_err(|error| Status::unavailable(format!("{error:?}")))?;
         Ok(AgentClient::new(channel)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES))

@@ -1,6 +1,6 @@
 //! Deterministic simulation. The real engine, planner and store of the coordinator, and the real runner, inbox and journal of the
 //! agents, run in one thread and in virtual time. Nodes, etcd and Kubernetes are [`quorate_model`]; disks and the network are simulated here.
-//! A seed determines the whole schedule. [`crate::loadgen`] is a different tool: it measures a real coordinator process.
+//! A seed determines the whole schedule.
 //!
 //! - Running: `schedule` runs one seed and [`command`] many; `trace` and `random` serve them.
 //! - Nodes: the `World` holds the model, and `state` has its basic methods. `host` adds power and partitions, `kubelets` adds Leases, a pod

@@ -2,7 +2,6 @@
 
 use super::presence::Presence;
 use super::world::World;
-use crate::locked;
 use prost::Message;
 use quorate_agent::link::dial::Dialer;
 use quorate_agent::link::outbox::Outbox;
@@ -15,6 +14,7 @@ use quorate_proto::v1::{
     Delivery, Hello, JoinMaterial, NodeReport, Order, OrderDone, OrderResult, OrderStatus, Pace,
     Problem, Welcome,
 };
+use quorate_tests::locked;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};

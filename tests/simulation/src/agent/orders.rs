@@ -2,10 +2,10 @@
 
 mod membership;
 
-use crate::simulation::checks::{RunningChange, decided_ms, is_overdue, membership_subject};
-use crate::simulation::host::Machine;
-use crate::simulation::storage::Answer;
-use crate::simulation::{State, World};
+use crate::checks::{RunningChange, decided_ms, is_overdue, membership_subject};
+use crate::host::Machine;
+use crate::storage::Answer;
+use crate::{State, World};
 use quorate_agent::etcd::standalone::data::Decision;
 use quorate_agent::etcd::standalone::{data, environment};
 use quorate_model::keys::KeyEffect;

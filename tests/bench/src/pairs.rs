@@ -1,7 +1,7 @@
 //! Compares quorate with another method in pairs of runs.
 
-use crate::product::load::Counts;
 use anyhow::Result;
+use quorate_tests::product::load::Counts;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;

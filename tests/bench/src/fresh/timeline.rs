@@ -1,8 +1,8 @@
 //! The profile of a run: when each event happens, how long the cores have worked and waited for the disk by then, and which programs used them.
 
-use crate::bench::pairs::Figures;
-use crate::bench::seconds;
 use crate::loadgen::cpu_ticks;
+use crate::pairs::Figures;
+use crate::seconds;
 use anyhow::{Context, Result};
 use std::collections::BTreeMap;
 use std::fs;

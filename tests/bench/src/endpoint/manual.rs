@@ -2,11 +2,11 @@
 //! restart. It runs on all machines at once, as a loop over ssh would.
 
 use super::{BACK, PORT};
-use crate::bench::rolled_out;
-use crate::lab::{Host, each, eventually};
-use crate::product::kubernetes;
-use crate::product::load::Target;
+use crate::rolled_out;
 use anyhow::{Context, Result, ensure};
+use quorate_tests::lab::{Host, each, eventually};
+use quorate_tests::product::kubernetes;
+use quorate_tests::product::load::Target;
 use std::time::Duration;
 
 const KUBERNETES: &str = "/etc/kubernetes";

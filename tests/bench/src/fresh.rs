@@ -8,11 +8,11 @@ mod timeline;
 
 use super::pairs::{Figures, Method, compare};
 use super::{CLUSTER, LONG, NODES, WITH_WORKER, WORKER, role};
-use crate::kit;
-use crate::lab::{Host, Lab, each, eventually};
-use crate::product::by_hand::kubeadm::Kubeadm;
-use crate::product::{Fleet, by_hand, kubernetes};
 use anyhow::{Context, Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, Lab, each, eventually};
+use quorate_tests::product::by_hand::kubeadm::Kubeadm;
+use quorate_tests::product::{Fleet, by_hand, kubernetes};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};

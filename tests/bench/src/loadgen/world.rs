@@ -37,7 +37,7 @@ impl World {
 
     /// Locks the model and advances its clock.
     fn model(&self) -> MutexGuard<'_, Model<Role>> {
-        let mut model = crate::locked(&self.0);
+        let mut model = quorate_tests::locked(&self.0);
         model.now_ms = now_ms().unsigned_abs();
         model
     }

@@ -1,10 +1,10 @@
 //! `tests/run bench agent`: the memory and CPU that the packaged agent uses on an idle host.
 
 use super::{CLUSTER, LONG, NODES};
-use crate::lab::{Host, Lab};
 use crate::loadgen::usage::kib_of;
-use crate::product::kubernetes;
 use anyhow::{Context, Result};
+use quorate_tests::lab::{Host, Lab};
+use quorate_tests::product::kubernetes;
 use serde::Serialize;
 use std::thread::sleep;
 use std::time::{Duration, Instant};

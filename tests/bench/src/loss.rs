@@ -5,11 +5,11 @@
 
 use super::pairs::{Figures, Method, compare};
 use super::{CLUSTER, LONG, NODES, seconds};
-use crate::lab::{Lab, eventually};
-use crate::product::kubernetes::{self, kubectl};
-use crate::product::visitors::{APPLICATIONS, Visit, Visitors, visit};
-use crate::product::{Fleet, virtual_ip};
 use anyhow::{Context, Result, ensure};
+use quorate_tests::lab::{Lab, eventually};
+use quorate_tests::product::kubernetes::{self, kubectl};
+use quorate_tests::product::visitors::{APPLICATIONS, Visit, Visitors, visit};
+use quorate_tests::product::{Fleet, virtual_ip};
 use std::net::{IpAddr, SocketAddr};
 use std::thread::sleep;
 use std::time::{Duration, Instant};

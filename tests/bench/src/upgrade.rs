@@ -5,12 +5,12 @@
 
 use super::pairs::{Figures, Method, compare, under_load};
 use super::{CLUSTER, LONG, NODES, WITH_WORKER, WORKER, role, rolled_out};
-use crate::kit;
-use crate::lab::{Host, Lab, eventually};
-use crate::product::kubernetes::{self, kubectl};
-use crate::product::load::{Access, Load, Target};
-use crate::product::{Fleet, budget, by_hand};
 use anyhow::{Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::product::kubernetes::{self, kubectl};
+use quorate_tests::product::load::{Access, Load, Target};
+use quorate_tests::product::{Fleet, budget, by_hand};
 use std::path::Path;
 use std::time::{Duration, Instant};
 

@@ -99,7 +99,7 @@ pub(super) fn run_all(seeds: RangeInclusive<u64>, jobs: usize, verbose: bool) ->
     Ok(summary.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
-/// `lab simulate`
+/// `tests/run simulate`
 pub fn many(seeds: RangeInclusive<u64>, jobs: usize) -> Result<()> {
     let began = Instant::now();
     let summary = run_all(seeds, jobs, true)?;
@@ -136,7 +136,7 @@ pub fn many(seeds: RangeInclusive<u64>, jobs: usize) -> Result<()> {
     Ok(())
 }
 
-/// `lab simulate --seed`
+/// `tests/run simulate --seed`
 pub fn one(seed: u64, trace: bool) -> Result<()> {
     let options = Options {
         keep_trace: trace,

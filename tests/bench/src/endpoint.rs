@@ -5,11 +5,11 @@ mod manual;
 
 use super::pairs::{Figures, Method, compare, under_load};
 use super::{CLUSTER, LONG, NODES};
-use crate::lab::{Host, Lab, each, eventually};
-use crate::product::load::{Access, Counts, Load, Target, serves_as};
-use crate::product::{Fleet, endpoint, haproxy, kubernetes};
 use anyhow::{Context, Result};
 use quorate_agent::host::clock::now_ms;
+use quorate_tests::lab::{Host, Lab, each, eventually};
+use quorate_tests::product::load::{Access, Counts, Load, Target, serves_as};
+use quorate_tests::product::{Fleet, endpoint, haproxy, kubernetes};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 

@@ -7,16 +7,17 @@ pub mod agent;
 pub mod endpoint;
 pub mod fleet;
 pub mod fresh;
+mod loadgen;
 pub mod loss;
 mod pairs;
 pub mod soak;
 pub mod upgrade;
 
-use crate::lab::{Host, each};
-use crate::product::Fleet;
-use crate::product::by_hand::Role;
-use crate::product::kubernetes::kubectl;
 use anyhow::{Context, Result};
+use quorate_tests::lab::{Host, each};
+use quorate_tests::product::Fleet;
+use quorate_tests::product::by_hand::Role;
+use quorate_tests::product::kubernetes::kubectl;
 use std::path::PathBuf;
 use std::time::Duration;
 

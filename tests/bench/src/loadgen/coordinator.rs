@@ -1,14 +1,14 @@
 //! The packaged coordinator as a process on this machine, with its own state, configuration and ports.
 
 use super::usage::Usage;
-use crate::lab::machine;
-use crate::product::packages::packages;
 use anyhow::{Context, Result};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use quorate::config::Config;
 use quorate::context_file::ContextFile;
 use quorate_pki::TlsMaterial;
+use quorate_tests::lab::machine;
+use quorate_tests::product::packages::packages;
 use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;

@@ -1,0 +1,47 @@
+//! The command line of `tests/run simulate`.
+
+use anyhow::Result;
+use clap::Parser;
+use quorate_simulation::command;
+use std::ops::RangeInclusive;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Run the coordinator and its agents through simulated fault schedules
+#[derive(Parser)]
+struct Simulate {
+    /// The seeds of the schedules to run
+    #[arg(long, default_value = "1..1000000", value_name = "FROM..TO", value_parser = seeds)]
+    seeds: RangeInclusive<u64>,
+    /// Number of schedules to run in parallel [default: the number of CPUs]
+    #[arg(long, value_name = "COUNT")]
+    jobs: Option<usize>,
+    /// Run only this seed
+    #[arg(long, conflicts_with = "seeds")]
+    seed: Option<u64>,
+    /// Print every event of the schedule
+    #[arg(long, requires = "seed")]
+    trace: bool,
+}
+
+fn main() -> Result<()> {
+    let args = Simulate::parse();
+    if let Some(seed) = args.seed {
+        return command::one(seed, args.trace);
+    }
+    let processors = || std::thread::available_parallelism().map_or(1, usize::from);
+    command::many(args.seeds, args.jobs.unwrap_or_else(processors))
+}
+
+/// Parses an inclusive range such as `1..1000`.
+fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
+    let wrong = || format!("{text} is not a range of seeds such as 1..1000");
+    let (from, to) = text.split_once("..").ok_or_else(wrong)?;
+    let number = |text: &str| text.parse::<u64>().map_err(|_| wrong());
+    let (from, to) = (number(from)?, number(to)?);
+    match from <= to {
+        true => Ok(from..=to),
+        false => Err(wrong()),
+    }
+}
