@@ -1,14 +1,16 @@
 //! A worker with its own kernel joins by cloud-init and reboots. The control plane is a container, because emulation is too slow for it.
 
+use crate::support::clusters::without_swap;
 use crate::support::expect::all_ready;
-use crate::support::fleets::{CLUSTER, FORM};
+use crate::support::fleets::CLUSTER;
 use crate::support::nodes::{node_command, wait_joined};
 use anyhow::{Result, ensure};
 use quorate_proto::v1::{Finding, Severity};
-use quorate_tests::kit;
-use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::kubernetes::kubectl;
-use quorate_tests::product::{Fleet, kubernetes, workload};
+use quorate_tests::product::{Fleet, workload};
+use quorate_tests::runner::Steps;
+use quorate_tests::steps;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -16,46 +18,35 @@ const NODES: [&str; 2] = ["n1", "vm"];
 /// Installing packages and importing images under emulation.
 const JOIN: Duration = Duration::from_secs(900);
 const POD: Duration = Duration::from_secs(180);
-const TOLERATE_SWAP: &str = "    failSwapOn: false\n";
-/// A container sees the machine's swap, which is not its to turn off.
-const HIDE_SWAP: &str = "head -n1 /proc/swaps >/run/no-swap; mount --bind /run/no-swap /proc/swaps";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn joins_by_cloud_init_and_reboots_with_swap_in_fstab() -> Result<()> {
-    // Emulation needs more than a core. The light tests of etcd run meanwhile.
-    let fleet = Fleet::on_first_node(Lab::open_beside_one()?, &["n1"])?;
-    let n1 = fleet.node("n1")?;
-    form(&fleet, n1)?;
+/// It has no checkpoints, because the lab cannot save a virtual machine.
+pub fn joins_by_cloud_init_and_reboots_with_swap_in_fstab() -> Steps<Fleet> {
+    Steps::on(without_swap)
+        .prepare(steps![joins_by_cloud_init, runs_a_workload])
+        .each(steps![
+            reboots_without_swap,
+            preflight_accepted_the_hostname
+        ])
+}
 
+fn joins_by_cloud_init(fleet: &Fleet) -> Result<()> {
     let token = ["token", "create", "--cloud-init"];
     let worker = ["--cluster", CLUSTER, "--role", "worker"];
     let user_data = fleet.quorate(&[&token[..], &worker].concat())?;
     let vm = fleet.lab.virtual_machine("vm", &user_data)?;
     is_like_a_cloud_server(&vm)?;
-    wait_joined(&fleet, JOIN, &NODES)?;
+    wait_joined(fleet, JOIN, &NODES)?;
     ensure!(
         swap_in_use(&vm)?.is_empty(),
         "the installation left swap on"
     );
-    workload::deploy(n1)?;
-    runs_a_confined_pod(n1)?;
-
-    reboots_without_swap(&fleet, &vm)?;
-    runs_a_confined_pod(n1)?;
-    preflight_accepted_the_hostname(&vm)
+    Ok(())
 }
 
-/// Forms a cluster of one control plane, whose kubelets refuse swap as they do by default.
-fn form(fleet: &Fleet, n1: &Host) -> Result<()> {
-    kubernetes::add_parts(fleet, &kit::folder()?, &["bin", "images", "debs"])?;
-    fleet.add_agent_package()?;
-    n1.ok(["sh", "-ec", HIDE_SWAP])?;
-    let endpoint = format!("{}:6443", n1.ip());
-    let text = kubernetes::file_at(fleet, CLUSTER, Some(&endpoint), &["n1"], &[], &[])?;
-    fleet
-        .apply(&text.replace(TOLERATE_SWAP, ""), FORM)
-        .map(drop)
+fn runs_a_workload(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    workload::deploy(n1)?;
+    runs_a_confined_pod(n1)
 }
 
 /// Without these, the other checks would prove nothing.
@@ -91,7 +82,8 @@ fn runs_a_confined_pod(n1: &Host) -> Result<()> {
     workload::answer(n1).map(drop)
 }
 
-fn reboots_without_swap(fleet: &Fleet, vm: &Host) -> Result<()> {
+fn reboots_without_swap(fleet: &Fleet) -> Result<()> {
+    let vm = &fleet.lab.find("vm")?;
     let boot_id = || vm.read_text("/proc/sys/kernel/random/boot_id");
     let before = boot_id()?;
     node_command(fleet, &["reboot", vm.name()])?;
@@ -102,7 +94,7 @@ fn reboots_without_swap(fleet: &Fleet, vm: &Host) -> Result<()> {
     ensure!(fstab.lines().any(is_swap), "the entry is gone: {fstab}");
     ensure!(swap_in_use(vm)?.is_empty(), "swap is on");
     ensure!(!swapped_since_boot(vm)?, "the boot turned swap on");
-    Ok(())
+    runs_a_confined_pod(fleet.node("n1")?)
 }
 
 fn swap_in_use(vm: &Host) -> Result<String> {
@@ -114,7 +106,8 @@ fn swapped_since_boot(vm: &Host) -> Result<bool> {
 }
 
 /// Only those who watch a join see its warnings, so this reads the results that the agent has stored.
-fn preflight_accepted_the_hostname(vm: &Host) -> Result<()> {
+fn preflight_accepted_the_hostname(fleet: &Fleet) -> Result<()> {
+    let vm = fleet.lab.find("vm")?;
     let orders = vm.ok(["sh", "-c", "cat /var/lib/quorate-agent/orders/*.json"])?;
     let mut findings = Vec::new();
     for order in serde_json::Deserializer::from_str(&orders).into_iter::<Value>() {

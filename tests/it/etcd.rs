@@ -1,14 +1,14 @@
 //! Clusters of the etcd distribution. They form in seconds, so they also test what does not depend on Kubernetes.
 
-mod backups;
-mod coordinator;
-mod coordinator_ca;
-mod coordinators;
-mod formation;
-mod ipv6;
-mod joins;
-mod other_versions;
-mod portability;
-mod release;
-mod released;
-mod virtual_ip;
+pub mod backups;
+pub mod coordinator;
+pub mod coordinator_ca;
+pub mod coordinators;
+pub mod formation;
+pub mod ipv6;
+pub mod joins;
+pub mod other_versions;
+pub mod portability;
+pub mod release;
+pub mod released;
+pub mod virtual_ip;

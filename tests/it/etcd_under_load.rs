@@ -1,5 +1,5 @@
 //! Clusters of the etcd distribution whose clients must not see a failure. They need the machine for themselves.
 
-mod apt_source;
-mod external;
-mod lifecycle;
+pub mod apt_source;
+pub mod external;
+pub mod lifecycle;

@@ -1,7 +1,6 @@
-//! Tests on real hosts, which need root. `tests/run` skips those marked `#[ignore]`, and `tests/run full` runs them too.
-//!
-//! Plain `tests/run` starts them in alphabetical order, and `tests/run full` in that of the file `minutes`.
+//! Tests on real hosts, which need root. [`catalog`] lists them, and `tests/run` builds the packages and calls this program.
 
+mod catalog;
 mod cloud_server;
 mod etcd;
 mod etcd_under_load;
@@ -12,3 +11,7 @@ mod smoke;
 mod support;
 mod three_control_planes;
 mod with_arm64;
+
+fn main() -> std::process::ExitCode {
+    quorate_tests::runner::main(&catalog::tests())
+}

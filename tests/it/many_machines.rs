@@ -3,13 +3,16 @@
 use crate::support::expect::{all_ready, says_nothing_to_do};
 use crate::support::fleets::{CLUSTER, FORM};
 use crate::support::nodes::wait_joined;
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use quorate_tests::kit;
-use quorate_tests::lab::{Host, Lab};
+use quorate_tests::lab::{Host, Lab, Output};
 use quorate_tests::product::apt_source::AptSource;
 use quorate_tests::product::packages::packages;
 use quorate_tests::product::registry::Registry;
 use quorate_tests::product::{Fleet, kubernetes};
+use quorate_tests::runner::{Steps, Subject};
+use quorate_tests::steps;
+use std::borrow::Borrow;
 
 const CONTROL_PLANES: [&str; 2] = ["n2", "n3"];
 const WORKERS: [&str; 6] = ["w1", "w2", "w3", "w4", "w5", "w6"];
@@ -32,25 +35,72 @@ const REPACK: &str = r#"cd /var/tmp; rm -rf agent; dpkg-deb --raw-extract agent.
 sed -i "s/^Version: .*/Version: $1/" agent/DEBIAN/control; (cd agent; $2)
 dpkg-deb -Znone --build agent newer.deb"#;
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn ten_lines_at_once_and_agent_upgrades() -> Result<()> {
+/// Machines without an agent, and the servers that their packages come from.
+pub struct Machines {
+    debian: AptSource,
+    registry: Registry,
+    fleet: Fleet,
+}
+
+impl Borrow<Fleet> for Machines {
+    fn borrow(&self) -> &Fleet {
+        &self.fleet
+    }
+}
+
+impl Subject for Machines {
+    fn on(_: Fleet) -> Result<Self> {
+        bail!(
+            "this test cannot use kept hosts, because its package source ends with the run that started it"
+        )
+    }
+}
+
+pub fn ten_lines_at_once_and_agent_upgrades() -> Steps<Machines> {
+    Steps::on(bare_machines)
+        .prepare(steps![forms_through_the_proxy, ten_machines_join])
+        .each(steps![
+            the_unfit_worker_is_named,
+            the_export_has_nothing_to_do,
+            all_agents_are_upgraded,
+            a_broken_agent_reaches_one_worker,
+        ])
+}
+
+fn members() -> Vec<&'static str> {
+    [&["n1"], &CONTROL_PLANES[..], &WORKERS, &[CLOUD]].concat()
+}
+
+fn bare_machines() -> Result<Machines> {
     let folder = kit::folder()?;
-    let joining = [&CONTROL_PLANES[..], &WORKERS, &[CLOUD]].concat();
-    let members = [&["n1"], &joining[..]].concat();
     let mut fleet = Fleet::new(Lab::open()?, &[])?;
-    fleet.nodes = fleet.lab.hosts(&[&members[..], &[UNFIT]].concat())?;
+    fleet.nodes = fleet.lab.hosts(&[&members()[..], &[UNFIT]].concat())?;
     let co = &fleet.coordinator;
     let registry = Registry::start(&fleet.lab, co)?;
     let debian = AptSource::serve(&fleet.lab, &folder.join("debs"))?;
-    fleet.nodes.iter().try_for_each(|it| debian.add_to(it))?;
+    fleet
+        .nodes
+        .iter()
+        .try_for_each(|node| debian.add_to(node))?;
     kubernetes::add_parts(&fleet, &folder, &["bin", "images"])?;
     co.push(&packages()?.agent, "/var/tmp/agent.deb", 0o644)?;
     fleet.quorate(&["artifacts", "add", "/var/tmp/agent.deb"])?;
+    Ok(Machines {
+        debian,
+        registry,
+        fleet,
+    })
+}
 
+fn forms_through_the_proxy(machines: &Machines) -> Result<()> {
+    let Machines {
+        debian,
+        registry,
+        fleet,
+    } = machines;
     fleet.paste(&["n1"], &[])?;
     let endpoint = format!("{}:6443", fleet.node("n1")?.ip());
-    let mut text = kubernetes::file_at(&fleet, CLUSTER, Some(&endpoint), &["n1"], &[], &[])?;
+    let mut text = kubernetes::file_at(fleet, CLUSTER, Some(&endpoint), &["n1"], &[], &[])?;
     text += &format!(
         "install: {{hostSources: true}}\nproxy: {{http: \"{}\"}}\n",
         registry.proxy
@@ -58,21 +108,33 @@ fn ten_lines_at_once_and_agent_upgrades() -> Result<()> {
     fleet.apply(&text, FORM)?;
     let log = registry.proxy_log()?;
     ensure!(log.contains(&format!("GET {}/pool/", debian.uri)), "{log}");
+    Ok(())
+}
 
-    join_at_once(&fleet)?;
-    wait_joined(&fleet, FORM, &members)?;
+fn ten_machines_join(machines: &Machines) -> Result<()> {
+    let fleet = &machines.fleet;
+    join_at_once(fleet)?;
+    wait_joined(fleet, FORM, &members())?;
     let operations = fleet.json(&["operation", "list"])?;
     println!("{}", fleet.quorate(&["operation", "list"])?);
     let rejected = &operations["operations"][0]["rejected_etcd_calls"];
     ensure!(*rejected == 0 || *rejected == "0", "{operations}");
-    let joins = fleet.status(CLUSTER)?["joins"].to_string();
+    Ok(())
+}
+
+fn the_unfit_worker_is_named(machines: &Machines) -> Result<()> {
+    let joins = machines.fleet.status(CLUSTER)?["joins"].to_string();
     ensure!(
         joins.contains("w8 cannot join") && joins.contains("10250"),
         "{joins}"
     );
-    says_nothing_to_do(&fleet.apply(&fleet.quorate(&["cluster", "export", CLUSTER])?, FORM)?)?;
+    Ok(())
+}
 
-    upgrade_agents(&fleet, &members)
+fn the_export_has_nothing_to_do(machines: &Machines) -> Result<()> {
+    let fleet = &machines.fleet;
+    let exported = fleet.quorate(&["cluster", "export", CLUSTER])?;
+    says_nothing_to_do(&fleet.apply(&exported, FORM)?)
 }
 
 fn join_at_once(fleet: &Fleet) -> Result<()> {
@@ -107,44 +169,56 @@ fn occupy_kubelet_port(host: &Host) -> Result<()> {
     host.ok(["systemd-run"].iter().chain(&listen)).map(drop)
 }
 
-fn upgrade_agents(fleet: &Fleet, members: &[&str]) -> Result<()> {
-    let upgrade = |version: &str, change: &str| {
-        fleet
-            .coordinator
-            .ok(["sh", "-ec", REPACK, "sh", version, change])?;
-        fleet.quorate(&["artifacts", "add", "/var/tmp/newer.deb"])?;
-        let command = ["node", "upgrade-agent", "--batch-size", "3", "--yes"];
-        let output = fleet.quorate_output(&command, FORM)?;
-        println!("{}{}", output.stdout, output.stderr);
-        anyhow::Ok(output)
-    };
-    let having = |version: &str| {
-        let mut found = Vec::new();
-        for name in members {
-            let query = [
-                "dpkg-query",
-                "--show",
-                "--showformat=${Version}",
-                "quorate-agent",
-            ];
-            found.extend((fleet.node(name)?.ok(query)? == version).then_some(*name));
+/// Upgrades the agents to a package of this version, whose files the command `change` has changed.
+fn upgrade_agents(fleet: &Fleet, version: &str, change: &str) -> Result<Output> {
+    fleet
+        .coordinator
+        .ok(["sh", "-ec", REPACK, "sh", version, change])?;
+    fleet.quorate(&["artifacts", "add", "/var/tmp/newer.deb"])?;
+    let command = ["node", "upgrade-agent", "--batch-size", "3", "--yes"];
+    let output = fleet.quorate_output(&command, FORM)?;
+    println!("{}{}", output.stdout, output.stderr);
+    Ok(output)
+}
+
+fn members_with_agent(fleet: &Fleet, version: &str) -> Result<Vec<&'static str>> {
+    let query = [
+        "dpkg-query",
+        "--show",
+        "--showformat=${Version}",
+        "quorate-agent",
+    ];
+    let mut found = Vec::new();
+    for name in members() {
+        if fleet.node(name)?.ok(query)? == version {
+            found.push(name);
         }
-        anyhow::Ok(found)
-    };
-    ensure!(upgrade("9.0.0", "true")?.success(), "{}", fleet.journals());
-    ensure!(having("9.0.0")? == members, "some agents were left out");
-    for name in members {
+    }
+    Ok(found)
+}
+
+fn all_agents_are_upgraded(machines: &Machines) -> Result<()> {
+    let fleet = &machines.fleet;
+    let output = upgrade_agents(fleet, "9.0.0", "true")?;
+    ensure!(output.success(), "{}", fleet.journals());
+    let upgraded = members_with_agent(fleet, "9.0.0")?;
+    ensure!(upgraded == members(), "some agents were left out");
+    for name in upgraded {
         let program = ["sh", "-c", "readlink /proc/$(pidof -s quorate-agent)/exe"];
         let program = fleet.node(name)?.ok(program)?;
         ensure!(!program.contains("deleted"), "{name} runs the old agent");
     }
+    Ok(())
+}
 
-    let stopped = upgrade("9.0.1", "cp /bin/false usr/bin/quorate-agent")?;
+fn a_broken_agent_reaches_one_worker(machines: &Machines) -> Result<()> {
+    let fleet = &machines.fleet;
+    let stopped = upgrade_agents(fleet, "9.0.1", "cp /bin/false usr/bin/quorate-agent")?;
     // The first worker is the one that happened to enroll first.
-    let broken = having("9.0.1")?;
+    let broken = members_with_agent(fleet, "9.0.1")?;
     let is_one_worker = matches!(broken[..], [name] if name.starts_with('w'));
     ensure!(is_one_worker, "the broken package reached {broken:?}");
     let names_it = stopped.stderr.contains(&format!("where: {}", broken[0]));
     ensure!(!stopped.success() && names_it, "{stopped:?}");
-    all_ready(fleet, members)
+    all_ready(fleet, &members())
 }

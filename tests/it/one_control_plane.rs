@@ -1,15 +1,15 @@
-//! Kubernetes clusters with one control plane. Most of these tests run three at a time.
+//! Kubernetes clusters with one control plane.
 
-mod adoption;
-mod adoption_faults;
-mod bring_up;
-mod cloud_controller;
-mod console;
-mod fresh_machines;
-mod keys;
-mod ordinary_machines;
-mod own_encryption;
-mod purge;
-mod released;
-mod stateful;
-mod upgrade_packages;
+pub mod adoption;
+pub mod adoption_faults;
+pub mod bring_up;
+pub mod cloud_controller;
+pub mod console;
+pub mod fresh_machines;
+pub mod keys;
+pub mod ordinary_machines;
+pub mod own_encryption;
+pub mod purge;
+pub mod released;
+pub mod stateful;
+pub mod upgrade_packages;

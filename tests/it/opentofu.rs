@@ -4,9 +4,7 @@ use anyhow::{Result, ensure};
 use quorate_tests::kit::opentofu;
 use std::process::Command;
 
-#[test]
-#[ignore = "installs 1.5 GB of providers"]
-fn the_examples_are_valid_and_the_module_keeps_its_order() -> Result<()> {
+pub fn the_examples_are_valid_and_the_module_keeps_its_order() -> Result<()> {
     let folder = opentofu::folder(&[
         "terraform-provider-aws=6.46.0",
         "terraform-provider-google=7.33.0",

@@ -23,9 +23,8 @@ fn reaches(from: &Host, to: &str) -> Result<()> {
     })
 }
 
-#[test]
-fn hosts_boot_reach_each_other_and_survive_a_power_cut() -> Result<()> {
-    let lab = Lab::open_beside()?;
+pub fn hosts_boot_reach_each_other_and_survive_a_power_cut() -> Result<()> {
+    let lab = Lab::open()?;
     let hosts = lab.hosts(&["n1", "n2"])?;
     let [n1, n2] = hosts.as_slice() else {
         panic!("asked for two hosts, got {hosts:?}");
@@ -103,9 +102,8 @@ fn hosts_boot_reach_each_other_and_survive_a_power_cut() -> Result<()> {
     n3.down()
 }
 
-#[test]
-fn commands_and_files_of_a_host() -> Result<()> {
-    let lab = Lab::open_beside()?;
+pub fn commands_and_files_of_a_host() -> Result<()> {
+    let lab = Lab::open()?;
     let debs = lab.debs(&["haproxy"])?;
     lab.share(&debs, Path::new("/srv/debs"))?;
     let host = lab.host_at("lb", Ipv4Addr::new(10, 77, 0, 100))?;

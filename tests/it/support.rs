@@ -3,6 +3,7 @@
 pub mod adoption;
 pub mod backups;
 pub mod certificates;
+pub mod clusters;
 pub mod coordinators;
 pub mod encryption;
 pub mod expect;
@@ -14,6 +15,6 @@ pub mod recovery;
 pub mod repair;
 pub mod rotation;
 pub mod secrets;
-pub mod steps;
+pub mod timing;
 pub mod traffic;
 pub mod updates;

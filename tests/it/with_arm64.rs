@@ -7,10 +7,8 @@ use quorate_tests::lab::Lab;
 use quorate_tests::product::packages::{Packages, packages};
 use quorate_tests::product::{Fleet, arm64, etcd, file};
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn an_arm64_agent_enrolls_and_forms_an_etcd_member() -> Result<()> {
-    // A build takes every core for minutes, so no other test may run meanwhile.
+pub fn an_arm64_agent_enrolls_and_forms_an_etcd_member() -> Result<()> {
+    // A build takes every core for minutes, so the catalog gives this test all labs.
     let lab = Lab::open()?;
     let mixed = Packages {
         coordinator: packages()?.coordinator.clone(),

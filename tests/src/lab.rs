@@ -13,7 +13,7 @@
 //! Each host is a systemd-nspawn container with a network namespace, a disk and cgroups of its own, or else a virtual machine
 //! from [`Lab::virtual_machine`]. All traffic stays inside the lab: hosts reach each other and nothing else. Needs root.
 //!
-//! Small clusters are often idle, so three tests can run at once in separate labs if they use [`Lab::open_beside`].
+//! Small clusters are often idle, so three tests can run at once in separate labs. The catalog of host tests says how many each takes.
 
 pub mod apt;
 mod base;
@@ -22,7 +22,7 @@ mod cgroups;
 mod cloud_image;
 mod debian;
 mod host;
-mod journals;
+pub mod journals;
 mod layout;
 mod lock;
 pub mod machine;
@@ -31,11 +31,13 @@ mod network;
 mod open;
 mod processes;
 mod record;
+mod saved;
 mod shared;
 mod sweep;
 mod wait;
 
 pub use host::{Background, Host, Output, each};
 pub use layout::Layout;
+pub use network::Switch;
 pub use open::Lab;
 pub use wait::{eventually, with_margin};

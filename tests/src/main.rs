@@ -9,6 +9,7 @@ use clap::{Parser, Subcommand};
 use quorate_tests::lab::apt::{self, Debian};
 use quorate_tests::lab::{Host, Lab};
 use quorate_tests::product::internet::Internet;
+use quorate_tests::product::saved;
 use quorate_tests::{demo, kit};
 
 #[derive(Parser)]
@@ -36,6 +37,8 @@ enum Verb {
     },
     /// Remove these hosts, or all of them
     Down { names: Vec<String> },
+    /// Delete the saved clusters, so that the next tests form them again
+    Forget,
     /// List the hosts
     List,
     /// Forward the connections of the listening socket on standard input to a host's port
@@ -75,6 +78,7 @@ fn main() -> Result<()> {
             named(Lab::inspect()?, &name)?.forward(listener.into(), port);
             Ok(())
         }
+        Verb::Forget => saved::forget(),
         Verb::List => list(),
         Verb::Demo { distribution } => match distribution {
             Distribution::Kubeadm => demo::kubernetes(),
@@ -135,7 +139,7 @@ fn down(names: &[String]) -> Result<()> {
     let mut lab = Lab::attach()?;
     lab.keep();
     for name in names {
-        named(lab.all(), name)?.down()?;
+        lab.find(name)?.down()?;
     }
     Ok(())
 }

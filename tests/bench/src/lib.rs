@@ -18,7 +18,6 @@ use quorate_tests::lab::{Host, each};
 use quorate_tests::product::Fleet;
 use quorate_tests::product::by_hand::Role;
 use quorate_tests::product::kubernetes::kubectl;
-use std::path::PathBuf;
 use std::time::Duration;
 
 /// The first node bootstraps the cluster.
@@ -31,8 +30,7 @@ const LONG: Duration = Duration::from_secs(900);
 
 /// Writes a benchmark's results to `target/bench/NAME.json`.
 fn save(name: &str, results: &impl serde::Serialize) -> Result<()> {
-    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    let folder = PathBuf::from(target).join("bench");
+    let folder = quorate_tests::product::packages::target().join("bench");
     std::fs::create_dir_all(&folder)?;
     let path = folder.join(format!("{name}.json"));
     let text = serde_json::to_string_pretty(results)? + "\n";

@@ -9,8 +9,7 @@ use quorate_tests::product::{Fleet, etcd, file};
 
 const MEMBERS: [&str; 2] = ["n1", "n2"];
 
-#[test]
-fn a_cluster_and_its_coordinator_return_from_a_bucket() -> Result<()> {
+pub fn a_cluster_and_its_coordinator_return_from_a_bucket() -> Result<()> {
     let mut fleet = etcd_fleet(&MEMBERS)?;
     let offsite = Offsite::start(&fleet)?;
     let text = file::etcd(CLUSTER, &hosts(&fleet, &MEMBERS)?, None);

@@ -13,8 +13,7 @@ const OTHER: &str = "n4";
 
 /// The coordinator is restored on another machine while the old one keeps running. Redirected nodes obey the new one,
 /// the old one steps down automatically and permanently, and the new one manages the cluster.
-#[test]
-fn a_coordinator_moves_while_the_old_one_runs() -> Result<()> {
+pub fn a_coordinator_moves_while_the_old_one_runs() -> Result<()> {
     let fleet = etcd_fleet(&["n1", "n2", "n3", OTHER])?;
     let members = ["n1", "n2", "n3"];
     let text = file::etcd("prod", &hosts(&fleet, &members)?, None);
@@ -115,10 +114,8 @@ fn apply_on_new_coordinator(fleet: &Fleet, new: &Host, text: &str) -> Result<()>
 
 /// Two members take snapshots, on schedule and on request, and Debian's etcdctl verifies them. Finally the
 /// coordinator's machine dies.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn two_members_take_valid_snapshots_and_agents_find_another_coordinator() -> Result<()> {
-    let fleet = etcd_fleet_on(Lab::open_beside()?, &["n1", "n2", "n3"], Some("n3"))?;
+pub fn two_members_take_valid_snapshots_and_agents_find_another_coordinator() -> Result<()> {
+    let fleet = etcd_fleet_on(Lab::open()?, &["n1", "n2", "n3"], Some("n3"))?;
     let text = file::etcd("prod", &hosts(&fleet, &["n1", "n2", "n3"])?, None);
     fleet.apply(&text, FORM)?;
     etcd::put(fleet.node("n1")?, None, "saved", "yes")?;

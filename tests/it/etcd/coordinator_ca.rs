@@ -9,9 +9,8 @@ use quorate_tests::product::Fleet;
 const CA: &str = "/var/lib/quorate/ca/ca.crt";
 const OLD_CONTEXT: &str = "/root/ann.yaml";
 
-#[test]
-fn the_coordinators_ca_is_rotated_without_enrolling_again() -> Result<()> {
-    let fleet = Fleet::on_first_node(Lab::open_beside()?, &["n1", "n2"])?;
+pub fn the_coordinators_ca_is_rotated_without_enrolling_again() -> Result<()> {
+    let fleet = Fleet::on_first_node(Lab::open()?, &["n1", "n2"])?;
     let (n1, n2) = (fleet.node("n1")?, fleet.node("n2")?);
     let old = n1.read_text(CA)?;
     create_user(&fleet, "ann", "viewer")?;

@@ -12,15 +12,14 @@ use quorate_tests::product::{Fleet, etcd, file};
 const ETCDCTL: &str = "cd /etc/quorate/coordinator-etcd/pki; etcdctl --endpoints 127.0.0.1:7447 --cacert ca.crt --cert client.crt --key client.key";
 
 fn formed() -> Result<Fleet> {
-    let fleet = Fleet::on_first_node(Lab::open_beside()?, &MEMBERS)?;
+    let fleet = Fleet::on_first_node(Lab::open()?, &MEMBERS)?;
     fleet.add_artifacts(&fleet.lab.debs(&["etcd-server", "etcd-client"])?)?;
     fleet.apply(&file::etcd(CLUSTER, &hosts(&fleet, &MEMBERS)?, None), FORM)?;
     etcd::put(fleet.node("n1")?, None, "/app/key", "kept")?;
     Ok(fleet)
 }
 
-#[test]
-fn standbys_take_over_and_one_survivor_recovers() -> Result<()> {
+pub fn standbys_take_over_and_one_survivor_recovers() -> Result<()> {
     let mut fleet = formed()?;
     says(
         &fleet,
@@ -74,9 +73,7 @@ fn standbys_take_over_and_one_survivor_recovers() -> Result<()> {
     ensure_single(&fleet)
 }
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn coordinators_are_replaced_and_removed_down_to_one() -> Result<()> {
+pub fn coordinators_are_replaced_and_removed_down_to_one() -> Result<()> {
     let mut fleet = formed()?;
     sh(
         &fleet.coordinator,
@@ -125,9 +122,7 @@ fn coordinators_are_replaced_and_removed_down_to_one() -> Result<()> {
     add(&fleet, "n1 n3")
 }
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn an_external_etcd_holds_the_state() -> Result<()> {
+pub fn an_external_etcd_holds_the_state() -> Result<()> {
     let mut fleet = formed()?;
     add_package(&fleet)?;
     let outside = fleet.lab.host("outside")?;

@@ -5,22 +5,45 @@ mod orphans;
 mod preflight;
 
 use crate::support::expect::{ensure_backends, ensure_voters, says_nothing_to_do, wait_for_texts};
-use crate::support::fleets::{FORM, etcd_fleet, hosts};
+use crate::support::fleets::{FORM, MEMBERS, etcd_fleet, hosts};
 use crate::support::secrets::ensure_no_leaks;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
-use quorate_tests::loadgen::cpu_ticks;
 use quorate_tests::product::{Fleet, etcd, file};
+use quorate_tests::runner::Steps;
+use quorate_tests::steps;
 use std::thread;
 use std::time::Duration;
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn three_then_five_behind_a_load_balancer() -> Result<()> {
-    let mut fleet = etcd_fleet(&["n1", "n2", "n3", "lb"])?;
-    let text = behind_lb(&fleet, &["n1", "n2", "n3"])?;
+const FIVE: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
 
-    // The plan says what will happen and changes nothing.
+pub fn three_then_five_behind_a_load_balancer() -> Steps<Fleet> {
+    Steps::on(|| etcd_fleet(&["n1", "n2", "n3", "lb"]))
+        .prepare(steps![
+            the_plan_changes_nothing,
+            three_members_form,
+            two_members_join,
+        ])
+        .each(steps![
+            extra_frontends_serve,
+            original_haproxy_config_is_kept
+        ])
+        // The leaks and the agents' sizes are those after all of this work.
+        .chain(steps![
+            orphans_are_removed_or_reported,
+            ensure_no_leaks,
+            drill::kills_and_restores,
+            agents_are_small,
+        ])
+        .each(steps![
+            agents_listen_nowhere,
+            agents_are_idle,
+            load_balancer_skips_a_dead_member,
+        ])
+}
+
+fn the_plan_changes_nothing(fleet: &Fleet) -> Result<()> {
+    let text = behind_lb(fleet, &MEMBERS)?;
     let path = fleet.write_file("plan.yaml", &text)?;
     let plan = fleet.json(&["plan", "-f", &path])?;
     ensure!(plan["quorum"][2]["tolerance"] == 1, "plan: {plan}");
@@ -29,13 +52,16 @@ fn three_then_five_behind_a_load_balancer() -> Result<()> {
         "zones: {plan}"
     );
     ensure!(!fleet.node("n1")?.has("/etc/quorate/etcd/etcd.env")?);
-    preflight::reports_all_and_changes_nothing(&fleet, &text)?;
+    preflight::reports_all_and_changes_nothing(fleet, &text)
+}
 
+fn three_members_form(fleet: &Fleet) -> Result<()> {
+    let text = behind_lb(fleet, &MEMBERS)?;
     fleet.apply(&text, FORM)?;
     ensure_voters(fleet.node("n1")?, &["n1", "n2", "n3"])?;
     let status = fleet.wait_health("prod", "healthy", Duration::from_secs(60))?;
     ensure!(status["etcd"]["failure_tolerance"] == 1, "{status}");
-    preflight::disks_are_measured(&fleet)?;
+    preflight::disks_are_measured(fleet)?;
 
     // Write through the load balancer, whose address must be in the certificates.
     let endpoint = format!("https://{}:2379", fleet.node("lb")?.ip());
@@ -49,27 +75,22 @@ fn three_then_five_behind_a_load_balancer() -> Result<()> {
 
     // The same file again does nothing and says so.
     let again = fleet.apply(&text, FORM)?;
-    says_nothing_to_do(&again)?;
+    says_nothing_to_do(&again)
+}
 
-    // Add two members.
+fn two_members_join(fleet: &mut Fleet) -> Result<()> {
     fleet.add(&["n4", "n5"])?;
-    let all = ["n1", "n2", "n3", "n4", "n5"];
-    let text = behind_lb(&fleet, &all)?;
-    preflight::blocked_peer_port_is_reported(&fleet, &text, &["n1", "n2", "n3"])?;
-    ensure_voters(fleet.node("n5")?, &all)?;
+    let text = behind_lb(fleet, &FIVE)?;
+    preflight::blocked_peer_port_is_reported(fleet, &text, &["n1", "n2", "n3"])?;
+    ensure_voters(fleet.node("n5")?, &FIVE)?;
     ensure!(etcd::get(fleet.node("n5")?, None, "through")? == "the load balancer");
     let status = fleet.wait_health("prod", "healthy", Duration::from_secs(60))?;
     ensure!(status["etcd"]["failure_tolerance"] == 2, "{status}");
-    balanced(&fleet, &all)?;
-    extra_frontends_serve(&fleet)?;
-    original_haproxy_config_is_kept(&fleet)?;
-    orphans::removed_or_reported(&fleet, &text, &all)?;
-    ensure_no_leaks(&fleet)?;
-    drill::kills_and_restores(&fleet)?;
-    agents_are_small(&fleet)?;
-    agents_listen_nowhere(&fleet)?;
-    agents_are_idle(&fleet)?;
-    load_balancer_skips_a_dead_member(&fleet)
+    balanced(fleet, &FIVE)
+}
+
+fn orphans_are_removed_or_reported(fleet: &Fleet) -> Result<()> {
+    orphans::removed_or_reported(fleet, &behind_lb(fleet, &FIVE)?, &FIVE)
 }
 
 /// Additional load balancer frontends. They forward to the members' plain HTTP health port.
@@ -143,6 +164,13 @@ fn agents_listen_nowhere(fleet: &Fleet) -> Result<()> {
 fn agent_proc_file(host: &Host, file: &str) -> Result<String> {
     let pid = host.unit_property("quorate-agent", "MainPID")?;
     host.read_text(&format!("/proc/{pid}/{file}"))
+}
+
+/// The user and system time in a process's `stat`. The name before them may contain anything, and ends at the last parenthesis.
+fn cpu_ticks(stat: &str) -> Result<u64> {
+    let (_, after_name) = stat.rsplit_once(')').context("no process")?;
+    let times = after_name.split_whitespace().skip(11).take(2);
+    times.map(|ticks| Ok(ticks.parse::<u64>()?)).sum()
 }
 
 /// Short enough to fit between two reports, and long enough to reveal a busy loop.

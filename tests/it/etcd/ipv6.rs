@@ -8,9 +8,7 @@ use quorate_tests::product::load::{Access, Target, serves_as};
 use quorate_tests::product::{Fleet, endpoint, etcd, file};
 use std::net::SocketAddr;
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn forms_serves_and_moves_on_ipv6_alone() -> Result<()> {
+pub fn forms_serves_and_moves_on_ipv6_alone() -> Result<()> {
     let fleet = etcd_fleet(&["n1", "n2", "n3", "lb1", "lb2"])?;
     let members = hosts(&fleet, &MEMBERS)?;
     let balancers = hosts(&fleet, &["lb1", "lb2"])?;

@@ -28,9 +28,7 @@ const CLI_TIMEOUT: Duration = Duration::from_secs(20);
 const ALL: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
 
 /// Both cases share one cluster.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn two_clients_apply_at_once_and_a_joiner_dies() -> Result<()> {
+pub fn two_clients_apply_at_once_and_a_joiner_dies() -> Result<()> {
     let fleet = etcd_fleet(&ALL)?;
     two_clients_applying_at_once(&fleet).context("two clients")?;
     a_joiner_killed_between_addition_and_promotion(&fleet).context("a joiner that dies")
@@ -147,9 +145,7 @@ fn watch_is_interrupted(fleet: &Fleet, operation: &str) -> Result<()> {
 }
 
 /// A client writes throughout, and no write that etcd has acknowledged may be missing.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_coordinator_dies_at_its_writes_and_orders_are_mangled() -> Result<()> {
+pub fn a_coordinator_dies_at_its_writes_and_orders_are_mangled() -> Result<()> {
     let fleet = etcd_fleet(&["n1", "n2", "n3", "n4", "lb1", "lb2"])?;
     let (n1, mut written) = (fleet.node("n1")?, Vec::<String>::new());
     let observer = Observer::start(vec![n1.clone()]);

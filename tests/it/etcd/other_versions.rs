@@ -14,10 +14,8 @@ fn fails_with(fleet: &Fleet, text: &str, words: &str) -> Result<()> {
     Ok(())
 }
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn etcd_3_3_is_refused_until_it_is_replaced() -> Result<()> {
-    let fleet = Fleet::new(Lab::open_beside()?, &["n1"])?;
+pub fn etcd_3_3_is_refused_until_it_is_replaced() -> Result<()> {
+    let fleet = Fleet::new(Lab::open()?, &["n1"])?;
     let packages = ["etcd-server=3.3.*", "etcd-client=3.3.*"];
     fleet.add_artifacts(&apt::alone(&[Debian::Bullseye], &packages)?)?;
     fleet.add_artifacts(&fleet.lab.debs(&["pipexec"])?)?;
@@ -29,10 +27,8 @@ fn etcd_3_3_is_refused_until_it_is_replaced() -> Result<()> {
     fleet.apply(&text, FORM).map(drop)
 }
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_wrong_apt_key_is_explained_on_debian_13() -> Result<()> {
-    let lab = Lab::open_beside_on(Debian::Trixie)?;
+pub fn a_wrong_apt_key_is_explained_on_debian_13() -> Result<()> {
+    let lab = Lab::open_on(Debian::Trixie)?;
     let source = AptSource::serve(&lab, &lab.debs(&["etcd-server", "etcd-client"])?)?;
     let fleet = Fleet::new(lab, &["n1"])?;
     let key = "site.asc";
@@ -44,9 +40,7 @@ fn a_wrong_apt_key_is_explained_on_debian_13() -> Result<()> {
 }
 
 /// From Ubuntu 24.04, unattended upgrades run needrestart in its automatic mode.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn needrestart_leaves_etcd_and_haproxy_running() -> Result<()> {
+pub fn needrestart_leaves_etcd_and_haproxy_running() -> Result<()> {
     let fleet = etcd_fleet(&["n1", "lb"])?;
     let (n1, lb) = (fleet.node("n1")?, fleet.node("lb")?);
     fleet.apply(&file::etcd("prod", &[n1], Some(lb)), FORM)?;

@@ -14,8 +14,7 @@ extern int pidfd_spawnp() __attribute__((weak));
 int main(int count, char **words) { return count > 1 && pidfd_spawnp ? strtol(words[1], 0, 10) : 0; }
 "#;
 
-#[test]
-fn a_program_that_needs_a_newer_glibc_is_refused() -> Result<()> {
+pub fn a_program_that_needs_a_newer_glibc_is_refused() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let depends = |call: &str| {
         let source = format!("#include <stdlib.h>\nint main() {{ return {call}(); }}");
@@ -37,15 +36,13 @@ fn a_program_that_needs_a_newer_glibc_is_refused() -> Result<()> {
     Ok(())
 }
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn debian_13_builds_for_older_releases_with_the_sysroot() -> Result<()> {
+pub fn debian_13_builds_for_older_releases_with_the_sysroot() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let sysroot = folder.path().join("sysroot");
     let mut download = Command::new(root().join("packaging/sysroot"));
     ensure!(download.arg("amd64").arg(&sysroot).status()?.success());
 
-    let lab = Lab::open_beside_on(Debian::Trixie)?;
+    let lab = Lab::open_on(Debian::Trixie)?;
     let host = lab.host("builder")?;
     host.push_dir(&lab.debs(&["gcc", "libc6-dev"])?, "/var/tmp/debs")?;
     host.ok(["sh", "-c", "apt-get install --yes /var/tmp/debs/*.deb"])?;

@@ -18,9 +18,8 @@ const REPACK: &str = "mkdir later; for name in agent coordinator; do
     dpkg-deb -Znone --build $name later
 done";
 
-#[test]
-fn apt_installs_and_upgrades_a_release() -> Result<()> {
-    let lab = Lab::open_beside()?;
+pub fn apt_installs_and_upgrades_a_release() -> Result<()> {
+    let lab = Lab::open()?;
     let (host, signer) = (lab.host("fresh")?, Signer::new()?);
     let (site, later) = (lab.storage().join("site"), lab.storage().join("later"));
     let built = packages()?.agent.parent().context("no folder")?;

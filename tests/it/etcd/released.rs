@@ -12,15 +12,11 @@ use std::path::Path;
 /// The storage check passes while this file exists.
 const STORAGE_OK: &str = "/run/storage-ok";
 
-#[test]
-#[ignore = "runs in tests/run full, if QUORATE_RELEASED is set"]
-fn etcd_goes_on_when_the_agents_are_upgraded_first() -> Result<()> {
+pub fn etcd_goes_on_when_the_agents_are_upgraded_first() -> Result<()> {
     upgrade_during_operations(upgrade_agents, upgrade_coordinator)
 }
 
-#[test]
-#[ignore = "runs in tests/run full, if QUORATE_RELEASED is set"]
-fn etcd_goes_on_when_the_coordinator_is_upgraded_first() -> Result<()> {
+pub fn etcd_goes_on_when_the_coordinator_is_upgraded_first() -> Result<()> {
     upgrade_during_operations(upgrade_coordinator, upgrade_agents)
 }
 
@@ -28,7 +24,7 @@ type Upgrade = fn(&Fleet) -> Result<()>;
 
 /// Runs the first upgrade during a replacement and the second during a rotation, then joins another member.
 fn upgrade_during_operations(first: Upgrade, second: Upgrade) -> Result<()> {
-    let lab = Lab::open_beside()?;
+    let lab = Lab::open()?;
     let debs = lab.debs(&["etcd-server", "etcd-client", "haproxy"])?;
     let fleet = Fleet::of_release(lab, &["n1", "n2", "n3", "n4", "lb"], released_packages()?)?;
     fleet.add_artifacts(&debs)?;

@@ -3,11 +3,12 @@
 use crate::support::expect::{ensure_apply_fails, findings};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, etcd_fleet, hosts};
 use crate::support::nodes::node_command;
-use crate::support::steps::steps;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::eventually;
 use quorate_tests::product::virtual_ip::ADDRESS;
 use quorate_tests::product::{Fleet, etcd, file, virtual_ip};
+use quorate_tests::runner::Steps;
+use quorate_tests::steps;
 use serde_json::Value;
 
 const TWO: [&str; 2] = ["lb1", "lb2"];
@@ -22,21 +23,24 @@ const USERS_CONFIG: &str = "vrrp_instance own {
 }
 ";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_virtual_ip_has_one_holder_or_the_cause_is_named() -> Result<()> {
+pub fn a_virtual_ip_has_one_holder_or_the_cause_is_named() -> Steps<Fleet> {
+    Steps::on(hosts_with_a_users_keepalived)
+        .each(steps![address_in_use])
+        .prepare(steps![not_carried])
+        .each(steps![
+            two_holders,
+            arp_requests_draw_no_client,
+            stop_and_start,
+            add_and_remove,
+        ])
+        .chain(steps![forget, the_users_keepalived_is_untouched])
+}
+
+fn hosts_with_a_users_keepalived() -> Result<Fleet> {
     let fleet = etcd_fleet(&["n1", "n2", "n3", "lb1", "lb2", "lb3"])?;
     virtual_ip::add_artifacts(&fleet)?;
-    let lb1 = fleet.node("lb1")?;
-    lb1.write(USERS_FILE, USERS_CONFIG, 0o644)?;
-    steps!(&fleet => address_in_use, not_carried, two_holders, arp_requests_draw_no_client, stop_and_start, add_and_remove, forget)?;
-    ensure!(
-        lb1.read_text(USERS_FILE)? == USERS_CONFIG,
-        "{USERS_FILE} was changed"
-    );
-    let addresses = lb1.ok(["ip", "-brief", "address"])?;
-    ensure!(addresses.contains("10.77.0.207"), "{addresses}");
-    Ok(())
+    fleet.node("lb1")?.write(USERS_FILE, USERS_CONFIG, 0o644)?;
+    Ok(fleet)
 }
 
 fn text(fleet: &Fleet, balancers: &[&str]) -> Result<String> {
@@ -161,4 +165,15 @@ fn add_and_remove(fleet: &Fleet) -> Result<()> {
 fn forget(fleet: &Fleet) -> Result<()> {
     cluster(fleet, &["forget", "--reset"])?;
     virtual_ip::wait_down(&fleet.nodes)
+}
+
+fn the_users_keepalived_is_untouched(fleet: &Fleet) -> Result<()> {
+    let lb1 = fleet.node("lb1")?;
+    ensure!(
+        lb1.read_text(USERS_FILE)? == USERS_CONFIG,
+        "{USERS_FILE} was changed"
+    );
+    let addresses = lb1.ok(["ip", "-brief", "address"])?;
+    ensure!(addresses.contains("10.77.0.207"), "{addresses}");
+    Ok(())
 }

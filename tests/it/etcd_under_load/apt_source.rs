@@ -13,10 +13,7 @@ use quorate_tests::product::{Fleet, file};
 const KEY: &str = "site.asc";
 
 /// The resulting one-member cluster is also used to test the load clients and uninstallation.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn packages_come_from_the_source_that_the_file_names() -> Result<()> {
-    // Runs alone, because no request may fail until a member is killed.
+pub fn packages_come_from_the_source_that_the_file_names() -> Result<()> {
     let lab = Lab::open()?;
     let debs = lab.debs(&["etcd-server", "etcd-client"])?;
     let source = AptSource::serve(&lab, &debs)?;
@@ -45,10 +42,8 @@ fn packages_come_from_the_source_that_the_file_names() -> Result<()> {
 }
 
 /// The repository of an ended release keeps the expired copy of the key, as those of Kubernetes do.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn an_expired_key_is_renewed_from_a_later_release() -> Result<()> {
-    let lab = Lab::open_beside()?;
+pub fn an_expired_key_is_renewed_from_a_later_release() -> Result<()> {
+    let lab = Lab::open()?;
     let source = AptSource::serve_for_1_33(&lab, &lab.debs(&["etcd-server", "etcd-client"])?)?;
     let fleet = Fleet::new(lab, &["n1"])?;
     let (n1, uri) = (fleet.node("n1")?, source.uri.as_str());

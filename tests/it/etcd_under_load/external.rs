@@ -1,7 +1,7 @@
 //! External load balancers. quorate uses one only after verifying that it reaches every member of this cluster.
 
 use crate::support::expect::ensure_apply_fails;
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, etcd_fleet_alone, hosts};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, etcd_fleet, hosts};
 use crate::support::rotation::rotate_to_external;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
@@ -29,7 +29,7 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Result<Self> {
-        let fleet = etcd_fleet_alone(&["n1", "n2", "n3", "solo"])?;
+        let fleet = etcd_fleet(&["n1", "n2", "n3", "solo"])?;
         let balancer = fleet.lab.host("balancer")?;
         haproxy::install(&fleet.lab, &balancer)?;
         Ok(Fixture { fleet, balancer })
@@ -105,9 +105,7 @@ impl Fixture {
     }
 }
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn an_external_load_balancer_is_verified_before_use() -> Result<()> {
+pub fn an_external_load_balancer_is_verified_before_use() -> Result<()> {
     let fixture = Fixture::new()?;
     let solo = fixture.fleet.node("solo")?;
     let other = fixture

@@ -4,27 +4,37 @@ mod certificates;
 
 use crate::support::certificates::change_certificates;
 use crate::support::expect::{ensure_apply_fails, ensure_voters, says_nothing_to_do};
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, etcd_fleet_alone, hosts};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, etcd_fleet, hosts};
 use crate::support::nodes::{
     ensure_leadership_transfer, etcd_leader, kill, node_command, stop_cluster,
 };
 use crate::support::recovery::{recover_with_answer, recovery_plan};
-use crate::support::steps::steps;
 use crate::support::traffic::finish_without_failures;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::apt::Debian;
 use quorate_tests::lab::{Host, apt, eventually};
 use quorate_tests::product::load::{Access, Load, Target};
 use quorate_tests::product::{Fleet, etcd, file};
+use quorate_tests::runner::Steps;
+use quorate_tests::steps;
 use std::path::Path;
 
 const ETCD: [&str; 2] = ["etcd-server", "etcd-client"];
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn an_etcd_cluster_through_its_life() -> Result<()> {
-    let fleet = etcd_fleet_alone(&["n1", "n2", "n3", "lb"])?;
-    steps!(&fleet => form_from_a_corrected_file, certificates::change_under_load, rotate_the_ca, remove_the_leader, upgrade, rebuild_an_upgraded_member, stop_and_start, restores_an_exported_snapshot, forget_and_form_again)
+pub fn an_etcd_cluster_through_its_life() -> Steps<Fleet> {
+    Steps::on(|| etcd_fleet(&["n1", "n2", "n3", "lb"]))
+        .prepare(steps![form_from_a_corrected_file])
+        .each(steps![
+            certificates::change_under_load,
+            rotate_the_ca,
+            remove_the_leader,
+        ])
+        .chain(steps![upgrade, rebuild_an_upgraded_member])
+        .each(steps![
+            stop_and_start,
+            restores_an_exported_snapshot,
+            forget_and_form_again,
+        ])
 }
 
 fn text(fleet: &Fleet) -> Result<String> {

@@ -1,28 +1,26 @@
 //! A cluster that plain kubeadm has made is adopted, and outlives its coordinator.
 
 use crate::support::adoption::{
-    FLAG, KUBELET_CONFIG, MANIFEST, adopt, adopt_and_apply, plain_cluster_in_use, pods_settled,
-    untouched,
+    FLAG, KUBELET_CONFIG, MANIFEST, adopt, adopt_and_apply, pods_settled_after_boot, untouched,
 };
+use crate::support::clusters::plain_in_use;
 use crate::support::expect::ensure_says;
-use crate::support::fleets::CLUSTER;
+use crate::support::fleets::{CLUSTER, hosts};
 use crate::support::recovery::snapshot_on;
-use crate::support::steps::steps;
 use crate::support::traffic::{ensure_undisturbed, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
-use quorate_tests::lab::Lab;
 use quorate_tests::product::load::Target;
-use quorate_tests::product::{Fleet, kubernetes, workload};
+use quorate_tests::product::{Fleet, workload};
+use quorate_tests::runner::Steps;
+use quorate_tests::steps;
 
 const NODES: [&str; 2] = ["n1", "w1"];
 
-#[test]
-fn a_plain_cluster_is_adopted_and_outlives_its_coordinator() -> Result<()> {
-    // No request may fail, so the machine must not be overloaded.
-    let mut fleet = kubernetes::fleet(Lab::open_beside_one()?, &NODES)?;
-    plain_cluster_in_use(&fleet, &kit::folder()?)?;
-    steps!(&mut fleet => adopt_under_load, a_new_coordinator_takes_over)
+pub fn a_plain_cluster_is_adopted_and_outlives_its_coordinator() -> Steps<Fleet> {
+    Steps::on(|| plain_in_use(&kit::folder()?))
+        .chain(steps![adopt_under_load, a_new_coordinator_takes_over])
+        .with_checkpoints()
 }
 
 fn adopt_under_load(fleet: &Fleet) -> Result<()> {
@@ -57,7 +55,7 @@ fn a_new_coordinator_takes_over(fleet: &mut Fleet) -> Result<()> {
         fleet.quorate(&["snapshot", "list", "-o", "name"])?,
     );
     let earlier = fleet.replace_coordinator("co2")?;
-    pods_settled(fleet.node("n1")?)?;
+    pods_settled_after_boot(&hosts(fleet, &NODES)?)?;
     untouched(fleet, &NODES, || {
         fleet.enroll_again(fleet.node("n1")?)?;
         ensure_says(&adopt(fleet, "n1", &["--yes"])?, 5, &["is still running"])?;

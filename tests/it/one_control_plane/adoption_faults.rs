@@ -1,13 +1,14 @@
 //! Adopts clusters that have been neglected, and one that quorate had formed with most of its features.
 
 use crate::support::adoption::{
-    FLAG, IGNORED, KUBELET_CONFIG, MANIFEST, adopt, plain_cluster, pods_settled, untouched,
+    FLAG, IGNORED, KUBELET_CONFIG, MANIFEST, adopt, pods_settled_after_boot, untouched,
 };
 use crate::support::certificates::change_certificates;
+use crate::support::clusters::{WORKER_FILES, plain_without_an_agent, with_node_local_proxies};
 use crate::support::expect::{
     all_ready, ensure_apply_fails, ensure_says, ensure_voters, says_nothing_to_do,
 };
-use crate::support::fleets::{CLUSTER, FORM, SOON, edit, hosts, kubernetes_fleet, sh};
+use crate::support::fleets::{CLUSTER, FORM, SOON, edit, hosts, sh};
 use crate::support::recovery::{
     has_config_map, kubectl_retried, recover, recovery_plan, snapshot_on,
 };
@@ -16,43 +17,34 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_pki::{Ca, Leaf, Usage, inspect_pem};
-use quorate_tests::kit;
-use quorate_tests::lab::{Host, eventually};
-use quorate_tests::product::{Fleet, etcd, kubernetes, virtual_ip};
+use quorate_tests::lab::eventually;
+use quorate_tests::product::{Fleet, etcd, virtual_ip};
+use quorate_tests::runner::Steps;
+use quorate_tests::steps;
 use std::time::{Duration, SystemTime};
 
 const PKI: &str = "/etc/kubernetes/pki";
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_neglected_cluster_is_adopted_and_mended() -> Result<()> {
-    let mut fleet = kubernetes_fleet(&["n1"])?;
-    let (n1, w1) = (fleet.node("n1")?.clone(), fleet.lab.host("w1")?);
-    plain_cluster(&n1, &w1, &kit::folder()?)?;
-    refusals(&fleet, &n1).context("refusals")?;
-    expired_certificates(&fleet, &n1).context("expired certificates")?;
-    ghost_and_missing_agent(&fleet, &n1).context("a ghost member")?;
-    fleet.enroll(&w1)?;
-    fleet.nodes.push(w1);
-    untouched(&fleet, &["n1", "w1"], || {
-        fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
-    })
-    .context("a late agent")?;
-    left_by_hand(&fleet).context("a repair")?;
-    conflicting_edit(&fleet, &n1).context("a conflict")?;
-    restore(&fleet, &n1).context("a restore")?;
-    untouched(&fleet, &["n1", "w1"], || {
-        fleet
-            .quorate(&["cluster", "forget", CLUSTER, "--yes"])
-            .map(drop)
-    })?;
-    kubectl_retried(&n1, &["create", "configmap", "given-back"])?;
-    ensure_says(&adopt(&fleet, "n1", &["--yes"])?, 0, &[])?;
-    fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
+/// It has no checkpoints, because a boot would change what the neglected nodes run.
+pub fn a_neglected_cluster_is_adopted_and_mended() -> Steps<Fleet> {
+    Steps::on(plain_without_an_agent)
+        .each(steps![a_missing_ca_key_is_refused])
+        .prepare(steps![
+            expired_certificates,
+            ghost_and_missing_agent,
+            a_late_agent_changes_nothing,
+            left_by_hand,
+        ])
+        .each(steps![
+            conflicting_edit,
+            restore,
+            is_given_back_and_adopted_again,
+        ])
 }
 
-fn refusals(fleet: &Fleet, n1: &Host) -> Result<()> {
+fn a_missing_ca_key_is_refused(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
     let key = format!("{PKI}/ca.key");
     n1.ok(["mv", &key, "/root/ca.key"])?;
     untouched(fleet, &["n1"], || {
@@ -75,7 +67,8 @@ fn refusals(fleet: &Fleet, n1: &Host) -> Result<()> {
 }
 
 /// The API cannot be used, so the first adoption reads only files.
-fn expired_certificates(fleet: &Fleet, n1: &Host) -> Result<()> {
+fn expired_certificates(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
     let text = |file: &str| n1.read_text(&format!("{PKI}/{file}"));
     for (name, ca) in [
         ("apiserver", "ca"),
@@ -113,7 +106,8 @@ fn expired_certificates(fleet: &Fleet, n1: &Host) -> Result<()> {
     change_certificates(fleet, &["renew"])
 }
 
-fn ghost_and_missing_agent(fleet: &Fleet, n1: &Host) -> Result<()> {
+fn ghost_and_missing_agent(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
     etcd::etcdctl(
         n1,
         None,
@@ -159,6 +153,18 @@ fn ghost_and_missing_agent(fleet: &Fleet, n1: &Host) -> Result<()> {
     ensure_voters(n1, &["n1"])?;
     eventually(SOON, "the file to apply", || {
         says_nothing_to_do(&fleet.try_apply(&fleet.applied()?, FORM)?).map(Some)
+    })
+}
+
+fn a_late_agent_changes_nothing(fleet: &mut Fleet) -> Result<()> {
+    let w1 = fleet.lab.find("w1")?;
+    fleet.enroll(&w1)?;
+    // Hosts that were kept have it among their nodes already.
+    if fleet.node("w1").is_err() {
+        fleet.nodes.push(w1);
+    }
+    untouched(fleet, &["n1", "w1"], || {
+        fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
     })
 }
 
@@ -212,7 +218,8 @@ fn left_by_hand(fleet: &Fleet) -> Result<()> {
 }
 
 /// The cluster file sets the flag that was edited by hand to another value.
-fn conflicting_edit(fleet: &Fleet, n1: &Host) -> Result<()> {
+fn conflicting_edit(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
     let argument = "      extraArgs:\n      - {name: request-timeout, value: 2m}\n";
     let text = edit(&fleet.applied()?, "      extraArgs:\n", argument)?;
     ensure_apply_fails(
@@ -233,7 +240,8 @@ fn conflicting_edit(fleet: &Fleet, n1: &Host) -> Result<()> {
     Ok(())
 }
 
-fn restore(fleet: &Fleet, n1: &Host) -> Result<()> {
+fn restore(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
     let (id, holder) = snapshot_on(fleet, &["n1"])?;
     kubectl_retried(n1, &["create", "configmap", "after"])?;
     recovery_plan(fleet, &["--snapshot", &id, "--from-member", &holder])?;
@@ -246,49 +254,48 @@ fn restore(fleet: &Fleet, n1: &Host) -> Result<()> {
     fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
 }
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_new_coordinator_reads_back_load_balancers_labels_and_proxies() -> Result<()> {
-    let names = ["n1", "w1", "lb1", "lb2"];
-    let mut fleet = kubernetes_fleet(&names)?;
-    virtual_ip::add_artifacts(&fleet)?;
-    let endpoint = virtual_ip::api().to_string();
-    let text = kubernetes::file_at(
-        &fleet,
-        CLUSTER,
-        Some(&endpoint),
-        &names[..1],
-        &names[1..2],
-        &names[2..],
-    )?;
-    let settings = format!(
-        "loadBalancer:\n  nodeLocal: true\n  virtualIP: {}\n",
-        virtual_ip::ADDRESS
-    );
-    let files = "files: [{path: /etc/note, content: kept, roles: [worker]}]\n";
-    fleet.apply(&(edit(&text, "loadBalancer:\n", &settings)? + files), FORM)?;
-    fleet.wait_health(CLUSTER, "healthy", SOON)?;
-    pods_settled(fleet.node("n1")?)?;
+fn is_given_back_and_adopted_again(fleet: &Fleet) -> Result<()> {
+    let forget = ["cluster", "forget", CLUSTER, "--yes"];
+    untouched(fleet, &["n1", "w1"], || fleet.quorate(&forget).map(drop))?;
+    kubectl_retried(fleet.node("n1")?, &["create", "configmap", "given-back"])?;
+    ensure_says(&adopt(fleet, "n1", &["--yes"])?, 0, &[])?;
+    fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
+}
 
+pub fn a_new_coordinator_reads_back_load_balancers_labels_and_proxies() -> Steps<Fleet> {
+    Steps::on(with_node_local_proxies)
+        .prepare(steps![a_new_coordinator_adopts_it])
+        .each(steps![
+            the_written_file_has_the_settings,
+            unread_files_are_not_dropped,
+        ])
+        .with_checkpoints()
+}
+
+fn a_new_coordinator_adopts_it(fleet: &mut Fleet) -> Result<()> {
+    const KUBELETS: [&str; 2] = ["n1", "w1"];
+    pods_settled_after_boot(&hosts(fleet, &KUBELETS)?)?;
     fleet.replace_coordinator("co2")?.power_cut()?;
-    let balancer = |fleet: &Fleet| fleet.node("lb1")?.ok(["pgrep", "haproxy|keepalived"]);
-    let before = balancer(&fleet)?;
-    untouched(&fleet, &names[..2], || {
-        hosts(&fleet, &names)?
-            .into_iter()
-            .try_for_each(|it| fleet.enroll_again(it))?;
+    let endpoint = virtual_ip::api().to_string();
+    let balancer = || fleet.node("lb1")?.ok(["pgrep", "haproxy|keepalived"]);
+    let before = balancer()?;
+    untouched(fleet, &KUBELETS, || {
+        for node in &fleet.nodes {
+            fleet.enroll_again(node)?;
+        }
         ensure_says(
-            &adopt(&fleet, "n1", &["--yes"])?,
+            &adopt(fleet, "n1", &["--yes"])?,
             0,
             &[&endpoint, "`files` of an earlier cluster file"],
         )?;
         fleet.wait_health(CLUSTER, "healthy", SOON)?;
         says_nothing_to_do(&fleet.apply(&fleet.applied()?, FORM)?)
     })?;
-    ensure!(
-        balancer(&fleet)? == before,
-        "the load balancer was reloaded"
-    );
+    ensure!(balancer()? == before, "the load balancer was reloaded");
+    Ok(())
+}
+
+fn the_written_file_has_the_settings(fleet: &Fleet) -> Result<()> {
     let written = fleet.applied()?;
     println!("{written}");
     for part in [
@@ -301,12 +308,14 @@ fn a_new_coordinator_reads_back_load_balancers_labels_and_proxies() -> Result<()
     ] {
         ensure!(written.contains(part), "the file lacks {part}");
     }
-    ensure_says(
-        &fleet.try_apply(&(written.clone() + IGNORED), FORM)?,
-        5,
-        &["`files`", "UnreadSettings"],
-    )?;
-    fleet.apply(&(written + IGNORED + files), FORM)?;
+    Ok(())
+}
+
+fn unread_files_are_not_dropped(fleet: &Fleet) -> Result<()> {
+    let text = fleet.applied()? + IGNORED;
+    let refused = fleet.try_apply(&text, FORM)?;
+    ensure_says(&refused, 5, &["`files`", "UnreadSettings"])?;
+    fleet.apply(&(text + WORKER_FILES), FORM)?;
     ensure!(
         fleet.node("w1")?.read_text("/etc/note")? == "kept",
         "the file is lost"

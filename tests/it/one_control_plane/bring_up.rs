@@ -5,12 +5,13 @@ use crate::support::fleets::{CLUSTER, FORM, SOON, cluster_configuration, sh};
 use crate::support::recovery::{
     has_config_map, kubectl_retried, recover, recovery_plan, snapshot_on,
 };
-use crate::support::steps::steps;
 use anyhow::{Result, ensure};
 use jiff::Timestamp;
 use quorate_tests::kit::{self, BUSYBOX};
 use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::{Fleet, kubernetes};
+use quorate_tests::runner::Steps;
+use quorate_tests::steps;
 use serde_json::json;
 use std::process::Command;
 
@@ -51,15 +52,29 @@ spec:
     - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, properties: {size: {type: integer}}}}}
 ";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn each_failed_start_is_explained_and_corrected() -> Result<()> {
+pub fn each_failed_start_is_explained_and_corrected() -> Steps<Fleet> {
+    Steps::on(enrolled_hosts)
+        .chain(steps![
+            broken_image,
+            form_without_addons,
+            crashing_kubelet,
+            failing_addons,
+            operator_like_addons,
+            invalid_audit_policy,
+            full_database,
+            form_again,
+            add_snapshot,
+        ])
+        .with_checkpoints()
+}
+
+fn enrolled_hosts() -> Result<Fleet> {
     // These hosts have no etcdctl.
-    let fleet = Fleet::new(Lab::open_beside()?, &["n1", "n2", "w1"])?;
+    let fleet = Fleet::new(Lab::open()?, &["n1", "n2", "w1"])?;
     kubernetes::add_artifacts(&fleet)?;
     fleet.write_file("addon.yaml", "")?;
     fleet.node("n1")?.write(POLICY_FILE, POLICY, 0o644)?;
-    steps!(&fleet => broken_image, form_without_addons, crashing_kubelet, failing_addons, operator_like_addons, invalid_audit_policy, full_database, form_again, add_snapshot)
+    Ok(fleet)
 }
 
 /// `more` continues the ClusterConfiguration.

@@ -6,10 +6,11 @@ use crate::support::expect::{
 use crate::support::failover::wait_self_fencing;
 use crate::support::fleets::{CLUSTER, FORM, SOON, edit, kubernetes_fleet, sh};
 use crate::support::nodes::node_command;
-use crate::support::steps::selected_steps;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::eventually;
-use quorate_tests::product::{Fleet, kubernetes, saved};
+use quorate_tests::product::{Fleet, kubernetes};
+use quorate_tests::runner::Steps;
+use quorate_tests::steps;
 
 const WAITING: &str = "no cloud controller manager has initialized";
 const ZONE: &str = r".metadata.labels.topology\.kubernetes\.io/zone";
@@ -17,15 +18,21 @@ const ZONE: &str = r".metadata.labels.topology\.kubernetes\.io/zone";
 const WEB: &str = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {selector: {matchLabels: {app: web}},
   template: {metadata: {labels: {app: web}}, spec: {containers: [{name: web, image: 'lab.example/busybox:1', command: [httpd, -f]}]}}}}";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn nodes_wait_for_a_cloud_controller() -> Result<()> {
-    let fleet = saved::kept_or(|| {
-        let mut fleet = kubernetes_fleet(&["n1", "w1"])?;
-        fleet.nodes.push(fleet.lab.host("w2")?);
-        Ok(fleet)
-    })?;
-    selected_steps!(&fleet => forms_without_it, is_the_last_addon, joins_with_its_zone, machine_is_destroyed)
+pub fn nodes_wait_for_a_cloud_controller() -> Steps<Fleet> {
+    Steps::on(hosts_and_one_without_an_agent)
+        .chain(steps![
+            forms_without_it,
+            is_the_last_addon,
+            joins_with_its_zone,
+            machine_is_destroyed,
+        ])
+        .with_checkpoints()
+}
+
+fn hosts_and_one_without_an_agent() -> Result<Fleet> {
+    let mut fleet = kubernetes_fleet(&["n1", "w1"])?;
+    fleet.nodes.push(fleet.lab.host("w2")?);
+    Ok(fleet)
 }
 
 fn forms_without_it(fleet: &Fleet) -> Result<()> {

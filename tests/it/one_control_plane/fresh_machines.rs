@@ -3,15 +3,17 @@
 use crate::support::expect::{all_ready, says_nothing_to_do, wait_for_texts};
 use crate::support::fleets::{CLUSTER, FORM, SOON, edit, with_lab_settings};
 use crate::support::nodes::{node_command, wait_joined};
-use crate::support::steps::steps;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::apt_source::AptSource;
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::registry::Registry;
 use quorate_tests::product::{Fleet, kubernetes, kubernetes_debs, registry};
+use quorate_tests::runner::{Steps, Subject};
+use quorate_tests::steps;
 use sha2::{Digest, Sha256};
+use std::borrow::Borrow;
 use std::time::Duration;
 
 const FILE: &str = "/root/cluster.yaml";
@@ -38,33 +40,54 @@ const COLLECT_ALL: &str =
 /// Cuts the downloaded layers short, as an interruption does.
 const INTERRUPT: &str = "find /root/.cache/quorate/blobs -size +9M -exec truncate --size=5M {} +";
 
-struct Site {
+pub struct Site {
     fleet: Fleet,
     registry: Registry,
     kubernetes: AptSource,
     debian: AptSource,
 }
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn pasted_lines_and_a_bundle_make_a_cluster() -> Result<()> {
-    let site = Site::prepare()?;
-    site.fleet.paste(&["n1", "w1"], &[])?;
-    site.write_file()?;
-    site.bring_bundle()?;
-    site.fleet.apply(&site.fleet.applied()?, FORM)?;
-    all_ready(&site.fleet, &["n1", "w1"])?;
-    site.runs_replicas("2")?;
-    let n1 = site.fleet.node("n1")?;
-    kubectl(n1, &["get", "configmap/from-url", "deployment/indexed-app"])?;
-    steps!(&site => Site::machines_join, Site::later_image, Site::deleted_image, Site::pull_through_proxy, Site::pending_release, Site::collected_image, Site::reset_removes_passwords, Site::application_survives)
+impl Borrow<Fleet> for Site {
+    fn borrow(&self) -> &Fleet {
+        &self.fleet
+    }
+}
+
+impl Subject for Site {
+    fn on(_: Fleet) -> Result<Self> {
+        bail!(
+            "this test cannot use kept hosts, because its package sources end with the run that started them"
+        )
+    }
+}
+
+pub fn pasted_lines_and_a_bundle_make_a_cluster() -> Steps<Site> {
+    Steps::on(Site::prepare)
+        .prepare(steps![
+            Site::paste_lines,
+            Site::write_file,
+            Site::bring_bundle,
+            Site::form,
+            Site::machines_join,
+        ])
+        .each(steps![
+            Site::later_image,
+            Site::deleted_image,
+            Site::pull_through_proxy,
+        ])
+        .chain(steps![
+            Site::pending_release,
+            Site::collected_image,
+            Site::reset_removes_passwords,
+            Site::application_survives,
+        ])
 }
 
 impl Site {
     /// The coordinator's host is also the connected machine. The nodes have no package source.
     fn prepare() -> Result<Self> {
         let folder = kit::folder()?;
-        let mut fleet = Fleet::new(Lab::open_beside()?, &[])?;
+        let mut fleet = Fleet::new(Lab::open()?, &[])?;
         fleet.nodes = fleet.lab.hosts(&["n1", "n2", "n3", "w1"])?;
         let (lab, co) = (&fleet.lab, &fleet.coordinator);
         let debs = kubernetes_debs::build(&folder)?;
@@ -104,6 +127,10 @@ impl Site {
             kubernetes,
             debian,
         })
+    }
+
+    fn paste_lines(&self) -> Result<()> {
+        self.fleet.paste(&["n1", "w1"], &[])
     }
 
     /// The starter file, with the settings that containers need as nodes, a chart and the registry.
@@ -191,6 +218,14 @@ registries:
         }
         co.ok(["rm", "-r", "/root/.cache/quorate"])?;
         self.succeeds(&["artifacts", "add", "/root/bundle.tar"])
+    }
+
+    fn form(&self) -> Result<()> {
+        self.fleet.apply(&self.fleet.applied()?, FORM)?;
+        all_ready(&self.fleet, &["n1", "w1"])?;
+        self.runs_replicas("2")?;
+        let n1 = self.fleet.node("n1")?;
+        kubectl(n1, &["get", "configmap/from-url", "deployment/indexed-app"]).map(drop)
     }
 
     fn succeeds(&self, arguments: &[&str]) -> Result<()> {

@@ -1,32 +1,46 @@
 //! The keys of an adopted cluster are rotated the hard way: with a rollback, killed agents, a worker that is away, and other operations
 //! during the pause.
 
-use crate::support::adoption::{
-    IGNORED, adopt_and_apply, ensure_flag_is_kept, plain_cluster_in_use,
-};
+use crate::support::adoption::{IGNORED, adopt_and_apply, ensure_flag_is_kept};
 use crate::support::certificates::change_certificates;
+use crate::support::clusters::plain_in_use;
 use crate::support::expect::{all_ready, ensure_serves, says};
 use crate::support::fleets::{CLUSTER, FORM, SOON, edit, sh};
 use crate::support::nodes::kill_agents;
 use crate::support::recovery::kubectl_retried;
-use crate::support::steps::steps;
 use crate::support::updates::UPGRADED;
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
-use quorate_tests::lab::{Lab, eventually};
+use quorate_tests::lab::eventually;
 use quorate_tests::product::{Fleet, kubernetes};
+use quorate_tests::runner::Steps;
+use quorate_tests::steps;
 
 const NODES: [&str; 3] = ["n1", "w1", "w2"];
 const KEYS: &str = "cd /etc/kubernetes/pki && cat ca.crt front-proxy-ca.crt etcd/ca.crt sa.pub";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn the_keys_of_an_adopted_cluster_are_rotated_in_spite_of_faults() -> Result<()> {
-    let folder = kit::before_upgrade()?;
-    let fleet = kubernetes::fleet_of(Lab::open_beside_one()?, &NODES, &folder)?;
-    plain_cluster_in_use(&fleet, &folder)?;
-    adopt_and_apply(&fleet, "n1", &[])?;
-    steps!(&fleet => start_delegate, roll_back, trust_without_w1, join_and_upgrade, complete, w1_catches_up)
+pub fn the_keys_of_an_adopted_cluster_are_rotated_in_spite_of_faults() -> Steps<Fleet> {
+    Steps::on(with_a_machine_to_join)
+        .prepare(steps![adopt_the_cluster, start_delegate])
+        .each(steps![roll_back])
+        .chain(steps![
+            trust_without_w1,
+            join_and_upgrade,
+            complete,
+            w1_catches_up,
+        ])
+        .with_checkpoints()
+}
+
+fn with_a_machine_to_join() -> Result<Fleet> {
+    let mut fleet = plain_in_use(&kit::before_upgrade()?)?;
+    fleet.add(&["w2"])?;
+    kubernetes::install_etcdctl(&fleet)?;
+    Ok(fleet)
+}
+
+fn adopt_the_cluster(fleet: &Fleet) -> Result<()> {
+    adopt_and_apply(fleet, "n1", &[])
 }
 
 fn start_delegate(fleet: &Fleet) -> Result<()> {

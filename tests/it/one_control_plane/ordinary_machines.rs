@@ -6,12 +6,13 @@ mod files;
 use crate::support::expect::{all_ready, checked, wait_for_texts};
 use crate::support::fleets::{CLUSTER, FORM, SOON, kubernetes_fleet, sh};
 use crate::support::nodes::node_command;
-use crate::support::steps::steps;
 use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use quorate_tests::kit;
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::{Fleet, kubernetes, workload};
+use quorate_tests::runner::Steps;
+use quorate_tests::steps;
 
 const MINE: &str = "This file is the user's.\n";
 /// On the control plane, before quorate arrives.
@@ -28,14 +29,28 @@ runtime_type = "io.containerd.runc.v2"
 config_path = "/etc/containerd/mirrors"
 "#;
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn users_machines_and_files_are_accepted_and_kept() -> Result<()> {
-    let fleet = kubernetes_fleet(&["n1", "w1"])?;
-    steps!(&fleet => prepare, diagnosis::plan_names_mistakes, diagnosis::a_crash_is_explained, form, diagnosis::a_changed_setting_is_rolled_out, image_is_replaced, diagnosis::broken_dns_is_not_healthy, settings_hold_after_a_reboot, volume_survives_removal, user_files_survive_a_reset)
+/// It has no checkpoints, because the users' mounts and bridges do not survive a power cut.
+pub fn users_machines_and_files_are_accepted_and_kept() -> Steps<Fleet> {
+    Steps::on(|| kubernetes_fleet(&["n1", "w1"]))
+        .prepare(steps![set_up_as_users_do])
+        .each(steps![
+            diagnosis::plan_names_mistakes,
+            diagnosis::a_crash_is_explained,
+        ])
+        .prepare(steps![form])
+        .each(steps![
+            diagnosis::a_changed_setting_is_rolled_out,
+            image_is_replaced,
+            diagnosis::broken_dns_is_not_healthy,
+        ])
+        .chain(steps![
+            settings_hold_after_a_reboot,
+            volume_survives_removal
+        ])
+        .each(steps![user_files_survive_a_reset])
 }
 
-fn prepare(fleet: &Fleet) -> Result<()> {
+fn set_up_as_users_do(fleet: &Fleet) -> Result<()> {
     let (n1, w1) = (fleet.node("n1")?, fleet.node("w1")?);
     sh(
         n1,

@@ -9,86 +9,136 @@ use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, Lab};
 use quorate_tests::product::packages::packages;
 use quorate_tests::product::{Fleet, kubernetes, workload};
+use quorate_tests::runner::Steps;
+use quorate_tests::steps;
+
+/// The processes that the upgrade must not restart, in a file on the coordinator's host.
+const PROCESSES: &str = "/root/processes";
 
 /// One agent is upgraded before the coordinator and the others after it. The coordinator is upgraded in the middle of an operation.
-#[test]
-#[ignore = "runs in tests/run full, if QUORATE_RELEASED is set"]
-fn a_cluster_of_an_earlier_release_goes_on() -> Result<()> {
-    let (old, new) = (released_packages()?, packages()?);
-    let fleet = Fleet::of_release(Lab::open_beside()?, &["n1", "n2", "w1", "w2", "lb"], old)?;
+pub fn a_cluster_of_an_earlier_release_goes_on() -> Steps<Fleet> {
+    Steps::on(five_hosts).chain(steps![
+        the_earlier_release_forms_it,
+        the_coordinator_is_upgraded_during_a_join,
+        the_agents_are_upgraded,
+        a_worker_joins_and_nothing_has_restarted,
+        a_new_agent_resets_what_the_old_one_has_set_up,
+    ])
+}
+
+fn five_hosts() -> Result<Fleet> {
+    let old = released_packages()?;
+    let fleet = Fleet::of_release(Lab::open()?, &["n1", "n2", "w1", "w2", "lb"], old)?;
     kubernetes::add_artifacts(&fleet)?;
     kubernetes::install_etcdctl(&fleet)?;
-    let file = |members, workers| kubernetes::file(&fleet, CLUSTER, members, workers, Some("lb"));
-    let (n1, w1) = (fleet.node("n1")?, fleet.node("w1")?);
-    fleet.apply(&file(&["n1"], &["w1"])?, FORM)?;
+    Ok(fleet)
+}
+
+fn file(fleet: &Fleet, members: &[&str], workers: &[&str]) -> Result<String> {
+    kubernetes::file(fleet, CLUSTER, members, workers, Some("lb"))
+}
+
+fn processes(fleet: &Fleet) -> Result<String> {
+    let mut lines = Vec::new();
+    for (node, programs) in [
+        ("n1", ["etcd", "kube-apiserver", "containerd"]),
+        ("w1", ["kubelet", "kube-proxy", "containerd"]),
+    ] {
+        for program in programs {
+            let pid = fleet.node(node)?.pid_of(program)?;
+            lines.push(format!("{program} on {node}: {pid:?}"));
+        }
+    }
+    Ok(lines.join("\n"))
+}
+
+fn the_earlier_release_forms_it(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    fleet.apply(&file(fleet, &["n1"], &["w1"])?, FORM)?;
     workload::deploy(n1)?;
     workload::answer(n1)?;
-    let processes = || {
-        let of_n1 = ["etcd", "kube-apiserver", "containerd"].map(|it| n1.pid_of(it));
-        let of_w1 = ["kubelet", "kube-proxy", "containerd"].map(|it| w1.pid_of(it));
-        of_n1.into_iter().chain(of_w1).collect::<Result<Vec<_>>>()
-    };
-    let before = processes()?;
+    fleet.coordinator.write(PROCESSES, processes(fleet)?, 0o644)
+}
 
-    w1.install_debs(&[&new.agent])?;
-    let grown = file(&["n1", "n2"], &["w1"])?;
+fn the_coordinator_is_upgraded_during_a_join(fleet: &Fleet) -> Result<()> {
+    let new = packages()?;
+    fleet.node("w1")?.install_debs(&[&new.agent])?;
+    let grown = file(fleet, &["n1", "n2"], &["w1"])?;
     let path = fleet.write_file("grown.yaml", &grown)?;
     let operation = fleet.quorate(&["apply", "-f", &path, "--yes", "--no-wait"])?;
     fleet.coordinator.install_debs(&[&new.coordinator])?;
     fleet.wait_connected("n2")?;
     fleet.wait_operation(operation.trim(), FORM)?;
-    ensure_voters(n1, &["n1", "n2"])?;
-    says_nothing_to_do(&fleet.apply(&grown, FORM)?)?;
+    ensure_voters(fleet.node("n1")?, &["n1", "n2"])?;
+    says_nothing_to_do(&fleet.apply(&grown, FORM)?)
+}
 
-    // w2 is in no cluster yet.
+/// w2 is in no cluster yet.
+fn the_agents_are_upgraded(fleet: &Fleet) -> Result<()> {
     coordinators::unpack_new_release(&fleet.coordinator)?;
     coordinators::upgrade(&fleet.coordinator, 0, "the agent on w2")?;
     let version = |host: &Host| host.ok(["quorate-agent", "--version"]);
+    let new = version(fleet.node("w1")?)?;
     for node in &fleet.nodes {
-        ensure!(version(node)? == version(w1)?, "{node} has the old agent");
+        ensure!(version(node)? == new, "{node} has the old agent");
     }
     fleet.wait_none_lost()?;
-    fleet.wait_health(CLUSTER, "healthy", SOON)?;
-    fleet.apply(&file(&["n1", "n2"], &["w1", "w2"])?, FORM)?;
-    all_ready(&fleet, &["n1", "n2", "w1", "w2"])?;
-    let after = processes()?;
-    ensure!(after == before, "restarted: {before:?} became {after:?}");
-
-    // The new agent resets what the old one has set up.
-    node_command(&fleet, &["remove", "w1"])?;
-    let joined = w1.run(["test", "-e", "/etc/kubernetes/kubelet.conf"])?;
-    ensure!(!joined.success(), "w1 was not reset");
-    workload::answer(n1).map(drop)
+    fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
 }
 
-#[test]
-#[ignore = "runs in tests/run full, if QUORATE_RELEASED is set"]
-fn a_site_returns_from_the_backup_of_an_earlier_release() -> Result<()> {
-    let mut fleet = Fleet::of_release(Lab::open_beside()?, &["n1"], released_packages()?)?;
+fn a_worker_joins_and_nothing_has_restarted(fleet: &Fleet) -> Result<()> {
+    fleet.apply(&file(fleet, &["n1", "n2"], &["w1", "w2"])?, FORM)?;
+    all_ready(fleet, &["n1", "n2", "w1", "w2"])?;
+    let before = fleet.coordinator.read_text(PROCESSES)?;
+    let after = processes(fleet)?;
+    ensure!(after == before, "restarted:\n{before}\nbecame\n{after}");
+    Ok(())
+}
+
+fn a_new_agent_resets_what_the_old_one_has_set_up(fleet: &Fleet) -> Result<()> {
+    node_command(fleet, &["remove", "w1"])?;
+    let joined = fleet
+        .node("w1")?
+        .run(["test", "-e", "/etc/kubernetes/kubelet.conf"])?;
+    ensure!(!joined.success(), "w1 was not reset");
+    workload::answer(fleet.node("n1")?).map(drop)
+}
+
+pub fn a_site_returns_from_the_backup_of_an_earlier_release() -> Steps<Fleet> {
+    Steps::on(one_host).chain(steps![
+        the_earlier_release_forms_and_backs_up,
+        this_release_restores_the_site,
+    ])
+}
+
+fn one_host() -> Result<Fleet> {
+    let fleet = Fleet::of_release(Lab::open()?, &["n1"], released_packages()?)?;
     kubernetes::add_artifacts(&fleet)?;
-    let offsite = Offsite::start(&fleet)?;
+    Ok(fleet)
+}
+
+fn kubectl(fleet: &Fleet, words: &str) -> Result<String> {
+    kubernetes::kubectl(fleet.node("n1")?, &Vec::from_iter(words.split(' ')))
+}
+
+fn the_earlier_release_forms_and_backs_up(fleet: &Fleet) -> Result<()> {
+    let offsite = Offsite::start(fleet)?;
     offsite.create_bucket()?;
-    let file = kubernetes::file_at(&fleet, CLUSTER, None, &["n1"], &[], &[])?;
-    fleet.apply(
-        &format!(
-            "{file}security: {{}}\n{}",
-            offsite.section(&fleet, SECRET_KEY)?
-        ),
-        FORM,
-    )?;
-    let kubectl = |fleet: &Fleet, words: &str| {
-        kubernetes::kubectl(fleet.node("n1")?, &Vec::from_iter(words.split(' ')))
-    };
+    let text = kubernetes::file_at(fleet, CLUSTER, None, &["n1"], &[], &[])?;
+    let backups = offsite.section(fleet, SECRET_KEY)?;
+    fleet.apply(&format!("{text}security: {{}}\n{backups}"), FORM)?;
     kubectl(
-        &fleet,
+        fleet,
         "create secret generic precious --from-literal=word=survivor",
     )?;
-    back_up(&fleet)?;
+    back_up(fleet).map(drop)
+}
 
+fn this_release_restores_the_site(fleet: &mut Fleet) -> Result<()> {
     fleet.packages = packages()?.clone();
-    offsite.rebuild(&mut fleet, "")?;
+    Offsite::of(fleet)?.rebuild(fleet, "")?;
     let word = kubectl(
-        &fleet,
+        fleet,
         "get secret precious -o template={{.data.word|base64decode}}",
     )?;
     ensure!(word == "survivor", "{word}");

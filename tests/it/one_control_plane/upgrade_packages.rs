@@ -2,7 +2,6 @@
 
 use crate::support::expect::{all_ready, says_nothing_to_do};
 use crate::support::fleets::{CLUSTER, FORM, SOON, edit, sh};
-use crate::support::steps::steps;
 use crate::support::updates::{Processes, ensure_release};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
@@ -10,19 +9,31 @@ use quorate_tests::lab::apt::Debian;
 use quorate_tests::lab::{Host, Lab, apt, eventually};
 use quorate_tests::product::apt_source::AptSource;
 use quorate_tests::product::{Fleet, budget, kubernetes, kubernetes_debs, workload};
+use quorate_tests::runner::Steps;
+use quorate_tests::steps;
 
 const NODES: [&str; 2] = ["n1", "w1"];
 /// A configuration file of the kubelet's package, as an administrator has edited it.
 const EDITED: (&str, &str) = ("/etc/default/kubelet", "KUBELET_EXTRA_ARGS=--v=1\n");
 const KUBELET: &str = "kind: KubeletConfiguration";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_patch_release_and_back_without_a_drain() -> Result<()> {
-    let fleet = Fleet::new(Lab::open_beside()?, &NODES)?;
+pub fn a_patch_release_and_back_without_a_drain() -> Steps<Fleet> {
+    Steps::on(enrolled_hosts)
+        .chain(steps![
+            form,
+            upgrade_after_rollback,
+            downgrade,
+            missing_sandbox_image,
+            upgrade_containerd,
+        ])
+        .with_checkpoints()
+}
+
+fn enrolled_hosts() -> Result<Fleet> {
+    let fleet = Fleet::new(Lab::open()?, &NODES)?;
     let folder = kit::release(kit::PREVIOUS_PATCH)?;
     kubernetes::add_parts(&fleet, &folder, &["images", "debs"])?;
-    steps!(&fleet => form, upgrade_after_rollback, downgrade, missing_sandbox_image, upgrade_containerd)
+    Ok(fleet)
 }
 
 /// The cluster file for this version, with a source that has only its packages, as Kubernetes has one for each minor version.

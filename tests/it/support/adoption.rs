@@ -1,6 +1,7 @@
 //! Makes a cluster with plain kubeadm, and adopts it.
 
 use crate::support::expect::{ensure_says, says_nothing_to_do};
+use crate::support::failover::running_containers;
 use crate::support::fleets::{CLUSTER, FORM, SOON, hosts};
 use crate::support::updates::ARGUMENT;
 use anyhow::{Result, anyhow, ensure};
@@ -138,6 +139,26 @@ pub fn pods_settled(host: &Host) -> Result<()> {
         ensure!(!pods.is_empty() && changing.is_empty(), "{changing:?}");
         Ok(Some(()))
     })
+}
+
+/// Like [`pods_settled`], for hosts that may just have booted. Kubernetes then still reports the pods from before, so containerd is asked.
+/// The first host is a control plane.
+pub fn pods_settled_after_boot(nodes: &[&Host]) -> Result<()> {
+    // containerd has a task for each pod's sandbox, and one for each container.
+    const TASKS: &str = "-o=jsonpath={.items[*].metadata.name} {.items[*].spec.containers[*].name}";
+    for node in nodes {
+        let on_node = format!("--field-selector=spec.nodeName={node}");
+        eventually(FORM, &format!("{node} to run all its pods"), || {
+            let expected = kubectl(nodes[0], &["get", "pods", "-A", &on_node, TASKS])?;
+            let running = running_containers(node)?.len();
+            ensure!(
+                running >= expected.split_whitespace().count(),
+                "{running} tasks run for {expected}"
+            );
+            Ok(Some(()))
+        })?;
+    }
+    pods_settled(nodes[0])
 }
 
 /// Adopts the cluster, and applies the written file.

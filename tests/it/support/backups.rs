@@ -12,6 +12,7 @@ use std::time::Instant;
 pub const LOCATION: &str = "s3://backups/site-a";
 pub const SECRET_KEY: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCY";
 pub const KEY_FILE: &str = "/root/key.txt";
+const HOST: &str = "s3";
 const CA_FILE: &str = "/root/s3.crt";
 const IDENTITIES: &str = r#"{"identities": [{"name": "quorate", "credentials": [{"accessKey": "quorate", "secretKey": "SECRET"}], "actions": ["Admin", "Read", "List", "Write"]}]}"#;
 
@@ -23,14 +24,9 @@ pub struct Offsite {
 
 impl Offsite {
     pub fn start(fleet: &Fleet) -> Result<Self> {
-        let host = fleet.lab.host("s3")?;
+        let host = fleet.lab.host(HOST)?;
         host.install_folder(&fleet.lab.debs(&["age"])?)?;
-        let recipient = sh(
-            &host,
-            &format!("age-keygen -o {KEY_FILE}; age-keygen -y {KEY_FILE}"),
-        )?
-        .trim()
-        .to_owned();
+        host.ok(["age-keygen", "-o", KEY_FILE])?;
         host.push(&kit::weed()?, "/usr/local/bin/weed", 0o755)?;
         host.write(
             "/etc/s3.json",
@@ -53,6 +49,13 @@ impl Offsite {
                 host.ip()
             ),
         )?;
+        Self::of(fleet)
+    }
+
+    /// The one that an earlier step has started. It does not survive a power cut.
+    pub fn of(fleet: &Fleet) -> Result<Self> {
+        let host = fleet.lab.find(HOST)?;
+        let recipient = host.ok(["age-keygen", "-y", KEY_FILE])?.trim().to_owned();
         Ok(Offsite { host, recipient })
     }
 

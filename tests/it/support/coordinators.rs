@@ -18,11 +18,7 @@ pub fn coordinator(fleet: &Fleet, words: &str) -> Result<Output> {
 }
 
 pub fn add_package(fleet: &Fleet) -> Result<()> {
-    let path = "/var/tmp/quorate-coordinator.deb";
-    fleet
-        .coordinator
-        .push(&fleet.packages.coordinator, path, 0o644)?;
-    fleet.quorate(&["artifacts", "add", path]).map(drop)
+    fleet.add_package(&fleet.packages.coordinator)
 }
 
 /// Copies today's packages to /var/tmp/new, and unpacks their command line beside them, as the documentation says.

@@ -1,13 +1,12 @@
 //! The machines that tests start from, and their cluster files.
 
 use anyhow::{Context, Result, ensure};
-use quorate_tests::kit;
-use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::lab::{Host, Lab};
 use quorate_tests::product::load::Target;
 use quorate_tests::product::packages::Packages;
-use quorate_tests::product::{Fleet, kubernetes, saved};
+use quorate_tests::product::{Fleet, kubernetes};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub const CLUSTER: &str = "prod";
 pub const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
@@ -17,72 +16,16 @@ pub const FORM: Duration = Duration::from_secs(540);
 pub const STATIC_ETCD: &str = "-f '^[^ ]*etcd .*--data-dir=/var/lib/etcd'";
 pub const SOON: Duration = Duration::from_secs(60);
 
-/// The Kubernetes nodes of [`behind_load_balancers`].
+/// The Kubernetes nodes of [`behind_load_balancers`](super::clusters::behind_load_balancers).
 pub const FIVE_NODES: [&str; 5] = ["n1", "n2", "n3", "w1", "w2"];
 
-/// The control planes n1 to n3, the workers w1 and w2, and the load balancers lb1, which is the endpoint, and lb2. The coordinator has
-/// its own host. The cluster is dual-stack, although the lab's pod network gives pods only IPv4 addresses.
-pub fn behind_load_balancers() -> Result<Fleet> {
-    const BALANCERS: [&str; 2] = ["lb1", "lb2"];
-    const DUAL_STACK: &str = "kubernetes:\n  podSubnet: 10.244.0.0/16,fd00:244::/56\n";
-    let packages = quorate_tests::product::packages::packages()?;
-    saved_cluster("load-balancers", &[], packages, |lab| {
-        let fleet = kubernetes::fleet(lab, &[&FIVE_NODES[..], &BALANCERS].concat())?;
-        let (at, workers) = (api_on(&fleet, "lb1")?.to_string(), &FIVE_NODES[3..]);
-        let text = kubernetes::file_at(&fleet, CLUSTER, Some(&at), &MEMBERS, workers, &BALANCERS)?;
-        fleet.apply(&edit(&text, "kubernetes:\n", DUAL_STACK)?, FORM)?;
-        Ok(fleet)
-    })
-}
-
-/// Boots a copy of the cluster, and waits until it is healthy. [`Fleet::applied`] is its file.
-pub fn saved_cluster(
-    name: &str,
-    sources: &[&str],
-    packages: &Packages,
-    form: impl FnOnce(Lab) -> Result<Fleet>,
-) -> Result<Fleet> {
-    let folder = kit::folder()?;
-    let settings = kubernetes::lab_settings();
-    let key = [
-        include_str!("fleets.rs"),
-        &settings,
-        &folder.to_string_lossy(),
-    ];
-    let start = Instant::now();
-    let fleet = saved::fleet(name, &[&key, sources].concat(), packages, |lab| {
-        let fleet = form(lab)?;
-        fleet.wait_health(CLUSTER, "healthy", SOON)?;
-        println!("{name} has formed after {:.0?}", start.elapsed());
-        Ok(fleet)
-    })?;
-    println!("{name} has booted after {:.0?}", start.elapsed());
-    // Kubernetes reports the state from before the power cut until the kubelets have corrected it.
-    eventually(FORM, "every node to run its pods again", || {
-        for host in &fleet.nodes {
-            if host.disk().join("etc/kubernetes/kubelet.conf").exists() {
-                host.pid_of("kube-proxy")?.context("no kube-proxy")?;
-            }
-        }
-        Ok(Some(()))
-    })?;
-    fleet.wait_health(CLUSTER, "healthy", FORM)?;
-    println!("{name} is healthy after {:.0?}", start.elapsed());
-    Ok(fleet)
-}
-
-/// Enrolled hosts and Kubernetes' artifacts. Other tests may run at the same time, so the cluster should have one control plane.
+/// Enrolled hosts and Kubernetes' artifacts.
 pub fn kubernetes_fleet(nodes: &[&str]) -> Result<Fleet> {
-    kubernetes::fleet(Lab::open_beside()?, nodes)
+    kubernetes::fleet(Lab::open()?, nodes)
 }
 
-/// Enrolled hosts and the packages of the etcd distribution. Other tests may run at the same time.
+/// Enrolled hosts and the packages of the etcd distribution.
 pub fn etcd_fleet(nodes: &[&str]) -> Result<Fleet> {
-    etcd_fleet_on(Lab::open_beside()?, nodes, None)
-}
-
-/// Runs without other tests beside it, whose CPU use could make client requests fail.
-pub fn etcd_fleet_alone(nodes: &[&str]) -> Result<Fleet> {
     etcd_fleet_on(Lab::open()?, nodes, None)
 }
 

@@ -3,7 +3,7 @@
 //! n1 to n3 have every role and a coordinator each. The file is that of `quorate cluster init`, with backups. The namespace `default` has
 //! the Deployment `shop` behind the virtual IP's port 80, and the StatefulSet `ledger`.
 //!
-//! A test is a list of steps for [`production_steps`]. A step starts on a healthy cluster with a pod of the shop on every node, and has to
+//! A test begins with `Steps::on(Production::boot)`. A step starts on a healthy cluster with a pod of the shop on every node, and has to
 //! undo its faults. It fails if a visit fails or a container ends, unless it has declared that with [`Production::may_fail_visits`] or
 //! [`Production::may_restart`]. It always fails if two pods write to the ledger at the same time.
 
@@ -12,15 +12,17 @@ mod form;
 pub mod ledger;
 mod watch;
 
+use super::clusters::saved_with;
 use super::expect::ensure_says;
-use super::fleets::{CLUSTER, FORM, SOON, edit, saved_cluster, without_node};
-use super::steps::{is_selected, timed};
+use super::fleets::{CLUSTER, FORM, SOON, edit, without_node};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::lab::{Host, Output, eventually, with_margin};
 use quorate_tests::product::fleet::COORDINATOR;
 use quorate_tests::product::packages::{Packages, packages};
 use quorate_tests::product::{Fleet, kubernetes, visitors};
+use quorate_tests::runner::Subject;
 use serde_json::Value;
+use std::borrow::Borrow;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
@@ -35,55 +37,51 @@ const RECOVERY: Duration = Duration::from_secs(120);
 const NODE_PORT: u16 = 30080;
 const REPLICAS: usize = 4;
 
-pub type Step = (&'static str, fn(&mut Production) -> Result<()>);
-
-/// Boots the cluster, and runs functions that take a `&Production` or a `&mut Production`.
-macro_rules! production_steps {
-    ($($step:path),* $(,)?) => {
-        $crate::support::production::run(&[$((stringify!($step), |cluster| $step(cluster))),*])
-    };
-}
-pub(crate) use production_steps;
-
-/// With `QUORATE_STEPS=a,b`, only the steps whose names contain `a` or `b` run. Harm fails the test only after the last step.
-pub fn run(steps: &[Step]) -> Result<()> {
-    run_on("production", packages()?, steps)
-}
-
-/// The cluster is formed with these packages, and saved under a name that must not begin with that of another.
-pub fn run_on(saved: &str, packages: &Packages, steps: &[Step]) -> Result<()> {
-    let steps = Vec::from_iter(steps.iter().filter(|step| is_selected(step.0)));
-    ensure!(!steps.is_empty(), "QUORATE_STEPS selects no step");
-    let mut cluster = Production {
-        watch: Watch::default(),
-        fleet: saved_cluster(saved, &form::SOURCES, packages, |lab| {
-            form::form(lab, packages)
-        })?,
-    };
-    cluster.healthy()?;
-    let mut harm = Vec::new();
-    for (name, step) in steps {
-        timed(name, || {
-            cluster.begin_step()?;
-            let outcome = step(&mut cluster).and_then(|()| cluster.healthy());
-            if let Err(error) = cluster.ensure_no_harm() {
-                println!("{name} did harm: {error:#}");
-                harm.push(format!("{name}: {error:#}"));
-            }
-            outcome
-        })?;
-    }
-    ensure!(harm.is_empty(), "{}", harm.join("\n"));
-    Ok(())
-}
-
 pub struct Production {
     watch: Watch,
     /// Its commands run on n1, which has the cluster file.
     pub fleet: Fleet,
 }
 
+impl Borrow<Fleet> for Production {
+    fn borrow(&self) -> &Fleet {
+        &self.fleet
+    }
+}
+
+impl Subject for Production {
+    fn on(fleet: Fleet) -> Result<Self> {
+        let watch = Watch::default();
+        let cluster = Production { watch, fleet };
+        cluster.healthy()?;
+        Ok(cluster)
+    }
+
+    fn run(&mut self, step: fn(&mut Self) -> Result<()>) -> Result<()> {
+        self.begin_step()?;
+        let outcome = step(self).and_then(|()| self.healthy());
+        match (outcome, self.ensure_no_harm()) {
+            (Err(error), Err(harm)) => bail!("{error:#}\nIt also did harm: {harm:#}"),
+            (outcome, harm) => outcome.and(harm.context("it did harm")),
+        }
+    }
+
+    fn is_healthy(&self) -> bool {
+        self.healthy().is_ok()
+    }
+}
+
 impl Production {
+    pub fn boot() -> Result<Self> {
+        Self::boot_with("production", packages()?)
+    }
+
+    /// The cluster is formed with these packages, and saved under this name.
+    pub fn boot_with(name: &str, packages: &Packages) -> Result<Self> {
+        let form = || form::form(packages);
+        Self::on(saved_with(name, &form::SOURCES, packages, form)?)
+    }
+
     /// Starts to watch for harm, and forgets what was declared before.
     pub fn begin_step(&mut self) -> Result<()> {
         self.spread_shop()?;

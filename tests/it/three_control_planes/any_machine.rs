@@ -7,13 +7,14 @@ mod support_bundle;
 use crate::support::expect::all_ready;
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, edit};
 use crate::support::nodes::run_drill;
-use crate::support::production::{Production, WITHDRAWAL, ledger, production_steps};
+use crate::support::production::{Production, WITHDRAWAL, ledger};
 use crate::support::traffic::ANSWERED;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::load::{Access, Load, Writes};
 use quorate_tests::product::{Fleet, kubernetes, probe, virtual_ip};
+use quorate_tests::{runner::Steps, steps};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -55,10 +56,8 @@ struct Cluster<'a> {
     fleet: &'a Fleet,
 }
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn settings_roll_out_and_only_a_lost_machine_becomes_not_ready() -> Result<()> {
-    production_steps![
+pub fn settings_roll_out_and_only_a_lost_machine_becomes_not_ready() -> Steps<Production> {
+    Steps::on(Production::boot).each(steps![
         reconfigure::audit_policy,
         reconfigure::kubelet_setting,
         reconfigure::kube_proxy_setting,
@@ -66,20 +65,32 @@ fn settings_roll_out_and_only_a_lost_machine_becomes_not_ready() -> Result<()> {
         reconfigure::blocked_drain,
         reconfigure::drain_and_uncordon,
         reconfigure::reboot_required,
-        power_cut_of::<0>,
-        power_cut_of::<1>,
-        power_cut_of::<2>,
+        power_cut_of_n1,
+        power_cut_of_n2,
+        power_cut_of_n3,
         long_partition,
         dns_recovers_without_local_proxies,
-    ]
+    ])
 }
 
 pub fn power_cut_of_the_leader(production: &Production) -> Result<()> {
     Cluster::watch(production)?.lose(production.leader()?, Cut::Power, Until::Recovered)
 }
 
-fn power_cut_of<const MEMBER: usize>(production: &Production) -> Result<()> {
-    let victim = production.node(MEMBERS[MEMBER])?;
+fn power_cut_of_n1(production: &Production) -> Result<()> {
+    power_cut_of(production, "n1")
+}
+
+fn power_cut_of_n2(production: &Production) -> Result<()> {
+    power_cut_of(production, "n2")
+}
+
+fn power_cut_of_n3(production: &Production) -> Result<()> {
+    power_cut_of(production, "n3")
+}
+
+fn power_cut_of(production: &Production, name: &str) -> Result<()> {
+    let victim = production.node(name)?;
     Cluster::watch(production)?.lose(victim, Cut::Power, Until::LedgerMoved)
 }
 

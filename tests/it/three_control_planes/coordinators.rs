@@ -1,50 +1,30 @@
 //! Three machines with every role and three coordinators lose the leader during operations, and then the whole site.
 
 use super::site_loss::three_machines_return_from_a_bucket;
-use crate::support::coordinators::{add, add_package, leader, lose_leader, settled};
+use crate::support::clusters::{every_role, with_every_role};
+use crate::support::coordinators::{add, leader, lose_leader, settled};
 use crate::support::expect::{all_ready, ensure_voters, sign_in};
 use crate::support::failover::{BACK, pod_nodes, run_on_one, wait_self_fencing};
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, with_policy};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON};
 use crate::support::nodes::{node_command, wait_removed};
-use crate::support::steps::steps;
 use crate::support::updates::ensure_release;
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
-use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::browser::Browser;
 use quorate_tests::product::kubernetes::kubectl;
-use quorate_tests::product::{Fleet, kubernetes, virtual_ip};
+use quorate_tests::product::{Fleet, kubernetes};
+use quorate_tests::{runner::Steps, steps};
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn the_leader_and_then_the_site_are_lost() -> Result<()> {
-    let (mut fleet, folder) = (
-        Fleet::on_first_node(Lab::open()?, &MEMBERS)?,
-        kit::release(kit::PREVIOUS_PATCH)?,
-    );
-    fleet.add_artifacts(&fleet.lab.debs(&["haproxy", "etcd-server"])?)?;
-    kubernetes::add_parts(&fleet, &folder, &["bin", "images", "debs"])?;
-    kubernetes::install_etcdctl(&fleet)?;
-    virtual_ip::add_artifacts(&fleet)?;
-    let text = kubernetes::with_version(
-        &virtual_ip::file_all_roles(&fleet, CLUSTER, &MEMBERS)?,
-        &folder,
-    )?;
-    let text = with_policy(&text, "{policy: fence}");
-    fleet.apply(&text, FORM)?;
-    add_package(&fleet)?;
-    fleet.add_agent_package()?;
-    steps!(&mut fleet => add_standbys, during_a_join, replaced_from_the_console)?;
-    let manifest = folder.join("manifests/cni.yaml");
-    fleet.nodes.iter().try_for_each(|it| {
-        it.push(&manifest, "/root/cni.yaml", 0o644).and(it.write(
-            "/root/cluster.yaml",
-            &text,
-            0o644,
-        ))
-    })?;
-    steps!(&mut fleet => during_an_upgrade, three_machines_return_from_a_bucket)?;
-    settled(&fleet, 1)
+/// It has no checkpoints, because `during_a_join` needs n1 to lead, and any coordinator may lead after a power cut.
+pub fn the_leader_and_then_the_site_are_lost() -> Steps<Fleet> {
+    Steps::on(with_every_role).chain(steps![
+        add_standbys,
+        during_a_join,
+        replaced_from_the_console,
+        during_an_upgrade,
+        the_site_is_lost,
+    ])
 }
 
 fn add_standbys(fleet: &Fleet) -> Result<()> {
@@ -116,6 +96,7 @@ fn replaced_from_the_console(fleet: &mut Fleet) -> Result<()> {
 
 /// The rollout waits until the lost control plane is back, because the other two are then the quorum.
 fn during_an_upgrade(fleet: &mut Fleet) -> Result<()> {
+    every_role::copy_files_to_all_nodes(fleet)?;
     let folder = kit::release(kit::PREVIOUS)?;
     kubernetes::add_release(fleet, &folder)?;
     let text = kubernetes::with_version(&fleet.applied()?, &folder)?;
@@ -131,4 +112,9 @@ fn during_an_upgrade(fleet: &mut Fleet) -> Result<()> {
     all_ready(fleet, &MEMBERS)?;
     ensure_release(fleet, &folder)?;
     settled(fleet, 3)
+}
+
+fn the_site_is_lost(fleet: &mut Fleet) -> Result<()> {
+    three_machines_return_from_a_bucket(fleet)?;
+    settled(fleet, 1)
 }

@@ -3,17 +3,18 @@
 mod quorum_lost;
 pub mod volume;
 
+use crate::support::clusters::behind_load_balancers;
 use crate::support::expect::all_ready;
 use crate::support::failover::{
     BACK, FAILOVER, node_detail, pod_nodes, run_on_one, running_containers, wait_self_fencing,
     wait_untainted,
 };
-use crate::support::fleets::{FIVE_NODES, FORM, behind_load_balancers, edit, hosts, with_policy};
+use crate::support::fleets::{FIVE_NODES, FORM, hosts, with_policy};
 use crate::support::nodes::make_etcd_leader;
-use crate::support::steps::selected_steps;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::Fleet;
+use quorate_tests::{runner::Steps, steps};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -22,16 +23,26 @@ const OUTAGE: Duration = Duration::from_secs(60);
 /// Ten seconds, and up to half of that as jitter.
 const KUBELET_BACKOFF: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_secs(2);
+const TAINT: &str = "{policy: taint}";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn pods_of_a_dead_node_run_elsewhere_and_a_lost_quorum_is_recovered() -> Result<()> {
-    let mut fleet = behind_load_balancers()?;
-    selected_steps!(&mut fleet => a_worker_loses_power, turn_on_fencing, volume::is_attached_elsewhere, coordinator_and_load_balancer_die, the_etcd_leader_loses_power, quorum_lost::all)
+pub fn pods_of_a_dead_node_run_elsewhere_and_a_lost_quorum_is_recovered() -> Steps<Fleet> {
+    Steps::on(behind_load_balancers)
+        .each(steps![a_worker_loses_power])
+        .prepare(steps![turn_on_fencing])
+        .each(steps![
+            volume::is_attached_elsewhere,
+            coordinator_and_load_balancer_die,
+            the_etcd_leader_loses_power,
+        ])
+        .chain(steps![
+            quorum_lost::from_the_survivor,
+            quorum_lost::the_lost_members_stay_out,
+            quorum_lost::grow_again,
+        ])
 }
 
 fn a_worker_loses_power(fleet: &Fleet) -> Result<()> {
-    fleet.apply(&with_policy(&fleet.applied()?, "{policy: taint}"), FORM)?;
+    fleet.apply(&with_policy(&fleet.applied()?, TAINT), FORM)?;
     let (dies, lives) = run_on_one(fleet, ["w1", "w2"])?;
     pods_move(fleet, dies, lives)
 }
@@ -83,8 +94,9 @@ fn kubelet_retry(host: &Host, since: Instant) -> Result<Duration> {
 }
 
 fn turn_on_fencing(fleet: &Fleet) -> Result<()> {
-    let text = edit(&fleet.applied()?, "policy: taint", "policy: fence")?;
-    fleet.apply(&text, FORM).map(drop)
+    let without_policy = fleet.applied()?.replace(&with_policy("", TAINT), "");
+    fleet.apply(&with_policy(&without_policy, "{policy: fence}"), FORM)?;
+    wait_self_fencing(fleet)
 }
 
 /// They may share a machine. Every node can still reach the control planes, so none may fence itself.

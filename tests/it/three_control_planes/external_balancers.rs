@@ -4,7 +4,6 @@ use crate::support::expect::{all_ready, ensure_says};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, hosts, sh, with_lab_settings};
 use crate::support::nodes::node_command;
 use crate::support::rotation::rotate_to_external;
-use crate::support::steps::selected_steps;
 use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, start_load};
 use crate::support::updates::{UPGRADED, ensure_release};
 use anyhow::{Context, Result, ensure};
@@ -13,19 +12,24 @@ use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::cloud_balancer::Kind::{self, NoHairpin, Passthrough, Proxy};
 use quorate_tests::product::cloud_balancer::{Balancer, Check};
 use quorate_tests::product::load::Access;
-use quorate_tests::product::{Fleet, endpoint, kubernetes, saved};
+use quorate_tests::product::{Fleet, endpoint, kubernetes};
+use quorate_tests::{runner::Steps, steps};
 
 const KINDS: [Kind; 3] = [Proxy, Passthrough, NoHairpin];
 const NODES: [&str; 4] = ["n1", "n2", "n3", "w1"];
 const DELAY: &str = "shutdownDelay: 15s";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_cluster_lives_behind_three_kinds_of_load_balancers() -> Result<()> {
-    let fleet =
-        saved::kept_or(|| kubernetes::fleet_of(Lab::open()?, &NODES, &kit::before_upgrade()?))?;
-    selected_steps!(&fleet => start_balancers, the_error_names_node_local, node_local_cures_it, grow, missing_backends_are_found,
-        restart_without_a_delay, upgrade, rotate, reboot, remove)
+pub fn a_cluster_lives_behind_three_kinds_of_load_balancers() -> Steps<Fleet> {
+    Steps::on(|| kubernetes::fleet_of(Lab::open()?, &NODES, &kit::before_upgrade()?))
+        .prepare(steps![
+            start_balancers,
+            the_error_names_node_local,
+            node_local_cures_it,
+            grow,
+        ])
+        .each(steps![missing_backends_are_found])
+        .prepare(steps![restart_without_a_delay])
+        .each(steps![upgrade, rotate, reboot, remove])
 }
 
 fn balancer(fleet: &Fleet, kind: Kind) -> Balancer<'_> {

@@ -7,23 +7,30 @@ use crate::support::expect::{
 use crate::support::fleets::{CLUSTER, FORM, SOON, api_on, edit};
 use crate::support::nodes::begin_node_command;
 use crate::support::recovery::restore_new_snapshot;
-use crate::support::steps::steps;
 use crate::support::traffic::{finish_without_failures, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::{Fleet, kubernetes};
+use quorate_tests::{runner::Steps, steps};
 
 const HOSTS: [&str; 8] = ["e1", "e2", "e3", "e4", "n1", "n2", "n3", "lb"];
 const FIRST: [&str; 3] = ["e1", "e2", "e3"];
 const LATER: [&str; 3] = ["e2", "e3", "e4"];
 const MANIFESTS: &str = "/etc/kubernetes/manifests";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_cluster_with_external_etcd_through_its_life() -> Result<()> {
+pub fn a_cluster_with_external_etcd_through_its_life() -> Steps<Fleet> {
+    Steps::on(enrolled_hosts)
+        .prepare(steps![form])
+        .each(steps![rebuild_member])
+        .prepare(steps![replace_etcd_node, replace_control_plane])
+        .each(steps![renew, restore_snapshot])
+        .with_checkpoints()
+}
+
+fn enrolled_hosts() -> Result<Fleet> {
     let fleet = kubernetes::fleet(Lab::open()?, &HOSTS)?;
     fleet.add_artifacts(&fleet.lab.debs(&["etcd-server", "etcd-client"])?)?;
-    steps!(&fleet => form, rebuild_member, replace_etcd_node, replace_control_plane, renew, restore_snapshot)
+    Ok(fleet)
 }
 
 /// Exactly the nodes in `etcd` vote, and the API servers and kubeadm-config list exactly them.

@@ -6,21 +6,20 @@
 mod inject;
 mod operations;
 mod operator;
-mod schedule;
+pub mod schedule;
 
 use crate::support::expect::ask_api_server;
-use crate::support::production::{Production, production_steps};
+use crate::support::production::Production;
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use operator::Operator;
 use quorate_tests::lab::eventually;
+use quorate_tests::{runner::Steps, steps};
 use schedule::Event;
 use std::time::{Duration, Instant};
 
-#[test]
-#[ignore = "runs in tests/run faults, and for a few minutes in tests/run full"]
-fn random_operations_and_faults() -> Result<()> {
-    production_steps![random_events]
+pub fn random_operations_and_faults() -> Steps<Production> {
+    Steps::on(Production::boot).each(steps![random_events])
 }
 
 fn setting(name: &str, default: u64) -> Result<u64> {

@@ -8,20 +8,30 @@ use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::haproxy::Listener;
 use quorate_tests::product::load::{Access, Target};
 use quorate_tests::product::{Fleet, endpoint, etcd, haproxy, kubernetes};
+use quorate_tests::{runner::Steps, steps};
 use std::net::Ipv6Addr;
 
+const BALANCER: &str = "balancer";
 const RIGHT: u16 = 6443;
 const WITHOUT_N3: u16 = 7002;
 const TERMINATING: u16 = 7004;
 const SECOND: u16 = 7006;
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn control_planes_form_on_ipv6_behind_an_external_load_balancer() -> Result<()> {
-    let fleet = kubernetes::fleet(Lab::open()?, &MEMBERS)?;
-    let balancer = fleet.lab.host("balancer")?;
+pub fn control_planes_form_on_ipv6_behind_an_external_load_balancer() -> Steps<Fleet> {
+    Steps::on(|| kubernetes::fleet(Lab::open()?, &MEMBERS))
+        .prepare(steps![start_the_load_balancer, form_despite_a_power_cut])
+        .each(steps![
+            ensure_ipv6,
+            wrong_listeners_are_refused,
+            rotate_to_a_second_listener,
+        ])
+        .with_checkpoints()
+}
+
+fn start_the_load_balancer(fleet: &Fleet) -> Result<()> {
+    let balancer = fleet.lab.host(BALANCER)?;
     haproxy::install(&fleet.lab, &balancer)?;
-    let members = hosts(&fleet, &MEMBERS)?;
+    let members = hosts(fleet, &MEMBERS)?;
     haproxy::serve(
         &balancer,
         &[
@@ -33,24 +43,31 @@ fn control_planes_form_on_ipv6_behind_an_external_load_balancer() -> Result<()> 
             },
             api_listener(SECOND, &members),
         ],
-    )?;
-    let at = |port| Target::ip6(&balancer, port);
-    let right = format!("'{}'", at(RIGHT));
-    let file = kubernetes::file_external(&fleet, CLUSTER, &right, &MEMBERS, &[])?;
-    form_despite_a_power_cut(&fleet, &with_ipv6(&fleet, &file)?)?;
-    ensure_ipv6(&fleet)?;
+    )
+}
 
+fn listener(fleet: &Fleet, port: u16) -> Result<Target> {
+    Ok(Target::ip6(&fleet.lab.find(BALANCER)?, port))
+}
+
+fn wrong_listeners_are_refused(fleet: &Fleet) -> Result<()> {
     for (port, why) in [
         (WITHOUT_N3, "never leads to n3"),
         (TERMINATING, "does not pass TLS through"),
     ] {
-        let printed = endpoint::refused_external(&fleet, CLUSTER, &at(port))?;
+        let printed = endpoint::refused_external(fleet, CLUSTER, &listener(fleet, port)?)?;
         ensure!(printed.contains(why), "{port}: no {why:?} in: {printed}");
-        endpoint::wait_converged(&fleet, CLUSTER, &at(RIGHT))?;
+        endpoint::wait_converged(fleet, CLUSTER, &listener(fleet, RIGHT)?)?;
     }
-    let access = Access::kubernetes(members[0])?;
-    rotate_to_external(&fleet, &access, &at(RIGHT), &at(SECOND))?;
-    all_ready(&fleet, &MEMBERS)
+    Ok(())
+}
+
+fn rotate_to_a_second_listener(fleet: &Fleet) -> Result<()> {
+    let access = Access::kubernetes(fleet.node("n1")?)?;
+    let from = listener(fleet, RIGHT)?;
+    let to = listener(fleet, SECOND)?;
+    rotate_to_external(fleet, &access, &from, &to)?;
+    all_ready(fleet, &MEMBERS)
 }
 
 /// A correct listener for API servers.
@@ -63,8 +80,10 @@ fn api_listener<'a>(port: u16, members: &[&'a Host]) -> Listener<'a> {
 }
 
 /// The bootstrap node loses power when etcd has a learner, but Kubernetes has none of its initial objects.
-fn form_despite_a_power_cut(fleet: &Fleet, text: &str) -> Result<()> {
-    let operation = fleet.begin_apply(text)?;
+fn form_despite_a_power_cut(fleet: &Fleet) -> Result<()> {
+    let right = format!("'{}'", listener(fleet, RIGHT)?);
+    let file = kubernetes::file_external(fleet, CLUSTER, &right, &MEMBERS, &[])?;
+    let operation = fleet.begin_apply(&with_ipv6(fleet, &file)?)?;
     let n1 = fleet.node("n1")?;
     eventually(FORM, "a learner", || {
         // Until the manifest exists, etcdctl would dial the IPv4 loopback address, and hang for longer than the learner lasts.

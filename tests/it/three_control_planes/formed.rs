@@ -3,28 +3,57 @@
 mod ordinary_inputs;
 
 use crate::support::adoption::pods_settled;
+use crate::support::clusters::behind_load_balancers;
 use crate::support::expect::{all_ready, says_nothing_to_do, system_field, wait_status_has};
-use crate::support::fleets::{
-    CLUSTER, FIVE_NODES, FORM, MEMBERS, SOON, api_on, behind_load_balancers, edit, hosts,
-};
+use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, MEMBERS, SOON, api_on, edit, hosts};
 use crate::support::nodes::{drill_control_plane, run_drill, stop_cluster};
 use crate::support::recovery::has_config_map;
 use crate::support::secrets::ensure_no_leaks;
-use crate::support::steps::selected_steps;
 use anyhow::{Result, ensure};
+use ordinary_inputs::{access, addons, drains, network, packages, secrets};
 use quorate_tests::lab::{Host, each, eventually};
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::load::{Access, serves_as};
 use quorate_tests::product::{Fleet, kubernetes};
+use quorate_tests::{runner::Steps, steps};
 use std::net::SocketAddr;
 
 const DELETE_ORPHANS: &str = "orphans: {after: 60s}\n";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_formed_cluster_is_as_its_file_says_and_takes_ordinary_inputs() -> Result<()> {
-    let mut fleet = behind_load_balancers()?;
-    selected_steps!(&mut fleet => nodes_are_as_the_file_says, ensure_no_leaks, kubeconfig_works, drill_control_plane, drill_a_pod, a_node_object_is_orphaned, drill_a_node, the_orphan_is_deleted, stop_and_start, ordinary_inputs::all)
+pub fn a_formed_cluster_is_as_its_file_says_and_takes_ordinary_inputs() -> Steps<Fleet> {
+    Steps::on(behind_load_balancers)
+        .each(steps![
+            nodes_are_as_the_file_says,
+            ensure_no_leaks,
+            kubeconfig_works,
+            drill_control_plane,
+            drill_a_pod,
+        ])
+        .chain(steps![
+            a_node_object_is_orphaned,
+            drill_a_node,
+            the_orphan_is_deleted
+        ])
+        .each(steps![
+            stop_and_start,
+            secrets::kubelets_serve_with_the_clusters_ca,
+            secrets::a_name_of_the_api_server_is_refused,
+            secrets::an_edited_file_shows_no_secret,
+            secrets::a_failed_join_leaves_no_password,
+            drains::a_pod_without_a_controller,
+            drains::a_drain_waits_for_a_budget,
+            packages::a_further_package_reaches_running_nodes,
+            addons::helm_4_upgrades_an_edited_object,
+            network::a_node_has_both_families,
+            network::a_foreign_dns_address_is_a_warning,
+            network::a_node_without_services_is_named,
+            network::the_kubelets_fatal_line_comes_first,
+            access::a_viewers_plan_has_no_value,
+            access::tokens_end_with_their_user,
+            access::another_users_paths_are_confirmed,
+            access::files_of_an_adopted_cluster,
+            access::a_workers_token_yields_no_control_plane,
+        ])
 }
 
 fn nodes_are_as_the_file_says(fleet: &Fleet) -> Result<()> {
@@ -157,5 +186,5 @@ fn stop_and_start(fleet: &Fleet) -> Result<()> {
         has_config_map(fleet.node("n2")?, "kept")?,
         "the data was lost"
     );
-    Ok(())
+    fleet.wait_health(CLUSTER, "healthy", FORM).map(drop)
 }

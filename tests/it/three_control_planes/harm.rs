@@ -1,4 +1,4 @@
-//! Faults and operations in which quorate must do no harm that plain Kubernetes would not do. Each step can also run alone.
+//! Faults and operations in which quorate must do no harm that plain Kubernetes would not do.
 
 mod coordinator_ca;
 pub mod coordinators;
@@ -7,13 +7,11 @@ mod rollouts;
 mod window;
 mod withdrawal;
 
-use crate::support::production::production_steps;
-use anyhow::Result;
+use crate::support::production::Production;
+use quorate_tests::{runner::Steps, steps};
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn quorate_does_no_harm() -> Result<()> {
-    production_steps![
+pub fn quorate_does_no_harm() -> Steps<Production> {
+    Steps::on(Production::boot).each(steps![
         fencing::an_agent_is_stopped,
         fencing::etcd_crashes_without_a_coordinator,
         fencing::two_machines_lose_power,
@@ -33,5 +31,5 @@ fn quorate_does_no_harm() -> Result<()> {
         rollouts::a_refusal_after_the_drain_ends_the_reboot,
         rollouts::all_nodes_reboot_unnoticed,
         rollouts::a_key_rotation_drains_and_spares_a_workflow,
-    ]
+    ])
 }

@@ -2,18 +2,21 @@
 //!
 //! The lab's shared directory stands in for a file server, and quorate 9.0.0 is today's under another version.
 
-mod flags;
+pub mod flags;
 mod vendor;
 
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON, sh};
-use crate::support::steps::{selected_steps, timed};
-use anyhow::{Context, Result, ensure};
+use crate::support::timing::timed;
+use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, Lab, Output, each, eventually};
 use quorate_tests::product::browser::Browser;
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::visitors::visit;
-use quorate_tests::product::{saved, virtual_ip};
+use quorate_tests::product::{Fleet, virtual_ip};
+use quorate_tests::runner::{Steps, Subject};
+use quorate_tests::steps;
+use std::borrow::Borrow;
 use std::cell::RefCell;
 use std::net::Ipv4Addr;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -26,50 +29,74 @@ const PASSWORD: &str = "it's-a-$ecret-7391";
 const SECRET_PART: &str = "ecret-7391";
 const FIRST_NOTE: &str = "Written on one machine";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn an_application_ships_as_one_file() -> Result<()> {
-    with_customer(|customer| {
-        selected_steps!(customer => damaged_files, interrupted_start, fills_in_the_form, runs_it_again, foreign_file, adds_two_machines,
-            expired_licence, uploaded_update, failed_update, rejected_update, loses_the_first_machine, settings_without_it)
-    })
+pub fn an_application_ships_as_one_file() -> Steps<Customer> {
+    Steps::on(Customer::with_bare_machines)
+        .each(steps![damaged_files])
+        .prepare(steps![interrupted_start, fills_in_the_form])
+        .each(steps![runs_it_again, foreign_file])
+        .prepare(steps![adds_two_machines, expired_licence, uploaded_update])
+        .chain(steps![failed_update, rejected_update])
+        .each(steps![loses_the_first_machine, settings_without_it])
 }
 
-fn with_customer(steps: impl FnOnce(&Customer<'_>) -> Result<()>) -> Result<()> {
-    let lab = match std::env::var_os("QUORATE_LAB_ATTACH").filter(|value| value == "1") {
-        Some(_) => saved::kept()?.lab,
-        None => {
-            let lab = Lab::open()?;
-            lab.hosts(&["n1", "n2", "n3", "spare"])?;
-            lab
-        }
-    };
-    let customer = Customer {
-        lab: &lab,
-        browser: Browser::start(&lab)?,
-        harm: RefCell::default(),
-    };
-    let outcome = steps(&customer);
-    if outcome.is_err() {
-        let _ = customer.page("failure", "body", "");
-    }
-    outcome?;
-    let harm = customer.harm.take();
-    ensure!(harm.is_empty(), "visits have failed: {harm:#?}");
-    customer.browser.ensure_no_errors()
-}
-
-struct Customer<'a> {
-    lab: &'a Lab,
-    browser: Browser<'a>,
-    /// It fails the test only after the last step.
+pub struct Customer {
+    browser: Browser,
+    /// The failed visits. They fail the step only at its end.
     harm: RefCell<Vec<String>>,
+    /// It only holds the lab, because the installer sets up the machines.
+    fleet: Fleet,
 }
 
-impl Customer<'_> {
+impl Borrow<Fleet> for Customer {
+    fn borrow(&self) -> &Fleet {
+        &self.fleet
+    }
+}
+
+impl Subject for Customer {
+    fn on(fleet: Fleet) -> Result<Self> {
+        Ok(Customer {
+            browser: Browser::start(&fleet.lab)?,
+            harm: RefCell::default(),
+            fleet,
+        })
+    }
+
+    fn run(&mut self, step: fn(&mut Self) -> Result<()>) -> Result<()> {
+        let outcome = step(self);
+        if outcome.is_err() {
+            let _ = self.page("failure", "body", "");
+        }
+        // Both are collected after a failure too, so that they do not count against the next step.
+        let harm = self.harm.take();
+        let browser_errors = self.browser.ensure_no_errors();
+        outcome?;
+        ensure!(harm.is_empty(), "visits have failed: {harm:#?}");
+        browser_errors
+    }
+
+    fn is_healthy(&self) -> bool {
+        let serves = |host: &Host| host.running() && visit((host.ip(), 30080).into()).is_ok();
+        let hosts = self.lab().all();
+        let served = eventually(SOON, "a machine to serve the application", || {
+            let is_served = self.lab().beside_hosts(|| hosts.iter().any(serves))?;
+            Ok(is_served.then_some(()))
+        });
+        served.is_ok()
+    }
+}
+
+impl Customer {
+    fn with_bare_machines() -> Result<Self> {
+        Self::on(Fleet::of_hosts(Lab::open()?, &["n1", "n2", "n3", "spare"])?)
+    }
+
+    fn lab(&self) -> &Lab {
+        &self.fleet.lab
+    }
+
     fn host(&self, name: &str) -> Result<Host> {
-        let mut all = self.lab.all().into_iter();
-        all.find(|host| host.name() == name).context("no such host")
+        self.lab().find(name)
     }
 
     /// Types a line in the directory of the vendor's files.
@@ -94,7 +121,7 @@ impl Customer<'_> {
         Ok(())
     }
 
-    fn signs_in(&self) -> Result<&Browser<'_>> {
+    fn signs_in(&self) -> Result<&Browser> {
         self.browser
             .open(&sh(&self.host("n1")?, "quorate console")?)?;
         self.browser.shows("header", "admin", SOON)?;
@@ -113,7 +140,7 @@ impl Customer<'_> {
     fn gives_licence(&self, file: &str) -> Result<()> {
         self.browser.fill(
             "licence",
-            &std::fs::read_to_string(self.lab.storage().join(file))?,
+            &std::fs::read_to_string(self.lab().storage().join(file))?,
         )?;
         self.browser.click("Continue")
     }
@@ -121,7 +148,7 @@ impl Customer<'_> {
     fn uploads(&self, file: &str) -> Result<()> {
         self.signs_in()?.click("Update")?;
         self.browser
-            .fill("upload", &self.lab.storage().join(file).to_string_lossy())?;
+            .fill("upload", &self.lab().storage().join(file).to_string_lossy())?;
         self.browser.click("Upload")
     }
 
@@ -166,7 +193,7 @@ impl Customer<'_> {
     fn awaits_notes(&self, at: Ipv4Addr) -> Result<()> {
         timed("the notes are back", || {
             eventually(4 * SOON, "the database to answer", || {
-                self.lab
+                self.lab()
                     .beside_hosts(|| visit((at, 30080).into()))?
                     .map(Some)
             })
@@ -189,7 +216,7 @@ impl Customer<'_> {
             }
             failed
         };
-        let visitor = self.lab.beside_hosts(|| std::thread::spawn(visits))?;
+        let visitor = self.lab().beside_hosts(|| std::thread::spawn(visits))?;
         let outcome = change();
         drop(stop);
         let failed = visitor.join().expect("no panic");
@@ -199,8 +226,8 @@ impl Customer<'_> {
     }
 }
 
-fn damaged_files(customer: &Customer<'_>) -> Result<()> {
-    let file = installer(customer.lab, Release::First)?;
+fn damaged_files(customer: &Customer) -> Result<()> {
+    let file = installer(customer.lab(), Release::First)?;
     let alter = "printf changed | dd of=bad.run bs=1M seek=300 conv=notrunc status=none";
     customer.is_refused(
         "n1",
@@ -215,8 +242,8 @@ fn damaged_files(customer: &Customer<'_>) -> Result<()> {
     .map(drop)
 }
 
-fn interrupted_start(customer: &Customer<'_>) -> Result<()> {
-    let file = installer(customer.lab, Release::First)?;
+fn interrupted_start(customer: &Customer) -> Result<()> {
+    let file = installer(customer.lab(), Release::First)?;
     let kill = "until grep -qs Copying /root/log; do kill -0 $! || break; sleep 0.5; done; cat /root/log; kill -9 $!; wait";
     ensure_says(
         &customer.types("n1", &format!("./{file} >/root/log 2>&1 & {kill}"))?,
@@ -228,7 +255,7 @@ fn interrupted_start(customer: &Customer<'_>) -> Result<()> {
     customer.page("licence", "main", "Your licence").map(drop)
 }
 
-fn fills_in_the_form(customer: &Customer<'_>) -> Result<()> {
+fn fills_in_the_form(customer: &Customer) -> Result<()> {
     let browser = customer.signs_in()?;
     browser.open("/application/licence")?;
     browser.fill("licence", "the invoice")?;
@@ -236,7 +263,7 @@ fn fills_in_the_form(customer: &Customer<'_>) -> Result<()> {
     customer.page("wrong-licence", "main .bad", "not valid")?;
     customer.gives_licence("vendor.licence")?;
     customer.page("settings", "main", "Data directory")?;
-    std::fs::create_dir_all(customer.lab.storage().join("data/notes"))?;
+    std::fs::create_dir_all(customer.lab().storage().join("data/notes"))?;
     browser.fill("'notes.heading'", HEADING)?;
     browser.fill(
         "'notes.database.directory'",
@@ -255,8 +282,8 @@ fn fills_in_the_form(customer: &Customer<'_>) -> Result<()> {
     customer.writes(&customer.link("#open")?, "1.0.0", FIRST_NOTE)
 }
 
-fn runs_it_again(customer: &Customer<'_>) -> Result<()> {
-    let file = installer(customer.lab, Release::First)?;
+fn runs_it_again(customer: &Customer) -> Result<()> {
+    let file = installer(customer.lab(), Release::First)?;
     let line =
         format!("./{file} --yes; quorate application status -o json; quorate cluster export notes");
     ensure_says(
@@ -273,8 +300,8 @@ fn runs_it_again(customer: &Customer<'_>) -> Result<()> {
     Ok(())
 }
 
-fn foreign_file(customer: &Customer<'_>) -> Result<()> {
-    let (file, n1) = (vendor::foreign(customer.lab)?, customer.host("n1")?);
+fn foreign_file(customer: &Customer) -> Result<()> {
+    let (file, n1) = (vendor::foreign(customer.lab())?, customer.host("n1")?);
     let state = || {
         sh(
             &n1,
@@ -290,13 +317,18 @@ fn foreign_file(customer: &Customer<'_>) -> Result<()> {
     )?;
     customer.uploads(&file)?;
     customer.page("foreign-file", "main .bad", "another vendor")?;
+    let first = installer(customer.lab(), Release::First)?;
+    sh(
+        &n1,
+        &format!("cd {}; head -c 20M {first} >bad.run", Lab::STORAGE),
+    )?;
     customer.uploads("bad.run")?;
     customer.page("truncated-file", "main .bad", "incomplete")?;
     ensure!(state()? == before);
-    Ok(std::fs::remove_file(customer.lab.storage().join(file))?)
+    Ok(std::fs::remove_file(customer.lab().storage().join(file))?)
 }
 
-fn adds_two_machines(customer: &Customer<'_>) -> Result<()> {
+fn adds_two_machines(customer: &Customer) -> Result<()> {
     let (browser, n1) = (customer.signs_in()?, customer.host("n1")?);
     browser.open(&customer.link("#machines .button")?)?;
     browser.click("Create the line")?;
@@ -319,8 +351,8 @@ fn adds_two_machines(customer: &Customer<'_>) -> Result<()> {
     customer.writes(&customer.link("#open")?, "1.0.0", "Written on three")
 }
 
-fn expired_licence(customer: &Customer<'_>) -> Result<()> {
-    let file = installer(customer.lab, Release::Update)?;
+fn expired_licence(customer: &Customer) -> Result<()> {
+    let file = installer(customer.lab(), Release::Update)?;
     customer.signs_in()?.open("/application/licence")?;
     customer.gives_licence("vendor.expired")?;
     customer.under_visits(virtual_ip::ADDRESS, || {
@@ -328,10 +360,10 @@ fn expired_licence(customer: &Customer<'_>) -> Result<()> {
     })?;
     customer.uploads(&file)?;
     customer.page("blocked", "#refusals", "expired")?;
-    Ok(std::fs::remove_file(customer.lab.storage().join(file))?)
+    Ok(std::fs::remove_file(customer.lab().storage().join(file))?)
 }
 
-fn uploaded_update(customer: &Customer<'_>) -> Result<()> {
+fn uploaded_update(customer: &Customer) -> Result<()> {
     customer.signs_in()?.open("/application/licence")?;
     customer.gives_licence("vendor.licence")?;
     customer.browser.shows("main", "1.1.0 is <b>faster", SOON)?;
@@ -346,22 +378,22 @@ fn uploaded_update(customer: &Customer<'_>) -> Result<()> {
     )
 }
 
-fn failed_update(customer: &Customer<'_>) -> Result<()> {
+fn failed_update(customer: &Customer) -> Result<()> {
     rolls_back(customer, Release::Crashing, "the migration has a bug")
 }
 
-fn rejected_update(customer: &Customer<'_>) -> Result<()> {
+fn rejected_update(customer: &Customer) -> Result<()> {
     rolls_back(customer, Release::Rejected, "incomplete-job")
 }
 
 /// The file is run on a machine that was added later.
-fn rolls_back(customer: &Customer<'_>, release: Release, cause: &str) -> Result<()> {
-    let file = installer(customer.lab, release)?;
+fn rolls_back(customer: &Customer, release: Release, cause: &str) -> Result<()> {
+    let file = installer(customer.lab(), release)?;
     let line = format!("./{file} --yes");
     customer.under_visits(virtual_ip::ADDRESS, || {
         customer.is_refused("n3", &line, cause)
     })?;
-    std::fs::remove_file(customer.lab.storage().join(&file))?;
+    std::fs::remove_file(customer.lab().storage().join(&file))?;
     customer.signs_in()?;
     customer.page("rolled-back", "#failure", "1.1.0 is running")?;
     let image = kubectl(
@@ -377,7 +409,7 @@ fn rolls_back(customer: &Customer<'_>, release: Release, cause: &str) -> Result<
     )
 }
 
-fn loses_the_first_machine(customer: &Customer<'_>) -> Result<()> {
+fn loses_the_first_machine(customer: &Customer) -> Result<()> {
     let (browser, n2) = (customer.signs_in()?, customer.host("n2")?);
     browser.click("Sign in on each")?;
     customer.page("consoles", "main", "Sign in on n2")?;
@@ -399,7 +431,7 @@ fn loses_the_first_machine(customer: &Customer<'_>) -> Result<()> {
     ensure_says(&customer.types("n2", pull)?, 0, &[])
 }
 
-fn settings_without_it(customer: &Customer<'_>) -> Result<()> {
+fn settings_without_it(customer: &Customer) -> Result<()> {
     let n1 = customer.host("n1")?;
     if n1.running() {
         n1.power_cut()?;

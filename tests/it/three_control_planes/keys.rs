@@ -1,5 +1,6 @@
 //! A running cluster gets the `security` section, and then all of its keys are rotated while clients use it.
 
+use crate::support::clusters::with_one_worker;
 use crate::support::encryption::add_security;
 use crate::support::expect::{
     all_ready, ensure_apply_fails, ensure_serves, says_nothing_to_do, system_field,
@@ -7,46 +8,36 @@ use crate::support::expect::{
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, api_on, hosts, sh};
 use crate::support::nodes::kill;
 use crate::support::recovery::{kubectl_retried, recover, snapshot_on};
-use crate::support::steps::{steps, timed};
 use crate::support::traffic::{finish_without_failures, without_failed_requests};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
-use quorate_tests::lab::{Lab, eventually};
+use quorate_tests::lab::eventually;
 use quorate_tests::product::kubernetes::{self, kubectl};
 use quorate_tests::product::load::{Access, Load};
 use quorate_tests::product::{Fleet, etcd};
+use quorate_tests::{runner::Steps, steps};
 use std::time::Duration;
 
 const NODES: [&str; 4] = ["n1", "n2", "n3", "w1"];
 const STAGES: Duration = Duration::from_secs(1200);
+/// Names the snapshot from before the rotation and the node that has it. The file is on the coordinator's host.
+const SNAPSHOT: &str = "/root/snapshot-and-holder";
 const HOST_NETWORK: &str = r#"--overrides={"spec": {"hostNetwork": true}}"#;
 const KUBECTL: &str = "kubectl --kubeconfig /etc/kubernetes/admin.conf";
 const ETCD: &str =
     "etcdctl --endpoints https://127.0.0.1:2379 --cacert /etc/kubernetes/pki/etcd/ca.crt";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_running_cluster_is_secured_and_all_keys_are_rotated() -> Result<()> {
-    let fleet = kubernetes::fleet(Lab::open()?, &[&NODES[..], &["lb1"]].concat())?;
-    fleet.apply(
-        &kubernetes::file(&fleet, CLUSTER, &MEMBERS, &["w1"], Some("lb1"))?,
-        FORM,
-    )?;
-    steps!(&fleet => secure, is_secure, start_callers)?;
-    let (snapshot, holder) = snapshot_on(&fleet, &MEMBERS)?;
-    steps!(&fleet => trust_both, complete, no_call_failed, old_keys_are_refused)?;
-    timed("restore", || {
-        recover(
-            &fleet,
-            &format!("--snapshot {snapshot} --from-member {holder}"),
-        )?;
-        let secret = kubectl_retried(
-            fleet.node(&holder)?,
-            &["get", "secret", "early", "-o", "jsonpath={.data.a}"],
-        )?;
-        ensure!(secret == "Yg==", "{secret}");
-        only_new_cas_are_published(&fleet, &holder)
-    })
+/// It has no checkpoints, because the callers would count a power cut as failed calls.
+pub fn a_running_cluster_is_secured_and_all_keys_are_rotated() -> Steps<Fleet> {
+    Steps::on(with_one_worker)
+        .prepare(steps![secure])
+        .each(steps![is_secure])
+        .prepare(steps![start_callers, take_a_snapshot, trust_both, complete])
+        .each(steps![
+            no_call_failed,
+            old_keys_are_refused,
+            restore_from_before_the_rotation,
+        ])
 }
 
 fn secure(fleet: &Fleet) -> Result<()> {
@@ -162,6 +153,12 @@ fn start_callers(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
+fn take_a_snapshot(fleet: &Fleet) -> Result<()> {
+    let (snapshot, holder) = snapshot_on(fleet, &MEMBERS)?;
+    let noted = format!("{snapshot} {holder}");
+    fleet.coordinator.write(SNAPSHOT, noted, 0o644)
+}
+
 /// Starts a stage or two, and kills the coordinator when each of them has reached the second control plane.
 fn rotate(fleet: &Fleet, flags: &[&str], stages: &[&str]) -> Result<()> {
     let command = [&["certificates", "rotate", "--yes", "--no-wait"], flags].concat();
@@ -218,6 +215,21 @@ fn old_keys_are_refused(fleet: &Fleet) -> Result<()> {
     ensure!(etcd::voters(n1)?.len() == 3);
     all_ready(fleet, &NODES)?;
     ensure_serves(fleet, "n1")
+}
+
+fn restore_from_before_the_rotation(fleet: &Fleet) -> Result<()> {
+    let noted = fleet.coordinator.read_text(SNAPSHOT)?;
+    let (snapshot, holder) = noted.split_once(' ').context("no snapshot is noted")?;
+    recover(
+        fleet,
+        &format!("--snapshot {snapshot} --from-member {holder}"),
+    )?;
+    let secret = kubectl_retried(
+        fleet.node(holder)?,
+        &["get", "secret", "early", "-o", "jsonpath={.data.a}"],
+    )?;
+    ensure!(secret == "Yg==", "{secret}");
+    only_new_cas_are_published(fleet, holder)
 }
 
 /// Tries the old admin.conf, token and etcd certificate on each server, and the old certificate for kubelets on the worker. The clients

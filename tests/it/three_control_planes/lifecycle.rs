@@ -1,4 +1,4 @@
-//! The production cluster through its life. Each step starts from the cluster that the step before it left.
+//! The production cluster through its life.
 
 use super::any_machine::{self, console};
 use super::harm::{coordinators, fencing};
@@ -8,7 +8,7 @@ use crate::support::certificates::{
 use crate::support::expect::{all_ready, ensure_nodes, ensure_serves, ensure_voters};
 use crate::support::fleets::CLUSTER;
 use crate::support::nodes::{ensure_leadership_transfer, make_etcd_leader, node_command};
-use crate::support::production::{LEASE_HOLDERS, Production, ledger, production_steps};
+use crate::support::production::{LEASE_HOLDERS, Production, ledger};
 use crate::support::recovery::{recover, recover_with_answer, restore_new_snapshot, snapshot_on};
 use crate::support::rotation::move_clients;
 use crate::support::traffic::{ensure_undisturbed, start_load, without_failed_requests_at};
@@ -16,22 +16,22 @@ use anyhow::{Context, Result, ensure};
 use quorate_tests::product::load::Target;
 use quorate_tests::product::packages::are_unoptimized;
 use quorate_tests::product::{Fleet, endpoint, etcd, kubernetes, virtual_ip};
+use quorate_tests::{runner::Steps, steps};
 
-#[test]
-fn a_cluster_through_its_life() -> Result<()> {
-    production_steps![
-        any_machine::power_cut_of_the_leader,
-        any_machine::partition_of_the_holder,
-        any_machine::haproxy_stops,
-        any_machine::drill_of_a_follower,
-        fencing::etcd_pauses_on_two_machines,
-        console::follows_a_cluster,
-        rotate_to_a_name,
-        renew,
-        replace,
-        remove_the_etcd_leader,
-        restore
-    ]
+pub fn a_cluster_through_its_life() -> Steps<Production> {
+    Steps::on(Production::boot)
+        .each(steps![
+            any_machine::power_cut_of_the_leader,
+            any_machine::partition_of_the_holder,
+            any_machine::haproxy_stops,
+            any_machine::drill_of_a_follower,
+            fencing::etcd_pauses_on_two_machines,
+            console::follows_a_cluster,
+        ])
+        .prepare(steps![rotate_to_a_name])
+        .each(steps![renew, replace])
+        .chain(steps![remove_the_etcd_leader, restore])
+        .with_checkpoints()
 }
 
 fn by_name() -> Target {
@@ -141,14 +141,12 @@ fn restore(cluster: &Production) -> Result<()> {
 }
 
 /// The restore above has two nodes left, which do not fence.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_restore_runs_no_pod_twice_and_replacements_keep_a_coordinator() -> Result<()> {
-    production_steps![
+pub fn a_restore_runs_no_pod_twice_and_replacements_keep_a_coordinator() -> Steps<Production> {
+    Steps::on(Production::boot).each(steps![
         a_source_without_a_kubelet_is_refused,
         restore_after_the_ledger_has_moved,
-        coordinators::the_role_moves_and_the_last_stays
-    ]
+        coordinators::the_role_moves_and_the_last_stays,
+    ])
 }
 
 fn a_source_without_a_kubelet_is_refused(cluster: &Production) -> Result<()> {

@@ -15,47 +15,111 @@ use quorate_tests::lab::{Host, Lab, each};
 use quorate_tests::product::internet::Internet;
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::load::{Access, Load};
-use quorate_tests::product::packages::{are_unoptimized, packages};
-use quorate_tests::product::{kubernetes, virtual_ip, workload};
+use quorate_tests::product::packages::are_unoptimized;
+use quorate_tests::product::{Fleet, kubernetes, virtual_ip, workload};
+use quorate_tests::runner::{Steps, Subject};
+use quorate_tests::steps;
 use sha2::{Digest, Sha256};
+use std::borrow::Borrow;
 use std::time::Instant;
 
 const GUIDE: &str = include_str!("../../../docs/quick-start.md");
 const ENDED: &str = "2026-06-28";
 /// Lab hosts have no time service and share the machine's disk, and their Kubernetes is out of support.
 const WARNINGS: [&str; 3] = ["ClockSync", "DiskSpace", "ReleaseSupport"];
+const INTERNET: &str = "internet";
 const FILE: &str = "/root/cluster.yaml";
 
-#[test]
-fn the_quick_start_word_for_word() -> Result<()> {
-    let (first, next) = (kit::release(kit::VERSION)?, kit::release(kit::NEWEST)?);
-    let packages = packages()?;
-    let lab = Lab::open()?;
-    let hosts = lab.hosts(&["n1", "n2", "n3", "internet"])?;
-    let (nodes, n1) = (&hosts[..3], &hosts[0]);
-    let internet = Internet::start(&lab, &hosts[3])?;
-    internet.release(&first)?;
-    each(nodes, |node| internet.connect(node))?;
-    for package in [&packages.agent, &packages.coordinator] {
-        let name = package.file_name().context("no name")?.to_string_lossy();
-        n1.push(package, &format!("/root/{name}"), 0o644)?;
+pub fn the_quick_start_word_for_word() -> Steps<Machines> {
+    Steps::on(Machines::connected).chain(steps![
+        install_the_coordinator,
+        enroll_the_machines,
+        write_the_cluster_file,
+        form_the_cluster,
+        upgrade_under_load,
+        nothing_is_left_to_do,
+    ])
+}
+
+pub struct Machines {
+    /// Kept hosts have none, because its signing key ends with the process that started it.
+    internet: Option<Internet>,
+    fleet: Fleet,
+}
+
+impl Borrow<Fleet> for Machines {
+    fn borrow(&self) -> &Fleet {
+        &self.fleet
+    }
+}
+
+impl Subject for Machines {
+    fn on(mut fleet: Fleet) -> Result<Self> {
+        fleet.nodes.retain(|host| host.name() != INTERNET);
+        let internet = None;
+        Ok(Machines { internet, fleet })
+    }
+}
+
+impl Machines {
+    /// Nothing is installed on them. n1 has both packages in its home directory.
+    fn connected() -> Result<Self> {
+        let first = kit::release(kit::VERSION)?;
+        // The release is fetched before the test takes the labs.
+        kit::release(kit::NEWEST)?;
+        let fleet = Fleet::of_hosts(Lab::open()?, &["n1", "n2", "n3", INTERNET])?;
+        let internet = Internet::start(&fleet.lab, fleet.node(INTERNET)?)?;
+        internet.release(&first)?;
+        let mut machines = Self::on(fleet)?;
+        let fleet = &machines.fleet;
+        each(&fleet.nodes, |node| internet.connect(node))?;
+        for package in [&fleet.packages.agent, &fleet.packages.coordinator] {
+            let name = package.file_name().context("no name")?.to_string_lossy();
+            machines
+                .n1()?
+                .push(package, &format!("/root/{name}"), 0o644)?;
+        }
+        machines.internet = Some(internet);
+        Ok(machines)
     }
 
-    follow(n1, 1)?;
+    fn n1(&self) -> Result<&Host> {
+        self.fleet.node("n1")
+    }
+
+    fn internet(&self) -> Result<&Internet> {
+        let internet = self.internet.as_ref();
+        internet.context("this step publishes files, so it cannot run on kept hosts")
+    }
+}
+
+fn install_the_coordinator(machines: &Machines) -> Result<()> {
+    follow(machines.n1()?, 1).map(drop)
+}
+
+fn enroll_the_machines(machines: &Machines) -> Result<()> {
+    let n1 = machines.n1()?;
     let printed = follow(n1, 2)?;
-    let mut after = printed.lines().skip_while(|it| !it.starts_with("Paste "));
+    let mut after = printed
+        .lines()
+        .skip_while(|line| !line.starts_with("Paste "));
     let line = after.nth(2).context("no line to paste")?;
-    for node in nodes {
+    for node in &machines.fleet.nodes {
         type_in(node, line)?;
     }
-    ensure_all_connected(n1)?;
+    ensure_all_connected(n1)
+}
+
+fn write_the_cluster_file(machines: &Machines) -> Result<()> {
+    let n1 = machines.n1()?;
     let printed = follow(n1, 3)?;
     ensure!(printed.contains(ENDED), "no word of 1.33's end");
-    n1.write(
-        FILE,
-        for_containers(&internet, &n1.read_text(FILE)?)?,
-        0o600,
-    )?;
+    let text = for_containers(machines.internet()?, &n1.read_text(FILE)?)?;
+    n1.write(FILE, text, 0o600)
+}
+
+fn form_the_cluster(machines: &Machines) -> Result<()> {
+    let n1 = machines.n1()?;
     let printed = follow(n1, 4)?;
     for progress in ["setting up packages: ", "pulling images: "] {
         ensure!(printed.contains(progress), "no line with {progress:?}");
@@ -63,21 +127,20 @@ fn the_quick_start_word_for_word() -> Result<()> {
     for printed in [printed, follow(n1, 5)?] {
         ensure!(printed.contains(ENDED), "no word of 1.33's end");
     }
-    ensure_runs(nodes, &first)?;
+    ensure_runs(&machines.fleet.nodes, &kit::release(kit::VERSION)?)
+}
 
+fn upgrade_under_load(machines: &Machines) -> Result<()> {
+    let Fleet { lab, nodes, .. } = &machines.fleet;
+    let n1 = machines.n1()?;
+    let internet = machines.internet()?;
+    let next = kit::release(kit::NEWEST)?;
     internet.release(&next)?;
     let through = kit::etcd::patch_tag()?;
     internet.publish_images(&kit::etcd::patch_image()?)?;
-    n1.write(
-        FILE,
-        kubernetes::with_version(&n1.read_text(FILE)?, &next)?,
-        0o600,
-    )?;
-    let load = Load::start(
-        &lab,
-        Access::kubernetes(n1)?.writing(),
-        &[virtual_ip::api()],
-    )?;
+    let text = kubernetes::with_version(&n1.read_text(FILE)?, &next)?;
+    n1.write(FILE, text, 0o600)?;
+    let load = Load::start(lab, Access::kubernetes(n1)?.writing(), &[virtual_ip::api()])?;
     // The test is kinder to unoptimized packages, whose agents leave two slow cores little time for the upgrade itself.
     load.at_rate(if are_unoptimized() { 3 } else { 10 });
     load.handshake_every(10.try_into()?);
@@ -91,6 +154,11 @@ fn the_quick_start_word_for_word() -> Result<()> {
             "{node} never had etcd {through}"
         );
     }
+    Ok(())
+}
+
+fn nothing_is_left_to_do(machines: &Machines) -> Result<()> {
+    let n1 = machines.n1()?;
     let again = type_in(n1, "quorate apply -f cluster.yaml")?;
     ensure!(again.contains("Nothing to do"), "{again}");
     type_in(n1, "quorate check").map(drop)

@@ -1,20 +1,19 @@
-//! Pushes to the coordinator, and pods with `imagePullPolicy: Always`. Each step can also run alone.
+//! Pushes to the coordinator, and pods with `imagePullPolicy: Always`.
 
 use crate::support::fleets::{SOON, sh};
-use crate::support::production::{LEASE_HOLDERS, Production, WITHDRAWAL, production_steps};
+use crate::support::production::{LEASE_HOLDERS, Production, WITHDRAWAL};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit::{self, BUSYBOX};
 use quorate_tests::lab::{Host, eventually};
+use quorate_tests::{runner::Steps, steps};
 use serde_json::json;
 use std::time::Instant;
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn images_are_pushed_and_always_pulled() -> Result<()> {
-    production_steps![
+pub fn images_are_pushed_and_always_pulled() -> Steps<Production> {
+    Steps::on(Production::boot).each(steps![
         a_registry_has_the_last_word,
         a_push_outlives_the_coordinators
-    ]
+    ])
 }
 
 fn install_crane(host: &Host) -> Result<()> {

@@ -3,27 +3,18 @@
 use crate::support::coordinators::{settled, unpack_new_release, upgrade};
 use crate::support::expect::says_nothing_to_do;
 use crate::support::fleets::{FORM, released_packages, sh};
-use crate::support::production::{Production, run_on};
+use crate::support::production::Production;
 use anyhow::{Result, ensure};
+use quorate_tests::{runner::Steps, steps};
 
 /// Gives both packages the version `$1`, and the coordinator the program `$2`.
 pub const REPACK: &str = r#"cd /var/tmp/new; for name in agent coordinator; do
 rm -rf tree; dpkg-deb --raw-extract $name.deb tree; sed -i "s/^Version: .*/Version: $1/" tree/DEBIAN/control
 [ $name = agent ] || cp "$2" tree/usr/bin/quorate; dpkg-deb -Znone --build tree $name.deb; done"#;
 
-#[test]
-#[ignore = "runs in tests/run full, if QUORATE_RELEASED is set"]
-fn one_command_upgrades_quorate() -> Result<()> {
-    run_on(
-        "released",
-        &released_packages()?,
-        &[
-            ("from_the_release", |cluster| from_the_release(cluster)),
-            ("past_a_broken_package", |cluster| {
-                past_a_broken_package(cluster)
-            }),
-        ],
-    )
+pub fn one_command_upgrades_quorate() -> Steps<Production> {
+    Steps::on(|| Production::boot_with("released", &released_packages()?))
+        .chain(steps![from_the_release, past_a_broken_package])
 }
 
 /// How many of the machines' six packages have this version.

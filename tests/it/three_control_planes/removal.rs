@@ -1,30 +1,32 @@
 //! Removes and replaces Kubernetes nodes while clients read, write and watch through the load balancer.
 
+use crate::support::clusters::behind_load_balancers;
 use crate::support::expect::{
     all_ready, ensure_nodes, ensure_says, ensure_voters, says_nothing_to_do, wait_status_has,
 };
-use crate::support::fleets::{FORM, MEMBERS, SOON, api_on, behind_load_balancers, without_node};
+use crate::support::fleets::{FORM, MEMBERS, SOON, api_on, without_node};
 use crate::support::nodes::{
     NOTICED, begin_node_command, ensure_leadership_transfer, kill, kill_agents, make_etcd_leader,
     node_command, reinstall, wait_removed,
 };
-use crate::support::steps::selected_steps;
 use crate::support::traffic::{ANSWERED, finish_without_failures, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, each, eventually};
 use quorate_tests::product::load::{Load, RATE};
 use quorate_tests::product::{Fleet, etcd, kubernetes};
+use quorate_tests::{runner::Steps, steps};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
 /// The storage check passes while this file exists.
 const STORAGE_OK: &str = "/run/storage-ok";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn control_planes_and_workers_are_removed_and_replaced() -> Result<()> {
-    let mut fleet = behind_load_balancers()?;
-    selected_steps!(&mut fleet => remove_workers, remove_the_leader_and_join_it_again, replace_a_dead_control_plane, reinstall_in_place)
+pub fn control_planes_and_workers_are_removed_and_replaced() -> Steps<Fleet> {
+    Steps::on(behind_load_balancers)
+        .prepare(steps![remove_workers])
+        .each(steps![remove_the_leader_and_join_it_again])
+        .chain(steps![replace_a_dead_control_plane, reinstall_in_place])
+        .with_checkpoints()
 }
 
 fn load(fleet: &Fleet) -> Result<Load> {

@@ -1,5 +1,5 @@
 //! What goes wrong in a cluster as the years go by. Each fault is made, named by `check`, and mended.
 
-mod members;
-mod nodes;
+pub mod members;
+pub mod nodes;
 mod outage;

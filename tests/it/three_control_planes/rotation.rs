@@ -4,10 +4,10 @@ mod faults;
 mod modes;
 
 use crate::support::certificates::{change_certificates, ensure_san};
+use crate::support::clusters::behind_load_balancers;
 use crate::support::expect::all_ready;
-use crate::support::fleets::{CLUSTER, FIVE_NODES, api_on, behind_load_balancers, hosts};
+use crate::support::fleets::{CLUSTER, FIVE_NODES, api_on, hosts};
 use crate::support::rotation::{ensure_rotated, move_clients};
-use crate::support::steps::selected_steps;
 use crate::support::traffic::{ensure_undisturbed, start_load};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_tests::kit;
@@ -15,6 +15,7 @@ use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::load::Target;
 use quorate_tests::product::{Fleet, by_hand, endpoint};
+use quorate_tests::{runner::Steps, steps};
 use std::time::Duration;
 
 /// Time for a kubelet and kube-proxy to reconnect after being reconfigured.
@@ -22,11 +23,15 @@ const RECONNECT: Duration = Duration::from_secs(60);
 const JOIN: Duration = Duration::from_secs(180);
 const JOIN_LINE: [&str; 4] = ["kubeadm", "token", "create", "--print-join-command"];
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn an_endpoint_moves_despite_faults_and_nodes_join_at_the_new_one() -> Result<()> {
-    let fleet = behind_load_balancers()?;
-    selected_steps!(&fleet => faults::all, move_and_join, modes::all)
+pub fn an_endpoint_moves_despite_faults_and_nodes_join_at_the_new_one() -> Steps<Fleet> {
+    Steps::on(behind_load_balancers)
+        .each(steps![
+            faults::rolled_back_from_every_stage,
+            faults::both_die_in_every_stage,
+            faults::members_are_off,
+        ])
+        .chain(steps![move_and_join, modes::through_every_mode])
+        .with_checkpoints()
 }
 
 fn move_and_join(fleet: &Fleet) -> Result<()> {

@@ -3,16 +3,21 @@
 use crate::support::adoption::{IGNORED, adopt_and_apply};
 use crate::support::backups::{LOCATION, Offsite, SECRET_KEY, back_up, restore};
 use crate::support::certificates::change_certificates;
+use crate::support::clusters::{OWN_KEY, plain_with_own_key, with_one_etcd_machine};
 use crate::support::coordinators::add_package;
 use crate::support::encryption::CONFIG;
 use crate::support::expect::{all_ready, ask_api_server, checked, ensure_serves};
-use crate::support::fleets::{CLUSTER, FORM, MEMBERS, edit, kubernetes_fleet, sh};
+use crate::support::fleets::{CLUSTER, FORM, MEMBERS, edit, sh};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
-use quorate_tests::product::by_hand::kubeadm::Kubeadm;
+use quorate_tests::product::Fleet;
 use quorate_tests::product::kubernetes::{self, kubectl};
-use quorate_tests::product::{Fleet, by_hand};
+use quorate_tests::runner::Steps;
+use quorate_tests::steps;
 use std::time::Duration;
+
+/// The files with which the API server signs in to etcd.
+const ETCD_CLIENT: [&str; 2] = ["apiserver-etcd-client.crt", "apiserver-etcd-client.key"];
 
 /// The cluster has n1 to n3 with every role.
 pub fn three_machines_return_from_a_bucket(fleet: &mut Fleet) -> Result<()> {
@@ -25,49 +30,55 @@ pub fn three_machines_return_from_a_bucket(fleet: &mut Fleet) -> Result<()> {
 }
 
 /// Neither the key nor the add-on's server survives the site. The restore adds a control plane, which needs the key too.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn an_adopted_cluster_returns_with_its_own_encryption_file() -> Result<()> {
-    const KEY: &str = "/etc/own/key.yaml";
-    let (mut fleet, folder) = (kubernetes_fleet(&["n1", "n2"])?, kit::folder()?);
-    let n1 = fleet.node("n1")?.clone();
-    let old = n1.ip().to_string();
-    add_package(&fleet)?;
-    by_hand::prepare(&n1, &folder, by_hand::Role::ControlPlane)?;
-    n1.write(KEY, CONFIG, 0o600)?;
-    let settings = format!(
-        "controlPlaneEndpoint: '{old}:6443'\napiServer:\n  extraArgs: [{{name: encryption-provider-config, value: /keys/key.yaml}}]\n  \
-         extraVolumes: [{{name: keys, hostPath: /etc/own, mountPath: /keys, pathType: Directory}}]\n"
-    );
-    Kubeadm::init(&n1, &folder, &settings)?;
-    all_ready(&fleet, &["n1"])?;
-    adopt_and_apply(&fleet, "n1", &[])?;
-    let addon = served_addon(&fleet, &old)?;
+pub fn an_adopted_cluster_returns_with_its_own_encryption_file() -> Steps<Fleet> {
+    Steps::on(plain_with_own_key)
+        .prepare(steps![adopt_the_cluster, add_backups_and_an_addon])
+        .each(steps![
+            a_backup_with_another_key_fails_its_check,
+            returns_with_a_second_control_plane,
+        ])
+}
+
+fn adopt_the_cluster(fleet: &Fleet) -> Result<()> {
+    add_package(fleet)?;
+    adopt_and_apply(fleet, "n1", &[])
+}
+
+fn add_backups_and_an_addon(fleet: &Fleet) -> Result<()> {
+    let addon = served_addon(fleet, &fleet.node("n1")?.ip().to_string())?;
     let text = edit(
         &fleet.applied()?,
         "\nkubernetes:\n",
         &format!("\nkubernetes:\n  addons: [{addon}]\n"),
     )?;
-    let offsite = with_backups(&fleet, &(text + IGNORED))?;
+    with_backups(fleet, &(text + IGNORED)).map(drop)
+}
 
+/// The same backup has the coordinator's package.
+fn a_backup_with_another_key_fails_its_check(fleet: &Fleet) -> Result<()> {
+    let offsite = Offsite::of(fleet)?;
+    let n1 = fleet.node("n1")?;
     // The API server keeps the key that it has loaded.
-    n1.write(KEY, CONFIG.replace("MDEy", "MDEz"), 0o600)?;
-    let id = back_up(&fleet)?;
+    n1.write(OWN_KEY, CONFIG.replace("MDEy", "MDEz"), 0o600)?;
+    let id = back_up(fleet)?;
     offsite.with_backup(
-        &fleet,
+        fleet,
         "snapshot verify",
         1,
         &["cannot decrypt", "aescbc:v1:first"],
     )?;
-    n1.write(KEY, CONFIG, 0o600)?;
-    ensure!(
-        offsite.package_digest(&id)?
-            == sh(
-                &fleet.coordinator,
-                "sha256sum </var/tmp/quorate-coordinator.deb"
-            )?
-    );
+    n1.write(OWN_KEY, CONFIG, 0o600)?;
+    let added = sh(
+        &fleet.coordinator,
+        "sha256sum </var/tmp/quorate-coordinator.deb",
+    )?;
+    ensure!(offsite.package_digest(&id)? == added);
+    Ok(())
+}
 
+fn returns_with_a_second_control_plane(fleet: &mut Fleet) -> Result<()> {
+    let offsite = Offsite::of(fleet)?;
+    let old = fleet.node("n1")?.ip().to_string();
     let text = fleet.applied()?.replace(&old, "10.77.0.21");
     let text = edit(
         &text,
@@ -75,12 +86,12 @@ fn an_adopted_cluster_returns_with_its_own_encryption_file() -> Result<()> {
         "\n  - {name: n2, address: 10.77.0.22, roles: [control-plane]}\nkubernetes:\n",
     )?;
     lose_and_rebuild(
-        &mut fleet,
+        fleet,
         &offsite,
         "https://10.77.0.21:6443",
         |fleet, verified| {
             ensure!(
-                [KEY, "the add-on site.yaml", "the package quorate-agent"]
+                [OWN_KEY, "the add-on site.yaml", "the package quorate-agent"]
                     .iter()
                     .all(|part| verified.contains(part))
             );
@@ -123,26 +134,30 @@ fn served_addon(fleet: &Fleet, address: &str) -> Result<String> {
 }
 
 /// It has external etcd and quorate's encryption key, and its backup is from the pause of a key rotation.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn a_cluster_returns_at_the_second_attempt() -> Result<()> {
-    const CLIENT: [&str; 2] = ["apiserver-etcd-client.crt", "apiserver-etcd-client.key"];
-    let mut fleet = kubernetes_fleet(&["n1", "e1"])?;
-    fleet.add_artifacts(&fleet.lab.debs(&["etcd-server", "etcd-client"])?)?;
-    let member = format!(
-        "nodes:\n  - {{name: e1, address: {}, roles: [etcd]}}\n",
-        fleet.node("e1")?.ip()
-    );
-    let text = edit(
-        &kubernetes::file_at(&fleet, CLUSTER, None, &["n1"], &[], &[])?,
-        "nodes:\n",
-        &member,
-    )?;
-    // Debian 12 has etcd 3.4.
-    let text = edit(&text, "UniqueMac", "UniqueMac, ExternalEtcdVersion")?;
-    let offsite = with_backups(&fleet, &(text + "security: {}\n"))?;
-    let n1 = fleet.node("n1")?.clone();
-    let old_client = CLIENT.map(|name| n1.read(&format!("/etc/kubernetes/pki/{name}")));
+pub fn a_cluster_returns_at_the_second_attempt() -> Steps<Fleet> {
+    Steps::on(with_one_etcd_machine).chain(steps![
+        add_backups,
+        pause_a_key_rotation,
+        returns_after_failed_attempts,
+        the_key_rotation_completes,
+    ])
+}
+
+fn add_backups(fleet: &Fleet) -> Result<()> {
+    with_backups(fleet, &fleet.applied()?).map(drop)
+}
+
+/// The bucket's host keeps the old client certificate, because no other host survives.
+fn pause_a_key_rotation(fleet: &Fleet) -> Result<()> {
+    let offsite = Offsite::of(fleet)?;
+    for name in ETCD_CLIENT {
+        let content = fleet
+            .node("n1")?
+            .read(&format!("/etc/kubernetes/pki/{name}"))?;
+        offsite
+            .host
+            .write(&format!("/root/{name}"), content, 0o600)?;
+    }
     let keys = [
         "kubernetes-ca",
         "etcd-ca",
@@ -150,8 +165,12 @@ fn a_cluster_returns_at_the_second_attempt() -> Result<()> {
         "service-account",
     ]
     .map(|key| ["--key", key]);
-    change_certificates(&fleet, &[&["rotate"], keys.as_flattened()].concat())?;
+    change_certificates(fleet, &[&["rotate"], keys.as_flattened()].concat())
+}
 
+fn returns_after_failed_attempts(fleet: &mut Fleet) -> Result<()> {
+    let offsite = Offsite::of(fleet)?;
+    let n1 = fleet.node("n1")?;
     let moved = edit(&fleet.applied()?, &format!("{},", n1.ip()), "10.77.0.21,")?;
     let moved = edit(
         &moved,
@@ -159,7 +178,7 @@ fn a_cluster_returns_at_the_second_attempt() -> Result<()> {
         "10.77.0.22,",
     )?;
     lose_and_rebuild(
-        &mut fleet,
+        fleet,
         &offsite,
         "https://10.77.0.21:6443",
         |fleet, verified| {
@@ -168,11 +187,14 @@ fn a_cluster_returns_at_the_second_attempt() -> Result<()> {
             failed_attempts(fleet, &offsite, &moved)?;
             offsite.restore_cluster(fleet, "").map(drop)
         },
-    )?;
+    )
+}
 
+fn the_key_rotation_completes(fleet: &Fleet) -> Result<()> {
+    let offsite = Offsite::of(fleet)?;
     let e1 = fleet.node("e1")?;
-    for (name, content) in CLIENT.into_iter().zip(old_client) {
-        e1.write(&format!("/root/{name}"), content?, 0o600)?;
+    for name in ETCD_CLIENT {
+        e1.copy_from(&offsite.host, &format!("/root/{name}"))?;
     }
     e1.write(
         "/root/ca.crt",
@@ -182,11 +204,11 @@ fn a_cluster_returns_at_the_second_attempt() -> Result<()> {
     let as_before = format!(
         "cd /root; etcdctl --endpoints https://{}:2379 --cacert ca.crt --cert {} --key {} get a",
         e1.ip(),
-        CLIENT[0],
-        CLIENT[1]
+        ETCD_CLIENT[0],
+        ETCD_CLIENT[1]
     );
     sh(e1, &as_before)?;
-    change_certificates(&fleet, &["rotate", "--complete"])?;
+    change_certificates(fleet, &["rotate", "--complete"])?;
     ensure!(
         sh(e1, &as_before).is_err(),
         "etcd accepts the old certificate"
@@ -199,7 +221,7 @@ fn a_cluster_returns_at_the_second_attempt() -> Result<()> {
             .count()
             == 1
     );
-    all_ready(&fleet, &["n1"])
+    all_ready(fleet, &["n1"])
 }
 
 /// One file is refused. The other fails once the API server runs, and what it leaves is not uploaded.

@@ -3,9 +3,8 @@
 
 mod faults;
 
-use crate::support::adoption::{
-    IGNORED, adopt_and_apply, ensure_flag_is_kept, plain_cluster_in_use,
-};
+use crate::support::adoption::{IGNORED, ensure_flag_is_kept};
+use crate::support::clusters::adopted_oldest_release;
 use crate::support::encryption::add_security;
 use crate::support::expect::{
     all_ready, ask_api_server, ensure_apply_fails, ensure_cordoned, ensure_nodes, ensure_says,
@@ -14,27 +13,31 @@ use crate::support::expect::{
 use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, MEMBERS, SOON, edit, hosts};
 use crate::support::nodes::node_command;
 use crate::support::rotation::rotate;
-use crate::support::steps::steps;
 use crate::support::traffic::{
     ensure_undisturbed, start_load, without_failed_requests, without_failed_requests_at,
 };
 use crate::support::updates::{PROGRAMS, Processes, ensure_release};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
-use quorate_tests::lab::{Host, Lab, eventually};
+use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::load::Target;
 use quorate_tests::product::{Fleet, budget, kubernetes, virtual_ip};
+use quorate_tests::{runner::Steps, steps};
 use std::collections::BTreeSet;
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn an_adopted_cluster_grows_is_upgraded_and_rolls_back() -> Result<()> {
-    let folder = kit::release(kit::OLDEST)?;
-    let fleet = kubernetes::fleet_of(Lab::open()?, &FIVE_NODES, &folder)?;
-    virtual_ip::add_artifacts(&fleet)?;
-    plain_cluster_in_use(&fleet, &folder)?;
-    adopt_and_apply(&fleet, "n1", &[])?;
-    steps!(&fleet => grow, faults::jump_is_refused, faults::checks_refuse, faults::flags_that_the_target_lacks, upgrade, edits_are_kept, bad_flag_is_rolled_back, secure, edits_are_kept, remove_what_kubeadm_has_made)
+pub fn an_adopted_cluster_grows_is_upgraded_and_rolls_back() -> Steps<Fleet> {
+    Steps::on(adopted_oldest_release)
+        .prepare(steps![
+            grow,
+            faults::jump_is_refused,
+            faults::checks_refuse,
+            faults::flags_that_the_target_lacks,
+            upgrade,
+        ])
+        .each(steps![edits_are_kept, bad_flag_is_rolled_back])
+        .chain(steps![secure, edits_are_still_kept])
+        .each(steps![remove_what_kubeadm_has_made])
+        .with_checkpoints()
 }
 
 fn secure(fleet: &Fleet) -> Result<()> {
@@ -83,6 +86,10 @@ fn edits_are_kept(fleet: &Fleet) -> Result<()> {
     let capacity = kubernetes::field(n1, "node/w1", ".status.capacity.pods")?;
     ensure!(capacity == "77", "w1 has room for {capacity} pods");
     ensure_serves(fleet, "n1")
+}
+
+fn edits_are_still_kept(fleet: &Fleet) -> Result<()> {
+    edits_are_kept(fleet)
 }
 
 fn upgrade(fleet: &Fleet) -> Result<()> {

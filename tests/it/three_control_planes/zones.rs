@@ -8,40 +8,31 @@ mod cloud;
 use crate::support::expect::{all_ready, ensure_nodes, ensure_says, ensure_voters};
 use crate::support::fleets::{CLUSTER, MEMBERS, SOON, sh};
 use crate::support::production::WITHDRAWAL;
-use crate::support::steps::{is_selected, timed};
 use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::kit::BUSYBOX;
 use quorate_tests::lab::{Host, each, eventually};
 use quorate_tests::product::visitors::{APPLICATIONS, Visitors};
-use quorate_tests::product::{Fleet, kubernetes, probe, saved};
+use quorate_tests::product::{Fleet, kubernetes, probe};
+use quorate_tests::{runner::Steps, steps};
 use std::ops::Range;
 use std::time::Instant;
 
 const ALL: [&str; 7] = ["n1", "n2", "n3", "w1", "w2", "w3", "w4"];
 
-type Step = (&'static str, fn(&mut Fleet) -> Result<()>);
-
-#[test]
-#[ignore = "takes twelve minutes"]
-fn opentofu_grows_a_cluster_to_three_zones_and_back() -> Result<()> {
-    let steps: [Step; 9] = [
-        ("one_zone", one_zone),
-        ("more_workers", more_workers),
-        ("first_replica", |fleet| resize(fleet, 2, 4)),
-        ("second_replica", |fleet| resize(fleet, 3, 4)),
-        ("halted_zone", halted_zone),
-        ("first_removal", |fleet| resize(fleet, 2, 4)),
-        ("last_removal", |fleet| resize(fleet, 1, 4)),
-        ("fewer_workers", |fleet| resize(fleet, 1, 2)),
-        ("destroy", destroy),
-    ];
-    let mut fleet = saved::kept_or(cloud::open)?;
-    cloud::configure(&fleet)?;
-    steps
-        .into_iter()
-        .filter(|step| is_selected(step.0))
-        .try_for_each(|(name, step)| timed(name, || step(&mut fleet)))
+pub fn opentofu_grows_a_cluster_to_three_zones_and_back() -> Steps<Fleet> {
+    Steps::on(cloud::open).chain(steps![
+        cloud::configure,
+        one_zone,
+        more_workers,
+        first_replica,
+        second_replica,
+        halted_zone,
+        first_removal,
+        last_removal,
+        fewer_workers,
+        destroy,
+    ])
 }
 
 fn kubectl(fleet: &Fleet, line: &str) -> Result<String> {
@@ -133,6 +124,14 @@ fn more_workers(fleet: &mut Fleet) -> Result<()> {
     Ok(())
 }
 
+fn first_replica(fleet: &mut Fleet) -> Result<()> {
+    resize(fleet, 2, 4)
+}
+
+fn second_replica(fleet: &mut Fleet) -> Result<()> {
+    resize(fleet, 3, 4)
+}
+
 fn halted_zone(fleet: &mut Fleet) -> Result<()> {
     let zone = [fleet.node("n2")?.clone(), fleet.node("w3")?.clone()];
     let others = [fleet.node("w1")?.clone(), fleet.node("w4")?.clone()];
@@ -189,6 +188,18 @@ fn halted_zone(fleet: &mut Fleet) -> Result<()> {
         "lookups failed after {withdrawn}: {failed:?}"
     );
     Ok(())
+}
+
+fn first_removal(fleet: &mut Fleet) -> Result<()> {
+    resize(fleet, 2, 4)
+}
+
+fn last_removal(fleet: &mut Fleet) -> Result<()> {
+    resize(fleet, 1, 4)
+}
+
+fn fewer_workers(fleet: &mut Fleet) -> Result<()> {
+    resize(fleet, 1, 2)
 }
 
 fn destroy(fleet: &mut Fleet) -> Result<()> {

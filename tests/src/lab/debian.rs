@@ -4,11 +4,12 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
 
 use super::machine;
 
 /// A Debian release.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Debian {
     /// Debian 11, for older versions of single programs.
     Bullseye,

@@ -1,22 +1,28 @@
 //! Saves the hosts' journals for diagnosing a failed test.
 
 use std::fs;
-use std::thread;
+use std::sync::Mutex;
 
 use anyhow::Result;
 
 use super::host::{Host, qemu};
 use super::layout::Layout;
 use super::machine;
+use crate::locked;
 
-/// Saves each host's journal in a directory named after the test, before the disks are deleted.
+static NAME: Mutex<Option<String>> = Mutex::new(None);
+
+/// Names the directory in which this process saves journals from now on.
+pub fn set_name(name: &str) {
+    *locked(&NAME) = Some(name.to_owned());
+}
+
+/// Saves each host's journal in a directory named after the last step, before the disks are deleted.
 pub(super) fn save(layout: &Layout, hosts: &[Host]) -> Result<()> {
     if hosts.is_empty() {
         return Ok(());
     }
-    let thread = thread::current();
-    // cargo names the thread of a test after the test.
-    let dir = layout.journals_dir(thread.name().unwrap_or("main"));
+    let dir = layout.journals_dir(locked(&NAME).as_deref().unwrap_or("main"));
     if dir.exists() {
         fs::remove_dir_all(&dir)?;
     }
@@ -34,7 +40,6 @@ pub(super) fn save(layout: &Layout, hosts: &[Host]) -> Result<()> {
         let text = text.unwrap_or_else(|error| format!("{error:#}"));
         fs::write(dir.join(format!("{host}.journal")), text)?;
     }
-    // Shown by cargo for a failed test only.
     println!(
         "lab: the hosts' journals are in {}; QUORATE_LAB_KEEP=1 keeps the hosts",
         dir.display()

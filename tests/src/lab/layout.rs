@@ -6,8 +6,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 
 const DEFAULT_DIR: &str = "/var/lib/quorate-lab";
-/// The most tests that run at a time. Three keep two cores busy.
-pub(super) const LABS: usize = 3;
 /// Where hosts mount [`Layout::storage`].
 pub(super) const STORAGE: &str = "/media/storage";
 /// A host's interface is named `v-NAME`, and Linux allows 15 bytes.
@@ -23,6 +21,11 @@ pub struct Layout {
 }
 
 impl Layout {
+    /// The most tests that run at a time. Three keep two cores busy.
+    pub const LABS: usize = 3;
+    /// The environment variable with the number of labs that this process takes away from other tests. The default is all.
+    pub const LABS_TAKEN: &str = "QUORATE_LABS_TAKEN";
+
     /// `$QUORATE_LAB`, or /var/lib/quorate-lab.
     pub fn from_env() -> Result<Self> {
         let dir = env::var_os("QUORATE_LAB").unwrap_or_else(|| DEFAULT_DIR.into());
@@ -44,7 +47,7 @@ impl Layout {
 
     /// This lab, and those of the tests that may run beside it.
     pub(super) fn with_neighbors(&self) -> Result<Vec<Self>> {
-        let neighbors = (1..LABS).map(|it| self.numbered(it));
+        let neighbors = (1..Self::LABS).map(|it| self.numbered(it));
         [Ok(self.clone())].into_iter().chain(neighbors).collect()
     }
 
@@ -68,6 +71,18 @@ impl Layout {
     /// Whether hosts outlive this process (`QUORATE_LAB_KEEP=1`), to look at them after a failure.
     pub fn keep() -> bool {
         env::var_os("QUORATE_LAB_KEEP").is_some_and(|value| value == "1")
+    }
+
+    /// Whether tests use the hosts that an earlier one has kept (`QUORATE_LAB_ATTACH=1`).
+    pub fn attach() -> bool {
+        env::var_os("QUORATE_LAB_ATTACH").is_some_and(|value| value == "1")
+    }
+
+    pub(super) fn labs_taken() -> usize {
+        let given = env::var(Self::LABS_TAKEN).ok();
+        let given = given.and_then(|count| count.parse().ok());
+        // `lab sh` and `lab list` look for kept hosts only in the first lab.
+        given.filter(|_| !Self::keep()).unwrap_or(Self::LABS)
     }
 
     pub(super) fn hosts_dir(&self) -> PathBuf {

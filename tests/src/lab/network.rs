@@ -168,6 +168,16 @@ pub(super) fn enter_switch(layout: &Layout) -> [String; 2] {
     ["nsenter".to_owned(), format!("--net={namespace}")]
 }
 
+/// A lab's network, for a value that cannot borrow the lab.
+pub struct Switch(pub(super) Layout);
+
+impl Switch {
+    /// Like [`Lab::beside_hosts`](super::Lab::beside_hosts). It fails once the lab is gone.
+    pub fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T> {
+        on_switch(&self.0, work)
+    }
+}
+
 /// Runs `work` on a new thread in the switch's namespace, so that the caller's namespace is unchanged.
 pub(super) fn on_switch<T: Send>(layout: &Layout, work: impl FnOnce() -> T + Send) -> Result<T> {
     let path = netns_path(layout, SWITCH);

@@ -11,14 +11,12 @@ use nix::fcntl::Flock;
 
 use super::apt::{self, Debian};
 use super::host::{Host, copy_folder, each, qemu};
-use super::layout::{LABS, Layout};
+use super::layout::Layout;
+use super::saved::{self, SavedLab};
 use super::shared::Shared;
 use super::sweep::sweep;
 use super::{base, cgroups, cloud_image, journals, lock, network};
 use crate::locked;
-
-/// No host can have this name.
-const SAVED_STORAGE: &str = "_storage";
 
 /// A lab. It holds a lock so that tests do not disturb each other, and removes its hosts on drop.
 pub struct Lab {
@@ -35,14 +33,14 @@ impl Lab {
     /// A directory that all containers of the lab can write to, like a network file system that no partition affects.
     pub const STORAGE: &str = super::layout::STORAGE;
 
-    /// Downloads what the hosts boot from, without taking a lab.
-    pub fn download() -> Result<()> {
-        base::prepare(Debian::Bookworm).map(drop)
+    /// Downloads the root file system that the hosts boot from, without taking a lab, and returns its path.
+    pub fn download() -> Result<PathBuf> {
+        base::prepare(Debian::Bookworm)
     }
 
-    /// Opens an empty lab with exclusive use of the machine. Waits for other tests, and removes what crashed runs left.
+    /// Opens an empty lab. Waits for other tests, and removes what crashed runs left.
     pub fn open() -> Result<Self> {
-        Self::open_taking(LABS, Debian::Bookworm)
+        Self::open_on(Debian::Bookworm)
     }
 
     /// Like [`Self::open`], for benchmarks of work that waits for the disk. Other labs ignore `fsync`: their hosts share one disk, so one
@@ -53,27 +51,9 @@ impl Lab {
         Ok(lab)
     }
 
-    /// Like [`Self::open`], but two other tests may run at the same time. For tests that are often idle and have no tight
-    /// time limits.
-    pub fn open_beside() -> Result<Self> {
-        Self::open_beside_on(Debian::Bookworm)
-    }
-
-    /// Like [`Self::open_beside`], with hosts of this release.
-    pub fn open_beside_on(release: Debian) -> Result<Self> {
-        Self::open_taking(1, release)
-    }
-
-    /// Like [`Self::open_beside`], for work that leaves room for only one other test.
-    pub fn open_beside_one() -> Result<Self> {
-        Self::open_taking(LABS - 1, Debian::Bookworm)
-    }
-
-    /// Takes `count` labs away from other tests, and uses the first.
-    fn open_taking(count: usize, release: Debian) -> Result<Self> {
-        // `lab sh` and `lab list` look for kept hosts only in the first lab.
-        let count = if Layout::keep() { LABS } else { count };
-        let taken = lock::several(&Layout::from_env()?, count)?;
+    /// Like [`Self::open`], with hosts of this release.
+    pub fn open_on(release: Debian) -> Result<Self> {
+        let taken = lock::several(&Layout::from_env()?, Layout::labs_taken())?;
         let (layouts, locks): (Vec<_>, _) = taken.into_iter().unzip();
         for layout in &layouts {
             sweep(layout).context("cannot remove what an earlier run left")?;
@@ -148,21 +128,36 @@ impl Lab {
         self.shared.layout.storage()
     }
 
-    /// Cuts the power of all hosts, and saves their disks and their storage in `folder`.
+    /// Cuts the power of all hosts, and saves their disks, their names and their storage in `folder`.
     pub fn save(&self, folder: &Path) -> Result<()> {
-        each(&self.all(), Host::power_cut)?;
+        let running = Vec::from_iter(self.all().into_iter().filter(Host::running));
+        each(&running, Host::power_cut)?;
         each(&self.all(), |host| host.save_disk(folder))?;
-        copy_folder(&self.storage(), &folder.join(SAVED_STORAGE))
+        copy_folder(&self.storage(), &folder.join(saved::STORAGE))?;
+        let saved = SavedLab {
+            record: self.shared.record(),
+            release: self.release,
+            syncs: self.shared.syncs.load(Ordering::Relaxed),
+            shares: self.shared.shares().clone(),
+        };
+        saved.write(folder)
     }
 
-    /// Boots copies of the hosts whose disks are saved in `folder`.
-    pub fn restore(&self, hosts: &[(String, Ipv4Addr)], folder: &Path) -> Result<Vec<Host>> {
-        let wanted = Vec::from_iter(hosts.iter().map(|(name, ip)| (name.as_str(), Some(*ip))));
-        let hosts = self.create(&wanted, Host::make_disk)?;
-        each(&hosts, |it| it.restore_disk(folder))?;
-        copy_folder(&folder.join(SAVED_STORAGE), &self.storage())?;
-        each(&hosts, Host::boot)?;
-        Ok(hosts)
+    /// Opens a lab with copies of the hosts that are saved in `folder`. They have no power yet.
+    pub fn restore(folder: &Path) -> Result<Self> {
+        let saved = SavedLab::read(folder)?;
+        let lab = Self::open_on(saved.release)?;
+        lab.shared.syncs.store(saved.syncs, Ordering::Relaxed);
+        *lab.shared.shares() = saved.shares;
+        let hosts = saved.record.hosts.iter();
+        let wanted = Vec::from_iter(hosts.map(|(name, ip)| (name.as_str(), Some(*ip))));
+        let hosts = lab.create(&wanted, Host::make_disk)?;
+        each(&hosts, |host| host.restore_disk(folder))?;
+        copy_folder(&folder.join(saved::STORAGE), &lab.storage())?;
+        for (name, addresses) in &saved.record.aliases {
+            lab.alias(name, addresses)?;
+        }
+        Ok(lab)
     }
 
     /// A new virtual machine of the lab's release, whose cloud-init has run `user_data`. It has neither the lab's names nor its shares.
@@ -219,11 +214,20 @@ impl Lab {
         network::on_switch(&self.shared.layout, work)
     }
 
+    pub fn switch(&self) -> network::Switch {
+        network::Switch(self.shared.layout.clone())
+    }
+
     /// All hosts that still exist.
     pub fn all(&self) -> Vec<Host> {
         let hosts = locked(&self.hosts);
         let there = |host: &&Host| self.shared.has(host.name());
         hosts.iter().filter(there).cloned().collect()
+    }
+
+    pub fn find(&self, name: &str) -> Result<Host> {
+        let found = self.all().into_iter().find(|host| host.name() == name);
+        found.with_context(|| format!("the lab has no host {name}"))
     }
 
     /// Keeps the hosts running after this process exits.

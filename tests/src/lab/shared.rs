@@ -33,8 +33,12 @@ impl Shared {
         })
     }
 
+    pub(super) fn record(&self) -> Record {
+        locked(&self.record).clone()
+    }
+
     pub(super) fn hosts(&self) -> Vec<(String, Ipv4Addr)> {
-        locked(&self.record).hosts.clone().into_iter().collect()
+        self.record().hosts.into_iter().collect()
     }
 
     /// Changes the lab's record, saves it and updates every host's /etc/hosts.

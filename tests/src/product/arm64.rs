@@ -23,12 +23,12 @@ pub fn packages() -> Result<Packages> {
     let mut build = packages::build_command();
     build.args(["--arch", "arm64"]);
     // It must not hold the lock of the tests' build, nor replace their build scripts with those of another compiler.
-    build.env("CARGO_TARGET_DIR", packages::root().join("target/arm64"));
+    build.env("CARGO_TARGET_DIR", packages::target().join("arm64"));
     if machine::run("rustup", ["target", "add", TARGET]).is_err() {
         let path = std::env::var("PATH")?;
         build.env("PATH", format!("{}:{path}", conda_rust()?.display()));
     }
-    packages::build_into(build, "target/deb-test/arm64")
+    packages::build_into(build, "deb-test/arm64")
 }
 
 /// The directory of a `cargo` that builds for arm64, for a machine whose rustup cannot download.

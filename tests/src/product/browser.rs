@@ -1,6 +1,6 @@
 //! Headless Chromium in the lab's network, driven through WebDriver.
 
-use crate::lab::{Lab, eventually};
+use crate::lab::{Lab, Switch, eventually};
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -21,15 +21,15 @@ const SOON: Duration = Duration::from_secs(30);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 
-pub struct Browser<'a> {
-    lab: &'a Lab,
+pub struct Browser {
+    switch: Switch,
     driver: Child,
     session: String,
     folder: tempfile::TempDir,
 }
 
-impl<'a> Browser<'a> {
-    pub fn start(lab: &'a Lab) -> Result<Self> {
+impl Browser {
+    pub fn start(lab: &Lab) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let mut command = Command::new("chromedriver");
         command
@@ -44,7 +44,7 @@ impl<'a> Browser<'a> {
             .beside_hosts(|| command.spawn())?
             .context("cannot start chromedriver")?;
         let mut browser = Browser {
-            lab,
+            switch: lab.switch(),
             driver,
             session: String::new(),
             folder,
@@ -215,8 +215,8 @@ impl<'a> Browser<'a> {
 
     fn send(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
         let mut stream = self
-            .lab
-            .beside_hosts(|| TcpStream::connect(("127.0.0.1", PORT)))??;
+            .switch
+            .enter(|| TcpStream::connect(("127.0.0.1", PORT)))??;
         stream.set_read_timeout(Some(COMMAND_TIMEOUT))?;
         let body = body.to_string();
         stream.write_all(
@@ -240,7 +240,7 @@ impl<'a> Browser<'a> {
     }
 }
 
-impl Drop for Browser<'_> {
+impl Drop for Browser {
     fn drop(&mut self) {
         let _ = killpg(
             Pid::from_raw(self.driver.id().cast_signed()),

@@ -49,6 +49,19 @@ impl Fleet {
         Self::install(lab, coordinator, hosts, None, packages)
     }
 
+    /// Fresh hosts on which nothing is installed. They are all nodes, and commands run on the first.
+    pub fn of_hosts(lab: Lab, names: &[&str]) -> Result<Self> {
+        let packages = packages()?.clone();
+        let nodes = lab.hosts(names)?;
+        Ok(Fleet {
+            coordinator: nodes.first().context("no hosts")?.clone(),
+            lab,
+            nodes,
+            packages,
+            tokens: Mutex::default(),
+        })
+    }
+
     fn start(lab: Lab, nodes: &[&str], second: Option<&str>, packages: Packages) -> Result<Self> {
         let mut hosts = lab.hosts(&[&[COORDINATOR], nodes].concat())?;
         let coordinator = hosts.remove(0);
@@ -248,9 +261,18 @@ impl Fleet {
 
     /// Lets a token's line install the agent.
     pub fn add_agent_package(&self) -> Result<()> {
-        let path = "/var/tmp/quorate-agent.deb";
-        self.coordinator.push(&self.packages.agent, path, 0o644)?;
-        self.quorate(&["artifacts", "add", path]).map(drop)
+        self.add_package(&self.packages.agent)
+    }
+
+    /// Adds a Debian package to the artifacts, and leaves it on the coordinator's host as `/var/tmp/NAME.deb`.
+    pub fn add_package(&self, file: &Path) -> Result<()> {
+        let file_name = file.file_name().unwrap_or_default().to_string_lossy();
+        let (name, _) = file_name
+            .split_once('_')
+            .context("no NAME_VERSION_ARCH.deb")?;
+        let path = format!("/var/tmp/{name}.deb");
+        self.coordinator.push(file, &path, 0o644)?;
+        self.quorate(&["artifacts", "add", &path]).map(drop)
     }
 
     pub fn write_file(&self, name: &str, text: &str) -> Result<String> {

@@ -1,6 +1,6 @@
 //! The .debs under test: built once a test run, or given by `QUORATE_DEBS`.
 
-use crate::lab::machine;
+use crate::lab::{Host, machine};
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,6 +10,35 @@ use std::sync::OnceLock;
 pub struct Packages {
     pub agent: PathBuf,
     pub coordinator: PathBuf,
+}
+
+impl Packages {
+    pub fn by_name(&self) -> [(&'static str, &Path); 2] {
+        [
+            ("quorate-agent", &self.agent),
+            ("quorate-coordinator", &self.coordinator),
+        ]
+    }
+
+    pub fn version(&self) -> Result<String> {
+        let field = [Path::new("--field"), &self.agent, Path::new("Version")];
+        Ok(machine::run("dpkg-deb", field)?.trim().to_owned())
+    }
+
+    /// Replaces the host's builds of this version. A test that has installed another version keeps it.
+    pub fn replace_on(&self, host: &Host) -> Result<()> {
+        let version = Some(self.version()?);
+        let mut files = Vec::new();
+        for (name, file) in self.by_name() {
+            if host.package_version(name)? == version {
+                files.push(file);
+            }
+        }
+        match files.is_empty() {
+            true => Ok(()),
+            false => host.install_debs(&files),
+        }
+    }
 }
 
 /// Builds them with the same script that builds a release, in the profile that the tests are built in.
@@ -27,7 +56,7 @@ fn build() -> Result<Packages> {
     }
     let mut build = build_command();
     build.args(["--of-tests", "yes"]);
-    build_into(build, "target/deb-test")
+    build_into(build, "deb-test")
 }
 
 /// Whether the packages under test are a debug build.
@@ -39,6 +68,11 @@ pub fn are_unoptimized() -> bool {
 pub fn root() -> &'static Path {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     tests.parent().unwrap_or(tests)
+}
+
+/// Cargo's target directory.
+pub fn target() -> PathBuf {
+    root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
 pub(super) fn build_command() -> Command {
@@ -55,7 +89,7 @@ pub(super) fn build_command() -> Command {
 }
 
 pub(super) fn build_into(mut build: Command, folder: &str) -> Result<Packages> {
-    let out = root().join(folder);
+    let out = target().join(folder);
     build.arg("--out").arg(&out);
     let status = build.status().context("cannot run packaging/build")?;
     if !status.success() {

@@ -1,6 +1,6 @@
 //! A client commits rows while the node of the database fails.
 
-use super::WORKERS;
+use crate::support::clusters::CEPH_WORKERS;
 use crate::support::expect::{says, wait_for_texts};
 use crate::support::failover::{BACK, wait_self_fencing, wait_untainted};
 use crate::support::fleets::{CLUSTER, FORM, SOON, hosts, sh, with_policy};
@@ -32,7 +32,7 @@ fn query(n1: &Host, sql: &str) -> Result<String> {
     ])
 }
 
-pub fn start(fleet: &Fleet) -> Result<()> {
+pub fn start_the_database(fleet: &Fleet) -> Result<()> {
     let (n1, labels) = (fleet.node("n1")?, json!({"app": "db"}));
     let mut pod = ceph::pod_spec(&["sh", "-c", SERVER], &[])?;
     let container = &mut pod["containers"][0];
@@ -124,7 +124,7 @@ fn outage(
     let before = committed(fleet)?.len();
     while begun.elapsed() < limit {
         // The old node is asked last: if its server still runs, it has run since before the other was seen.
-        let elsewhere = hosts(fleet, &WORKERS)?
+        let elsewhere = hosts(fleet, &CEPH_WORKERS)?
             .into_iter()
             .any(|it| it.name() != old.name() && runs(it));
         ensure!(

@@ -3,6 +3,7 @@
 use crate::support::expect::{ensure_cordoned, says, sign_in};
 use crate::support::fleets::{CLUSTER, FORM, SOON, edit};
 use crate::support::nodes::begin_node_command;
+use crate::support::timing::timed;
 use crate::support::updates::UPGRADED;
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
@@ -225,8 +226,15 @@ pub fn holds_back_an_upgrade(fleet: &Fleet) -> Result<()> {
     fleet.quorate(&["operation", "cancel", &upgrade]).map(drop)
 }
 
+/// This is one step, because only its last part leaves a cluster that other steps can use.
+pub fn reads_a_bare_inf_and_keeps_a_portable_osd(fleet: &Fleet) -> Result<()> {
+    timed("a bare inf", || reads_a_bare_inf(fleet))?;
+    timed("a portable OSD", || keeps_a_portable_osd(fleet))?;
+    timed("its return", || the_portable_osd_returns(fleet))
+}
+
 /// The lab has no Ceph 18 before 18.2.5, so a wrapper adds its `inf` to what the toolbox prints.
-pub fn reads_a_bare_inf(fleet: &Fleet) -> Result<()> {
+fn reads_a_bare_inf(fleet: &Fleet) -> Result<()> {
     const WRAPPER: &str = r#"#!/bin/bash
 [ -n "$KUBERNETES_PORT" ] || exec ceph.real "$@"
 set -o pipefail; ceph.real "$@" | sed 's/"pg_autoscale_mode"/"score_acting":inf,&/g'"#;
@@ -239,7 +247,7 @@ set -o pipefail; ceph.real "$@" | sed 's/"pg_autoscale_mode"/"score_acting":inf,
 }
 
 /// As Rook does for a portable OSD, the CRUSH map names a claim instead of w4.
-pub fn keeps_a_portable_osd(fleet: &Fleet) -> Result<()> {
+fn keeps_a_portable_osd(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     let scale = |replicas| rook(fleet, &["scale", "deployment/rook-ceph-osd-2", replicas]);
     ceph(n1, "osd crush rename-bucket w4 set1-data-0x7k2p")?;
@@ -256,8 +264,8 @@ pub fn keeps_a_portable_osd(fleet: &Fleet) -> Result<()> {
     rook(fleet, &["get", "deployment/rook-ceph-osd-3"]).map(drop)
 }
 
-/// Undoes the two steps above.
-pub fn the_portable_osd_returns(fleet: &Fleet) -> Result<()> {
+/// Undoes the two parts above.
+fn the_portable_osd_returns(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     n1.ok(["mv", "/usr/bin/ceph.real", "/usr/bin/ceph"])?;
     ceph(n1, "osd crush rename-bucket set1-data-0x7k2p w4")?;

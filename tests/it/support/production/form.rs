@@ -2,7 +2,7 @@
 
 use crate::support::coordinators;
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, edit, sh, with_lab_settings};
-use crate::support::steps::steps;
+use crate::support::timing::timed;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::kubernetes::kubectl;
@@ -17,9 +17,13 @@ const FRONTEND: &str =
 /// Its private key was discarded. The tests that read backups make their own.
 const RECIPIENT: &str = "age1gda4tfrsnyr8rjkc9f75tu6ncq5lht70kl8vgrn2xal6k2hkzaqqghw7am";
 
-pub fn form(lab: Lab, packages: &Packages) -> Result<Fleet> {
-    let fleet = Fleet::on_first_node_with(lab, &MEMBERS, packages.clone())?;
-    steps!(&fleet => add_artifacts, apply_the_starter, add_standbys, await_applications_and_backup)?;
+pub fn form(packages: &Packages) -> Result<Fleet> {
+    let fleet = Fleet::on_first_node_with(Lab::open()?, &MEMBERS, packages.clone())?;
+    timed("the artifacts", || add_artifacts(&fleet))?;
+    timed("the cluster", || apply_the_starter(&fleet))?;
+    timed("the standbys", || add_standbys(&fleet))?;
+    timed("the applications", || await_applications_and_backup(&fleet))?;
+    fleet.wait_health(CLUSTER, "healthy", SOON)?;
     Ok(fleet)
 }
 

@@ -41,8 +41,8 @@ pub(super) fn ensure_one_writer(entries: &str) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_write_after_the_successors_is_noticed() {
-    assert!(ensure_one_writer("n1 5\nn1 5\nn2 7\nn1 9\n").is_ok());
-    assert!(ensure_one_writer("n1 5\nn2 7\nn1 5\n").is_err());
+pub fn a_write_after_the_successors_is_noticed() -> Result<()> {
+    ensure_one_writer("n1 5\nn1 5\nn2 7\nn1 9\n")?;
+    ensure!(ensure_one_writer("n1 5\nn2 7\nn1 5\n").is_err());
+    Ok(())
 }

@@ -224,6 +224,8 @@ pub fn blocked_drain(cluster: &Production) -> Result<()> {
     );
     fleet.quorate(&["node", "uncordon", &node])?;
     fleet.apply(&text, FORM)?;
+    // The budget must not block the drains of later steps.
+    budget::deploy(n1, "n2", 1)?;
     in_service(fleet)
 }
 

@@ -6,7 +6,6 @@ use crate::support::nodes::{NOTICED, reinstall};
 use crate::support::recovery::{
     has_config_map, kubectl_retried, recover, recover_with_answer, recovery_plan,
 };
-use crate::support::steps::steps;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::Fleet;
@@ -15,13 +14,9 @@ use quorate_tests::product::Fleet;
 const QUORUM: i32 = 7;
 
 /// The policy for dead nodes is `fence`, which must not interfere with the recovery.
-pub fn all(fleet: &mut Fleet) -> Result<()> {
+pub fn from_the_survivor(fleet: &Fleet) -> Result<()> {
     all_ready(fleet, &FIVE_NODES)?;
     fleet.wait_health(CLUSTER, "healthy", SOON)?;
-    steps!(fleet => from_the_survivor, the_lost_members_stay_out, grow_again)
-}
-
-fn from_the_survivor(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     kubectl_retried(n1, &["create", "configmap", "kept"])?;
     let refused = recover_with_answer(fleet, "--without n2,n3", CLUSTER)?;
@@ -68,7 +63,7 @@ fn no_member_is_removed(fleet: &Fleet) -> Result<()> {
 }
 
 /// Both boot with their old data and are a majority of the old cluster, but the survivor tells them that they were removed.
-fn the_lost_members_stay_out(fleet: &Fleet) -> Result<()> {
+pub fn the_lost_members_stay_out(fleet: &Fleet) -> Result<()> {
     let lost = hosts(fleet, &["n2", "n3"])?;
     lost.iter().try_for_each(|it| it.boot())?;
     for host in &lost {
@@ -88,7 +83,7 @@ fn the_lost_members_stay_out(fleet: &Fleet) -> Result<()> {
     ensure_voters(fleet.node("n1")?, &["n1"])
 }
 
-fn grow_again(fleet: &mut Fleet) -> Result<()> {
+pub fn grow_again(fleet: &mut Fleet) -> Result<()> {
     reinstall(fleet, &["n2"])?;
     fleet.apply(&without_node(&fleet.applied()?, "n3"), FORM)?;
     let n1 = fleet.node("n1")?;

@@ -5,6 +5,7 @@
 
 use super::inject::{FAULTS, Machine, Strike};
 use super::operations::{Operation, UNDISTURBED, WITH_FAULTS};
+use anyhow::{Result, ensure};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
@@ -94,8 +95,7 @@ fn deal(deck: Vec<Event>) -> Vec<Vec<Event>> {
     shares.into()
 }
 
-#[test]
-fn three_seeds_have_every_operation_and_each_fault_alone_and_during_one() {
+pub fn three_seeds_have_every_operation_and_each_fault_alone_and_during_one() -> Result<()> {
     let share = |seed| events(seed).take_while(|event| event.round == 0);
     let names = |event: Event| {
         let operation = event.operation.map(|operation| operation.0);
@@ -103,11 +103,12 @@ fn three_seeds_have_every_operation_and_each_fault_alone_and_during_one() {
     };
     let played = Vec::from_iter((4..=6).flat_map(share).map(names));
     for (name, ..) in WITH_FAULTS.iter().chain(UNDISTURBED) {
-        assert!(played.iter().any(|event| event.0 == Some(*name)), "{name}");
+        ensure!(played.iter().any(|event| event.0 == Some(*name)), "{name}");
     }
     for (name, _) in FAULTS {
         let mut during = played.iter().filter(|event| event.0.is_some());
-        assert!(during.any(|event| event.1 == Some(*name)), "{name}");
-        assert!(played.contains(&(None, Some(*name))), "{name}");
+        ensure!(during.any(|event| event.1 == Some(*name)), "{name}");
+        ensure!(played.contains(&(None, Some(*name))), "{name}");
     }
+    Ok(())
 }

@@ -2,10 +2,11 @@
 
 use crate::support::expect::{says_nothing_to_do, system_field, wait_for_texts};
 use crate::support::fleets::{FORM, SOON, edit, sh};
-use crate::support::production::{LEASE_HOLDERS, Production, production_steps};
+use crate::support::production::{LEASE_HOLDERS, Production};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::eventually;
+use quorate_tests::{runner::Steps, steps};
 
 const PLAIN: &str = "{apiVersion: v1, kind: ConfigMap, metadata: {name: plain}}";
 const TEMPLATE: &str = "apiVersion: v1
@@ -25,14 +26,12 @@ spec:
       containers: [{name: main, image: 'lab.example/busybox:1', command: [sleep, '9999']}]
 ";
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn what_the_file_asks_for_is_put_back() -> Result<()> {
-    production_steps![
+pub fn what_the_file_asks_for_is_put_back() -> Steps<Production> {
+    Steps::on(Production::boot).each(steps![
         an_addon_gets_its_level_and_deleted_objects_return,
         a_member_with_zeroed_pages_is_rebuilt,
         deleted_nodes_return_although_a_host_was_renamed,
-    ]
+    ])
 }
 
 /// Waits until the copies of every control plane have this word.

@@ -1,41 +1,40 @@
 //! A customer who uses no console, and has the database on the first machine's own disk.
 
 use super::vendor::{Release, installer};
-use super::{Customer, FIRST_NOTE, HEADING, PASSWORD, SECRET_PART, with_customer};
+use super::{Customer, FIRST_NOTE, HEADING, PASSWORD, SECRET_PART};
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON, sh};
-use crate::support::steps::{selected_steps, timed};
+use crate::support::timing::timed;
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Lab, each, eventually};
 use quorate_tests::product::cloud_balancer::{Balancer, Check, Kind};
 use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::{runner::Steps, steps};
 use std::net::Ipv4Addr;
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn an_application_needs_no_console() -> Result<()> {
-    with_customer(|customer| {
-        selected_steps!(customer => installs_by_flags, updates_by_flags, settings_by_flags, backs_up, restores_elsewhere,
-            own_load_balancer)
-    })
+pub fn an_application_needs_no_console() -> Steps<Customer> {
+    Steps::on(Customer::with_bare_machines)
+        .prepare(steps![installs_by_flags, updates_by_flags])
+        .each(steps![settings_by_flags])
+        .chain(steps![backs_up, restores_elsewhere, own_load_balancer])
 }
 
 /// Types a line that prints the application's link, and adds a note there.
-fn deploys(customer: &Customer<'_>, line: &str, version: &str, note: &str) -> Result<()> {
+fn deploys(customer: &Customer, line: &str, version: &str, note: &str) -> Result<()> {
     let printed = customer.types("n1", line)?.or_fail(line)?;
     customer.writes(printed.lines().last().unwrap_or_default(), version, note)
 }
 
-fn status_says(customer: &Customer<'_>, texts: &[&str]) -> Result<()> {
+fn status_says(customer: &Customer, texts: &[&str]) -> Result<()> {
     let n1 = customer.host("n1")?;
     eventually(SOON, "the application's status", || {
         ensure_says(&n1.run(["quorate", "application", "status"])?, 0, texts).map(Some)
     })
 }
 
-fn installs_by_flags(customer: &Customer<'_>) -> Result<()> {
-    let file = installer(customer.lab, Release::First)?;
+fn installs_by_flags(customer: &Customer) -> Result<()> {
+    let file = installer(customer.lab(), Release::First)?;
     let values = format!("heading: {HEADING}\ndatabase:\n  password: {PASSWORD}\n");
     customer
         .host("n1")?
@@ -46,14 +45,14 @@ fn installs_by_flags(customer: &Customer<'_>) -> Result<()> {
     })
 }
 
-fn updates_by_flags(customer: &Customer<'_>) -> Result<()> {
-    let file = installer(customer.lab, Release::NewerKubernetes)?;
+fn updates_by_flags(customer: &Customer) -> Result<()> {
+    let file = installer(customer.lab(), Release::NewerKubernetes)?;
     let line = format!("./{file} --yes --ignore-requirements");
     deploys(customer, &line, "2.0.0", "Written on a newer Kubernetes")?;
     status_says(customer, &["9.0.0", kit::NEWEST])
 }
 
-fn settings_by_flags(customer: &Customer<'_>) -> Result<()> {
+fn settings_by_flags(customer: &Customer) -> Result<()> {
     let apply = "quorate application apply --discard --values new.yaml --yes";
     let line = |setting: &str| format!("echo 'database: {{{setting}}}' >new.yaml; {apply}");
     customer.is_refused("n1", &line("directory: /srv"), "The database cannot move")?;
@@ -65,9 +64,9 @@ fn settings_by_flags(customer: &Customer<'_>) -> Result<()> {
     Ok(())
 }
 
-fn backs_up(customer: &Customer<'_>) -> Result<()> {
+fn backs_up(customer: &Customer) -> Result<()> {
     let n1 = customer.host("n1")?;
-    n1.install_folder(&customer.lab.debs(&["age"])?)?;
+    n1.install_folder(&customer.lab().debs(&["age"])?)?;
     let line = r#"mkdir -m 777 backups; age-keygen -o key.txt; quorate cluster export notes >cluster.yaml
         echo "backups: {location: $PWD/backups, recipient: $(age-keygen -y key.txt)}" >>cluster.yaml
         quorate apply -f cluster.yaml --yes"#;
@@ -77,11 +76,11 @@ fn backs_up(customer: &Customer<'_>) -> Result<()> {
 }
 
 /// A backup has no volumes, so the first note is written again.
-fn restores_elsewhere(customer: &Customer<'_>) -> Result<()> {
-    let file = installer(customer.lab, Release::NewerKubernetes)?;
+fn restores_elsewhere(customer: &Customer) -> Result<()> {
+    let file = installer(customer.lab(), Release::NewerKubernetes)?;
     customer.host("n1")?.down()?;
     let at = customer
-        .lab
+        .lab()
         .host_at("n1", Ipv4Addr::new(10, 77, 0, 21))?
         .ip();
     let restore = "quorate cluster restore notes --from $PWD/backups --identity key.txt --yes";
@@ -94,7 +93,7 @@ fn restores_elsewhere(customer: &Customer<'_>) -> Result<()> {
 }
 
 /// The chart is rendered again, so the page's heading and licence now come from the new coordinator, and not from etcd's snapshot.
-fn own_load_balancer(customer: &Customer<'_>) -> Result<()> {
+fn own_load_balancer(customer: &Customer) -> Result<()> {
     let (n1, spare) = (customer.host("n1")?, customer.host("spare")?);
     let others = [customer.host("n2")?, customer.host("n3")?];
     let enroll = sh(&n1, "quorate token create --count 2 --install")?;
@@ -104,7 +103,7 @@ fn own_load_balancer(customer: &Customer<'_>) -> Result<()> {
         host: &spare,
         kind: Kind::Proxy,
     };
-    balancer.start(customer.lab, Check::FAST)?;
+    balancer.start(customer.lab(), Check::FAST)?;
     let web = format!(
         "listen web\n bind :30080\n server n2 {}:30080 no-check\n",
         others[0].ip()

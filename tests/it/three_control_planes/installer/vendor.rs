@@ -1,7 +1,7 @@
 //! Builds installers of the example, in the storage that all hosts share. The host that builds them gets nothing installed.
 
 use crate::support::fleets::{edit, sh, with_lab_settings};
-use crate::support::steps::timed;
+use crate::support::timing::timed;
 use anyhow::{Context, Result, ensure};
 use quorate::installer::{Installer, SigningKey, head, open};
 use quorate_proto::coordinators::PACKAGE;

@@ -5,12 +5,13 @@ use crate::support::fleets::{
     CLUSTER, FORM, MEMBERS, STATIC_ETCD, edit, hosts, sh, with_users_config,
 };
 use crate::support::nodes::make_etcd_leader;
-use crate::support::production::{LEASE_HOLDERS, Production, production_steps};
+use crate::support::production::{LEASE_HOLDERS, Production};
 use crate::support::repair::{named, named_and_repaired};
 use crate::support::traffic::without_failed_requests;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::{Fleet, etcd, kubernetes};
+use quorate_tests::{runner::Steps, steps};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
@@ -18,18 +19,13 @@ const QUOTA_MIB: usize = 64;
 
 /// In a cluster this young, a new member replays the whole log. After `full_of_history`, that can fill its own quota, and etcd then refuses
 /// writes until quorate has defragmented it. `corrupt` rebuilds a member in that state, and `restored`, where no request may fail, before it.
-#[test]
-#[ignore = "runs in tests/run full"]
-fn etcd_is_kept_well() -> Result<()> {
-    production_steps![
-        small_quota_and_another_metrics_port,
-        restored,
-        fragmented,
-        full_of_history,
-        corrupt,
-        stale_alarm,
-        full_of_data
-    ]
+pub fn etcd_is_kept_well() -> Steps<Production> {
+    Steps::on(Production::boot)
+        .prepare(steps![small_quota_and_another_metrics_port])
+        .each(steps![restored, fragmented])
+        .chain(steps![full_of_history, corrupt])
+        .each(steps![stale_alarm, full_of_data])
+        .with_checkpoints()
 }
 
 fn quota(mebibytes: usize) -> String {

@@ -4,28 +4,25 @@ use super::outage::thirteen_months_off;
 use crate::support::expect::{all_ready, checked, ensure_cordoned, ensure_serves, ensure_voters};
 use crate::support::fleets::{CLUSTER, FORM, MEMBERS, sh};
 use crate::support::nodes::node_command;
-use crate::support::production::{Production, WITHDRAWAL, production_steps};
+use crate::support::production::{Production, WITHDRAWAL};
 use crate::support::repair::{named, named_and_repaired};
 use crate::support::traffic::without_failed_requests;
 use crate::support::updates::offer_updates;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::{Fleet, kubernetes, virtual_ip};
+use quorate_tests::{runner::Steps, steps};
 
 const NODES: [&str; 4] = ["n1", "n2", "n3", "w1"];
 
-#[test]
-#[ignore = "runs in tests/run full"]
-fn nodes_are_kept_well() -> Result<()> {
-    production_steps![
-        add_a_worker,
-        drift,
-        kubelet_certificate,
-        patch,
-        thirteen_months_off,
-        renamed_interface,
-        changed_addresses
-    ]
+/// `thirteen_months_off` leaves n1 as the only coordinator, so the later steps disturb no standby.
+pub fn nodes_are_kept_well() -> Steps<Production> {
+    Steps::on(Production::boot)
+        .prepare(steps![add_a_worker])
+        .each(steps![drift, kubelet_certificate, patch])
+        .prepare(steps![thirteen_months_off])
+        .each(steps![renamed_interface, changed_addresses])
+        .with_checkpoints()
 }
 
 fn add_a_worker(cluster: &mut Production) -> Result<()> {

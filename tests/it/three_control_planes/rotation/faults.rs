@@ -1,11 +1,10 @@
 //! Rotations that are rolled back, that run while a member is down, and during which the coordinator and agents are
-//! killed.
+//! killed. Each step starts and ends with the endpoint on the first load balancer.
 
 use crate::support::expect::{ensure_backends, ensure_voters};
 use crate::support::fleets::{CLUSTER, MEMBERS, api_on};
 use crate::support::nodes::{kill, kill_agents};
 use crate::support::rotation::{ensure_names, leave_address, move_clients};
-use crate::support::steps::steps;
 use crate::support::traffic::{ANSWERED, SOME, ensure_undisturbed, start_load};
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
@@ -25,7 +24,16 @@ struct Fixture<'a> {
     two: Target,
 }
 
-impl Fixture<'_> {
+impl<'a> Fixture<'a> {
+    fn of(fleet: &'a Fleet) -> Result<Self> {
+        Ok(Fixture {
+            access: Access::kubernetes(fleet.node("n1")?)?,
+            one: api_on(fleet, "lb1")?,
+            two: api_on(fleet, "lb2")?,
+            fleet,
+        })
+    }
+
     fn load(&self, through: &Target) -> Result<Load> {
         Ok(start_load(self.fleet, "n1", through)?.1)
     }
@@ -37,19 +45,9 @@ impl Fixture<'_> {
     }
 }
 
-/// Each case starts and ends with the endpoint on the first load balancer.
-pub fn all(fleet: &Fleet) -> Result<()> {
-    let fixture = Fixture {
-        access: Access::kubernetes(fleet.node("n1")?)?,
-        one: api_on(fleet, "lb1")?,
-        two: api_on(fleet, "lb2")?,
-        fleet,
-    };
-    steps!(&fixture => rolled_back_from_every_stage, both_die_in_every_stage, members_are_off)
-}
-
-fn rolled_back_from_every_stage(fixture: &Fixture) -> Result<()> {
-    let (fleet, one, two) = (fixture.fleet, &fixture.one, &fixture.two);
+pub fn rolled_back_from_every_stage(fleet: &Fleet) -> Result<()> {
+    let fixture = Fixture::of(fleet)?;
+    let Fixture { one, two, .. } = &fixture;
     let load = fixture.load(one)?;
     for stage in ["accept", "switch", "soak"] {
         endpoint::begin(fleet, CLUSTER, two, endpoint::HELD)?;
@@ -126,8 +124,9 @@ fn held_up_by(fleet: &Fleet, host: &Host) -> Result<()> {
 }
 
 /// A member that is down blocks only the drop stage.
-fn members_are_off(fixture: &Fixture) -> Result<()> {
-    let (fleet, one, two) = (fixture.fleet, &fixture.one, &fixture.two);
+pub fn members_are_off(fleet: &Fleet) -> Result<()> {
+    let fixture = Fixture::of(fleet)?;
+    let Fixture { one, two, .. } = &fixture;
     let (n2, n3) = (fleet.node("n2")?, fleet.node("n3")?);
 
     // With --without-absent the rotation finishes, and the member is updated when it returns.
@@ -163,8 +162,8 @@ fn members_are_off(fixture: &Fixture) -> Result<()> {
 
 /// The coordinator and all agents are killed in turn, so that after two rotations each was killed in every stage.
 /// Agents back off for up to ten seconds when the coordinator dies repeatedly.
-fn both_die_in_every_stage(fixture: &Fixture) -> Result<()> {
-    let fleet = fixture.fleet;
+pub fn both_die_in_every_stage(fleet: &Fleet) -> Result<()> {
+    let fixture = Fixture::of(fleet)?;
     let victims: [(&str, &dyn Fn() -> Result<()>); 2] = [
         ("coordinator", &|| {
             kill(&fleet.coordinator, "quorate-coordinator.service")

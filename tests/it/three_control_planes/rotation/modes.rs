@@ -3,7 +3,7 @@
 
 use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, MEMBERS, api_on, edit, hosts};
 use crate::support::rotation::rotate;
-use crate::support::steps::steps;
+use crate::support::timing::timed;
 use crate::support::traffic::{ensure_undisturbed, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, eventually};
@@ -33,12 +33,20 @@ struct Cluster<'a> {
     fleet: &'a Fleet,
 }
 
-/// Starts with the endpoint on lb2.
-pub fn all(fleet: &Fleet) -> Result<()> {
+/// Starts with the endpoint on lb2. This is one step, because the same clients keep running through all of its parts.
+pub fn through_every_mode(fleet: &Fleet) -> Result<()> {
     let mut cluster = Cluster::start(fleet)?;
     let n1 = cluster.fleet.node("n1")?.clone();
     let ready = kubernetes::readiness(&n1)?;
-    steps!(&mut cluster => node_local, to_virtual_ip, dns_placement_returns, back_to_load_balancer, to_first_address)?;
+    timed("node_local", || node_local(&mut cluster))?;
+    timed("to_virtual_ip", || to_virtual_ip(&mut cluster))?;
+    timed("dns_placement_returns", || {
+        dns_placement_returns(&mut cluster)
+    })?;
+    timed("back_to_load_balancer", || {
+        back_to_load_balancer(&mut cluster)
+    })?;
+    timed("to_first_address", || to_first_address(&mut cluster))?;
     kubernetes::ensure_stayed_ready(&n1, &ready)?;
     ensure_undisturbed(cluster.load)
 }

@@ -84,8 +84,29 @@ impl Host {
             .with_context(|| format!("cannot write {}", local.display()))
     }
 
-    /// Installs Debian packages from files of the machine, all in one go.
+    /// The version of a package on the host's disk. The host need not have power.
+    pub fn package_version(&self, name: &str) -> Result<Option<String>> {
+        let mut query = std::process::Command::new("dpkg-query");
+        query.arg("--root").arg(self.disk());
+        query.args([
+            "--show",
+            "--showformat=${db:Status-Status} ${Version}",
+            name,
+        ]);
+        let shown = machine::output(&mut query, &[])?.stdout;
+        let shown = String::from_utf8_lossy(&shown);
+        Ok(shown.strip_prefix("installed ").map(str::to_owned))
+    }
+
+    /// Installs Debian packages from files of the machine, all in one go. On a host without power, their services start with it.
     pub fn install_debs<P: AsRef<Path>>(&self, debs: &[P]) -> Result<()> {
+        if !self.running() {
+            let mut install = std::process::Command::new("dpkg");
+            install.arg("--root").arg(self.disk());
+            install.args(["--force-unsafe-io", "--log=/dev/null", "--install"]);
+            install.args(debs.iter().map(AsRef::as_ref));
+            return machine::finish(&mut install, &[]).map(drop);
+        }
         self.ok(["mkdir", "-p", DEBS])?;
         let mut install = vec!["dpkg".to_owned(), "--install".to_owned()];
         for deb in debs {

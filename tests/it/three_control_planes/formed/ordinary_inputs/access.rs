@@ -4,21 +4,16 @@ use crate::support::adoption::adopt;
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, SOON, create_user, edit, hosts};
 use crate::support::nodes::begin_node_command;
-use crate::support::steps::steps;
 use anyhow::{Result, ensure};
 use quorate_tests::product::Fleet;
 use quorate_tests::product::fleet::token_in;
-
-pub fn all(fleet: &mut Fleet) -> Result<()> {
-    steps!(fleet => a_viewers_plan_has_no_value, tokens_end_with_their_user, another_users_paths_are_confirmed, files_of_an_adopted_cluster, a_workers_token_yields_no_control_plane)
-}
 
 /// Creates a user, and returns the flag for their context.
 fn user(fleet: &Fleet, name: &str, role: &str) -> Result<String> {
     Ok(format!("--context={}", create_user(fleet, name, role)?))
 }
 
-fn a_viewers_plan_has_no_value(fleet: &Fleet) -> Result<()> {
+pub fn a_viewers_plan_has_no_value(fleet: &Fleet) -> Result<()> {
     let viewer = user(fleet, "vera", "viewer")?;
     let guess = edit(&fleet.applied()?, "value: '7'", "value: '8'")?;
     let plans = [fleet.applied()?, guess].map(|text| {
@@ -33,7 +28,7 @@ fn a_viewers_plan_has_no_value(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-fn tokens_end_with_their_user(fleet: &Fleet) -> Result<()> {
+pub fn tokens_end_with_their_user(fleet: &Fleet) -> Result<()> {
     let ann = user(fleet, "ann", "operator")?;
     let printed = fleet.quorate(&["token", "create", &ann])?;
     let listed = fleet.quorate(&["token", "list"])?;
@@ -51,7 +46,7 @@ fn tokens_end_with_their_user(fleet: &Fleet) -> Result<()> {
 }
 
 /// In a cluster of its own that never forms, because a change of `registries` would update every node.
-fn another_users_paths_are_confirmed(fleet: &mut Fleet) -> Result<()> {
+pub fn another_users_paths_are_confirmed(fleet: &mut Fleet) -> Result<()> {
     let olga = user(fleet, "olga", "operator")?;
     fleet.add(&["o1"])?;
     let text = "name: other\ndistribution: kubeadm\nversion: v1.33.4
@@ -67,7 +62,7 @@ registries: {r.example: {username: me, passwordFile: /etc/machine-id}}\n";
     ensure_says(&applied?, 2, &["/etc/machine-id", "operator/olga"])
 }
 
-fn files_of_an_adopted_cluster(fleet: &mut Fleet) -> Result<()> {
+pub fn files_of_an_adopted_cluster(fleet: &mut Fleet) -> Result<()> {
     let entry = |name| format!("{{path: /etc/{name}, content: {name}, roles: [worker]}}");
     let text = format!(
         "{}files: [{}, {}]\n",
@@ -94,7 +89,7 @@ fn files_of_an_adopted_cluster(fleet: &mut Fleet) -> Result<()> {
     Ok(())
 }
 
-fn a_workers_token_yields_no_control_plane(fleet: &Fleet) -> Result<()> {
+pub fn a_workers_token_yields_no_control_plane(fleet: &Fleet) -> Result<()> {
     let host = fleet.lab.host("a2")?;
     host.install_debs(&[&fleet.packages.agent])?;
     let printed = fleet.quorate(&["token", "create", "--cluster", CLUSTER, "--role", "worker"])?;

@@ -2,16 +2,11 @@
 
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON};
-use crate::support::steps::steps;
 use anyhow::Result;
 use quorate_tests::product::kubernetes::kubectl;
 use quorate_tests::product::{Fleet, budget, kubernetes};
 
-pub fn all(fleet: &Fleet) -> Result<()> {
-    steps!(fleet => a_pod_without_a_controller, a_drain_waits_for_a_budget)
-}
-
-fn a_pod_without_a_controller(fleet: &Fleet) -> Result<()> {
+pub fn a_pod_without_a_controller(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     let image = format!("--image={}", kubernetes::sandbox_image()?);
     let on_w1 = r#"--overrides={"spec": {"nodeName": "w1"}}"#;
@@ -25,7 +20,7 @@ fn a_pod_without_a_controller(fleet: &Fleet) -> Result<()> {
 }
 
 /// The test plays the operator of a database, which relaxes its budget when it sees the cordon.
-fn a_drain_waits_for_a_budget(fleet: &Fleet) -> Result<()> {
+pub fn a_drain_waits_for_a_budget(fleet: &Fleet) -> Result<()> {
     let n1 = fleet.node("n1")?;
     budget::deploy(n1, "w1", 2)?;
     let begun = fleet.quorate_output(&["node", "drain", "w1", "--yes", "--no-wait"], SOON)?;

@@ -2,17 +2,12 @@
 
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{CLUSTER, SOON, edit};
-use crate::support::steps::steps;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::eventually;
 use quorate_tests::product::Fleet;
 use quorate_tests::product::kubernetes::kubectl;
 
-pub fn all(fleet: &Fleet) -> Result<()> {
-    steps!(fleet => a_node_has_both_families, a_foreign_dns_address_is_a_warning, a_node_without_services_is_named, the_kubelets_fatal_line_comes_first)
-}
-
-fn a_node_has_both_families(fleet: &Fleet) -> Result<()> {
+pub fn a_node_has_both_families(fleet: &Fleet) -> Result<()> {
     let format = "--output=jsonpath={.status.addresses[?(@.type=='InternalIP')].address}";
     for node in ["n1", "n2", "w1"].map(|it| fleet.node(it)) {
         let node = node?;
@@ -25,7 +20,7 @@ fn a_node_has_both_families(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-fn a_foreign_dns_address_is_a_warning(fleet: &Fleet) -> Result<()> {
+pub fn a_foreign_dns_address_is_a_warning(fleet: &Fleet) -> Result<()> {
     for (address, warns) in [("10.0.0.53", true), ("169.254.20.10", false)] {
         let setting = format!("    clusterDNS: [{address}]\n    failSwapOn:");
         let text = edit(&fleet.applied()?, "    failSwapOn:", &setting)?;
@@ -36,7 +31,7 @@ fn a_foreign_dns_address_is_a_warning(fleet: &Fleet) -> Result<()> {
 }
 
 /// A stopped kube-proxy and an empty table stand for a kernel that cannot load the rules.
-fn a_node_without_services_is_named(fleet: &Fleet) -> Result<()> {
+pub fn a_node_without_services_is_named(fleet: &Fleet) -> Result<()> {
     let w1 = fleet.node("w1")?;
     let before = fleet.quorate_output(&["check", CLUSTER, "-o", "json"], SOON)?;
     ensure!(before.stdout.contains("no fault on 5 nodes"), "{before:?}");
@@ -48,7 +43,7 @@ fn a_node_without_services_is_named(fleet: &Fleet) -> Result<()> {
     ensure_says(&checked?, 3, &["Services do not work on w1"])
 }
 
-fn the_kubelets_fatal_line_comes_first(fleet: &Fleet) -> Result<()> {
+pub fn the_kubelets_fatal_line_comes_first(fleet: &Fleet) -> Result<()> {
     const DEFAULTS: &str = "/etc/default/kubelet";
     let w1 = fleet.node("w1")?;
     w1.write(

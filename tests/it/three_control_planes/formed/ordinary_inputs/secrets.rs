@@ -1,7 +1,6 @@
 //! Which names kubelets may serve under, and what a node keeps of the cluster's secrets.
 
 use crate::support::fleets::FORM;
-use crate::support::steps::steps;
 use anyhow::{Result, ensure};
 use quorate_tests::lab::eventually;
 use quorate_tests::product::Fleet;
@@ -10,16 +9,12 @@ use serde_json::json;
 use std::process::Command;
 use std::time::Duration;
 
-pub fn all(fleet: &mut Fleet) -> Result<()> {
-    steps!(fleet => kubelets_serve_with_the_clusters_ca, a_name_of_the_api_server_is_refused, an_edited_file_shows_no_secret, a_failed_join_leaves_no_password)
-}
-
 /// At rest, control planes read the requests once a minute, and the coordinator has them reviewed as often.
 const REVIEW: Duration = Duration::from_secs(180);
 const SECRET: &str = "planted-hunter2";
 
 /// A kubelet that has lost its certificate asks for another, as it does at a rotation.
-fn kubelets_serve_with_the_clusters_ca(fleet: &Fleet) -> Result<()> {
+pub fn kubelets_serve_with_the_clusters_ca(fleet: &Fleet) -> Result<()> {
     let (n1, w1) = (fleet.node("n1")?, fleet.node("w1")?);
     w1.ok([
         "rm",
@@ -37,7 +32,7 @@ fn kubelets_serve_with_the_clusters_ca(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-fn a_name_of_the_api_server_is_refused(fleet: &Fleet) -> Result<()> {
+pub fn a_name_of_the_api_server_is_refused(fleet: &Fleet) -> Result<()> {
     const OPENSSL: &str = "openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout /dev/null \
         -subj /O=system:nodes/CN=system:node:w1 -addext subjectAltName=DNS:w1,DNS:kubernetes.default.svc | base64 -w0";
     let request = Command::new("sh").args(["-c", OPENSSL]).output()?.stdout;
@@ -75,7 +70,7 @@ fn a_name_of_the_api_server_is_refused(fleet: &Fleet) -> Result<()> {
 }
 
 /// The kubelet reads its settings only when it starts, so the edit has no effect.
-fn an_edited_file_shows_no_secret(fleet: &Fleet) -> Result<()> {
+pub fn an_edited_file_shows_no_secret(fleet: &Fleet) -> Result<()> {
     const FILE: &str = "/var/lib/kubelet/config.yaml";
     let w1 = fleet.node("w1")?;
     let original = w1.read_text(FILE)?;
@@ -95,7 +90,7 @@ fn an_edited_file_shows_no_secret(fleet: &Fleet) -> Result<()> {
 }
 
 /// In a cluster of its own, because a change of `registries` would update every node. The join fails at the second of its files.
-fn a_failed_join_leaves_no_password(fleet: &mut Fleet) -> Result<()> {
+pub fn a_failed_join_leaves_no_password(fleet: &mut Fleet) -> Result<()> {
     const CONFIG: &str = "/etc/containerd/config.toml";
     const HOSTS: &str = "/etc/containerd/quorate-certs.d/r.example/hosts.toml";
     const NOTE: &str = "# the administrator's\n";
