@@ -80,3 +80,81 @@ export QUORATE_DESTROY=prod
 COORDINATOR=n1 expect "a coordinator on a node" "runs a coordinator" "" destroy
 expect "destroy" complete! "forget detach destroy" destroy
 rmdir agents members tokens .terraform/quorate
+
+unset QUORATE_DESTROY
+export TF_VAR_workers=1
+mkdir agents members tokens
+cp "$here/infrastructure.tf" .
+list() { sed -i "s/^  infrastructure = .*/  infrastructure = $1/" main.tf; }
+refused() { expect "$1" "infrastructure that prod needs" "" apply "${@:2}"; }
+# A disk does not depend on its machine, so the two go in any order.
+succeeds() {
+    : >calls
+    tofu "${@:3}" -auto-approve -no-color >printed 2>&1 || { cat printed; exit 1; }
+    deleted=$(sed -n 's/^delete //p' calls | sort | xargs)
+    echo "$1: $deleted"
+    [ "$deleted" = "$2" ] || { echo "expected the deletion of: $2"; exit 1; }
+}
+
+list "[terraform_data.backend, terraform_data.disk, terraform_data.balancer, terraform_data.firewall]"
+mv cluster today
+cp -r "$here/0.4.0" cluster
+succeeds "the module of 0.4.0" "" apply
+rm -r cluster && mv today cluster
+expect "today's module on its state" "0 changed, 0 destroyed" "" apply
+refused "new disks" -var disk_type=new
+refused "their retry" -var disk_type=new
+expect "the change undone" "No changes" "" apply
+refused "a new load balancer" -var balancer=new
+refused "one disk" '-replace=terraform_data.disk["w1"]'
+refused "one backend" '-replace=terraform_data.backend["n1"]'
+tofu taint 'terraform_data.disk["n1"]' >/dev/null
+refused "a tainted disk"
+tofu untaint 'terraform_data.disk["n1"]' >/dev/null
+refused "no disks" -var has_disks=false
+refused "a new load balancer and another firewall" -var balancer=new -var firewalls=2
+expect "new disks and a new image" "still a node of prod" "" apply -var disk_type=new -var image=new
+refused "then only new disks" -var disk_type=new
+mv members elsewhere && mkdir members
+refused "new disks at another coordinator" -var disk_type=new
+mv elsewhere/* .
+export TF_VAR_disk_size=20 TF_VAR_firewalls=2
+succeeds "larger disks and another firewall" "" apply
+refused "that firewall" '-replace=terraform_data.firewall[1]'
+export TF_VAR_balancer=new
+succeeds "a new load balancer, with consent" balancer apply -replace=module.cluster.terraform_data.protection
+refused "the next one" -var balancer=next
+refused "growth and new disks" -var workers=2 -var disk_type=new
+refused "growth and a new load balancer" -var workers=2 -var balancer=next
+succeeds "growth alone" "" apply -var workers=2
+refused "the new node's disk" -var workers=2 '-replace=terraform_data.disk["w2"]'
+expect "a removal and new disks" "infrastructure that prod needs" remove apply -var disk_type=new
+succeeds "the removal alone" "disk w2" apply
+quorate node remove w1
+refused "a replacement and new disks" "$(replace w1)" -var disk_type=new
+succeeds "a replacement with its disk" "disk w1" apply "$(replace w1)" '-replace=terraform_data.disk["w1"]'
+cp terraform.tfstate earlier
+echo '{"resource": {"terraform_data": {"app": {"depends_on": ["module.cluster"], "lifecycle": {"create_before_destroy": true}}}}}' >app.tf.json
+for attempt in first second; do
+    refused "new disks with create_before_destroy, $attempt attempt" -var disk_type=new
+    if grep -E '^terraform_data.*Destroying' printed; then exit 1; fi
+done
+rm app.tf.json && mv earlier terraform.tfstate
+QUORATE_DESTROY=prod succeeds "destroy" "balancer disk n1 disk w1 firewall 0 firewall 1" destroy
+
+# Growth moves the entries of a list, and a plan knows neither the type of `output` nor the size of a set.
+for shape in \
+    "concat(values(terraform_data.backend), values(terraform_data.disk))" \
+    "{ cloud = [{ disks = terraform_data.disk }], backends = sensitive(terraform_data.backend), none = null }" \
+    "[toset(values(terraform_data.disk)[*].id), values(terraform_data.backend)[*].id, terraform_data.balancer.output]"; do
+    list "$shape"
+    succeeds "$shape" "" apply
+    succeeds "  growth" "" apply -var control_planes=2
+    refused "  the new disk" -var control_planes=2 '-replace=terraform_data.disk["n2"]'
+    quorate node remove n2
+    succeeds "  a replacement" "" apply -var control_planes=2 "$(replace n2)"
+    succeeds "  a removal" "disk n2" apply
+    expect "  no change" "No changes" "" apply
+    refused "  new disks" -var disk_type=new
+    QUORATE_DESTROY=prod succeeds "  destroy" "balancer disk n1 disk w1 firewall 0 firewall 1" destroy
+done

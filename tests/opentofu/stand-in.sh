@@ -8,7 +8,7 @@ record() { [ "$*" != "${FAIL:-}" ] || exit 5; echo "$*" >>calls; }
 
 case "$*" in
 create*) record create "$2"; if rm "$USER_DATA"; then touch "agents/$2"; fi ;;
-attach*) record "$@" ;;
+attach* | delete*) record "$@" ;;
 destroy* | detach*) record "$@"; [ ! -e "members/$2" ] ;;
 status*)
     [ "${FAIL:-}" != status ] || exit 4

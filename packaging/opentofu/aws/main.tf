@@ -53,7 +53,13 @@ module "cluster" {
     address     = machine.private_ip
     provider_id = "aws:///${machine.availability_zone}/${machine.id}"
   } }
-  infrastructure = [aws_lb_target_group_attachment.api]
+  infrastructure = [
+    aws_security_group.cluster,
+    aws_lb.api,
+    aws_lb_listener.api,
+    aws_lb_target_group.api,
+    aws_lb_target_group_attachment.api,
+  ]
 }
 
 resource "aws_instance" "node" {

@@ -139,6 +139,14 @@ ensure_unused() {
     ensure_no_coordinator "$NODE"
 }
 
+# The infrastructure is destroyed only if this succeeds.
+ensure_no_cluster() {
+    names=$(own_nodes)
+    [[ -z $names && ${QUORATE_DESTROY:-} = "$CLUSTER" ]] ||
+        fail "The plan replaces infrastructure that $CLUSTER needs, such as a disk or the load balancer. None of it was destroyed." \
+            "Undo the change, or add its argument to ignore_changes. If it is intended, add -replace=module.MODULE.terraform_data.protection."
+}
+
 # A cluster with fencing cannot be forgotten without a reset.
 forget() {
     [ "${QUORATE_DESTROY:-}" = "$CLUSTER" ] ||

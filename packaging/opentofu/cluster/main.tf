@@ -76,13 +76,13 @@ resource "terraform_data" "user_data" {
   }
 }
 
-# The caller's machines come here.
+# The caller's machines and infrastructure come here, and then the resources in infrastructure.tf.
 
 resource "terraform_data" "machine" {
   for_each         = var.nodes
   input            = local.owner
   triggers_replace = [var.machines[each.key].id, terraform_data.token[each.key].id]
-  depends_on       = [var.infrastructure, var.endpoint]
+  depends_on       = [var.infrastructure, var.endpoint, terraform_data.guard]
 
   provisioner "local-exec" {
     interpreter = ["bash", "${path.module}/hooks.sh"]

@@ -32,7 +32,7 @@ variable "machines" {
 }
 
 variable "infrastructure" {
-  description = "Other resources that the cluster needs. They are created before a node joins, and destroyed after it has left."
+  description = "Other resources that the cluster needs. They are created before a node joins, and destroyed after it has left. A plan that replaces one is refused."
   type        = any
   default     = []
 }

@@ -52,7 +52,15 @@ module "cluster" {
     address     = machine.network_interface[0].network_ip
     provider_id = "gce://${var.project}/${machine.zone}/${name}"
   } }
-  infrastructure = [google_compute_firewall.nodes, google_compute_firewall.api, google_compute_instance_group_membership.api]
+  infrastructure = [
+    google_compute_firewall.nodes,
+    google_compute_firewall.api,
+    google_compute_forwarding_rule.api,
+    google_compute_region_backend_service.api,
+    google_compute_region_health_check.api,
+    google_compute_instance_group.api,
+    google_compute_instance_group_membership.api,
+  ]
 }
 
 data "google_compute_subnetwork" "nodes" { name = var.subnetwork }
