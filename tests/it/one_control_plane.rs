@@ -6,6 +6,7 @@ pub mod bring_up;
 pub mod cloud_controller;
 pub mod console;
 pub mod fresh_machines;
+pub mod installer;
 pub mod keys;
 pub mod ordinary_machines;
 pub mod own_encryption;

@@ -18,3 +18,4 @@ pub mod secrets;
 pub mod timing;
 pub mod traffic;
 pub mod updates;
+pub mod vendor;

@@ -3,11 +3,11 @@
 //! The lab's shared directory stands in for a file server, and quorate 9.0.0 is today's under another version.
 
 pub mod flags;
-mod vendor;
 
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON, sh};
 use crate::support::timing::timed;
+use crate::support::vendor::{self, CRASH, PASSWORD, Release, SECRET_PART, installer};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, Lab, Output, each, eventually};
 use quorate_tests::product::browser::Browser;
@@ -21,12 +21,9 @@ use std::cell::RefCell;
 use std::net::Ipv4Addr;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
-use vendor::{Release, installer};
 
 /// A visit looks for `shop-`.
 const HEADING: &str = "<i>shop-floor</i> $(notes)";
-const PASSWORD: &str = "it's-a-$ecret-7391";
-const SECRET_PART: &str = "ecret-7391";
 const FIRST_NOTE: &str = "Written on one machine";
 
 pub fn an_application_ships_as_one_file() -> Steps<Customer> {
@@ -379,7 +376,7 @@ fn uploaded_update(customer: &Customer) -> Result<()> {
 }
 
 fn failed_update(customer: &Customer) -> Result<()> {
-    rolls_back(customer, Release::Crashing, "the migration has a bug")
+    rolls_back(customer, Release::Crashing, CRASH)
 }
 
 fn rejected_update(customer: &Customer) -> Result<()> {

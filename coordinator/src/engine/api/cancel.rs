@@ -9,10 +9,10 @@ use crate::engine::execute::interrupt;
 use crate::engine::operations::{self, CancelRefusal};
 use crate::engine::reconcile::failure::MAX_NAMED;
 use crate::engine::shared::Shared;
+use crate::engine::state::disclosure;
 use crate::engine::state::{
     ClusterRecord, OperationRecord, retry_on_conflict, store_error, unknown_operation,
 };
-use crate::engine::state::disclosure;
 use crate::store::{Key, Transaction};
 use quorate_planner::model::{Capability, ChangeKind};
 use quorate_proto::v1::{CancelOperationRequest, CancelOperationResponse, Code, Problem};

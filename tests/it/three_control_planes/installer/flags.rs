@@ -1,10 +1,10 @@
 //! A customer who uses no console, and has the database on the first machine's own disk.
 
-use super::vendor::{Release, installer};
-use super::{Customer, FIRST_NOTE, HEADING, PASSWORD, SECRET_PART};
+use super::{Customer, FIRST_NOTE, HEADING};
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON, sh};
 use crate::support::timing::timed;
+use crate::support::vendor::{PASSWORD, Release, SECRET_PART, installer};
 use anyhow::{Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::{Lab, each, eventually};

@@ -12,6 +12,19 @@ use quorate_tests::product::packages::{packages, root};
 use std::fs;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 
+/// The database's password, which is a secret setting.
+pub const PASSWORD: &str = "it's-a-$ecret-7391";
+/// No quoting changes this part of it.
+pub const SECRET_PART: &str = "ecret-7391";
+/// The last line of the crashing version.
+pub const CRASH: &str = "the migration has a bug";
+/// Before that, it prints the password behind a flag, in a URL, and where quorate cuts a long line.
+const LEAK: &str = "import os, urllib.parse
+password = os.environ['PGPASSWORD']
+print('+ mysql -p' + password, flush=True)
+print('postgres://database/?key=' + urllib.parse.quote(password), flush=True)
+print('.' * 400 + password + '.' * 290, flush=True)
+";
 /// It also makes the keys and the licences. Every later version has a newer quorate.
 const BUILD: &str = r#"export HOME=/root PATH=$PWD/coordinator/usr/bin:$PATH
 for name in agent coordinator; do
@@ -147,7 +160,7 @@ fn build(lab: &Lab, release: Release, version: &str) -> Result<()> {
     fs::copy(&packages()?.coordinator, artifacts.join("coordinator.deb"))?;
     let mut program = fs::read_to_string(outside.join("web/notes.py"))?;
     if release == Release::Crashing {
-        program.insert_str(0, "raise SystemExit('the migration has a bug')\n");
+        program.insert_str(0, &format!("{LEAK}raise SystemExit('{CRASH}')\n"));
         fs::write(outside.join("chart/templates/claim.yaml"), CLAIM)?;
     }
     if release == Release::Rejected {

@@ -1,0 +1,184 @@
+//! A customer installs the example application on one machine with flags, updates it, and has a failed update rolled back.
+//!
+//! Root's umask is 077 throughout, as on a hardened machine. The version that fails prints the database's password.
+
+use crate::support::expect::ensure_says;
+use crate::support::fleets::{FORM, SOON, sh};
+use crate::support::steps::steps;
+use crate::support::vendor::{CRASH, PASSWORD, Release, SECRET_PART, installer};
+use anyhow::{Result, ensure};
+use quorate_tests::lab::{Host, Lab, Output, eventually};
+use quorate_tests::product::kubernetes::kubectl;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+const WEB_PORT: u16 = 30080;
+const WEB_TIMEOUT: Duration = Duration::from_secs(10);
+const HEADING: &str = "Notes of the workshop";
+/// What a viewer can read about the application, its cluster and its operations.
+const READ_STATE: &str = "for format in table json; do
+    quorate application status -o $format || true
+    quorate status -o $format || true
+    quorate operation list -o $format
+    for id in $(quorate operation list -o name); do quorate operation show $id -o $format || true; done
+done";
+/// What an operator can read besides. The bundle has the nodes' logs.
+const READ_BUNDLE: &str =
+    "quorate support-bundle --force --file /root/bundle.tar.gz; tar -xzOf /root/bundle.tar.gz";
+
+#[test]
+fn an_application_is_installed_updated_and_rolled_back() -> Result<()> {
+    let lab = Lab::open_beside_one()?;
+    let machine = lab.host("n1")?;
+    let customer = Customer { lab, machine };
+    steps!(&customer => installs, mends_a_closed_directory, updates, rolls_back, shows_no_secret)
+}
+
+struct Customer {
+    lab: Lab,
+    machine: Host,
+}
+
+impl Customer {
+    /// Types a line in the directory of the vendor's files.
+    fn types(&self, line: &str) -> Result<Output> {
+        let script = format!("umask 077; cd {}; {line}", Lab::STORAGE);
+        let output = self.machine.run_within(FORM, ["sh", "-ec", &script])?;
+        let printed = output.printed();
+        let leak = printed.lines().find(|line| line.contains(SECRET_PART));
+        ensure!(leak.is_none(), "{line} shows the secret: {leak:?}");
+        Ok(output)
+    }
+
+    /// Runs the release's file. Each is needed only once.
+    fn runs(&self, release: Release, flags: &str) -> Result<Output> {
+        let file = installer(&self.lab, release)?;
+        let output = self.types(&format!("./{file} {flags}"))?;
+        println!("{}", output.printed());
+        std::fs::remove_file(self.lab.storage().join(file))?;
+        Ok(output)
+    }
+
+    /// Returns all that the script prints for a user with this role.
+    fn reads_as(&self, role: &str, script: &str) -> Result<String> {
+        let context = format!("/root/{role}.yaml");
+        let create =
+            format!("[ -e {context} ] || quorate user create {role} --role {role} -o {context}");
+        let output = self.types(&format!(
+            "{create}; export QUORATE_CONTEXT={context}; {script}"
+        ))?;
+        ensure_says(&output, 0, &[])?;
+        Ok(output.printed())
+    }
+
+    fn request(&self, request: &str) -> Result<String> {
+        let at = SocketAddr::from((self.machine.ip(), WEB_PORT));
+        self.lab.beside_hosts(|| {
+            let mut stream = TcpStream::connect_timeout(&at, WEB_TIMEOUT)?;
+            stream.set_read_timeout(Some(WEB_TIMEOUT))?;
+            stream.write_all(request.as_bytes())?;
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer)?;
+            Ok(answer)
+        })?
+    }
+
+    fn writes(&self, note: &str) -> Result<()> {
+        let form = format!("note={note}");
+        let length = form.len();
+        let answer = self.request(&format!(
+            "POST / HTTP/1.0\r\nContent-Length: {length}\r\n\r\n{form}"
+        ))?;
+        ensure!(answer.contains(" 303 "), "the answer was {answer}");
+        Ok(())
+    }
+
+    /// The page must come from this version, and have the notes.
+    fn sees(&self, version: &str, notes: &[&str]) -> Result<()> {
+        eventually(SOON, "the application's page", || {
+            let page = self.request("GET / HTTP/1.0\r\n\r\n")?;
+            for text in [" 200 ", HEADING, version].iter().chain(notes) {
+                ensure!(page.contains(text), "no {text} in {page}");
+            }
+            Ok(Some(()))
+        })
+    }
+}
+
+fn installs(customer: &Customer) -> Result<()> {
+    let values = format!("heading: {HEADING}\ndatabase:\n  password: {PASSWORD}\n");
+    customer
+        .machine
+        .write("/root/settings.yaml", values, 0o600)?;
+    let flags = "--licence vendor.licence --values /root/settings.yaml --yes";
+    ensure_says(&customer.runs(Release::First, flags)?, 0, &["1.0.0"])?;
+    let modes =
+        "stat -c %a /etc/quorate /etc/quorate/context.yaml /var/lib/quorate /var/lib/quorate-agent";
+    let modes = sh(&customer.machine, modes)?;
+    ensure!(
+        modes.split_whitespace().eq(["755", "600", "700", "700"]),
+        "{modes}"
+    );
+    customer.sees("1.0.0", &[])?;
+    customer.writes("after-the-installation")
+}
+
+/// Leaves the machine as 0.4.0 did under this umask.
+fn close_the_directory(customer: &Customer) -> Result<()> {
+    let close = "chmod 700 /etc/quorate; ! systemctl restart quorate-coordinator";
+    sh(&customer.machine, close).map(drop)
+}
+
+fn mends_a_closed_directory(customer: &Customer) -> Result<()> {
+    close_the_directory(customer)?;
+    eventually(SOON, "the coordinator to name the cause", || {
+        let log = customer.types("journalctl -u quorate-coordinator -n 20")?;
+        ensure_says(&log, 0, &["/etc/quorate has mode 0700"]).map(Some)
+    })?;
+    let init = format!("quorate init --advertise {}:7443", customer.machine.ip());
+    ensure_says(&customer.types(&init)?, 0, &["now has mode 0755"])?;
+    ensure_says(&customer.types("quorate node list")?, 0, &["n1"])?;
+    customer.sees("1.0.0", &["after-the-installation"])
+}
+
+/// The update also mends the directory, and brings a newer quorate.
+fn updates(customer: &Customer) -> Result<()> {
+    close_the_directory(customer)?;
+    let updated = customer.runs(Release::Update, "--yes")?;
+    ensure_says(&updated, 0, &["now has mode 0755", "1.1.0"])?;
+    customer.sees("1.1.0", &["after-the-installation"])?;
+    customer.writes("after-the-update")
+}
+
+fn rolls_back(customer: &Customer) -> Result<()> {
+    let failed = customer.runs(Release::Crashing, "--yes")?;
+    ensure_says(&failed, 1, &[CRASH, "mysql -p[redacted]"])?;
+    let image = ["get", "deployment/web", "-n=notes", "-o=jsonpath={..image}"];
+    let image = kubectl(&customer.machine, &image)?;
+    ensure!(image.ends_with(":1.1.0"), "{image}");
+    kubectl(&customer.machine, &["get", "pvc/uploads", "-n=notes"])?;
+    customer.sees("1.1.0", &["after-the-installation", "after-the-update"])?;
+    customer.writes("after-the-rollback")
+}
+
+/// [`Customer::types`] looks for the secret in all that is read.
+fn shows_no_secret(customer: &Customer) -> Result<()> {
+    for (role, script, sees_the_log) in [
+        ("viewer", READ_STATE, false),
+        ("operator", READ_BUNDLE, false),
+        ("admin", READ_STATE, true),
+        ("admin", READ_BUNDLE, true),
+    ] {
+        let read = customer.reads_as(role, script)?;
+        ensure!(
+            read.contains("is in a crash loop"),
+            "{role} sees no failure"
+        );
+        let quoted = read.lines().find(|line| line.contains(CRASH));
+        ensure!(quoted.is_some() == sees_the_log, "{role} reads {quoted:?}");
+    }
+    customer
+        .reads_as("admin", "quorate audit; journalctl --no-pager")
+        .map(drop)
+}
