@@ -5,7 +5,9 @@
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON, sh};
 use crate::support::steps::steps;
-use crate::support::vendor::{CRASH, PASSWORD, Release, SECRET_PART, installer};
+use crate::support::vendor::{
+    CRASH, IGNORED, PASSWORD, Release, SECRET_PART, installer, packed_chart,
+};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, Lab, Output, eventually};
 use quorate_tests::product::kubernetes::kubectl;
@@ -32,7 +34,7 @@ fn an_application_is_installed_updated_and_rolled_back() -> Result<()> {
     let lab = Lab::open_beside_one()?;
     let machine = lab.host("n1")?;
     let customer = Customer { lab, machine };
-    steps!(&customer => installs, mends_a_closed_directory, updates, rolls_back, shows_no_secret)
+    steps!(&customer => installs, mends_a_closed_directory, updates, rolls_back, shows_no_secret, ships_no_ignored_file)
 }
 
 struct Customer {
@@ -51,12 +53,10 @@ impl Customer {
         Ok(output)
     }
 
-    /// Runs the release's file. Each is needed only once.
     fn runs(&self, release: Release, flags: &str) -> Result<Output> {
         let file = installer(&self.lab, release)?;
         let output = self.types(&format!("./{file} {flags}"))?;
         println!("{}", output.printed());
-        std::fs::remove_file(self.lab.storage().join(file))?;
         Ok(output)
     }
 
@@ -181,4 +181,15 @@ fn shows_no_secret(customer: &Customer) -> Result<()> {
     customer
         .reads_as("admin", "quorate audit; journalctl --no-pager")
         .map(drop)
+}
+
+fn ships_no_ignored_file(customer: &Customer) -> Result<()> {
+    let chart = packed_chart(&customer.lab, Release::First)?;
+    customer.machine.write("/root/chart", chart, 0o600)?;
+    let files = sh(&customer.machine, "base64 --decode /root/chart | tar -tz")?;
+    ensure!(
+        files.contains("values.yaml") && !files.contains(IGNORED),
+        "{files}"
+    );
+    Ok(())
 }

@@ -25,6 +25,8 @@ print('+ mysql -p' + password, flush=True)
 print('postgres://database/?key=' + urllib.parse.quote(password), flush=True)
 print('.' * 400 + password + '.' * 290, flush=True)
 ";
+/// A file in the chart's directory that its `.helmignore` names.
+pub const IGNORED: &str = "values-prod.yaml";
 /// It also makes the keys and the licences. Every later version has a newer quorate.
 const BUILD: &str = r#"export HOME=/root PATH=$PWD/coordinator/usr/bin:$PATH
 for name in agent coordinator; do
@@ -72,6 +74,14 @@ pub fn installer(lab: &Lab, release: Release) -> Result<String> {
     Ok(name)
 }
 
+/// The archive of the release's chart, in base64.
+pub fn packed_chart(lab: &Lab, release: Release) -> Result<String> {
+    let file = lab.storage().join(installer(lab, release)?);
+    let chart = open(&file)?.release.charts.pop();
+    let packed = chart.and_then(|chart| chart.chart).context("no chart")?;
+    Ok(packed.archive)
+}
+
 /// The update under another vendor's signature, with the newer coordinator as its only artifact.
 pub fn foreign(lab: &Lab) -> Result<String> {
     let (name, storage) = ("stranger.run", lab.storage());
@@ -117,6 +127,8 @@ fn build(lab: &Lab, release: Release, version: &str) -> Result<()> {
     );
     fs::write(outside.join("cluster.yaml"), with_lab_settings(&cluster)?)?;
     fs::write(outside.join("cni.yaml"), kit::POD_NETWORK)?;
+    fs::write(outside.join("chart/.helmignore"), IGNORED)?;
+    fs::write(outside.join("chart").join(IGNORED), "heading: Ours\n")?;
 
     let artifacts = outside.join("artifacts");
     fs::create_dir(&artifacts)?;
