@@ -4,13 +4,16 @@
 
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON, sh};
-use crate::support::steps::steps;
 use crate::support::vendor::{
     CRASH, IGNORED, PASSWORD, Release, SECRET_PART, installer, packed_chart,
 };
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, Lab, Output, eventually};
+use quorate_tests::product::Fleet;
 use quorate_tests::product::kubernetes::kubectl;
+use quorate_tests::runner::{Steps, Subject};
+use quorate_tests::steps;
+use std::borrow::Borrow;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -29,17 +32,31 @@ done";
 const READ_BUNDLE: &str =
     "quorate support-bundle --force --file /root/bundle.tar.gz; tar -xzOf /root/bundle.tar.gz";
 
-#[test]
-fn an_application_is_installed_updated_and_rolled_back() -> Result<()> {
-    let lab = Lab::open_beside_one()?;
-    let machine = lab.host("n1")?;
-    let customer = Customer { lab, machine };
-    steps!(&customer => installs, mends_a_closed_directory, updates, rolls_back, shows_no_secret, ships_no_ignored_file)
+pub fn an_application_is_installed_updated_and_rolled_back() -> Steps<Customer> {
+    Steps::on(|| Customer::on(Fleet::of_hosts(Lab::open()?, &["n1"])?))
+        .each(steps![ships_no_ignored_file])
+        .prepare(steps![installs])
+        .each(steps![mends_a_closed_directory])
+        .chain(steps![updates, rolls_back, shows_no_secret])
 }
 
-struct Customer {
-    lab: Lab,
+pub struct Customer {
     machine: Host,
+    /// It only holds the lab, because the installer sets up the machine.
+    fleet: Fleet,
+}
+
+impl Borrow<Fleet> for Customer {
+    fn borrow(&self) -> &Fleet {
+        &self.fleet
+    }
+}
+
+impl Subject for Customer {
+    fn on(fleet: Fleet) -> Result<Self> {
+        let machine = fleet.node("n1")?.clone();
+        Ok(Customer { machine, fleet })
+    }
 }
 
 impl Customer {
@@ -54,7 +71,7 @@ impl Customer {
     }
 
     fn runs(&self, release: Release, flags: &str) -> Result<Output> {
-        let file = installer(&self.lab, release)?;
+        let file = installer(&self.fleet.lab, release)?;
         let output = self.types(&format!("./{file} {flags}"))?;
         println!("{}", output.printed());
         Ok(output)
@@ -74,7 +91,7 @@ impl Customer {
 
     fn request(&self, request: &str) -> Result<String> {
         let at = SocketAddr::from((self.machine.ip(), WEB_PORT));
-        self.lab.beside_hosts(|| {
+        self.fleet.lab.beside_hosts(|| {
             let mut stream = TcpStream::connect_timeout(&at, WEB_TIMEOUT)?;
             stream.set_read_timeout(Some(WEB_TIMEOUT))?;
             stream.write_all(request.as_bytes())?;
@@ -184,7 +201,7 @@ fn shows_no_secret(customer: &Customer) -> Result<()> {
 }
 
 fn ships_no_ignored_file(customer: &Customer) -> Result<()> {
-    let chart = packed_chart(&customer.lab, Release::First)?;
+    let chart = packed_chart(&customer.fleet.lab, Release::First)?;
     customer.machine.write("/root/chart", chart, 0o600)?;
     let files = sh(&customer.machine, "base64 --decode /root/chart | tar -tz")?;
     ensure!(
