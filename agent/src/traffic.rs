@@ -3,7 +3,7 @@
 //! The agents do this among themselves, because the machine may have run the coordinator and the leading controller manager.
 //!
 //! - [`watcher`] runs on each control plane. It learns from `probe` which machines are silent, and from `verdict` which of them are lost.
-//! - `endpoints` decides what to change in the Services that [`scope`] names, and `objects` reads and writes it.
+//! - `endpoints` decides what to change in the Services that [`scope`] names, and [`objects`] reads and writes it.
 //! - [`api_proxies`] runs on each node, so that kube-proxy does not wait for that news from the lost machine.
 //! - [`announcements`] keeps the clients of the virtual IP with a load balancer that is not cut off.
 //! - [`returning_nodes`] keeps visitors away from a node until its kube-proxy has had time to catch up.
@@ -11,7 +11,7 @@
 pub mod announcements;
 pub mod api_proxies;
 mod endpoints;
-mod objects;
+pub mod objects;
 mod probe;
 pub mod returning_nodes;
 pub mod scope;

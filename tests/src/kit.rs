@@ -8,6 +8,7 @@ pub mod etcd;
 pub mod image;
 pub mod notes;
 pub mod opentofu;
+pub mod programs;
 
 use crate::lab::apt::{self, Debian};
 use crate::lab::{cache, machine};

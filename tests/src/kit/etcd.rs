@@ -70,6 +70,12 @@ pub fn version_in(name: &str) -> Result<String> {
     Ok(format!("{major}.{minor}.{patch}"))
 }
 
+/// The program of the oldest packaged release.
+pub(super) fn program() -> Result<PathBuf> {
+    let (_, programs) = packaged(Debian::Trixie)?;
+    Ok(programs.join("etcd"))
+}
+
 type Version = [u32; 3];
 
 fn tag(name: &str) -> Result<Version> {

@@ -1,0 +1,148 @@
+//! Installs, upgrades and rolls back charts.
+
+use crate::support::client::{CLAIMS, CONFIG_MAPS, DEPLOYMENTS, PODS, SECRETS, is_deleted};
+use crate::support::cluster::Cluster;
+use crate::support::helm::{Chart, EACH_HELM, Release};
+use crate::support::kubelet::{self, Behavior};
+use crate::support::objects::{claim, config_map, deployment, hook, job, object};
+use crate::support::wait_for;
+use anyhow::Result;
+use quorate_proto::helm::Helm;
+use quorate_proto::v1::Code;
+use serde_json::{Value, json};
+
+fn setting(release: &Release<'_>) -> Result<Value> {
+    Ok(release.objects(CONFIG_MAPS).get("settings")?["data"]["value"].take())
+}
+
+#[test]
+fn a_release_is_upgraded_only_when_its_chart_or_values_change() -> Result<()> {
+    let cluster = Cluster::start()?;
+    for helm in EACH_HELM {
+        let release = Release::new(&cluster, helm)?;
+        let web = deployment("web", Behavior::Serves);
+        let settings = config_map("settings", "{{ .Values.color }}");
+        let mut chart = Chart::of(&[web, settings]).with_file("values.yaml", "color: red");
+        release.apply(&chart)?;
+        let web = release.objects(DEPLOYMENTS).get("web")?;
+        assert_eq!(web["status"]["availableReplicas"], 1);
+        assert_eq!(setting(&release)?, "red");
+
+        release.apply(&chart)?;
+        assert_eq!(release.history()?, ["1 deployed"]);
+
+        // Helm 4 would refuse to overwrite this edit if it applied on the server.
+        let edit = json!({"data": {"value": "edited"}});
+        release.objects(CONFIG_MAPS).patch("settings", &edit)?;
+        chart.addon.values = vec!["color: blue".to_owned()];
+        release.apply(&chart)?;
+        assert_eq!(setting(&release)?, "blue");
+        assert_eq!(release.history()?, ["1 superseded", "2 deployed"]);
+    }
+    Ok(())
+}
+
+#[test]
+fn after_a_failed_hook_the_old_chart_returns_by_a_rollback() -> Result<()> {
+    let cluster = Cluster::start()?;
+    for helm in EACH_HELM {
+        let release = Release::new(&cluster, helm)?;
+        let old_migration = hook("pre-upgrade", config_map("old-migration", ""));
+        let old = Chart::of(&[config_map("settings", "old"), old_migration]);
+        release.apply(&old)?;
+
+        let new = Chart::of(&[
+            config_map("settings", "new"),
+            config_map("added", ""),
+            hook("post-upgrade", job("migrate", Behavior::Fails)),
+        ]);
+        let problem = cluster.agent.fail(release.order(&new)?)?;
+        assert_eq!(problem.code, Code::ManifestsRefused, "{problem}");
+        assert!(problem.cause.contains("migrate"), "{problem}");
+        assert_eq!(release.history()?, ["1 deployed", "2 failed"]);
+        assert_eq!(setting(&release)?, "new");
+
+        release.apply(&old)?;
+        assert_eq!(
+            release.history()?,
+            ["1 superseded", "2 failed", "3 deployed"]
+        );
+        assert_eq!(setting(&release)?, "old");
+        assert!(!release.objects(CONFIG_MAPS).has("added")?);
+        assert!(!release.objects(CONFIG_MAPS).has("old-migration")?);
+    }
+    Ok(())
+}
+
+/// One Helm is enough, because the agent gives the pod ten seconds.
+#[test]
+fn after_a_crash_loop_the_last_good_revision_returns() -> Result<()> {
+    let cluster = Cluster::start()?;
+    let release = Release::new(&cluster, Helm::V4)?;
+    let old_migration = hook("pre-upgrade", config_map("old-migration", ""));
+    let good = Chart::of(&[deployment("web", Behavior::Serves), old_migration]);
+    release.apply(&good)?;
+
+    let bad = Chart::of(&[deployment("web", Behavior::Crashes)]);
+    let problem = cluster.agent.fail(release.order(&bad)?)?;
+    assert_eq!(problem.code, Code::CrashLoop, "{problem}");
+    assert_eq!(release.history()?, ["1 superseded", "2 deployed"]);
+
+    release.apply(&good)?;
+    let web = release.objects(DEPLOYMENTS).get("web")?;
+    let container = &web["spec"]["template"]["spec"]["containers"][0];
+    assert_eq!(container["image"], Behavior::Serves.image());
+    assert!(!release.objects(CONFIG_MAPS).has("old-migration")?);
+    Ok(())
+}
+
+#[test]
+fn an_upgrade_that_is_killed_in_a_hook_is_repeated() -> Result<()> {
+    let cluster = Cluster::start()?;
+    for helm in EACH_HELM {
+        let release = Release::new(&cluster, helm)?;
+        let running_pod_except = |uid: &Value| {
+            let mut pods = release.objects(PODS).list()?;
+            pods.retain(|pod| pod["status"]["phase"] == "Running" && !is_deleted(pod));
+            Ok(pods.into_iter().find(|pod| pod["metadata"]["uid"] != *uid))
+        };
+        release.apply(&Chart::of(&[config_map("settings", "old")]))?;
+
+        let migration = hook("pre-upgrade", job("migrate", Behavior::Waits));
+        let new = Chart::of(&[config_map("settings", "new"), migration]);
+        let upgrade = cluster.agent.start(release.order(&new)?)?;
+        let first = wait_for("the hook", || running_pod_except(&Value::Null))?;
+        drop(upgrade);
+        assert_eq!(release.history()?, ["1 deployed", "2 pending-upgrade"]);
+
+        let upgrade = cluster.agent.start(release.order(&new)?)?;
+        let first = &first["metadata"]["uid"];
+        let second = wait_for("the second hook", || running_pod_except(first))?;
+        assert_eq!(setting(&release)?, "old");
+        kubelet::play(&cluster.api, &second, Behavior::Completes)?;
+        upgrade.finish()??;
+        assert_eq!(release.history()?, ["1 superseded", "2 deployed"]);
+        assert_eq!(setting(&release)?, "new");
+    }
+    Ok(())
+}
+
+#[test]
+fn what_holds_data_outlives_its_removal_from_the_chart_only_with_keep_data() -> Result<()> {
+    let cluster = Cluster::without_controllers()?;
+    for helm in EACH_HELM {
+        let release = Release::new(&cluster, helm)?;
+        for (name, keep_data) in [("deleted", false), ("kept", true)] {
+            let secret = object("v1", "Secret", name);
+            release.apply(&Chart::of(&[claim(name), secret, config_map(name, "")]))?;
+
+            let mut without = Chart::of(&[]);
+            without.addon.keep_data = keep_data;
+            release.apply(&without)?;
+            assert_eq!(release.objects(CLAIMS).has(name)?, keep_data);
+            assert_eq!(release.objects(SECRETS).has(name)?, keep_data);
+            assert!(!release.objects(CONFIG_MAPS).has(name)?);
+        }
+    }
+    Ok(())
+}

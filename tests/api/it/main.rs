@@ -1,0 +1,9 @@
+//! The agent's orders against a real API server and real Helm, without hosts. Each test has a control plane of its own.
+
+mod charts;
+mod client;
+mod manifests;
+mod nodes;
+mod packed_files;
+mod support;
+mod traffic;

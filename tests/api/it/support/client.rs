@@ -1,0 +1,117 @@
+//! Reads and writes objects as JSON, through the agent's client.
+
+use anyhow::{Context, Result};
+use quorate_agent::kube::api::Api;
+use quorate_agent::paths::Paths;
+use serde_json::Value;
+use std::cell::RefCell;
+use tokio::runtime::{Builder, Runtime};
+
+/// The path of an API group's version, and a plural name in it.
+#[derive(Clone, Copy)]
+pub struct Resource(pub &'static str, pub &'static str);
+
+pub const BUDGETS: Resource = Resource("/apis/policy/v1", "poddisruptionbudgets");
+pub const CLAIMS: Resource = Resource("/api/v1", "persistentvolumeclaims");
+pub const CONFIG_MAPS: Resource = Resource("/api/v1", "configmaps");
+pub const DEPLOYMENTS: Resource = Resource("/apis/apps/v1", "deployments");
+pub const NODES: Resource = Resource("/api/v1", "nodes");
+pub const PODS: Resource = Resource("/api/v1", "pods");
+pub const SECRETS: Resource = Resource("/api/v1", "secrets");
+pub const SERVICES: Resource = Resource("/api/v1", "services");
+pub const SLICES: Resource = Resource("/apis/discovery.k8s.io/v1", "endpointslices");
+
+pub struct Client {
+    api: RefCell<Api>,
+    runtime: Runtime,
+}
+
+impl Client {
+    pub fn new(paths: &Paths) -> Result<Self> {
+        Ok(Client {
+            api: RefCell::new(Api::new(paths)?),
+            runtime: Builder::new_current_thread().enable_all().build()?,
+        })
+    }
+
+    /// Runs a function of the agent that takes its client.
+    pub fn call<T>(&self, function: impl AsyncFnOnce(&mut Api) -> T) -> T {
+        self.runtime.block_on(function(&mut self.api.borrow_mut()))
+    }
+
+    /// The objects of a kind without namespaces, or those of all namespaces.
+    pub fn all(&self, Resource(group, plural): Resource) -> Collection<'_> {
+        Collection {
+            client: self,
+            path: format!("{group}/{plural}"),
+        }
+    }
+
+    pub fn within(&self, namespace: &str, Resource(group, plural): Resource) -> Collection<'_> {
+        Collection {
+            client: self,
+            path: format!("{group}/namespaces/{namespace}/{plural}"),
+        }
+    }
+}
+
+pub struct Collection<'a> {
+    client: &'a Client,
+    path: String,
+}
+
+impl Collection<'_> {
+    pub fn path_of(&self, name: &str) -> String {
+        format!("{}/{name}", self.path)
+    }
+
+    pub fn list(&self) -> Result<Vec<Value>> {
+        Ok(self.client.call(async |api| api.list(&self.path).await)?)
+    }
+
+    pub fn get(&self, name: &str) -> Result<Value> {
+        let found = self.find(name)?;
+        found.with_context(|| format!("{} does not exist", self.path_of(name)))
+    }
+
+    /// An object that is being deleted does not count.
+    pub fn has(&self, name: &str) -> Result<bool> {
+        Ok(self.find(name)?.is_some_and(|object| !is_deleted(&object)))
+    }
+
+    fn find(&self, name: &str) -> Result<Option<Value>> {
+        let path = self.path_of(name);
+        Ok(self.client.call(async |api| api.get(&path).await)?)
+    }
+
+    pub fn create(&self, object: &Value) -> Result<Value> {
+        let created = self
+            .client
+            .call(async |api| api.create(&self.path, object).await)?;
+        created.with_context(|| format!("{} exists already", self.path_of(name_of(object))))
+    }
+
+    /// Applies a merge patch. `name` may end with a subresource, such as `/status`.
+    pub fn patch(&self, name: &str, patch: &Value) -> Result<Value> {
+        let path = self.path_of(name);
+        let patched = self
+            .client
+            .call(async |api| api.merge(&path, patch).await)?;
+        patched.with_context(|| format!("{path} has changed meanwhile"))
+    }
+
+    pub fn delete(&self, name: &str) -> Result<()> {
+        let path = self.path_of(name);
+        let existed = self.client.call(async |api| api.delete(&path).await)?;
+        anyhow::ensure!(existed, "{path} does not exist");
+        Ok(())
+    }
+}
+
+pub fn name_of(object: &Value) -> &str {
+    object["metadata"]["name"].as_str().unwrap_or_default()
+}
+
+pub fn is_deleted(object: &Value) -> bool {
+    !object["metadata"]["deletionTimestamp"].is_null()
+}
