@@ -2,7 +2,7 @@
 //!
 //! Re-exports are followed to the module that declares the item. An `impl Type` block elsewhere counts as a dependency of the module
 //! that declares the type, because its callers reach that block without an import. Generated types are exempt from that, since
-//! their methods have no other place. Code under `#[cfg(test)]` is exempt.
+//! their methods have no other place. Code that is compiled only for tests is exempt.
 
 use proc_macro2::{TokenStream, TokenTree};
 use quote::ToTokens;
@@ -169,12 +169,17 @@ fn parse(file: &Path) -> Vec<Item> {
     syn::parse_file(&text).expect("valid Rust").items
 }
 
+const TEST_ATTRIBUTES: [&str; 2] = [
+    "[cfg (test)]",
+    r#"[cfg (any (test , feature = "testing"))]"#,
+];
+
 fn is_test(item: &Item) -> bool {
     let tokens: Vec<_> = item.to_token_stream().into_iter().collect();
     let attributes = tokens.chunks(2).take_while(|it| it[0].to_string() == "#");
     attributes
         .flatten()
-        .any(|it| it.to_string() == "[cfg (test)]")
+        .any(|it| TEST_ATTRIBUTES.contains(&it.to_string().as_str()))
 }
 
 #[test]
@@ -205,6 +210,8 @@ fn each_way_of_forming_a_cycle_is_found() {
     };
     assert_eq!(cycles("pub struct B;"), 0);
     assert_eq!(cycles("#[cfg(test)] mod tests { use crate::a::A; }"), 0);
+    let helpers = r#"#[cfg(any(test, feature = "testing"))] mod testing { use crate::a::A; }"#;
+    assert_eq!(cycles(helpers), 0);
     assert_eq!(cycles("use super::{a::{self}};"), 2);
     assert_eq!(cycles("use crate::A;"), 2);
     assert_eq!(cycles("mod inner { fn f() { vec![crate::a::A]; } }"), 2);

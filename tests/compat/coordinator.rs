@@ -4,8 +4,8 @@
 
 use crate::release::{Backup, Release, program, run};
 use anyhow::{Context, Result};
-use quorate::store::{Key, Store, Transaction};
 use quorate_pki::Ca;
+use quorate_store::{Key, Store, Transaction};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fs;

@@ -6,15 +6,7 @@ use crate::release::{
     Backup, Release, V0_1, V0_2, V0_3, contains, each, json, name, program, round_trip, run,
 };
 use anyhow::{Context as _, Result, bail, ensure};
-use quorate::auth::{CertificateRecord, JoinRecord, NodeRecord, TokenRecord, UserRecord};
-use quorate::context_file::ContextFile;
-use quorate::coordinators::local::Local;
-use quorate::coordinators::record::Record as Coordinators;
-use quorate::engine::state::history::History;
-use quorate::engine::state::records::{
-    ClusterRecord, FindingsRecord, MembershipLockRecord, OperationRecord, OrderRecord,
-};
-use quorate::store::{AuditRecord, Key};
+use quorate_access::auth::{CertificateRecord, JoinRecord, NodeRecord, TokenRecord, UserRecord};
 use quorate_agent::daemon::status::Status;
 use quorate_agent::isolation::record::Policy;
 use quorate_agent::kubeadm::baseline;
@@ -25,6 +17,14 @@ use quorate_agent::state::journal::Journal;
 use quorate_agent::state::rollback::{Part, Rollback};
 use quorate_agent::state::{markers, written_files};
 use quorate_proto::v1::{ArtifactRef, SnapshotInfo};
+use quorate_setup::context_file::ContextFile;
+use quorate_setup::coordinators::local::Local;
+use quorate_setup::coordinators::record::Record as Coordinators;
+use quorate_state::history::History;
+use quorate_state::records::{
+    ClusterRecord, FindingsRecord, MembershipLockRecord, OperationRecord, OrderRecord,
+};
+use quorate_store::{AuditRecord, Key};
 use quorate_tests::lab::eventually;
 use serde_json::{Value, from_value, json, to_value};
 use std::collections::BTreeMap;

@@ -149,7 +149,7 @@ fn a_restored_backup_gives_the_same_outputs() -> Result<()> {
 fn every_backup_is_restored() -> Result<()> {
     each(|release| {
         for backup in release.list("backups")? {
-            quorate::backup::check(&backup)?;
+            quorate_setup::backup::check(&backup)?;
             restore(&release, backup, "127.0.0.1:7443")?;
         }
         Ok(())

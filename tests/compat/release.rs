@@ -1,7 +1,7 @@
 //! The releases' data, and how it is compared with today's.
 
 use anyhow::{Context, Result, bail, ensure};
-use quorate::engine::state::ClusterRecord;
+use quorate_state::ClusterRecord;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, from_value};

@@ -3,19 +3,19 @@
 use crate::outputs::undecorate;
 use crate::release::{Release, V0_1, V0_2, V0_3, contains, json, name};
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use quorate::artifacts::Artifacts;
-use quorate::engine::Engine;
-use quorate::engine::agents::{AgentEvent, AgentState, Agents};
-use quorate::engine::shared::{Clock, Shared};
-use quorate::engine::state::artifacts::ArtifactChooser;
-use quorate::engine::state::{ClusterRecord, desired, updates};
-use quorate::sessions::Share;
-use quorate::store::{SimulatedDisk, Store, Transaction};
+use quorate_access::sessions::Share;
+use quorate_artifacts::Artifacts;
+use quorate_engine::Engine;
+use quorate_engine::agents::{AgentEvent, AgentState, Agents};
+use quorate_engine::shared::{Clock, Shared};
 use quorate_proto::sync::lock;
 use quorate_proto::v1::coordinator_message::Message;
 use quorate_proto::v1::{
     ConfigureLoadBalancer, CoordinatorMessage, NodeReport, PlanRequest, PlanResponse, Problem,
 };
+use quorate_state::artifacts::ArtifactChooser;
+use quorate_state::{ClusterRecord, desired, updates};
+use quorate_store::{SimulatedDisk, Store, Transaction};
 use serde_json::{Value, from_value, json, to_value};
 use std::fs;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -74,7 +74,7 @@ impl Agents for Recorded {
 fn request(release: &Release, file: &str) -> Result<PlanRequest> {
     let folder = release.path("files");
     let text = fs::read_to_string(folder.join(file))?;
-    quorate::cli::plan_request(text, &folder, file).map_err(|it| anyhow!("{it:?}"))
+    quorate_cli::plan_request(text, &folder, file).map_err(|it| anyhow!("{it:?}"))
 }
 
 /// Runs today's engine on a backup and on the reports of that time, and then plans the file. Returns the plan and the orders that were sent.
@@ -211,7 +211,7 @@ fn absent_fields_keep_their_meaning() -> Result<()> {
         let old = release.backup(backup)?.cluster(cluster)?.spec;
         let file = request(&release, &format!("{backup}.yaml"))?;
         let address = |_: &str| Some("10.77.0.13".to_owned());
-        let new = quorate::spec::resolve::resolve(&file.file, &file.attachments, &address);
+        let new = quorate_spec::resolve::resolve(&file.file, &file.attachments, &address);
         ensure!(new.as_ref() == Ok(&old), "{old:#?} became {new:#?}");
     }
     Ok(())

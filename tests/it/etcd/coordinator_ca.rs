@@ -49,7 +49,7 @@ pub fn the_coordinators_ca_is_rotated_without_enrolling_again() -> Result<()> {
     fleet.wait_none_lost()?;
 
     // Let the old context trust the new CA, so that it is the coordinator that refuses.
-    let mut context: quorate::context_file::ContextFile =
+    let mut context: quorate_setup::context_file::ContextFile =
         serde_saphyr::from_str(&n1.read_text(OLD_CONTEXT)?)?;
     context.ca_pem = new;
     n1.write(OLD_CONTEXT, context.to_file_text().as_bytes(), 0o600)?;

@@ -3,7 +3,7 @@
 use crate::support::fleets::{edit, sh, with_lab_settings};
 use crate::support::timing::timed;
 use anyhow::{Context, Result, ensure};
-use quorate::installer::{Installer, SigningKey, head, open};
+use quorate_installer::{Installer, SigningKey, head, open};
 use quorate_proto::coordinators::PACKAGE;
 use quorate_tests::kit;
 use quorate_tests::lab::Lab;

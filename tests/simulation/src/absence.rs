@@ -7,7 +7,7 @@ use super::requests::{WHO, apply_file, running_operation};
 use super::scenario::Scenario;
 use super::{POLL, World, agent};
 use anyhow::{Result, bail, ensure};
-use quorate::engine::Engine;
+use quorate_engine::Engine;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

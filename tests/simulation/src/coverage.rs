@@ -4,7 +4,7 @@
 use super::cluster::Topology;
 use super::goals::Operation;
 use super::random::Random;
-use quorate::store::{WritePhase, Written};
+use quorate_store::{WritePhase, Written};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -4,8 +4,8 @@
 use super::World;
 use super::checks::Membership;
 use super::host::node_id;
-use quorate::engine::agents::{AgentEvent, AgentState, Agents};
-use quorate::sessions::Share;
+use quorate_access::sessions::Share;
+use quorate_engine::agents::{AgentEvent, AgentState, Agents};
 use quorate_proto::limits::HEARTBEAT_SECONDS;
 use quorate_proto::v1::agent_message::Message as Theirs;
 use quorate_proto::v1::coordinator_message::Message as Ours;
@@ -366,7 +366,7 @@ impl Agents for Network {
     async fn revoke(&self, _who: &str, name: &str, id: &str) -> Result<(), Problem> {
         // A revocation is a write to the store.
         if self.epoch != self.world.sites[self.at].epoch() {
-            return Err(quorate::store::StoreError::Closed.into());
+            return Err(quorate_store::StoreError::Closed.into());
         }
         let (world, at) = (&self.world, self.at);
         if world.machine(name, |it| node_id(it) == id && !it.is_revoked(at)) {

@@ -4,7 +4,7 @@ use super::World;
 use super::cluster::{BALANCER, Cluster, NAME, address_of, peer_url_of};
 use super::goals::{Goal, NodeState};
 use super::interventions::{is_revoked, restart_as_advised};
-use quorate::engine::Engine;
+use quorate_engine::Engine;
 use quorate_model::keys::FIRST;
 use quorate_proto::v1::*;
 

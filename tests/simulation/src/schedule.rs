@@ -14,7 +14,7 @@ use super::scenario::Scenario;
 use super::site::SITES;
 use super::storage::Answer;
 use super::{World, agent, faults, kubelets};
-use quorate::engine::shared::{Choose, Decide};
+use quorate_engine::shared::{Choose, Decide};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;

@@ -3,9 +3,9 @@
 
 use super::coverage::Recorder;
 use super::random::Random;
-use quorate::store::SimulatedDisk;
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use quorate_proto::sync::lock;
+use quorate_store::SimulatedDisk;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use crate::loadgen::cluster::{self, CONTROL_PLANES, Node};
 use crate::loadgen::{Fleet, Usage};
 use anyhow::Result;
-use quorate::store::AUDIT_KEPT;
+use quorate_store::AUDIT_KEPT;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::time::{Duration, Instant, SystemTime};

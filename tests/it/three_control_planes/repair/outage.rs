@@ -10,10 +10,10 @@ use anyhow::{Context, Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jiff::civil::DateTime;
-use quorate::auth::NodeRecord;
-use quorate::context_file::ContextFile;
-use quorate::store::{Key, Kind, Prefix, Store, Transaction};
+use quorate_access::auth::NodeRecord;
 use quorate_pki::signed_by;
+use quorate_setup::context_file::ContextFile;
+use quorate_store::{Key, Kind, Prefix, Store, Transaction};
 use quorate_tests::lab::{Host, each, eventually};
 
 const DAYS: i64 = 396;

@@ -1,0 +1,173 @@
+//! Arguments of `installer` and `application`.
+
+use super::{DownloadArgs, OutputArgs, WatchArgs};
+use crate::download::distribution::parse_platform;
+use clap::{Args, Subcommand};
+use quorate_artifacts::Platform;
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+#[derive(Debug, Subcommand)]
+pub enum InstallerCommand {
+    /// Create the key that signs installers and licences, and print its public key
+    Key {
+        /// File for the private key; it is never overwritten
+        #[arg(short, long, visible_alias = "write", value_name = "FILE")]
+        output: PathBuf,
+    },
+    /// Pack an application, its cluster and quorate into one signed executable
+    ///
+    /// Downloads what `quorate artifacts pull` would. See quorate-installer(7).
+    ///
+    /// Examples:
+    ///   quorate installer build -f installer.yaml --key vendor.key -o notes.run ./quorate-*.deb
+    #[command(verbatim_doc_comment)]
+    Build(BuildArgs),
+    /// Sign a customer's licence
+    #[command(alias = "license")]
+    Licence(LicenceArgs),
+    /// Check an installer without running it
+    Verify {
+        /// The installer
+        file: PathBuf,
+        #[command(flatten)]
+        vendor: VendorArgs,
+    },
+    /// Install the application on this machine, or update it
+    ///
+    /// Without options, a first installation continues in the browser.
+    #[command(hide = true, override_usage = "sudo ./INSTALLER [OPTIONS]")]
+    Run(RunArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct BuildArgs {
+    /// Description of the application
+    #[arg(short, long, value_name = "FILE")]
+    pub file: PathBuf,
+    /// Private key, from `quorate installer key`
+    #[arg(long, value_name = "FILE")]
+    pub key: PathBuf,
+    /// Installer to write
+    #[arg(short, long, visible_alias = "write", value_name = "FILE")]
+    pub output: PathBuf,
+    /// Both of quorate's packages, and further artifacts, bundles or directories
+    #[arg(required = true, value_name = "PATH")]
+    pub paths: Vec<PathBuf>,
+    /// Platforms of the customers' machines, such as ubuntu-24.04/amd64 [default: this machine's]
+    #[arg(long, value_name = "RELEASE/ARCH", value_delimiter = ',', value_parser = parse_platform)]
+    pub platform: Vec<Platform>,
+    /// Take everything from the paths, and fail if they lack something
+    #[arg(long)]
+    pub offline: bool,
+    #[command(flatten)]
+    pub download: DownloadArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct LicenceArgs {
+    /// Private key that signs the application's installers
+    #[arg(long, value_name = "FILE")]
+    pub key: PathBuf,
+    /// The application's name
+    #[arg(long, value_name = "NAME")]
+    pub application: String,
+    /// The customer's name
+    #[arg(long, value_name = "NAME")]
+    pub customer: String,
+    /// Last day on which it allows updates, in UTC [default: it never expires]
+    #[arg(long, value_name = "YYYY-MM-DD")]
+    pub expires: Option<jiff::civil::Date>,
+    /// A value for the chart, as text or JSON; can be repeated
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub field: Vec<String>,
+    /// File to write [default: standard output]
+    #[arg(short, long, visible_alias = "write", value_name = "FILE")]
+    pub output: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub struct VendorArgs {
+    /// Refuse the file unless it is signed with this public key
+    #[arg(long, value_name = "KEY")]
+    pub vendor: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct RunArgs {
+    /// The installer
+    #[arg(hide = true)]
+    pub file: PathBuf,
+    /// Address at which other machines reach this one [default: that of the default route]
+    #[arg(long, value_name = "IP")]
+    pub address: Option<IpAddr>,
+    /// This machine's name in the cluster [default: its host name]
+    #[arg(long)]
+    pub name: Option<String>,
+    #[command(flatten)]
+    pub vendor: VendorArgs,
+    #[command(flatten)]
+    pub answers: AnswerArgs,
+    #[command(flatten)]
+    pub deploy: DeployArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct AnswerArgs {
+    /// Licence from the vendor
+    #[arg(long, alias = "license", value_name = "FILE")]
+    pub licence: Option<PathBuf>,
+    /// Settings as Helm values, instead of the form; can be repeated
+    #[arg(long, value_name = "[CHART=]FILE")]
+    pub values: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct DeployArgs {
+    /// Continue without a prompt and without a browser
+    #[arg(long)]
+    pub yes: bool,
+    /// Only show what would change
+    #[arg(long, conflicts_with = "yes")]
+    pub dry_run: bool,
+    /// Accept machines that do not meet the vendor's requirements
+    #[arg(long)]
+    pub ignore_requirements: bool,
+    #[command(flatten)]
+    pub watch: WatchArgs,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ApplicationCommand {
+    /// Show the application's state, versions and licence; exit with 3 unless it is ready
+    Status(OutputArgs),
+    /// Apply new settings, a new licence, or what waits in the console
+    Apply {
+        /// First drop the update and the settings that wait in the console
+        #[arg(long, conflicts_with = "dry_run")]
+        discard: bool,
+        #[command(flatten)]
+        answers: AnswerArgs,
+        #[command(flatten)]
+        deploy: DeployArgs,
+    },
+    /// Make the application highly available on three machines
+    ///
+    /// Examples:
+    ///   quorate token create --count 2
+    ///   quorate application ha --virtual-ip 10.0.0.100
+    #[command(verbatim_doc_comment)]
+    Ha {
+        /// Unused address in the machines' subnet
+        #[arg(long, value_name = "IP", required_unless_present = "load_balancer")]
+        virtual_ip: Option<IpAddr>,
+        /// Your own load balancer for the Kubernetes API
+        #[arg(long, value_name = "HOST[:PORT]", conflicts_with = "virtual_ip")]
+        load_balancer: Option<String>,
+        /// The new control planes [default: enrolled machines that are in no cluster]
+        #[arg(value_name = "NODE")]
+        machines: Vec<String>,
+        #[command(flatten)]
+        deploy: DeployArgs,
+    },
+}

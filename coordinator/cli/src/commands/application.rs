@@ -1,0 +1,377 @@
+//! `quorate application`, which does what the application's pages in the console do.
+
+use super::{Session, change, explain_version};
+use crate::args::{AnswerArgs, ApplicationCommand, DeployArgs, ProgressMode, WatchArgs};
+use crate::attachments::MAX_FILE_BYTES;
+use crate::connect::{Api, Client};
+use crate::exit::{self, Exit};
+use crate::failure::{Failure, Outcome};
+use crate::output::show;
+use crate::render::Show;
+use crate::watch::{self, Watcher};
+use crate::{confirm, files};
+use quorate_proto::v1::*;
+use quorate_spec::charts;
+use quorate_text::{clean, clean_lines};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+pub const POLL: Duration = Duration::from_millis(500);
+/// An update restarts the coordinators.
+const MAX_SILENCE: Duration = Duration::from_secs(300);
+
+pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<Exit> {
+    let mut application = Application::open(session).await?;
+    if application.before.name.is_empty() {
+        let problem = Problem::new(Code::NotFoundCluster, "the coordinator has no application");
+        return Err(problem
+            .next("run the vendor's installer on its machine")
+            .into());
+    }
+    match command {
+        ApplicationCommand::Status(output) => {
+            show(session.streams, output.output, &application.before)?;
+            Ok(Exit::of_health(
+                application.before.state.parse() == Ok(ApplicationState::Ready),
+            ))
+        }
+        ApplicationCommand::Apply {
+            discard,
+            answers,
+            deploy,
+        } => {
+            let answers = Answers::read(&answers)?;
+            if discard {
+                application.discard().await?;
+                application.before = application.status().await?;
+                if application.before.name.is_empty() {
+                    session
+                        .streams
+                        .note("The application was not installed yet, and is discarded.");
+                    return Ok(Exit::Ok);
+                }
+            }
+            if !answers.is_empty() {
+                check_no_other_update(&application.before, "")?;
+            }
+            application
+                .apply(&answers, Default::default(), &deploy)
+                .await
+        }
+        ApplicationCommand::Ha {
+            virtual_ip,
+            load_balancer,
+            machines,
+            deploy,
+        } => {
+            let request = DeployApplicationRequest {
+                virtual_ip: virtual_ip.map(|ip| ip.to_string()).unwrap_or_default(),
+                load_balancer: load_balancer.unwrap_or_default(),
+                machines,
+                ..Default::default()
+            };
+            application
+                .apply(&Answers::default(), request, &deploy)
+                .await
+        }
+    }
+}
+
+/// A change deploys the whole draft, which may hold an update that has failed or was only uploaded.
+pub fn check_no_other_update(status: &ApplicationStatus, version: &str) -> Outcome<()> {
+    let staged = status.staged_version.as_str();
+    if status.version.is_empty() || ["", version].contains(&staged) {
+        return Ok(());
+    }
+    let what = format!("an update to {staged} waits, and would be installed with these answers");
+    let next =
+        "pass them to that version's file, or drop the update: quorate application apply --discard";
+    Err(Failure::refused(
+        Problem::new(Code::RefusedInstaller, what).next(next),
+    ))
+}
+
+/// What a customer would enter in the console.
+#[derive(Default)]
+pub struct Answers {
+    pub licence: Option<String>,
+    /// Each with its chart's name, which may be empty.
+    values: Vec<(String, Value)>,
+}
+
+impl Answers {
+    pub fn is_empty(&self) -> bool {
+        self.licence.is_none() && self.values.is_empty()
+    }
+
+    pub fn read(args: &AnswerArgs) -> Result<Self, Problem> {
+        let mut values = Vec::new();
+        for given in &args.values {
+            let (chart, path) = given
+                .split_once('=')
+                .filter(|_| !Path::new(given).exists())
+                .unwrap_or(("", given.as_str()));
+            // The parser's message could quote a password.
+            let invalid = |line: Option<String>| {
+                Problem::new(Code::FileSyntax, "the values are not a YAML map")
+                    .at(format!("{path}{}", line.unwrap_or_default()))
+                    .next("write each setting as NAME: VALUE")
+            };
+            let documents = charts::documents(&files::read_text(Path::new(path), MAX_FILE_BYTES)?);
+            let documents = documents.map_err(|error| {
+                invalid(error.location().map(|at| format!(", line {}", at.line())))
+            })?;
+            if !documents.iter().all(Value::is_object) {
+                return Err(invalid(None));
+            }
+            values.extend(
+                documents
+                    .into_iter()
+                    .map(|document| (chart.to_owned(), document)),
+            );
+        }
+        // To the coordinator, no text means no new licence.
+        let licence = args.licence.as_ref().map(|path| {
+            files::read_text(path, MAX_FILE_BYTES).map(|text| text.trim().to_owned() + "\n")
+        });
+        Ok(Answers {
+            licence: licence.transpose()?,
+            values,
+        })
+    }
+}
+
+pub struct Application<'a> {
+    pub api: Api<'a>,
+    /// As the command found it.
+    pub before: ApplicationStatus,
+}
+
+impl<'a> Application<'a> {
+    pub async fn open(session: &Session<'a>) -> Outcome<Self> {
+        let api = session.open().await?;
+        let before = api.call(Client::show_application, ShowApplicationRequest {});
+        let before = before.await.map_err(explain_version("application"))?;
+        Ok(Application { api, before })
+    }
+
+    pub async fn status(&self) -> Outcome<ApplicationStatus> {
+        self.api
+            .call(Client::show_application, ShowApplicationRequest {})
+            .await
+    }
+
+    pub async fn edit(&self, request: ConfigureApplicationRequest) -> Outcome<()> {
+        self.api
+            .call(Client::configure_application, request)
+            .await
+            .map(drop)
+    }
+
+    async fn discard(&self) -> Outcome<()> {
+        self.edit(ConfigureApplicationRequest {
+            discard: true,
+            ..Default::default()
+        })
+        .await
+    }
+
+    async fn request(&self, answers: &Answers) -> Outcome<Option<ConfigureApplicationRequest>> {
+        if answers.is_empty() {
+            return Ok(None);
+        }
+        let mut settings = BTreeMap::<String, Value>::new();
+        let forms = self.status().await?.forms;
+        let asking = Vec::from_iter(
+            forms
+                .iter()
+                .filter(|form| forms.len() == 1 || !form.schema.is_empty()),
+        );
+        for (chart, values) in &answers.values {
+            let chart = match (chart.as_str(), &asking[..]) {
+                ("", [only]) => &only.chart,
+                ("", _) if !forms.is_empty() => {
+                    let flags = Vec::from_iter(
+                        forms
+                            .iter()
+                            .map(|form| format!("--values {}=FILE", form.chart)),
+                    );
+                    return Err(Failure::usage(
+                        "the application has several charts",
+                        &flags.join(" or "),
+                    ));
+                }
+                _ => chart,
+            };
+            charts::merge(settings.entry(chart.clone()).or_default(), values);
+        }
+        let texts = settings
+            .into_iter()
+            .map(|(chart, values)| (chart, values.to_string()));
+        let request = ConfigureApplicationRequest {
+            settings: texts.collect(),
+            licence: answers.licence.clone().unwrap_or_default(),
+            ..Default::default()
+        };
+        Ok(Some(request))
+    }
+
+    /// A change that is running already, as after an interrupted command, is followed first.
+    pub async fn apply(
+        &self,
+        answers: &Answers,
+        request: DeployApplicationRequest,
+        args: &DeployArgs,
+    ) -> Outcome<Exit> {
+        if self.before.busy && !args.dry_run {
+            self.follow(&args.watch).await?;
+        }
+        let started = self.start(answers, request, args).await;
+        if matches!(started, Ok(true)) {
+            self.follow(&args.watch).await?;
+        } else if !self.before.version.is_empty()
+            && self
+                .status()
+                .await
+                .is_ok_and(|now| now.staged_version != self.before.staged_version)
+        {
+            // Otherwise the next change would bring along a file that was only tried or declined.
+            let request = ConfigureApplicationRequest {
+                discard_file: true,
+                ..Default::default()
+            };
+            let _ = self.edit(request).await;
+        }
+        started?;
+        if args.dry_run {
+            return Ok(Exit::Ok);
+        }
+        let now = self.status().await?;
+        let line = format!("{} {} is {}.", now.title, now.version, now.state);
+        self.api.streams.note(clean(&line));
+        if args.watch.progress != ProgressMode::Json {
+            self.api.streams.print(&clean_lines(now.link.lines()))?;
+        }
+        Ok(Exit::Ok)
+    }
+
+    /// Returns whether a change has begun.
+    async fn start(
+        &self,
+        answers: &Answers,
+        mut request: DeployApplicationRequest,
+        args: &DeployArgs,
+    ) -> Outcome<bool> {
+        let streams = self.api.streams;
+        request.answers = self.request(answers).await?;
+        (request.dry_run, request.ignore_requirements) = (true, args.ignore_requirements);
+        let plan = self
+            .api
+            .long(Client::deploy_application, request.clone())
+            .await?;
+        let notes = clean_lines(self.status().await?.notes.lines());
+        match args.dry_run {
+            true => streams.print(&(notes + &plan.table(&streams.out_style(false))))?,
+            false if args.yes && plan.refusals.is_empty() => {
+                streams.note(notes + &plan.table(&streams.err_style()))
+            }
+            false => streams.alert(&(notes + &plan.table(&streams.err_style()))),
+        }
+        if let Some(exit) = exit::refused(&plan.refusals) {
+            return Err(Failure::silent(exit));
+        }
+        if args.dry_run || plan.nothing_to_do {
+            return Ok(false);
+        }
+        confirm::yes(streams, "Make these changes?", args.yes)?;
+        (request.dry_run, request.expected_revision) = (false, plan.revision);
+        let begun = self.api.long(Client::deploy_application, request).await?;
+        match exit::refused(&begun.refusals) {
+            Some(exit) => Err(Failure::all(exit, begun.refusals)),
+            None => Ok(!begun.nothing_to_do),
+        }
+    }
+
+    async fn follow(&self, args: &WatchArgs) -> Outcome<()> {
+        tokio::select! {
+            result = self.show_steps(args.progress) => return result,
+            () = watch::interrupt() => {}
+            () = sleep(args.timeout.unwrap_or(change::MAX_WAIT)) => {}
+        }
+        let what = "stopped watching; the change continues";
+        let next = "quorate application status";
+        Err(Failure::still_running(Code::WatchLost, what, next))
+    }
+
+    async fn show_steps(&self, progress: ProgressMode) -> Outcome<()> {
+        let streams = self.api.streams;
+        let (mut shown, mut heard) = (BTreeSet::new(), Instant::now());
+        loop {
+            sleep(POLL).await;
+            let status = match self.status().await {
+                Err(_) if heard.elapsed() < MAX_SILENCE => continue,
+                status => status?,
+            };
+            if !status.busy {
+                let Some(problem) = status.failure else {
+                    return Ok(());
+                };
+                streams.print_error(&problem.into());
+                let (title, version) = (&status.title, &status.version);
+                if status.state.parse() == Ok(ApplicationState::Ready) {
+                    streams.alert(&clean(&format!("{title} {version} is running.")));
+                } else if !version.is_empty() {
+                    streams.alert(&clean(&format!(
+                        "{title} is not known to be ready: quorate application status"
+                    )));
+                }
+                return Err(Failure::silent(Exit::Failure));
+            }
+            for step in status
+                .steps
+                .into_iter()
+                .filter(|step| step.state.parse() == Ok(StepState::Running))
+            {
+                if shown.insert(step.description.clone()) {
+                    streams.note(clean(&step.description));
+                }
+                if !step.operation.is_empty() && shown.insert(step.operation.clone()) {
+                    let args = WatchArgs {
+                        timeout: None,
+                        progress,
+                    };
+                    let watcher = Watcher::new(&self.api, &step.operation, args);
+                    // The status has the outcome, after a rollback if there is one.
+                    let _ = watcher.show_progress().await;
+                }
+            }
+            heard = Instant::now();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_bring_along_no_update_but_that_of_their_file() {
+        for (installed, staged, file, passes) in [
+            ("1", "2", "", false),
+            ("1", "2", "1", false),
+            ("1", "2", "2", true),
+            ("1", "", "", true),
+            ("", "1", "", true),
+        ] {
+            let status = ApplicationStatus {
+                version: installed.into(),
+                staged_version: staged.into(),
+                ..Default::default()
+            };
+            assert_eq!(check_no_other_update(&status, file).is_ok(), passes);
+        }
+    }
+}

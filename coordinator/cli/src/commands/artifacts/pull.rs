@@ -1,0 +1,351 @@
+//! `quorate artifacts pull`.
+
+use super::inspect;
+use crate::args::{DownloadArgs, PullArgs};
+use crate::bundle::{self, LocalArtifact};
+use crate::commands::{Session, apply, list_nodes, upload};
+use crate::download::cache::Cache;
+use crate::download::distribution::{self, Mirrors};
+use crate::download::packages::{self, Sources};
+use crate::download::registry::Registries;
+use crate::download::{addons, helm, images, render, repository};
+use crate::exit::Exit;
+use crate::failure::{Failure, Outcome};
+use crate::render::count;
+use quorate_artifacts::{Platform, merged_releases, supports_architecture};
+use quorate_proto::releases::{self, Minor, parse_version};
+use quorate_proto::v1::{Code, PlanRequest, Problem};
+use quorate_spec::address::placeholder;
+use quorate_spec::{Spec, apt, file};
+use quorate_state::desired;
+use quorate_system::clock;
+use quorate_text::units::bytes;
+use quorate_text::{clean, clean_path};
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+
+pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
+    let streams = session.streams;
+    let mut request = apply::read(streams, &args.file.file)?;
+    // What can fail at once does so before the downloads.
+    let output = args.output.as_deref().map(bundle::create).transpose()?;
+    if output.is_none() {
+        session
+            .open()
+            .await
+            .map_err(|it| with_next(it, "to write a bundle instead: -o FILE"))?;
+    }
+    let cache = Cache::of_user(streams)?;
+    let registries = Registries::new(&cache, &request);
+    let sources = quorate_spec::addons::sources(&request.file);
+    let mut found = Found::default();
+    for path in addons::attach(&registries, &mut request, &sources).await? {
+        found.add(path, None).await?;
+    }
+    let mut spec = resolve(&request)?;
+    let platforms = platforms(session, args, &spec).await?;
+
+    if spec.has_charts() {
+        let architecture = packages::own_platform().architecture;
+        let helm = helm::binary(&cache, &args.download.helm_downloads, &architecture).await?;
+        let images = images_of_charts(&cache, &helm, &spec).await?;
+        spec.images.extend(images);
+    }
+    gather(&mut found, &registries, &args.download, &spec, &platforms).await?;
+
+    let Some(output) = output else {
+        let api = &session.open().await?;
+        streams.note(upload::all(api, &found.0).await?);
+        return Ok(Exit::Ok);
+    };
+    let path = clean_path(args.output.as_deref().unwrap_or(output.path()));
+    bundle::write(output, &found.0)?;
+    let (number, size) = (
+        count(found.0.len(), "artifact", "artifacts"),
+        bytes(found.0.iter().map(|it| it.artifact.size).sum()),
+    );
+    streams.note(format!(
+        "Wrote {number} ({size}) to {path}. Inside the air gap, run: quorate artifacts add {path}"
+    ));
+    Ok(Exit::Ok)
+}
+
+/// Downloads the packages, and Helm and each image unless they are found already.
+pub async fn gather(
+    found: &mut Found,
+    registries: &Registries<'_>,
+    args: &DownloadArgs,
+    spec: &Spec,
+    platforms: &BTreeSet<Platform>,
+) -> Result<(), Problem> {
+    let (cache, streams) = (registries.cache, registries.cache.streams);
+    let defaults = add_packages(found, cache, args, spec, platforms).await?;
+    let wanted = images_of_nodes(spec, &defaults);
+    let architectures = BTreeSet::from_iter(platforms.iter().map(|it| it.architecture.as_str()));
+    if spec.has_charts() {
+        for architecture in &architectures {
+            if found.program("helm", architecture).is_none() {
+                let helm = helm::binary(cache, &args.helm_downloads, architecture).await?;
+                found.add(helm, None).await?;
+            }
+        }
+    }
+    let patch = etcd_patch(spec).filter(|it| !wanted.contains(it));
+    for image in wanted.iter().chain(&patch) {
+        for architecture in &architectures {
+            if found
+                .usable(architecture)
+                .any(|local| local.artifact.images.contains(image))
+            {
+                continue;
+            }
+            let archive = match images::archive(registries, image, architecture).await {
+                Err(problem) if patch.as_ref() == Some(image) => {
+                    let (image, cause) = (clean(image), problem.to_string());
+                    streams.note(format!("warning: {image} is left out, which only an upgrade from the previous minor version needs: {}", clean(&cause)));
+                    continue;
+                }
+                result => result?,
+            };
+            let size = found.add(archive, None).await?;
+            streams.note(format!(
+                "pulled {} for {architecture} ({})",
+                clean(image),
+                bytes(size)
+            ));
+        }
+    }
+    Ok(())
+}
+
+#[derive(Default)]
+pub struct Found(pub Vec<LocalArtifact>);
+
+impl Found {
+    /// Returns the file's size.
+    async fn add(&mut self, path: PathBuf, release: Option<&str>) -> Result<u64, Problem> {
+        let mut local = inspect(&path).await?;
+        local.artifact.releases.extend(release.map(str::to_owned));
+        let size = local.artifact.size;
+        self.push(local);
+        Ok(size)
+    }
+
+    pub fn push(&mut self, mut new: LocalArtifact) {
+        let mut all = self.0.iter_mut();
+        match all.find(|known| known.artifact.digest == new.artifact.digest) {
+            Some(known) => {
+                new.artifact.releases = merged_releases(&known.artifact, &new.artifact);
+                *known = new;
+            }
+            None => self.0.push(new),
+        }
+    }
+
+    fn usable<'a>(&'a self, architecture: &str) -> impl Iterator<Item = &'a LocalArtifact> {
+        self.0
+            .iter()
+            .filter(move |local| supports_architecture(&local.artifact, architecture))
+    }
+
+    /// `wanted` is `NAME` or `NAME=VERSION`.
+    pub fn program(&self, wanted: &str, architecture: &str) -> Option<&LocalArtifact> {
+        self.usable(architecture)
+            .find(|local| quorate_state::artifacts::is_program(&local.artifact, wanted))
+    }
+}
+
+fn with_next(failure: Failure, next: &str) -> Failure {
+    failure.amend(|problem| problem.next = format!("{}\n{next}", problem.next).trim().to_owned())
+}
+
+/// No artifact depends on a node's address, so one that is not in the file is made up.
+pub fn resolve(request: &PlanRequest) -> Outcome<Spec> {
+    let nodes = file::parse(&request.file)
+        .map(|it| it.nodes)
+        .unwrap_or_default();
+    let address = |name: &str| placeholder(nodes.iter().position(|it| it.name == name)?);
+    let examined = quorate_spec::resolve::examine(&request.file, &request.attachments, &address)?;
+    Ok(examined.spec)
+}
+
+async fn platforms(
+    session: &Session<'_>,
+    args: &PullArgs,
+    spec: &Spec,
+) -> Outcome<BTreeSet<Platform>> {
+    const NEXT: &str = "name the nodes' platforms, such as: --platform debian-12/amd64";
+    if !args.platform.is_empty() {
+        return Ok(args.platform.iter().cloned().collect());
+    }
+    let api = &session
+        .open()
+        .await
+        .map_err(|it| with_next(it, &format!("without a coordinator, {NEXT}")))?;
+    let enrolled = list_nodes(api).await?;
+    let platform = |node: &quorate_spec::SpecNode| {
+        let name = &node.config.name;
+        let host = enrolled
+            .iter()
+            .filter(|it| it.name == *name)
+            .find_map(|it| it.host.as_ref());
+        let platform = host.map(Platform::of).filter(|it| !it.release.is_empty());
+        platform.ok_or_else(|| {
+            Problem::new(
+                Code::PlatformUnknown,
+                format!("the release and the architecture of {name} are unknown"),
+            )
+            .next(format!("enroll it, or {NEXT}"))
+            .into()
+        })
+    };
+    spec.nodes.iter().map(platform).collect()
+}
+
+/// Returns the images that the cluster's kubeadm uses by default.
+async fn add_packages(
+    found: &mut Found,
+    cache: &Cache<'_>,
+    args: &DownloadArgs,
+    spec: &Spec,
+    platforms: &BTreeSet<Platform>,
+) -> Result<Vec<String>, Problem> {
+    let version = &spec.cluster.version;
+    let named = args.kubernetes_repository.as_deref();
+    let now = clock::unix().unsigned_abs();
+    let mut extra = apt::source(spec).filter(|it| it.uri().is_some() && named.is_none());
+    if let Some(source) = &mut extra {
+        repository::renew_key(cache, source, now).await;
+    } else if let Some(minor) = Minor::parse(version).filter(|_| spec.has_kubernetes()) {
+        extra = Some(repository::source(cache, &repository::uri(named, minor), now).await?);
+        // A file that was written inside the air gap has the first patch release.
+        if let Ok(Some((_, _, patch))) = repository::newest(cache, named, Some(minor)).await
+            && Some((minor.0, minor.1, patch)) > parse_version(version)
+        {
+            let note = format!(
+                "warning: the file has {version}, and the newest patch release is v{minor}.{patch}"
+            );
+            cache.streams.note(note);
+        }
+    }
+    let mirrors = Mirrors {
+        named: &args.mirror,
+        keyring: args.keyring.as_deref(),
+        own_release: packages::own_platform().release,
+        own_sources: distribution::own_sources(extra.as_ref().and_then(|it| it.uri())),
+    };
+    let sources = Sources { extra, mirrors };
+    let wanted = spec
+        .nodes
+        .iter()
+        .flat_map(|it| desired::needs(spec, it, Platform::default()).packages);
+    let mut wanted = Vec::from_iter(BTreeSet::from_iter(wanted));
+    for platform in platforms {
+        let files = packages::download(cache, &sources, platform, &wanted).await?;
+        let (number, mut size) = (count(files.len(), "package", "packages"), 0);
+        for file in files {
+            size += found.add(file, Some(&platform.release)).await?;
+        }
+        cache
+            .streams
+            .note(format!("pulled {number} for {platform} ({})", bytes(size)));
+    }
+    let Some(platform) = platforms.first().filter(|_| spec.has_kubernetes()) else {
+        return Ok(Vec::new());
+    };
+    let own = Platform {
+        architecture: packages::own_platform().architecture,
+        ..platform.clone()
+    };
+    let is_own = |architecture: &String| *architecture == own.architecture;
+    let files = if platforms.iter().any(|one| is_own(&one.architecture)) {
+        let all = found.0.iter();
+        let usable = all.filter(|local| is_own(&local.artifact.architecture));
+        usable.map(|local| local.path.clone()).collect()
+    } else {
+        wanted.retain(|package| package.starts_with("kubeadm="));
+        packages::download(cache, &sources, &own, &wanted).await?
+    };
+    let is_kubeadm = |name: &OsStr| name.as_encoded_bytes().starts_with(b"kubeadm_");
+    let kubeadm = files
+        .iter()
+        .find(|file| file.file_name().is_some_and(is_kubeadm))
+        .ok_or_else(|| Problem::new(Code::PackageMissing, "apt has not downloaded kubeadm"))?;
+    packages::kubeadm_images(cache, kubeadm, version).await
+}
+
+/// An image whose tag kubeadm chooses gets it from `defaults`.
+fn images_of_nodes(spec: &Spec, defaults: &[String]) -> BTreeSet<String> {
+    let tagged = |image: String| {
+        let name = format!("/{}:", image.rsplit('/').next().unwrap_or_default());
+        let tag = defaults.iter().find_map(|it| Some(it.split_once(&name)?.1));
+        tag.map_or(image.clone(), |tag| format!("{image}:{tag}"))
+    };
+    let images = spec
+        .nodes
+        .iter()
+        .flat_map(|it| quorate_state::images::missing(spec, &it.config, &[]));
+    images
+        .map(|it| quorate_spec::images::full_name(&tagged(it)))
+        .collect()
+}
+
+/// The image that an upgrade to the file's version takes etcd through. It is pulled without asking what the cluster runs, which a machine
+/// outside the air gap cannot know.
+pub fn etcd_patch(spec: &Spec) -> Option<String> {
+    releases::etcd_upgrade_with(Minor::parse(&spec.cluster.version)?)?;
+    quorate_state::images::etcd_patch(spec).map(|it| quorate_spec::images::full_name(&it))
+}
+
+pub async fn images_of_charts(
+    cache: &Cache<'_>,
+    helm: &Path,
+    spec: &Spec,
+) -> Result<Vec<String>, Problem> {
+    let rendered = render::addons(cache, helm, &spec.manifests, &spec.cluster.version).await?;
+    let nodes = Vec::from_iter(spec.nodes.iter().map(|it| &it.config));
+    for warning in
+        quorate_spec::addon_subnets::warnings(&rendered, &spec.cluster.pod_subnet, &nodes)
+    {
+        cache.streams.warn(&warning);
+    }
+    Ok(quorate_spec::images::of(&rendered))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn etcds_patch_release_is_pulled_from_the_clusters_repository_unless_the_user_has_a_tag() {
+        for (version, setting, expected) in [
+            (
+                "1.34.3",
+                "clusterName: a",
+                Some("registry.k8s.io/etcd:3.5.32-0"),
+            ),
+            (
+                "1.37.1",
+                "imageRepository: m.example/k",
+                Some("m.example/k/etcd:3.6.11-0"),
+            ),
+            (
+                "1.34.3",
+                "etcd: {local: {imageRepository: e.example}}",
+                Some("e.example/etcd:3.5.32-0"),
+            ),
+            ("1.34.3", "etcd: {local: {imageTag: 3.6.7-0}}", None),
+            ("1.35.0", "clusterName: a", None),
+        ] {
+            let file = format!(
+                "name: c\ndistribution: kubeadm\nversion: {version}\nnodes: [{{name: n, roles: [control-plane]}}]\n\
+                 kubernetes: {{config: {{apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, {setting}}}}}"
+            );
+            let address = |_: &str| Some("10.0.0.1".to_owned());
+            let spec = quorate_spec::resolve::resolve(&file, &Default::default(), &address)
+                .expect("valid");
+            assert_eq!(etcd_patch(&spec).as_deref(), expected, "{setting}");
+        }
+    }
+}

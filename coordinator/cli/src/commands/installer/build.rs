@@ -1,0 +1,350 @@
+//! `quorate installer build`.
+
+use super::recipe::{Recipe, invalid};
+use super::{cluster_file, schemas};
+use crate::args::BuildArgs;
+use crate::bundle::LocalArtifact;
+use crate::commands::artifacts::{self, pull};
+use crate::download::cache::Cache;
+use crate::download::packages::own_platform;
+use crate::download::registry::Registries;
+use crate::download::{addons, helm};
+use crate::failure::{Failure, Outcome};
+use crate::files::{self, PrivateFile};
+use crate::streams::Streams;
+use crate::{attachments, outside_files, progress};
+use quorate_artifacts::{Platform, closure, find_addon};
+use quorate_installer::SigningKey;
+use quorate_proto::coordinators::PACKAGE;
+use quorate_proto::limits::AGENT_PACKAGE;
+use quorate_proto::v1::{
+    ApplicationRelease, ArtifactKind, ArtifactRef, Code, PlanRequest, Problem,
+};
+use quorate_spec::Spec;
+use quorate_state::{desired, images};
+use quorate_system::files::problem;
+use quorate_text::units::bytes;
+use quorate_text::yaml::to_yaml;
+use quorate_text::{clean, clean_path};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+struct Build<'a> {
+    args: &'a BuildArgs,
+    cache: &'a Cache<'a>,
+    platforms: BTreeSet<Platform>,
+    found: pull::Found,
+}
+
+pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outcome<()> {
+    let recipe = Recipe::read(&args.file)?;
+    let mut release = recipe.release()?;
+    let cluster_path = recipe.beside(&recipe.cluster);
+    let cluster = cluster_file::read(&cluster_path, &recipe.name)?;
+    let output = files::replace_like(&args.output, quorate_installer::MAGIC)?;
+    let cache = &Cache::of_user(streams)?;
+    let mut build = Build::new(args, cache).await?;
+
+    let request = collect(streams, cluster.clone(), &cluster_path)?;
+    let registries = Registries::new(cache, &request);
+    let (mut spec, request) = build.resolve(&registries, request, &cluster_path).await?;
+    if spec.manifests.is_empty() {
+        return Err(invalid(
+            &cluster_path,
+            "kubernetes.addons",
+            "the cluster needs a pod network",
+        )
+        .into());
+    }
+    (release.cluster_file, release.attachments) =
+        cluster_file::ship(cluster, &spec.manifests, &request.attachments);
+    build
+        .add_charts(&recipe, &registries, &mut release, &mut spec)
+        .await
+        .map_err(renaming("kubernetes.addons", "charts"))?;
+    build.add_artifacts(&registries, spec).await?;
+    release.artifacts = build.artifacts(&Platform::default());
+    let size = write(
+        streams,
+        output,
+        &quorate_installer::head(&release, key)?,
+        &build.found.0,
+    )?;
+    let (path, size) = (clean_path(&args.output), bytes(size));
+    streams.note(format!(
+        "Wrote {path} ({size}), signed with {}.",
+        key.public()
+    ));
+    Ok(())
+}
+
+/// The resolver names places in a cluster file, which the vendor knows under other names.
+fn renaming(from: &str, to: &str) -> impl Fn(Failure) -> Failure {
+    move |failure| failure.amend(|problem| problem.r#where = problem.r#where.replace(from, to))
+}
+
+/// The cluster as it is first installed, with the files beside `path`.
+fn collect(streams: &Streams, mut cluster: Value, path: &Path) -> Outcome<PlanRequest> {
+    cluster["nodes"] = json!([{"name": "first", "roles": ["control-plane", "worker"]}]);
+    let (text, folder, label) = (
+        to_yaml(&cluster),
+        Path::new(".").join(path.with_file_name("")),
+        clean_path(path),
+    );
+    outside_files::review(streams, &text, &folder, &label)?;
+    Ok(attachments::collect(text, &folder, &label)?)
+}
+
+impl<'a> Build<'a> {
+    async fn new(args: &'a BuildArgs, cache: &'a Cache<'a>) -> Outcome<Self> {
+        let own = args.platform.is_empty().then(own_platform);
+        let platforms = args.platform.iter().cloned().chain(own).collect();
+        let mut build = Build {
+            args,
+            cache,
+            platforms,
+            found: Default::default(),
+        };
+        cache.streams.note("Reading the artifacts.");
+        for local in artifacts::read(cache.streams, &args.paths).await?.0 {
+            build.found.push(local);
+        }
+        let mut versions = BTreeSet::new();
+        for platform in &build.platforms {
+            for package in [PACKAGE, AGENT_PACKAGE] {
+                let mut given = build.artifacts(platform);
+                given.retain(|one| one.package == package);
+                versions.extend(given.iter().map(|one| one.version.clone()));
+                if given.len() != 1 || versions.len() != 1 {
+                    let what = format!(
+                        "the paths must have one {PACKAGE} and one {AGENT_PACKAGE} for {platform}, in the same version"
+                    );
+                    return Err(Failure::usage(
+                        &what,
+                        "pass them as: ./quorate-*_VERSION_*.deb",
+                    ));
+                }
+            }
+        }
+        Ok(build)
+    }
+
+    fn artifacts(&self, platform: &Platform) -> Vec<ArtifactRef> {
+        let all = self.found.0.iter().map(|local| local.artifact.clone());
+        all.filter(|artifact| platform.supports(artifact)).collect()
+    }
+
+    /// Remote add-ons come from the given artifacts, or else from their sources.
+    async fn resolve(
+        &self,
+        registries: &Registries<'_>,
+        mut request: PlanRequest,
+        path: &Path,
+    ) -> Outcome<(Spec, PlanRequest)> {
+        let mut sources = quorate_spec::addons::sources(&request.file);
+        sources.retain(|source| source.path().is_none());
+        for source in sources {
+            let mut given = self.found.0.iter();
+            if let Some(local) = given
+                .rfind(|local| find_addon(std::slice::from_ref(&local.artifact), &source).is_some())
+            {
+                let mut content = Vec::new();
+                local
+                    .open()?
+                    .read_to_end(&mut content)
+                    .map_err(|error| problem("read", &local.path, &error))?;
+                request
+                    .attachments
+                    .extend(source.attachment(content).map(|text| (source.key(), text)));
+            } else if !self.args.offline {
+                addons::attach(registries, &mut request, &[source]).await?;
+            }
+        }
+        let mut spec =
+            pull::resolve(&request).map_err(renaming("cluster file", &clean_path(path)))?;
+        for addon in &mut spec.manifests {
+            if let Some(chart) = &mut addon.chart {
+                let inlined = schemas::inline(self.cache, chart, self.args.offline).await;
+                inlined.map_err(|error| {
+                    invalid(path, &addon.name, format!("cannot read the chart: {error}"))
+                })?;
+            }
+        }
+        Ok((spec, request))
+    }
+
+    /// `spec` gets each chart as it is rendered on one machine and on three.
+    async fn add_charts(
+        &self,
+        recipe: &Recipe,
+        registries: &Registries<'_>,
+        release: &mut ApplicationRelease,
+        spec: &mut Spec,
+    ) -> Outcome<()> {
+        let path = &self.args.file;
+        let cluster = json!({"name": recipe.name, "distribution": "kubeadm", "version": spec.cluster.version, "kubernetes": {"addons": recipe.charts}});
+        let (own, _) = self
+            .resolve(
+                registries,
+                collect(self.cache.streams, cluster, path)?,
+                path,
+            )
+            .await?;
+        for (at, (written, mut addon)) in recipe.charts.iter().zip(own.manifests).enumerate() {
+            let wrong = |what: String| invalid(path, &format!("charts[{at}]"), what);
+            if spec.manifests.iter().any(|other| other.name == addon.name) {
+                return Err(wrong(format!(
+                    "the cluster file has an add-on named {} too",
+                    addon.name
+                ))
+                .into());
+            }
+            let shipped = written.with(addon.clone());
+            let chart = addon.chart.get_or_insert_default();
+            let (sample, refused) = written.sample(&shipped).map_err(wrong)?;
+            for problem in refused {
+                let warning = format!("warning: by the schema of {}, {problem}", shipped.name);
+                self.cache.streams.alert(&clean(&warning));
+            }
+            // Made-up answers need not pass the schema.
+            schemas::replace(chart, &mut |_| "{}".to_owned())
+                .map_err(|error| wrong(error.to_string()))?;
+            for values in [sample.to_string(), shipped.ha_values.clone()]
+                .into_iter()
+                .filter(|values| !values.is_empty())
+            {
+                addon.chart.get_or_insert_default().values.push(values);
+                spec.manifests.push(addon.clone());
+            }
+            release.charts.push(shipped);
+        }
+        Ok(())
+    }
+
+    async fn add_artifacts(
+        &mut self,
+        registries: &Registries<'_>,
+        mut spec: Spec,
+    ) -> Result<(), Problem> {
+        let (cache, download) = (self.cache, &self.args.download);
+        // High availability needs these later.
+        spec.packages
+            .extend(["haproxy", "keepalived"].map(str::to_owned));
+        if self
+            .platforms
+            .iter()
+            .any(|platform| self.found.program("etcd", &platform.architecture).is_none())
+        {
+            spec.packages.extend(["etcd-server".to_owned()]);
+            if self
+                .platforms
+                .iter()
+                .any(|platform| platform.release == "ubuntu-22.04")
+            {
+                cache.streams.alert("warning: Ubuntu 22.04's etcd is too old for high availability; add a program named etcd to the paths");
+            }
+        }
+        if self.args.offline {
+            self.check(&spec)?;
+            let all = self.artifacts(&Platform::default());
+            if let Some(image) = pull::etcd_patch(&spec)
+                && !all.iter().any(|archive| archive.images.contains(&image))
+            {
+                let warning = format!(
+                    "warning: the paths lack {image}, which an update from the previous minor version of Kubernetes needs"
+                );
+                cache.streams.alert(&clean(&warning));
+            }
+        }
+        cache.streams.note("Finding the images of the charts.");
+        let architecture = own_platform().architecture;
+        let helm = match self.found.program("helm", &architecture) {
+            Some(given) => given.copy_into(cache.scratch.path())?,
+            None => helm::binary(cache, &download.helm_downloads, &architecture).await?,
+        };
+        let images = pull::images_of_charts(cache, &helm, &spec).await;
+        spec.images.extend(images.map_err(|problem| {
+            problem.next(
+                "correct the chart, or put what a customer would answer into its sampleValues",
+            )
+        })?);
+        if !self.args.offline {
+            pull::gather(
+                &mut self.found,
+                registries,
+                download,
+                &spec,
+                &self.platforms,
+            )
+            .await?;
+        }
+        self.found.0.retain(|LocalArtifact { artifact, .. }| {
+            !matches!(
+                artifact.kind(),
+                ArtifactKind::Chart | ArtifactKind::Manifest
+            ) && self
+                .platforms
+                .iter()
+                .any(|platform| platform.supports(artifact))
+        });
+        self.check(&spec)
+    }
+
+    /// What the file lacks, a customer in an air gap cannot get.
+    fn check(&self, spec: &Spec) -> Result<(), Problem> {
+        for platform in &self.platforms {
+            let (all, architecture) = (self.artifacts(platform), &platform.architecture);
+            let mut missing = BTreeSet::from(["helm".to_owned()]);
+            for node in &spec.nodes {
+                missing.extend(
+                    closure(
+                        &desired::needs(spec, node, platform.clone()).packages,
+                        &all,
+                        architecture,
+                    )
+                    .missing,
+                );
+                missing.extend(images::missing(spec, &node.config, &all));
+            }
+            missing.retain(|wanted| self.found.program(wanted, architecture).is_none());
+            if !missing.is_empty() {
+                return Err(Problem::new(
+                    Code::MissingArtifact,
+                    format!("the installer would be incomplete for {platform}"),
+                )
+                .because(format!("it lacks {}", Vec::from_iter(missing).join(", ")))
+                .next("add those files to the command; without --offline, they are downloaded"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the size. The result is verified, because nothing has read a bundle's content before.
+fn write(
+    streams: &Streams,
+    mut output: PrivateFile,
+    head: &[u8],
+    all: &[LocalArtifact],
+) -> Result<u64, Problem> {
+    let size = head.len() as u64 + all.iter().map(|local| local.artifact.size).sum::<u64>();
+    streams.note(format!("Packing {} artifacts.", all.len()));
+    let bar = progress::bytes(streams, "packing", Some(size));
+    output.write(head)?;
+    let (mut file, failed) = (output.temporary.as_file(), |error: io::Error| {
+        problem("write", output.path(), &error)
+    });
+    for local in all {
+        bar.inc(io::copy(&mut local.open()?, &mut file).map_err(failed)?);
+    }
+    file.set_permissions(PermissionsExt::from_mode(0o755))
+        .map_err(failed)?;
+    bar.reset();
+    bar.set_message("verifying");
+    quorate_installer::verify(bar.wrap_read(output.temporary.reopen().map_err(failed)?))
+        .map_err(|problem| problem.next("a bundle is damaged, or a file has changed meanwhile; get it again and repeat the command"))?;
+    output.commit().map(|()| size)
+}

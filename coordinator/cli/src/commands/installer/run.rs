@@ -1,0 +1,213 @@
+//! What an installer does when it is run.
+
+use super::machine::{self, Machine};
+use crate::args::{CONFIG_DIR, RunArgs, VendorArgs};
+use crate::bundle::LocalArtifact;
+use crate::commands::application::{Answers, Application, POLL, check_no_other_update};
+use crate::commands::{Session, console, local};
+use crate::connect::{Api, Client, SHORT};
+use crate::context::ContextPaths;
+use crate::exit::Exit;
+use crate::failure::{Failure, Outcome};
+use crate::render::Show;
+use crate::streams::Streams;
+use crate::{confirm, progress};
+use quorate_installer::{Installer, licence};
+use quorate_proto::coordinators::PACKAGE;
+use quorate_proto::limits::{AGENT_PACKAGE, ARTIFACT_CHUNK_BYTES};
+use quorate_proto::v1::{
+    ApplicationStatus, Code, ConfigureApplicationRequest, CreateTokenRequest, FileChunk, Problem,
+};
+use quorate_system::files::problem;
+use quorate_text::clean;
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tokio_stream::StreamExt;
+use tokio_util::io::ReaderStream;
+
+/// Enough for 30 GB at 20 Mbit/s.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
+/// Outlasts the wait for dpkg's lock.
+const TOKEN_SECONDS: u32 = 600;
+/// A bare machine cannot know whether the application is installed on another.
+const NEW_INSTALLATION: &str = "This file starts a new installation. To add this machine to an existing one, use its console instead.\nFor a link to it, run this on its first machine: sudo quorate console";
+
+fn open(
+    streams: &Streams,
+    label: &str,
+    path: &Path,
+) -> Result<(std::fs::File, indicatif::ProgressBar), Problem> {
+    let file = std::fs::File::open(path).map_err(|error| problem("read", path, &error))?;
+    let size = file.metadata().ok().map(|metadata| metadata.len());
+    Ok((file, progress::bytes(streams, label, size)))
+}
+
+pub fn verify(streams: &Streams, path: &Path, expected: &VendorArgs) -> Outcome<Installer> {
+    let verified = open(streams, "verifying", path)
+        .and_then(|(file, bar)| quorate_installer::verify(bar.wrap_read(file)));
+    let verified = verified.map_err(|problem| problem.at(path.display().to_string()))?;
+    let release = &verified.release;
+    if let Some(key) = &expected.vendor {
+        quorate_installer::check_vendor(release, key.trim()).map_err(Failure::classified)?;
+    }
+    streams.note(clean(&format!(
+        "{} {} is intact, and signed with {}.",
+        release.title, release.version, release.vendor_key
+    )));
+    Ok(verified)
+}
+
+pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
+    let streams = session.streams;
+    // A context that merely lies in the home directory may be that of any other coordinator.
+    let paths = &ContextPaths {
+        config_home: None,
+        ..session.paths.clone()
+    };
+    let (session, is_local) = (&Session { streams, paths }, paths.explicit.is_none());
+    let answers = Answers::read(&args.answers)?;
+    let Installer { release, offsets } = verify(streams, &args.file, &args.vendor)?;
+    if let Some(text) = &answers.licence {
+        licence::verify(text, &release.vendor_key, &release.name)?;
+    }
+    let digest = quorate_installer::release_digest(&release);
+    let locate = |(artifact, offset)| LocalArtifact {
+        artifact,
+        offset,
+        path: args.file.clone(),
+    };
+    let machine = Machine {
+        streams,
+        artifacts: release
+            .artifacts
+            .into_iter()
+            .zip(offsets)
+            .map(locate)
+            .collect(),
+    };
+    let lock = is_local
+        .then(machine::lock)
+        .transpose()
+        .map_err(Failure::classified)?;
+    if is_local && !machine::has_coordinator() {
+        let address = machine.check(args.address).map_err(Failure::classified)?;
+        streams.alert(NEW_INSTALLATION);
+        if args.deploy.dry_run {
+            streams.print(&format!(
+                "This machine would become the coordinator at {address}, and the first node.\n"
+            ))?;
+            return Ok(Exit::Ok);
+        }
+        let is_unattended =
+            !streams.interactive || args.deploy.yes || !args.answers.values.is_empty();
+        confirm::yes(streams, "Is this the first machine?", is_unattended)?;
+        machine.set_up_coordinator(address).await?;
+    }
+    if is_local && !args.deploy.dry_run {
+        local::mend(streams, Path::new(CONFIG_DIR))?;
+        machine::start(PACKAGE)?;
+    }
+    let application = Application::open(session).await?;
+    let is_first = application.before.version.is_empty();
+    if is_first && args.deploy.dry_run && application.before.staged_version != release.version {
+        streams.print("The coordinator would get the application and its artifacts.\n")?;
+        return Ok(Exit::Ok);
+    }
+    let before = &application.before;
+    if args.deploy.dry_run
+        && before.has_draft
+        && ![&before.version, &before.staged_version].contains(&&release.version)
+    {
+        let problem = Problem::new(
+            Code::RefusedInstaller,
+            "a dry run would alter the change that waits in the console",
+        );
+        return Err(Failure::refused(
+            problem.next("drop that first: quorate application apply --discard"),
+        ));
+    }
+    let status = match before.held_release == digest {
+        true => before.clone(),
+        false => stage(&application.api, &args.file).await?,
+    };
+    if is_local && is_first && !args.deploy.dry_run {
+        enroll(&application, &machine, args.name).await?;
+    }
+    drop(lock);
+
+    args.deploy.yes |= is_first && !args.answers.values.is_empty();
+    let is_staged = status.staged_version == release.version;
+    let another_waits = match check_no_other_update(&status, &release.version) {
+        Err(refusal) if !answers.is_empty() => return Err(refusal),
+        checked => checked.is_err(),
+    };
+    let is_update = !is_first && (is_staged || !answers.is_empty());
+    if !another_waits && (args.deploy.yes || args.deploy.dry_run || is_update) {
+        return application
+            .apply(&answers, Default::default(), &args.deploy)
+            .await;
+    }
+    if let Some(licence) = answers.licence {
+        application
+            .edit(ConfigureApplicationRequest {
+                licence,
+                ..Default::default()
+            })
+            .await?;
+    }
+    streams.note(match is_first {
+        true => "\nContinue the installation in your browser. For a new link, run: quorate console"
+            .to_owned(),
+        false => status.table(&streams.err_style()),
+    });
+    console::run(session, false).await
+}
+
+/// A read error cuts the stream short, so that the coordinator refuses it.
+async fn stage(api: &Api<'_>, path: &Path) -> Outcome<ApplicationStatus> {
+    api.streams.note("Copying the file to the coordinator.");
+    let (file, bar) = open(api.streams, "copying", path)?;
+    let chunks = ReaderStream::with_capacity(tokio::fs::File::from_std(file), ARTIFACT_CHUNK_BYTES)
+        .map_while(move |chunk| {
+            let data = Vec::from(chunk.ok()?);
+            bar.inc(data.len() as u64);
+            Some(FileChunk { data })
+        });
+    api.within(UPLOAD_TIMEOUT, Client::stage_application, chunks)
+        .await
+}
+
+async fn enroll(
+    application: &Application<'_>,
+    machine: &Machine<'_>,
+    name: Option<String>,
+) -> Outcome<()> {
+    if !machine::is_enrolled() {
+        let request = CreateTokenRequest {
+            node: name.unwrap_or_default(),
+            ttl_seconds: TOKEN_SECONDS,
+            count: 1,
+            ..Default::default()
+        };
+        let created = application.api.call(Client::create_token, request).await?;
+        machine.enroll(&created.token).await?;
+    }
+    machine::start(AGENT_PACKAGE)?;
+    let begun = Instant::now();
+    while application.status().await?.machines.is_empty() {
+        if begun.elapsed() > SHORT {
+            let problem = Problem::new(
+                Code::TimeoutNode,
+                "this machine's agent is not connected, or is in another cluster",
+            );
+            return Err(problem
+                .next(
+                    "see `quorate-agent status` and `quorate node list`, then run the installer again",
+                )
+                .into());
+        }
+        sleep(POLL).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,249 @@
+//! `quorate snapshot` and `quorate backups`.
+
+mod examine;
+
+use super::archives::{self, Parts};
+use super::{Session, download, explain_version, resolve_cluster};
+use crate::args::{Format, SnapshotCommand, SourceArgs};
+use crate::connect::{Api, Client};
+use crate::exit::Exit;
+use crate::failure::{Failure, Outcome};
+use crate::files::PrivateFile;
+use crate::output::show;
+use crate::progress;
+use quorate_proto::v1::{
+    Code, CreateSnapshotRequest, ExportSnapshotRequest, ListSnapshotsRequest,
+    ListSnapshotsResponse, Problem, SnapshotInfo, SnapshotLine, VerifySnapshotResponse,
+};
+use quorate_setup::backup::{blocking, inventory};
+use quorate_text::units::bytes;
+use quorate_text::{clean, clean_path};
+use sha2::{Digest, Sha256};
+use std::path::Path;
+use std::time::Duration;
+
+/// Slightly longer than the coordinator's own timeout for a database of 8 GiB.
+pub(super) const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(450);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(870);
+
+pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exit> {
+    match command {
+        SnapshotCommand::Export { id, file, force } => {
+            export(&session.open().await?, &id, &file, force).await
+        }
+        SnapshotCommand::Verify(args) => {
+            let response = verify(session, args.cluster.cluster, args.id, &args.source).await?;
+            show(session.streams, args.output.output, &response)?;
+            let problems = response.backup.unwrap_or_default().problems;
+            match problems.is_empty() {
+                true => Ok(Exit::Ok),
+                false => Err(Failure::all(Exit::Failure, problems)),
+            }
+        }
+        SnapshotCommand::List(args) => {
+            let (cluster, from) = (args.cluster.name(), args.from);
+            let list = match &from {
+                Some(from) => archives::list(session.streams, from, cluster).await?,
+                None => list(&session.open().await?, cluster.unwrap_or_default()).await?,
+            };
+            let is_table = matches!(args.output.output, Format::Table | Format::Wide);
+            if from.is_some() && list.snapshots.is_empty() && is_table {
+                let text =
+                    "No backups at this location. It must be the same as in the cluster file.\n";
+                return session.streams.print(text).map(|()| Exit::Ok);
+            }
+            show(session.streams, args.output.output, &list)
+        }
+        SnapshotCommand::Create(args) => {
+            let api = &session.open().await?;
+            let cluster = resolve_cluster(api, args.name()).await?;
+            let request = CreateSnapshotRequest { cluster };
+            let response = api
+                .within(SNAPSHOT_TIMEOUT, Client::create_snapshot, request)
+                .await?;
+            for line in &response.snapshots {
+                session.streams.note(describe(line));
+            }
+            // The snapshot exists, even if a report is late.
+            let _ = tokio::time::timeout(REPORT_TIMEOUT, listed(api, &response.snapshots)).await;
+            // At least one copy exists. Report a missing second copy with exit code 3.
+            match response.problems.is_empty() {
+                true => Ok(Exit::Ok),
+                false => Err(Failure::all(Exit::Pending, response.problems)),
+            }
+        }
+    }
+}
+
+async fn list(api: &Api<'_>, cluster: String) -> Outcome<ListSnapshotsResponse> {
+    let request = ListSnapshotsRequest { cluster };
+    api.call(Client::list_snapshots, request).await
+}
+
+/// Waits for the members' next reports, before which a following command would take an older snapshot for the newest.
+async fn listed(api: &Api<'_>, created: &[SnapshotLine]) {
+    let key = |line: &SnapshotLine| {
+        (
+            line.node.clone(),
+            line.snapshot.as_ref().map(|info| info.id.clone()),
+        )
+    };
+    while let Ok(list) = list(api, String::new()).await {
+        let known = Vec::from_iter(list.snapshots.iter().map(key));
+        if created.iter().all(|line| known.contains(&key(line))) {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+async fn verify(
+    session: &Session<'_>,
+    cluster: Option<String>,
+    id: Option<String>,
+    source: &SourceArgs,
+) -> Outcome<VerifySnapshotResponse> {
+    let api = &session.open().await?;
+    let cluster = resolve_cluster(api, cluster).await?;
+    let list = list(api, cluster.clone()).await?;
+    let (node, snapshot, mut backup, keys) =
+        match archives::open(source, Some(cluster.clone()), id.clone()).await? {
+            Some(source) => {
+                let node = receiver(&list, &source.entry.snapshot)?;
+                archives::send(api, &source, &node, Parts::Snapshot).await?;
+                let id = source.entry.snapshot.id.clone();
+                let bar = progress::percent(session.streams, "reading the artifacts");
+                let (report, keys) = blocking(move || examine::backup(&source, &bar)).await?;
+                (node, id, Some(report), keys)
+            }
+            None => {
+                let newest = list
+                    .snapshots
+                    .iter()
+                    .find_map(|it| it.snapshot.clone())
+                    .map(|it| it.id);
+                let (line, info) = holder(&list, &id.or(newest).unwrap_or_default())?;
+                (line.node.clone(), info.id.clone(), None, None)
+            }
+        };
+    let decrypts = keys.is_some();
+    let request = ExportSnapshotRequest {
+        cluster,
+        node,
+        snapshot,
+        keys,
+    };
+    let response = api
+        .within(VERIFY_TIMEOUT, Client::verify_snapshot, request)
+        .await;
+    let response = response.map_err(explain_version("snapshot verify"))?;
+    if let Some(report) = backup.as_mut().filter(|_| decrypts) {
+        report.problems.extend(inventory::unreadable(
+            response.decryption.as_ref(),
+            &response.node,
+        ));
+    }
+    Ok(VerifySnapshotResponse { backup, ..response })
+}
+
+/// A member on which the backup's snapshot replaces no other. Two members' snapshots share an ID, but not their content.
+fn receiver(list: &ListSnapshotsResponse, wanted: &SnapshotInfo) -> Result<String, Problem> {
+    let present = |node: &str| {
+        list.snapshots
+            .iter()
+            .filter(|it| it.node == node)
+            .flat_map(|it| &it.snapshot)
+            .find(|it| it.id == wanted.id)
+            .cloned()
+    };
+    let nodes = list
+        .snapshots
+        .iter()
+        .filter(|it| it.connected)
+        .map(|it| &it.node);
+    let node = nodes
+        .filter(|it| present(it).is_none_or(|it| it.sha256 == wanted.sha256))
+        .min_by_key(|it| present(it).is_none());
+    let next = "check `quorate node list`, or verify another backup";
+    node.cloned().ok_or(
+        Problem::new(
+            Code::AgentAway,
+            "no connected member can take the snapshot of this backup",
+        )
+        .next(next),
+    )
+}
+
+async fn export(api: &Api<'_>, id: &str, file: &Path, force: bool) -> Outcome<Exit> {
+    let mut file = PrivateFile::create(file, force)?;
+    let list = list(api, String::new()).await?;
+    let (line, info) = holder(&list, id)?;
+    let request = ExportSnapshotRequest {
+        cluster: line.cluster.clone(),
+        node: line.node.clone(),
+        snapshot: id.to_owned(),
+        keys: None,
+    };
+    let chunks = api.call(Client::export_snapshot, request).await?;
+    let mut hash = Sha256::new();
+    download(chunks, &mut file, |data| hash.update(data)).await?;
+    if hex::encode(hash.finalize()) != info.sha256 {
+        let what = "the download does not match the checksum that the node reported";
+        return Err(Problem::new(Code::SnapshotDamaged, what)
+            .at(&line.node)
+            .because("the transfer was cut short, or the file on the node is damaged")
+            .next("export it again, or use the copy on another node: quorate snapshot list")
+            .into());
+    }
+    let path = clean_path(file.path());
+    file.commit()?;
+    api.streams.note(format!(
+        "Wrote and verified {path} ({} from {}, revision {}).\n\
+         Warning: it contains every secret of the cluster.",
+        bytes(info.bytes),
+        clean(&line.cluster),
+        info.revision,
+    ));
+    Ok(Exit::Ok)
+}
+
+/// Finds a connected node that stores the snapshot.
+fn holder<'a>(
+    list: &'a ListSnapshotsResponse,
+    id: &str,
+) -> Result<(&'a SnapshotLine, &'a SnapshotInfo), Problem> {
+    let mut holders = list
+        .snapshots
+        .iter()
+        .filter_map(|line| Some((line, line.snapshot.as_ref()?)))
+        .filter(|(_, info)| info.id == id)
+        .peekable();
+    if holders.peek().is_none() {
+        return Err(
+            Problem::new(Code::MissingSnapshot, "there is no such snapshot")
+                .at(id)
+                .next("quorate snapshot list"),
+        );
+    }
+    holders.find(|(line, _)| line.connected).ok_or_else(|| {
+        Problem::new(
+            Code::AgentAway,
+            "no node that stores the snapshot is connected",
+        )
+        .at(id)
+        .next("check `quorate node list`, or copy the file from the node's disk")
+    })
+}
+
+fn describe(line: &SnapshotLine) -> String {
+    let info = line.snapshot.clone().unwrap_or_default();
+    format!(
+        "{} on {}: {} at revision {}, {}",
+        clean(&info.id),
+        clean(&line.node),
+        bytes(info.bytes),
+        info.revision,
+        clean(&info.location),
+    )
+}

@@ -1,0 +1,84 @@
+//! The status of a vendor's application, and the plan for a change of it.
+
+use super::plan::Outline;
+use super::{Show, check, count};
+use crate::failure::problem_lines;
+use quorate_proto::v1::{ApplicationStatus, DeployApplicationResponse, Severity};
+use quorate_text::units::{ms, rfc3339};
+use quorate_text::{Style, Tone, clean_lines};
+
+impl Show for ApplicationStatus {
+    fn table(&self, style: &Style) -> String {
+        let licence =
+            self.licence
+                .iter()
+                .map(|licence| match (licence.expires_unix, licence.expired) {
+                    (0, _) => licence.customer.clone(),
+                    (end, false) => format!("{}, until {}", licence.customer, rfc3339(ms(end))),
+                    (_, true) => format!("{}, expired", licence.customer),
+                });
+        let availability = if self.highly_available { "yes" } else { "no" };
+        let rows: [(&str, &str); 10] = [
+            ("Application:", &self.title),
+            ("State:", &self.state),
+            ("Version:", &self.version),
+            ("Next version:", &self.staged_version),
+            ("Kubernetes:", &self.kubernetes_version),
+            ("quorate:", &self.quorate_version),
+            ("Highly available:", availability),
+            ("Licence:", &String::from_iter(licence)),
+            ("Vendor's key:", &self.vendor_key),
+            ("Link:", &self.link),
+        ];
+        let rows = rows
+            .iter()
+            .filter(|(_, value)| !value.is_empty())
+            .map(|(label, value)| format!("{label:18}{value}"));
+        let steps = self
+            .steps
+            .iter()
+            .filter(|_| self.busy || self.failure.is_some());
+        let text = clean_lines(
+            rows.chain(steps.map(|step| format!("  {:8}{}", step.state, step.description))),
+        );
+        let problems = self
+            .workloads
+            .iter()
+            .flat_map(|finding| &finding.problem)
+            .chain(&self.failure);
+        text + &String::from_iter(problems.map(|problem| problem_lines(problem, "  ", style)))
+    }
+
+    fn names(&self) -> Vec<String> {
+        vec![self.name.clone()]
+    }
+}
+
+impl Show for DeployApplicationResponse {
+    fn table(&self, style: &Style) -> String {
+        let (passed, others): (Vec<_>, Vec<_>) = self
+            .checks
+            .iter()
+            // A fatal check is among the refusals.
+            .filter(|line| line.severity() != Severity::Fatal)
+            .partition(|line| line.severity() == Severity::Ok);
+        let mut effects = check::section(&others, style);
+        if !passed.is_empty() {
+            let number = count(passed.len(), "check", "checks");
+            effects += &format!("  {} {number} passed\n", style.symbol(Tone::Good));
+        }
+        let outline = Outline {
+            heading: clean_lines(self.changes.iter().map(|change| format!("  - {change}"))),
+            effects,
+            warnings: &self.warnings,
+            refusals: &self.refusals,
+            nothing_to_do: self.nothing_to_do,
+            ..Outline::default()
+        };
+        outline.text(style)
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.changes.clone()
+    }
+}

@@ -1,0 +1,105 @@
+//! A vendor's application: add-ons with a form.
+//!
+//! What runs is a [`Deployment`], which is stored with the cluster's desired state by the same apply. The `record` has only the draft and
+//! the change in progress. `draft` takes files, settings and licences, `plan` admits a change, `steps` requests its operations one after
+//! the other, `status` describes it all, and `failures` decides who sees why a change has failed.
+
+mod cluster_file;
+mod describe;
+mod draft;
+mod failures;
+mod high_availability;
+mod plan;
+mod record;
+mod requirements;
+mod status;
+mod steps;
+#[cfg(test)]
+mod tests;
+
+use crate::coordinators::Coordinators;
+use quorate_artifacts::Artifacts;
+use quorate_engine::Engine;
+use quorate_installer::deployment::Deployment;
+use quorate_proto::v1::{
+    ApplicationForm, ChangeCoordinatorsRequest, Code, Problem, UpgradeQuorateRequest,
+};
+use quorate_store::Store;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::sync::Mutex;
+
+pub struct Application {
+    store: Arc<Store>,
+    engine: Arc<Engine>,
+    artifacts: Arc<Artifacts>,
+    leader: Arc<dyn Leader>,
+    /// The file of an update, until it is deployed. As artifacts, its images and packages would take effect at once.
+    staged: PathBuf,
+    uploading: Mutex<()>,
+    /// Those that were last shown, because the status is polled and a form takes unpacking its chart.
+    forms: std::sync::Mutex<(Deployment, Vec<ApplicationForm>)>,
+}
+
+impl Application {
+    pub fn new(
+        engine: Arc<Engine>,
+        artifacts: Arc<Artifacts>,
+        leader: Arc<dyn Leader>,
+        state_dir: &Path,
+    ) -> Arc<Self> {
+        Arc::new(Application {
+            store: Arc::clone(&engine.shared.store),
+            engine,
+            artifacts,
+            leader,
+            staged: state_dir.join("installer.staged"),
+            uploading: Mutex::default(),
+            forms: Default::default(),
+        })
+    }
+}
+
+/// What the application needs of the coordinators. A request returns the ID of its operation, which is empty if it has nothing to do.
+#[tonic::async_trait]
+pub trait Leader: Send + Sync {
+    fn machine(&self) -> Option<String>;
+    async fn upgrade_quorate(
+        &self,
+        who: &str,
+        request: UpgradeQuorateRequest,
+    ) -> Result<String, Problem>;
+    async fn add_standbys(&self, who: &str, add: Vec<String>) -> Result<String, Problem>;
+    async fn await_copies(&self) -> Result<(), Problem>;
+}
+
+#[tonic::async_trait]
+impl Leader for Coordinators {
+    fn machine(&self) -> Option<String> {
+        Some(self.list().ok()?.coordinators.first()?.node.clone()).filter(|node| !node.is_empty())
+    }
+
+    async fn upgrade_quorate(
+        &self,
+        who: &str,
+        request: UpgradeQuorateRequest,
+    ) -> Result<String, Problem> {
+        Ok(self.upgrade(who, request).await?.operation)
+    }
+
+    async fn add_standbys(&self, who: &str, add: Vec<String>) -> Result<String, Problem> {
+        let request = ChangeCoordinatorsRequest {
+            add,
+            ..Default::default()
+        };
+        Ok(self.change(who, request).await?.operation)
+    }
+
+    async fn await_copies(&self) -> Result<(), Problem> {
+        self.artifacts_copied().await
+    }
+}
+
+fn refused(what: impl Into<String>, next: impl Into<String>) -> Problem {
+    Problem::new(Code::RefusedApplication, what).next(next)
+}

@@ -1,0 +1,158 @@
+//! Writes the cluster file of an application: the vendor's, with what the customer has changed since (pure).
+
+use quorate_artifacts::compare_versions;
+use quorate_proto::v1::{ApplicationRelease, Code, Problem};
+use quorate_spec::APPLICATION;
+use quorate_spec::export::field;
+use quorate_spec::file::{self, ClusterFile, Mode, Role};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+fn unreadable(cause: impl ToString) -> Problem {
+    Problem::new(
+        Code::FileSyntax,
+        "cannot read the application's cluster file",
+    )
+    .because(cause.to_string())
+    .next("ask the vendor for a corrected file")
+}
+
+fn typed<T: DeserializeOwned>(value: Value) -> Result<T, Problem> {
+    // The message could quote a password.
+    serde_json::from_value(value)
+        .map_err(|_| unreadable("the vendor's changes do not fit those that were applied here"))
+}
+
+/// With the defaults of `quorate cluster init`.
+pub fn of_vendor(release: &ApplicationRelease) -> Result<ClusterFile, Problem> {
+    let mut file = file::parse(&release.cluster_file).map_err(unreadable)?;
+    file.name.clone_from(&release.name);
+    file.load_balancer.node_local = true;
+    file.security.get_or_insert_default();
+    Ok(file)
+}
+
+/// The `current` file without the application's charts, and with what the vendor has changed from `old` to `new`.
+pub fn updated(
+    current: &str,
+    old: &ApplicationRelease,
+    new: &ApplicationRelease,
+) -> Result<ClusterFile, Problem> {
+    let (mut current, new) = (file::parse(current).map_err(unreadable)?, of_vendor(new)?);
+    let charts = format!("{APPLICATION}/");
+    current
+        .kubernetes
+        .addons
+        .retain(|addon| !addon.chart.iter().any(|path| path.starts_with(&charts)));
+    let mut file: ClusterFile = typed(pruned(merge(
+        &tree(&of_vendor(old)?),
+        &tree(&current),
+        &tree(&new),
+    )))?;
+    let versions = [current.version, new.version].into_iter().flatten();
+    file.version = versions.max_by(|one, other| {
+        compare_versions(one.trim_start_matches('v'), other.trim_start_matches('v'))
+    });
+    Ok(file)
+}
+
+/// Where both have changed a value, the customer's stays.
+fn merge(base: &Value, customer: &Value, vendor: &Value) -> Value {
+    fn identity(item: &Value) -> &Value {
+        ["name", "path", "chart"]
+            .iter()
+            .find_map(|key| item.get(*key))
+            .unwrap_or(item)
+    }
+    fn find<'a>(list: &'a Value, item: &Value) -> &'a Value {
+        let mut items = list.as_array().into_iter().flatten();
+        items
+            .find(|other| identity(other) == identity(item))
+            .unwrap_or(&Value::Null)
+    }
+    match (customer, vendor) {
+        _ if customer == base => vendor.clone(),
+        _ if vendor == base => customer.clone(),
+        (Value::Object(ours), Value::Object(theirs)) => {
+            let keys = ours.keys().chain(theirs.keys());
+            Value::Object(
+                keys.map(|key| (key.clone(), merge(&base[key], &customer[key], &vendor[key])))
+                    .collect(),
+            )
+        }
+        (Value::Array(ours), Value::Array(theirs)) => {
+            let items = theirs
+                .iter()
+                .chain(ours.iter().filter(|item| find(vendor, item).is_null()));
+            let merged =
+                items.map(|item| merge(find(base, item), find(customer, item), find(vendor, item)));
+            Value::Array(merged.filter(|item| !item.is_null()).collect())
+        }
+        _ => customer.clone(),
+    }
+}
+
+fn tree(file: &ClusterFile) -> Value {
+    let addons = file.kubernetes.addons.iter();
+    let mut tree = json!(file);
+    tree["kubernetes"]["addons"] = Value::from_iter(addons.map(|addon| {
+        if addon.plain {
+            json!(addon.path)
+        } else {
+            json!(addon)
+        }
+    }));
+    pruned(tree)
+}
+
+/// Without the fields that are not set.
+fn pruned(value: Value) -> Value {
+    match value {
+        Value::Object(mut map) => {
+            map.retain(|_, inner| !inner.is_null() && *inner != json!([]));
+            Value::Object(
+                map.into_iter()
+                    .map(|(key, inner)| (key, pruned(inner)))
+                    .collect(),
+            )
+        }
+        Value::Array(list) => Value::from_iter(list.into_iter().map(pruned)),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => value,
+    }
+}
+
+pub fn text(file: &ClusterFile) -> String {
+    let tree = tree(file);
+    let fields = tree
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, value)| **value != json!({}));
+    "# The coordinator has the files whose paths start with installer:/. Updates keep what you change here, except in the application's charts.\n".to_owned()
+        + &String::from_iter(fields.map(|(key, value)| field(key, value)))
+}
+
+pub fn add_control_planes(file: &mut ClusterFile, machines: &[String]) -> Result<(), Problem> {
+    for name in machines {
+        if file.nodes.iter().all(|node| node.name != *name) {
+            file.nodes.push(typed(
+                json!({"name": name, "roles": [Role::ControlPlane, Role::Worker]}),
+            )?);
+        }
+    }
+    Ok(())
+}
+
+/// The managed load balancers are the control planes.
+pub fn balance(file: &mut ClusterFile, mode: Mode, virtual_ip: Option<String>) {
+    (file.load_balancer.mode, file.load_balancer.virtual_ip) = (mode, virtual_ip);
+    for node in file
+        .nodes
+        .iter_mut()
+        .filter(|node| node.roles.contains(&Role::ControlPlane))
+    {
+        node.roles.retain(|role| *role != Role::LoadBalancer);
+        node.roles
+            .extend((mode == Mode::Managed).then_some(Role::LoadBalancer));
+    }
+}

@@ -1,0 +1,295 @@
+//! Takes an installer file, settings and a licence into the draft.
+
+use super::record::{Change, Draft, State, draft_key};
+use super::{Application, refused};
+use quorate_artifacts::{Chunks, Upload};
+use quorate_installer::deployment::{self, Deployment, Settings};
+use quorate_proto::v1::{
+    ApplicationChart, ApplicationRelease, ArtifactRef, ConfigureApplicationRequest,
+    ConfigureApplicationResponse, Problem, SettingProblem,
+};
+use quorate_setup::backup;
+use quorate_store::{Key, Transaction};
+use quorate_system::files;
+use serde_json::{Value, json};
+use std::io::SeekFrom;
+use std::path::Path;
+use tokio::io::{AsyncReadExt, AsyncSeekExt};
+use tokio_stream::StreamExt;
+use tokio_util::io::ReaderStream;
+
+const CONFIGURED: &str = "configure-application";
+const READ_BYTES: usize = 1024 * 1024;
+/// They share a message of 4 MiB with the charts.
+const MAX_SETTINGS_BYTES: usize = 256 * 1024;
+
+/// The digests of the artifacts that installers have added.
+fn brought_key() -> Key {
+    Key::meta("application-artifacts")
+}
+
+impl Application {
+    pub async fn stage(&self, who: &str, chunks: Chunks<'_>) -> Result<(), Problem> {
+        let file = self.artifacts.spool(chunks).await?;
+        let path = file.path().to_owned();
+        let open = move || {
+            quorate_installer::open(&path).map_err(|problem| problem.at("the installer file"))
+        };
+        let opened = backup::blocking(open).await?;
+        let (release, _turn) = (&opened.release, self.uploading.lock().await);
+        let mut state = self.load()?;
+        self.check_release(&state, release)?;
+        let is_installed = state
+            .installed
+            .iter()
+            .any(|old| old.release.version == release.version);
+        let is_known = is_installed || state.draft.release.as_ref() == Some(release);
+        if is_known && state.change.step().is_some() {
+            return Ok(());
+        }
+        state.ensure_idle()?;
+        if is_installed || state.applied.is_none() {
+            let held = self.held_artifacts()?;
+            for (artifact, offset) in release.artifacts.iter().zip(&opened.offsets) {
+                if !is_known || !held.contains(&artifact.digest) {
+                    self.add_artifact(who, artifact, file.path(), *offset)
+                        .await?;
+                }
+            }
+        } else {
+            file.persist(&self.staged)
+                .map_err(|failed| files::problem("write", &self.staged, &failed.error))?;
+        }
+        if is_known {
+            return Ok(());
+        }
+        state.draft.release = Some(release.clone());
+        state.draft.offsets.clone_from(&opened.offsets);
+        state.change = Change::default();
+        let detail = format!(
+            "{} {} of {}",
+            release.name, release.version, release.vendor_key
+        );
+        let written = Transaction::new().put(draft_key(), &state.draft);
+        self.save(&state, written.audit(who, "stage-application", detail))
+            .await
+    }
+
+    /// The digests that have both a record and a file. A coordinator that was restored has only the records.
+    pub(super) fn held_artifacts(&self) -> Result<Vec<String>, Problem> {
+        let (mut held, recorded) = (self.artifacts.files()?, self.artifacts.list()?);
+        held.retain(|digest| recorded.iter().any(|artifact| artifact.digest == *digest));
+        Ok(held)
+    }
+
+    /// The first file decides whose files the coordinator accepts.
+    pub(super) fn check_release(
+        &self,
+        state: &State,
+        new: &ApplicationRelease,
+    ) -> Result<(), Problem> {
+        let known = state
+            .applied
+            .as_ref()
+            .map(|applied| &applied.release)
+            .or(state.draft.release.as_ref());
+        let installed = state
+            .installed
+            .as_ref()
+            .map_or(new, |installed| &installed.release);
+        let known = ApplicationRelease {
+            version: installed.version.clone(),
+            ..known.unwrap_or(new).clone()
+        };
+        quorate_installer::check_succeeds(new, &known)?;
+        let (name, version) = (&new.name, &new.version);
+        if installed.version == *version
+            && (installed.charts != new.charts || installed.artifacts != new.artifacts)
+        {
+            return Err(refused(
+                format!("the file differs from the one that has installed version {version}"),
+                "get a file with a newer version from the vendor",
+            ));
+        }
+        let clusters = self.engine.shared.cached_clusters();
+        let other = clusters
+            .iter()
+            .map(|cluster| &cluster.record)
+            .find(|other| other.name == *name || other.spec.has_kubernetes());
+        if let Some(other) = other.filter(|_| state.applied.is_none()) {
+            let what = format!(
+                "the coordinator has the cluster {}, which would get the file's images and packages too",
+                other.name
+            );
+            return Err(refused(what, "run the file on another machine"));
+        }
+        let namespace =
+            |chart: &ApplicationChart| chart.chart.as_ref().map(|packed| packed.namespace.clone());
+        for old in &installed.charts {
+            if new
+                .charts
+                .iter()
+                .any(|chart| chart.name == old.name && namespace(chart) != namespace(old))
+            {
+                let what = format!(
+                    "the file moves the chart {} to another namespace, where it would start without its data",
+                    old.name
+                );
+                return Err(refused(what, "ask the vendor for a corrected file"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the artifact the newest of its kind. The file is needed only if the coordinator lacks the content.
+    pub(super) async fn add_artifact(
+        &self,
+        who: &str,
+        artifact: &ArtifactRef,
+        file: &Path,
+        offset: u64,
+    ) -> Result<(), Problem> {
+        let lost = |error: std::io::Error| {
+            refused(
+                "this coordinator does not have the installer file",
+                "run or upload the file again",
+            )
+            .because(error.to_string())
+        };
+        let chunks: Chunks<'_> = match tokio::fs::File::open(file).await {
+            Ok(mut file) => {
+                file.seek(SeekFrom::Start(offset)).await.map_err(lost)?;
+                Box::pin(
+                    ReaderStream::with_capacity(file.take(artifact.size), READ_BYTES)
+                        .map(move |chunk| chunk.map_err(lost)),
+                )
+            }
+            Err(error) => Box::pin(tokio_stream::once(Err(lost(error)))),
+        };
+        if self
+            .artifacts
+            .receive(who, artifact.clone(), chunks)
+            .await?
+            == Upload::Stored
+        {
+            let mut brought: Vec<String> = self.store.read(&brought_key())?.unwrap_or_default();
+            brought.push(artifact.digest.clone());
+            self.store.put(brought_key(), &brought).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes only what an installer has added.
+    pub(super) async fn remove_artifacts(
+        &self,
+        who: &str,
+        is_obsolete: impl Fn(&ArtifactRef) -> bool,
+    ) -> Result<(), Problem> {
+        let mut brought: Vec<String> = self.store.read(&brought_key())?.unwrap_or_default();
+        for artifact in self.artifacts.list()? {
+            if brought.contains(&artifact.digest) && is_obsolete(&artifact) {
+                self.artifacts.remove(who, &artifact.digest).await?;
+                brought.retain(|digest| *digest != artifact.digest);
+            }
+        }
+        self.store.put(brought_key(), &brought).await?;
+        Ok(())
+    }
+
+    pub async fn configure(
+        &self,
+        who: &str,
+        request: ConfigureApplicationRequest,
+    ) -> Result<ConfigureApplicationResponse, Problem> {
+        let mut state = self.load()?;
+        state.ensure_idle()?;
+        if request.discard && state.applied.is_none() {
+            state.change = Change::default();
+            let written = Transaction::new().delete(draft_key());
+            self.save(&state, written.audit(who, CONFIGURED, "discarded"))
+                .await?;
+            let is_unused = self.engine.shared.cached_clusters().is_empty();
+            self.remove_artifacts(who, move |_| is_unused).await?;
+            return Ok(Default::default());
+        }
+        let (discards, problems) = (
+            request.discard || request.discard_file,
+            answer(&mut state, request)?,
+        );
+        if discards {
+            files::remove(&self.staged)?;
+        }
+        let name = state.drafted()?.release.name;
+        let written = Transaction::new().put(draft_key(), &state.draft);
+        self.save(&state, written.audit(who, CONFIGURED, name))
+            .await?;
+        Ok(ConfigureApplicationResponse { problems })
+    }
+}
+
+/// Changes the draft in memory.
+pub fn answer(
+    state: &mut State,
+    request: ConfigureApplicationRequest,
+) -> Result<Vec<SettingProblem>, Problem> {
+    if let Some(applied) = state.applied.as_ref().filter(|_| request.discard) {
+        (state.draft, state.change) = (Draft::default(), Change::default());
+        // A version that could not be put back is what the next change tries again.
+        if let Some(installed) = state
+            .installed
+            .clone()
+            .filter(|installed| installed != applied)
+        {
+            let Deployment {
+                release,
+                mut settings,
+                licence,
+                ..
+            } = installed.on(&applied.release);
+            for chart in applied.settings.keys() {
+                settings.entry(chart.clone()).or_insert_with(|| Settings {
+                    values: json!({}),
+                    ..Settings::default()
+                });
+            }
+            state.draft = Draft {
+                release: Some(release),
+                settings,
+                licence,
+                offsets: Vec::new(),
+            };
+        }
+    }
+    if request.discard_file {
+        (state.draft.release, state.draft.offsets) = (None, Vec::new());
+    }
+    if !request.licence.is_empty() {
+        state.draft.licence = Some(request.licence);
+    }
+    let (drafted, mut problems) = (state.drafted()?, Vec::new());
+    drafted.licence()?;
+    for (name, patch) in request.settings {
+        let invalid = |what: &str| refused(what, "correct the values").at(&name);
+        let chart = drafted
+            .chart(&name)
+            .ok_or_else(|| invalid("the application has no such chart"))?;
+        let patch = serde_json::from_str::<Value>(&patch)
+            .ok()
+            .filter(Value::is_object);
+        let mut patch = patch.ok_or_else(|| invalid("the settings are not a map"))?;
+        // The valid part is kept, so that the user need not type a secret again.
+        for problem in drafted.patched(chart, &patch)?.problems(chart)? {
+            deployment::remove(&mut patch, &problem.path);
+            problems.push(problem);
+        }
+        let mut valid = drafted.patched(chart, &patch)?;
+        if valid.settings_of(&name).to_string().len() > MAX_SETTINGS_BYTES {
+            return Err(invalid("the settings are larger than 256 KiB"));
+        }
+        state
+            .draft
+            .settings
+            .extend(valid.settings.remove_entry(&name));
+    }
+    Ok(problems)
+}

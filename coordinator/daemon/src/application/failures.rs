@@ -1,0 +1,63 @@
+//! What each role sees of the application's failures. Their causes quote its log, so only an admin gets them, and without the secrets.
+
+use super::Application;
+use super::record::State;
+use quorate_installer::deployment::Deployment;
+use quorate_proto::action::APPLY_MANIFESTS;
+use quorate_proto::mask::Secrets;
+use quorate_proto::v1::{Problem, ShowOperationResponse};
+use quorate_state::disclosure::{has_application, withheld};
+
+impl Application {
+    /// The secret settings of the draft, of what is applied, and of what a failed change goes back to.
+    pub fn secrets(&self) -> Result<Secrets, Problem> {
+        Ok(self.load()?.secrets())
+    }
+
+    /// An operation of any cluster, with its steps.
+    pub fn show_operation(&self, who: &str, id: &str) -> Result<ShowOperationResponse, Problem> {
+        let mut shown = self.engine.show_operation(id)?;
+        let operation = shown.operation.as_ref();
+        if !operation.is_some_and(|operation| has_application(&self.store, &operation.cluster)) {
+            return Ok(shown);
+        }
+        let secrets = self.secrets()?;
+        for step in &mut shown.steps {
+            if step.action == APPLY_MANIFESTS {
+                let problem = step.problem.take();
+                step.problem = problem.map(|problem| shown_to(who, problem, &secrets));
+            }
+        }
+        Ok(shown)
+    }
+}
+
+impl State {
+    fn secrets(&self) -> Secrets {
+        let drafted = self.drafted().ok();
+        let all = drafted.iter().chain(&self.applied).chain(&self.installed);
+        let mut secrets = Secrets::default();
+        secrets.declare_all(all.flat_map(Deployment::secrets));
+        secrets
+    }
+
+    /// Why the last change has failed.
+    pub fn failure_for(&self, who: &str) -> Option<Problem> {
+        let problem = self.change.failure.clone()?;
+        Some(shown_to(who, problem, &self.secrets()))
+    }
+}
+
+/// It is masked again, because an earlier release may have stored it, and because a rollback's order lacks the failed change's secrets.
+fn shown_to(who: &str, mut problem: Problem, secrets: &Secrets) -> Problem {
+    secrets.mask_problem(&mut problem);
+    problem.cause = secrets.mask_output(&problem.cause);
+    match is_admin(who) {
+        true => problem,
+        false => withheld(problem),
+    }
+}
+
+pub fn is_admin(who: &str) -> bool {
+    who.starts_with("admin/")
+}

@@ -1,0 +1,71 @@
+//! Chooses the machines and the endpoint of the change that makes the application highly available.
+
+use super::record::State;
+use super::{Application, refused};
+use quorate_planner::application as planner;
+use quorate_proto::v1::{DeployApplicationRequest, DeployApplicationResponse, Problem};
+use quorate_spec::address::{host_port, parse_endpoint};
+
+const CONTROL_PLANES: usize = 3;
+const API_PORT: u16 = 6443;
+/// The control planes hold the virtual IP, and their API servers have the usual port.
+const VIRTUAL_IP_PORT: u16 = 8443;
+
+impl Application {
+    pub(super) fn prepare_high_availability(
+        &self,
+        request: &DeployApplicationRequest,
+        state: &mut State,
+        plan: &mut DeployApplicationResponse,
+    ) -> Result<(), Problem> {
+        let endpoint = match (request.virtual_ip.trim(), request.load_balancer.trim()) {
+            (address, "") => parse_endpoint(address, VIRTUAL_IP_PORT),
+            ("", address) => parse_endpoint(address, API_PORT),
+            _ => Err("there is both a virtual IP and a load balancer".to_owned()),
+        };
+        let endpoint = endpoint.map_err(|what| refused(what, "give an unused address in the machines' subnet, or HOST:PORT of your load balancer"))?;
+        let (mut machines, mut free) = self.machines(state);
+        if let Some(name) = request
+            .machines
+            .iter()
+            .find(|name| !free.contains(*name) && !machines.contains(*name))
+        {
+            return Err(refused(
+                "the machine is not connected, or is a node already",
+                "choose another one: quorate node list",
+            )
+            .at(name));
+        }
+        match request.machines.is_empty() {
+            true => free.truncate(CONTROL_PLANES.saturating_sub(machines.len())),
+            false => free.retain(|name| request.machines.contains(name)),
+        }
+        plan.changes.extend(free.iter().map(|name| {
+            format!("{name} joins as a control plane that also runs the application.")
+        }));
+        machines.extend(free);
+        if machines.len() < CONTROL_PLANES {
+            return Err(refused(
+                format!(
+                    "high availability needs three machines, and has {}",
+                    machines.len()
+                ),
+                "add machines in the console, or with: quorate token create --count 2\na worker must first leave the cluster: quorate node remove NAME",
+            ));
+        }
+        let (address, all) = (host_port(&endpoint), machines.join(", "));
+        plan.changes.extend([
+            format!("{all} each run a coordinator, with the console, the images and the key of its CA."),
+            format!("The endpoint moves to {address}."),
+            "The pods of a lost machine move to the others. Their data follows only on replicated or shared storage.".to_owned(),
+        ]);
+        let change = &mut state.change;
+        change.has_virtual_ip = request.load_balancer.trim().is_empty();
+        if !change.has_virtual_ip {
+            plan.warnings.push(format!("your load balancer must forward {address} to port {API_PORT} of {all}, and the application's port too"));
+        }
+        change.steps = planner::high_availability(change.has_virtual_ip);
+        (change.machines, change.endpoint) = (machines, Some(endpoint));
+        Ok(())
+    }
+}

@@ -1,0 +1,228 @@
+//! Checks a change of the application, and stores its steps.
+
+use super::describe::changes;
+use super::record::{Change, State, draft_key};
+use super::{Application, draft, refused};
+use quorate_planner::application::{self as planner, Step, Update};
+use quorate_proto::coordinators::{PACKAGE, is_older};
+use quorate_proto::v1::*;
+use quorate_setup::coordinators::local::PACKAGE_VERSION;
+use std::collections::BTreeSet;
+
+type Plan = DeployApplicationResponse;
+
+pub fn quorate_version(release: &ApplicationRelease) -> Option<String> {
+    let package = release
+        .artifacts
+        .iter()
+        .find(|artifact| artifact.package == PACKAGE);
+    package.map(|package| package.version.clone())
+}
+
+impl Application {
+    pub async fn deploy(
+        &self,
+        who: &str,
+        request: DeployApplicationRequest,
+    ) -> Result<Plan, Problem> {
+        let mut state = self.load()?;
+        let mut plan = Plan {
+            revision: state.revision.unwrap_or_default().0,
+            ..Plan::default()
+        };
+        if let Err(refusal) = self.prepare(who, &request, &mut state, &mut plan).await {
+            plan.refusals.push(refusal);
+        }
+        plan.nothing_to_do &= plan.refusals.is_empty();
+        if !request.dry_run && !plan.nothing_to_do && plan.refusals.is_empty() {
+            let written = state.remember_installed().put(draft_key(), &state.draft);
+            self.save(
+                &state,
+                written.audit(who, "deploy-application", plan.changes.join(" ")),
+            )
+            .await?;
+        }
+        Ok(plan)
+    }
+
+    async fn prepare(
+        &self,
+        who: &str,
+        request: &DeployApplicationRequest,
+        state: &mut State,
+        plan: &mut Plan,
+    ) -> Result<(), Problem> {
+        state.ensure_idle()?;
+        if ![0, plan.revision].contains(&request.expected_revision) {
+            return Err(refused(
+                "the draft has changed since you saw it",
+                "review the changes again",
+            ));
+        }
+        let problems = draft::answer(state, request.answers.clone().unwrap_or_default())?;
+        if !problems.is_empty() {
+            plan.refusals.extend(problems.into_iter().map(invalid));
+            return Ok(());
+        }
+        let (cluster, has_failed) = (
+            state.drafted()?.release.name,
+            state.change.failure.is_some(),
+        );
+        state.change = Change {
+            ordered_by: who.to_owned(),
+            cluster,
+            ..Change::default()
+        };
+        // This step applies the whole draft, so it also shows all that an update changes.
+        let mut first = Step::Install;
+        if request.virtual_ip.is_empty() && request.load_balancer.is_empty() {
+            self.prepare_draft(request, state, plan)?;
+            plan.nothing_to_do &= !has_failed;
+        } else {
+            self.prepare_high_availability(request, state, plan)?;
+            first = Step::JoinControlPlanes;
+        }
+        if plan.nothing_to_do {
+            return Ok(());
+        }
+        let mut nodes = BTreeSet::from_iter(state.change.machines.iter().cloned());
+        if let (Some(cluster), Some(_)) = (&state.cluster, &state.draft.release) {
+            let workers = cluster.spec.nodes.iter().filter(|node| node.config.worker);
+            nodes.extend(workers.map(|node| node.config.name.clone()));
+        }
+        let release = state.target()?.release;
+        for node in &nodes {
+            plan.checks
+                .extend(self.requirements(node, &release, request.ignore_requirements));
+        }
+        match state.request(first) {
+            Err(problem)
+                if problem.code == Code::FileSyntax
+                    && state.change.steps.contains(&Step::UpgradeQuorate) =>
+            {
+                plan.warnings.push("only the new quorate can read the changes of the cluster, so they are checked after its upgrade".to_owned());
+            }
+            file => {
+                let is_staged = state.change.steps.contains(&Step::AddArtifacts);
+                let staged: &[ArtifactRef] = if is_staged { &release.artifacts } else { &[] };
+                let planned = self.engine.plan_with(who, file?, staged).await?;
+                plan.changes.extend(planned.changes);
+                plan.warnings.extend(planned.warnings);
+                plan.refusals.extend(planned.refusals);
+            }
+        }
+        // A request that follows a dry run need not wait for them again: its apply repeats them before it changes a machine.
+        if plan.refusals.is_empty()
+            && !state.change.machines.is_empty()
+            && request.expected_revision == 0
+        {
+            let last = if state.change.has_virtual_ip {
+                Step::AddVirtualIp
+            } else {
+                first
+            };
+            plan.checks
+                .extend(self.engine.preflight(who, state.request(last)?).await?);
+        }
+        for line in plan
+            .checks
+            .iter()
+            .filter(|line| line.severity() == Severity::Fatal)
+        {
+            plan.refusals.extend(line.problem().map(|problem| {
+                problem
+                    .clone()
+                    .at(format!("{} {}", line.node, problem.r#where).trim())
+            }));
+        }
+        Ok(())
+    }
+
+    fn prepare_draft(
+        &self,
+        request: &DeployApplicationRequest,
+        state: &mut State,
+        plan: &mut Plan,
+    ) -> Result<(), Problem> {
+        let target = state.drafted()?;
+        let (release, old) = (&target.release, state.installed.as_ref());
+        // A restore may have brought another version since the file was staged.
+        self.check_release(state, release)?;
+        let is_new = old.is_none_or(|old| old.release.version != release.version);
+        let lacks = match self.licence(&target)? {
+            None if release.needs_licence => Some("the application needs a licence"),
+            Some(licence) if licence.expired && is_new => {
+                Some("the licence has expired, so no new version can be installed")
+            }
+            Some(_) | None => None,
+        };
+        plan.refusals.extend(lacks.map(|what| {
+            refused(
+                what,
+                "get a licence from the vendor, and give it in the console or with --licence FILE",
+            )
+        }));
+        for chart in &release.charts {
+            plan.refusals
+                .extend(target.problems(chart)?.into_iter().map(invalid));
+        }
+        plan.nothing_to_do = old == Some(&target) && state.applied.as_ref() == old;
+        plan.changes = changes(old, &target);
+        let Some(applied) = &state.applied else {
+            state.change.steps = vec![Step::Install];
+            state.change.machines.clone_from(&request.machines);
+            if request.machines.is_empty() {
+                let own = self.leader.machine().ok_or_else(|| {
+                    refused(
+                        "the coordinator's machine is not enrolled",
+                        "run the installer file on it",
+                    )
+                })?;
+                state.change.machines.push(own);
+            }
+            return Ok(());
+        };
+        let agents = self.engine.shared.agents.all();
+        let running = agents
+            .iter()
+            .filter(|agent| agent.connected)
+            .filter_map(|agent| agent.package_version());
+        let running = Vec::from_iter(running.chain([PACKAGE_VERSION.as_str()]));
+        let quorate = quorate_version(release)
+            .filter(|new| is_new && running.iter().any(|own| is_older(own, new)));
+        plan.changes.extend(
+            quorate
+                .iter()
+                .map(|new| format!("quorate is upgraded from {} to {new}.", *PACKAGE_VERSION)),
+        );
+        let (down, (control_planes, _)) =
+            (self.down(state.cluster.as_deref()), self.machines(state));
+        if quorate.is_some()
+            && let Some(name) = down.iter().find(|name| control_planes.contains(*name))
+        {
+            plan.refusals.push(refused(
+                format!("the update upgrades quorate, which would wait for {name}"),
+                format!("bring that machine back, or: quorate node remove {name} --dead"),
+            ));
+        }
+        let is_ready = self.health(state).0 == ApplicationState::Ready;
+        if is_ready {
+            state.change.ready_without = down;
+        }
+        state.change.steps = planner::update(Update {
+            is_installed: old.is_some(),
+            has_file: is_new && state.draft.release.is_some(),
+            upgrades_quorate: quorate.is_some(),
+            changes_cluster: applied.clone().on(release) != *applied,
+            is_ready,
+        });
+        Ok(())
+    }
+}
+
+fn invalid(setting: SettingProblem) -> Problem {
+    let next = "correct it in the console, or with --values FILE, in which null removes a setting for good";
+    refused(format!("the setting {} is invalid", setting.path), next)
+        .because(setting.message)
+        .at(setting.chart)
+}

@@ -1,0 +1,236 @@
+//! The draft and the change in progress, read together with what the cluster runs.
+
+use super::{Application, cluster_file, refused};
+use quorate_installer::deployment::{Attachments, Deployment, Settings};
+use quorate_planner::application::Step;
+use quorate_proto::v1::{ApplicationRelease, Endpoint, PlanRequest, Problem};
+use quorate_spec::address::host_port;
+use quorate_spec::export;
+use quorate_spec::file::{DeadPolicy, Mode};
+use quorate_state::{ClusterRecord, store_error};
+use quorate_store::{Key, Revision, Transaction};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// What replaces a part of the applied deployment. It does not change while a change runs.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Draft {
+    pub release: Option<ApplicationRelease>,
+    /// Of the release's artifacts in the staged file.
+    pub offsets: Vec<u64>,
+    pub settings: BTreeMap<String, Settings>,
+    pub licence: Option<String>,
+}
+
+/// It is small, because each step writes it and each round reads it.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Change {
+    pub ordered_by: String,
+    pub cluster: String,
+    pub steps: Vec<Step>,
+    /// The operation of each step that has ended, and whether it has succeeded.
+    pub ended: Vec<(String, bool)>,
+    /// That of the current step.
+    pub operation: String,
+    pub failure: Option<Problem>,
+    /// The control planes.
+    pub machines: Vec<String>,
+    /// Set if the change makes the cluster highly available.
+    pub endpoint: Option<Endpoint>,
+    pub has_virtual_ip: bool,
+    /// The machines that were down when the change began, if the application was ready nevertheless.
+    pub ready_without: Vec<String>,
+}
+
+impl Change {
+    pub fn step(&self) -> Option<Step> {
+        self.steps.get(self.ended.len()).copied()
+    }
+}
+
+pub fn change_key() -> Key {
+    Key::meta("application-change")
+}
+
+pub fn draft_key() -> Key {
+    Key::meta("application-draft")
+}
+
+/// The deployment that was last known to be ready.
+pub fn ready_key() -> Key {
+    Key::meta("application-ready")
+}
+
+#[derive(Default)]
+pub struct State {
+    /// Of the change, which is written with every other key.
+    pub revision: Option<Revision>,
+    pub change: Change,
+    pub draft: Draft,
+    pub cluster: Option<Arc<ClusterRecord>>,
+    /// What the cluster's desired state has.
+    pub applied: Option<Deployment>,
+    /// The same once it has become ready. Until then, the one before it.
+    pub installed: Option<Deployment>,
+    source: Option<String>,
+    attachments: Attachments,
+}
+
+impl Application {
+    pub(super) fn load(&self) -> Result<State, Problem> {
+        let store = &self.store;
+        let mut state = State {
+            revision: store.revision_of(&change_key()),
+            change: store.read(&change_key())?.unwrap_or_default(),
+            draft: store.read(&draft_key())?.unwrap_or_default(),
+            ..State::default()
+        };
+        let name: String = store.read(&Key::application_cluster())?.unwrap_or_default();
+        let attached = store.revision_of(&Key::source_attachments(&name));
+        if let Some(cluster) = self.engine.shared.cached_cluster(&name)? {
+            state.source = store.read(&Key::source(&name))?;
+            state.attachments = store
+                .read(&Key::source_attachments(&name))?
+                .unwrap_or_default();
+            state.applied = Deployment::attached(&state.attachments);
+            // An apply between the two reads would have paired its deployment with the readiness of the one before.
+            let is_ready = cluster.desired.manifests.is_none()
+                && store.revision_of(&Key::source_attachments(&name)) == attached;
+            state.installed = match is_ready || state.applied.is_none() {
+                true => state.applied.clone(),
+                false => store.read(&ready_key())?,
+            };
+            state.cluster = state.applied.is_some().then_some(cluster.record);
+        }
+        // The draft's release has arrived without a change, so by a restore. Earlier answers must not replace the restored ones.
+        if let Some((applied, drafted)) = state.applied.as_ref().zip(state.draft.release.as_ref())
+            && applied.release == *drafted
+            && state.change.steps.is_empty()
+            && store.revision_of(&ready_key()).is_none()
+        {
+            state.draft = Draft::default();
+        }
+        Ok(state)
+    }
+
+    /// Fails if another request has written since the state was read.
+    pub(super) async fn save(&self, state: &State, with: Transaction) -> Result<(), Problem> {
+        let guarded = match state.revision {
+            Some(revision) => with.unchanged(change_key(), revision),
+            None => with.absent(change_key()),
+        };
+        self.store
+            .commit(guarded.put(change_key(), &state.change))
+            .await
+            .map(drop)
+            .map_err(store_error)
+    }
+}
+
+impl State {
+    /// Stores what a failed change goes back to.
+    pub fn remember_installed(&self) -> Transaction {
+        match &self.installed {
+            Some(installed) => Transaction::new().put(ready_key(), installed),
+            None => Transaction::new().delete(ready_key()),
+        }
+    }
+
+    pub fn ensure_idle(&self) -> Result<(), Problem> {
+        match self.change.step() {
+            Some(_) => Err(refused(
+                "the application is being changed",
+                "wait until that has ended, and try again",
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// The applied deployment with the draft.
+    pub fn drafted(&self) -> Result<Deployment, Problem> {
+        let mut drafted = self.applied.clone().unwrap_or_default();
+        drafted.release = self.draft.release.clone().unwrap_or(drafted.release);
+        drafted.settings.extend(self.draft.settings.clone());
+        drafted.licence = self.draft.licence.clone().or(drafted.licence);
+        match drafted.release.name.is_empty() {
+            true => Err(refused(
+                "this coordinator has no application",
+                "run the vendor's installer file",
+            )),
+            false => Ok(drafted),
+        }
+    }
+
+    /// What the change leads to.
+    pub fn target(&self) -> Result<Deployment, Problem> {
+        match self
+            .applied
+            .as_ref()
+            .filter(|_| self.change.endpoint.is_some())
+        {
+            Some(applied) => Ok(Deployment {
+                is_highly_available: true,
+                ..applied.clone()
+            }),
+            None => self.drafted(),
+        }
+    }
+
+    /// What a step of the change applies.
+    pub fn request(&self, step: Step) -> Result<PlanRequest, Problem> {
+        let (target, change) = (self.target()?, &self.change);
+        let deployment = match (step, self.installed.clone(), &self.applied) {
+            (Step::Install, ..) | (Step::UpdateApplication, _, Some(_)) => target,
+            (Step::UpdateCluster, Some(installed), _) => installed.on(&target.release),
+            (_, Some(installed), Some(applied)) => installed.on(&applied.release),
+            _ => {
+                return Err(refused(
+                    "the application is not installed",
+                    "install it first",
+                ));
+            }
+        };
+        let mut file = match self.cluster.as_ref().zip(self.applied.as_ref()) {
+            Some((cluster, applied)) => {
+                let current = export::file(&cluster.spec, self.source.as_deref());
+                let mut file =
+                    cluster_file::updated(&current, &applied.release, &deployment.release)?;
+                if cluster.bootstrap_node.is_some() {
+                    file.endpoint = cluster.spec.cluster.endpoint.as_ref().map(host_port);
+                }
+                file
+            }
+            None => cluster_file::of_vendor(&deployment.release)?,
+        };
+        cluster_file::add_control_planes(&mut file, &change.machines)?;
+        if let Some(endpoint) = &change.endpoint {
+            let virtual_ip = change.has_virtual_ip.then(|| endpoint.host.clone());
+            if step != Step::JoinControlPlanes {
+                let mode = if change.has_virtual_ip {
+                    Mode::Managed
+                } else {
+                    Mode::External
+                };
+                cluster_file::balance(&mut file, mode, virtual_ip);
+            } else if file.load_balancer.virtual_ip != virtual_ip {
+                // That of an earlier attempt would fail this apply too.
+                file.load_balancer.virtual_ip = None;
+            }
+            if file.dead_nodes.policy == DeadPolicy::Off {
+                file.dead_nodes.policy = DeadPolicy::Fence;
+            }
+        }
+        let mut attachments = self.attachments.clone();
+        file.kubernetes
+            .addons
+            .extend(deployment.attach(&mut attachments)?);
+        Ok(PlanRequest {
+            file: cluster_file::text(&file),
+            attachments,
+            ..PlanRequest::default()
+        })
+    }
+}

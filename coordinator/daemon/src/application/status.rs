@@ -1,0 +1,183 @@
+//! Describes the application.
+
+use super::Application;
+use super::failures::is_admin;
+use super::record::{Change, State};
+use quorate_engine::observe::components;
+use quorate_installer::deployment::Deployment;
+use quorate_proto::coordinators::NODE_SUFFIX;
+use quorate_proto::sync::lock;
+use quorate_proto::v1::*;
+use quorate_setup::coordinators::local::PACKAGE_VERSION;
+use quorate_spec::address::bracketed;
+use quorate_state::ClusterRecord;
+
+impl Application {
+    pub fn show(&self, who: &str) -> Result<ApplicationStatus, Problem> {
+        let state = self.load()?;
+        let Ok(drafted) = state.drafted() else {
+            return Ok(ApplicationStatus::default());
+        };
+        let (release, change, installed) =
+            (&drafted.release, &state.change, state.installed.as_ref());
+        let cluster = state
+            .cluster
+            .as_ref()
+            .map(|record| record.spec.cluster.clone())
+            .unwrap_or_default();
+        let host = bracketed(&cluster.endpoint.unwrap_or_default().host);
+        let version = installed
+            .map(|old| old.release.version.clone())
+            .unwrap_or_default();
+        let if_staged = |text: &str| {
+            if release.version == version {
+                String::new()
+            } else {
+                text.to_owned()
+            }
+        };
+        let ((health, workloads), (control_planes, free)) =
+            (self.health(&state), self.machines(&state));
+        let summary = match (change.step(), &change.failure, installed) {
+            (Some(_), Some(_), _) => ApplicationState::RollingBack,
+            (Some(_), None, None) => ApplicationState::Installing,
+            (Some(_), None, Some(_)) => ApplicationState::Updating,
+            (None, Some(_), None) => ApplicationState::Failed,
+            (None, ..) => health,
+        };
+        let held = self.held_artifacts().unwrap_or_default();
+        let is_held = |artifact: &ArtifactRef| held.contains(&artifact.digest);
+        Ok(ApplicationStatus {
+            held_release: match release.artifacts.iter().all(is_held) {
+                true => quorate_installer::release_digest(release),
+                false => String::new(),
+            },
+            name: release.name.clone(),
+            title: if release.title.is_empty() {
+                &release.name
+            } else {
+                &release.title
+            }
+            .clone(),
+            icon: release.icon.clone(),
+            link: installed
+                .map(|old| old.release.link.replace("{host}", &host))
+                .unwrap_or_default(),
+            state: summary.to_string(),
+            staged_version: if_staged(&release.version),
+            notes: if_staged(&release.notes),
+            version,
+            kubernetes_version: cluster.version,
+            quorate_version: PACKAGE_VERSION.clone(),
+            vendor_key: release.vendor_key.clone(),
+            needs_licence: release.needs_licence,
+            licence: self.licence(&drafted).unwrap_or_default(),
+            has_draft: installed != Some(&drafted),
+            forms: match is_admin(who) {
+                true => self.forms(&drafted)?,
+                false => Vec::new(),
+            },
+            steps: steps(change),
+            busy: change.step().is_some(),
+            failure: state.failure_for(who),
+            workloads,
+            highly_available: installed.is_some_and(|old| old.is_highly_available)
+                && control_planes.len() > 2,
+            machines: [control_planes, free].concat(),
+        })
+    }
+
+    fn forms(&self, drafted: &Deployment) -> Result<Vec<ApplicationForm>, Problem> {
+        let mut last = lock(&self.forms);
+        if last.0 != *drafted {
+            let charts = drafted.release.charts.iter();
+            let forms = charts.map(|chart| Ok(drafted.form(chart)?.1));
+            *last = (drafted.clone(), forms.collect::<Result<_, Problem>>()?);
+        }
+        Ok(last.1.clone())
+    }
+
+    pub(super) fn licence(&self, deployment: &Deployment) -> Result<Option<LicenceInfo>, Problem> {
+        Ok(deployment.licence()?.map(|licence| LicenceInfo {
+            expired: licence.expires_unix != 0
+                && licence.expires_unix <= self.engine.shared.now().unix(),
+            expires_unix: licence.expires_unix,
+            customer: licence.customer,
+        }))
+    }
+
+    /// With the finding of each chart.
+    pub(super) fn health(&self, state: &State) -> (ApplicationState, Vec<Finding>) {
+        let Some((cluster, applied)) = state.cluster.as_ref().zip(state.applied.as_ref()) else {
+            return (ApplicationState::NotInstalled, Vec::new());
+        };
+        let shared = &self.engine.shared;
+        let mut findings = components::addons(cluster, &shared.agents_of(cluster), shared.now());
+        findings.retain(|finding| applied.chart(&finding.name).is_some());
+        let has = |severity: Severity| {
+            findings
+                .iter()
+                .any(|finding| finding.severity() == severity)
+        };
+        let health =
+            if state.installed != state.applied || has(Severity::Fatal) || has(Severity::Warning) {
+                ApplicationState::Degraded
+            } else if findings.is_empty() || has(Severity::Unspecified) {
+                ApplicationState::Unknown
+            } else {
+                ApplicationState::Ready
+            };
+        (health, findings)
+    }
+
+    /// The nodes whose agents are not connected.
+    pub(super) fn down(&self, cluster: Option<&ClusterRecord>) -> Vec<String> {
+        let agents = &self.engine.shared.agents;
+        let nodes = cluster
+            .into_iter()
+            .flat_map(|record| record.spec.nodes.iter());
+        nodes
+            .map(|node| node.config.name.clone())
+            .filter(|name| agents.get(name).is_none_or(|agent| !agent.connected))
+            .collect()
+    }
+
+    /// The control planes, and the connected machines that are in no cluster and have no token for one.
+    pub(super) fn machines(&self, state: &State) -> (Vec<String>, Vec<String>) {
+        let shared = &self.engine.shared;
+        let members = state
+            .cluster
+            .iter()
+            .flat_map(|cluster| cluster.spec.members());
+        let reporting = shared
+            .agents
+            .all()
+            .into_iter()
+            .filter(|agent| agent.connected && agent.host().is_some());
+        let mut free = Vec::from_iter(reporting.map(|agent| agent.name));
+        free.retain(|name| {
+            !name.ends_with(NODE_SUFFIX)
+                && shared.cluster_of(name).is_none()
+                && matches!(shared.token_placement(name), Ok(None))
+        });
+        free.sort();
+        (members.map(|node| node.config.name.clone()).collect(), free)
+    }
+}
+
+fn steps(change: &Change) -> Vec<ApplicationStep> {
+    let steps = change.steps.iter().enumerate().map(|(at, step)| {
+        let (operation, state) = match change.ended.get(at) {
+            Some((operation, true)) => (operation.as_str(), StepState::Done),
+            Some((operation, false)) => (operation.as_str(), StepState::Failed),
+            None if at == change.ended.len() => (change.operation.as_str(), StepState::Running),
+            None => ("", StepState::Waiting),
+        };
+        ApplicationStep {
+            description: step.description().to_owned(),
+            state: state.to_string(),
+            operation: operation.to_owned(),
+        }
+    });
+    steps.collect()
+}

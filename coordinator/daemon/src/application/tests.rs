@@ -1,0 +1,548 @@
+//! The customer's flows, with the real engine on the model.
+
+mod secrets;
+
+use super::*;
+use quorate_engine::agents::AgentEvent;
+use quorate_engine::testing::World;
+use quorate_engine::testing::harness::{
+    THREE, WHO, apply, assert_contains, cluster_record, converge, count_orders, done, edit_node,
+    kubeadm_file, power_off, reconnect, shared_with, sleep_secs, until, voters,
+};
+use quorate_installer::testing;
+use quorate_proto::mask::MASK;
+use quorate_proto::v1::*;
+use quorate_spec::charts;
+use quorate_state::artifacts::ArtifactChooser;
+use quorate_store::Key;
+use serde_json::{Value, json};
+
+const SECRET: &str = "{{ .hunter2 }}\u{85}: \"x\"";
+const SCHEMA: &[u8] = br#"{"required": ["pin"], "properties": {"pin": {"type": "string", "writeOnly": true}, "size": {"type": "integer"}, "ports": {"items": {"type": "integer"}}}}"#;
+/// The model's clock starts at 1,000 seconds.
+const EXPIRY: i64 = 1_300;
+
+#[derive(Default)]
+struct Requests(Mutex<Vec<String>>);
+
+#[tonic::async_trait]
+impl Leader for Requests {
+    fn machine(&self) -> Option<String> {
+        Some("n1".into())
+    }
+
+    async fn upgrade_quorate(
+        &self,
+        _: &str,
+        request: UpgradeQuorateRequest,
+    ) -> Result<String, Problem> {
+        self.add_standbys("", vec![request.version]).await
+    }
+
+    async fn add_standbys(&self, _: &str, add: Vec<String>) -> Result<String, Problem> {
+        self.0.lock().await.extend(add);
+        Ok(String::new())
+    }
+
+    async fn await_copies(&self) -> Result<(), Problem> {
+        Ok(())
+    }
+}
+
+/// The model's pods crash if their values have the word "broken".
+fn file(vendor: u8, version: &str, kubernetes: &str) -> Vec<u8> {
+    edited(vendor, version, kubernetes, |_| ())
+}
+
+fn edited(vendor: u8, version: &str, kubernetes: &str, edit: impl FnOnce(&mut Chart)) -> Vec<u8> {
+    let artifact = |name: &str, kind: ArtifactKind| ArtifactRef {
+        name: name.into(),
+        kind: kind.into(),
+        ..Default::default()
+    };
+    let mut chart = ApplicationChart {
+        name: "web".into(),
+        chart: Some(charts::testing::chart(
+            &[("values.schema.json", SCHEMA)],
+            &format!("tag: '{version}'"),
+        )),
+        licence_path: "global.licence".into(),
+        ha_values: "replicas: 3".into(),
+        ..Default::default()
+    };
+    edit(chart.chart.as_mut().unwrap());
+    let release = ApplicationRelease {
+        name: "c".into(),
+        version: version.into(),
+        link: "http://{host}:30080/".into(),
+        needs_licence: true,
+        cluster_file: format!(
+            "{{name: c, distribution: kubeadm, version: {kubernetes}, nodes: [], kubernetes: {{addons: ['installer:/cni.yaml']}}}}"
+        ),
+        attachments: [(
+            "installer:/cni.yaml".into(),
+            "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}".into(),
+        )]
+        .into(),
+        charts: vec![chart],
+        requirements: Some(Requirements {
+            cpus: 2,
+            ..Default::default()
+        }),
+        artifacts: vec![
+            artifact("helm", ArtifactKind::Binary),
+            ArtifactRef {
+                images: vec!["example.com/web:latest".into()],
+                ..artifact(version, ArtifactKind::Image)
+            },
+            ArtifactRef {
+                package: "quorate-coordinator".into(),
+                version: "99".into(),
+                ..artifact("quorate.deb", ArtifactKind::Deb)
+            },
+        ],
+        ..Default::default()
+    };
+    testing::file(vendor, release, &[b"helm", version.as_bytes(), b"deb"])
+}
+
+fn on_any_machine(virtual_ip: &str) -> DeployApplicationRequest {
+    DeployApplicationRequest {
+        virtual_ip: virtual_ip.into(),
+        ignore_requirements: true,
+        ..Default::default()
+    }
+}
+
+struct Site {
+    world: Arc<World>,
+    app: Arc<Application>,
+    requests: Arc<Requests>,
+    folder: tempfile::TempDir,
+}
+
+impl Site {
+    fn start(world: Arc<World>, store: Arc<Store>, folder: tempfile::TempDir) -> Self {
+        let (sender, events) = tokio::sync::mpsc::channel::<AgentEvent>(1_024);
+        world.state().events = Some(sender);
+        let artifacts =
+            Arc::new(Artifacts::open(folder.path().join("artifacts"), store.clone()).unwrap());
+        let choice = Arc::new(ArtifactChooser::new(artifacts.clone(), store.clone()));
+        let engine = Engine::start_with(shared_with(&world, &store, choice), events).unwrap();
+        let requests = Arc::new(Requests::default());
+        let app = Application::new(engine, artifacts, requests.clone(), folder.path());
+        app.engine.shared.spawn(app.clone().run());
+        Site {
+            world,
+            app,
+            requests,
+            folder,
+        }
+    }
+
+    /// n3 is too small.
+    async fn staged() -> Self {
+        let store = Arc::new(Store::in_memory());
+        let site = Site::start(World::new(&THREE), store, tempfile::tempdir().unwrap());
+        for (name, cpus) in THREE.into_iter().zip([2, 2, 1]) {
+            edit_node(&site.world, name, |node| {
+                node.host = HostFacts {
+                    cpus,
+                    disk_free_bytes: 1 << 40,
+                    addresses: vec![name.replace('n', "10.0.0.")],
+                    ..Default::default()
+                };
+                node.addons = vec![Finding {
+                    name: "web".into(),
+                    severity: Severity::Ok.into(),
+                    ..Default::default()
+                }];
+                node.crashes_at = Some("apply-manifests");
+            });
+        }
+        sleep_secs(1).await;
+        site.stage(file(1, "1.0.0", "v1.33.4")).await.unwrap();
+        site
+    }
+
+    async fn installed(expires: i64) -> Self {
+        let site = Site::staged().await;
+        site.license(json!({"pin": SECRET}), expires).await;
+        assert_eq!(site.deploy(Default::default()).await.failure, None);
+        site
+    }
+
+    async fn stage(&self, file: Vec<u8>) -> Result<(), Problem> {
+        let chunks = tokio_stream::once(Ok(bytes::Bytes::from(file)));
+        self.app.stage(WHO, Box::pin(chunks)).await
+    }
+
+    async fn configure(
+        &self,
+        values: Value,
+        licence: String,
+    ) -> Result<Vec<SettingProblem>, Problem> {
+        let settings = [("web".to_owned(), values.to_string())].into();
+        let request = ConfigureApplicationRequest {
+            settings,
+            licence,
+            ..Default::default()
+        };
+        Ok(self.app.configure(WHO, request).await?.problems)
+    }
+
+    /// With a licence of the vendor.
+    async fn license(&self, values: Value, expires: i64) -> Vec<SettingProblem> {
+        let licence = testing::licence(1, "c", expires);
+        self.configure(values, licence).await.unwrap()
+    }
+
+    async fn set(&self, values: Value) {
+        self.configure(values, String::new()).await.unwrap();
+    }
+
+    async fn refusals(&self, request: DeployApplicationRequest) -> String {
+        let plan = self.app.deploy(WHO, request).await.unwrap();
+        assert!(!format!("{plan:?}").contains("hunter2"));
+        plan.refusals.iter().map(Problem::to_string).collect()
+    }
+
+    async fn deploy(&self, request: DeployApplicationRequest) -> ApplicationStatus {
+        assert_eq!(self.refusals(request).await, "");
+        self.ended().await
+    }
+
+    async fn ended(&self) -> ApplicationStatus {
+        for _ in 0..300 {
+            sleep_secs(3).await;
+            if let Some(status) = self.app.show(WHO).ok().filter(|status| !status.busy) {
+                return status;
+            }
+        }
+        panic!("{:#?}", self.app.show(WHO));
+    }
+
+    fn values(&self) -> Value {
+        charts::values(&self.chart()).pop().unwrap().1
+    }
+
+    fn chart(&self) -> Chart {
+        let addon = cluster_record(&self.app.engine).spec.manifests.pop();
+        addon.unwrap().chart.unwrap()
+    }
+
+    async fn export(&self) -> String {
+        let request = ExportClusterRequest {
+            cluster: "c".into(),
+        };
+        let exported = self.app.engine.export_cluster(WHO, request).await;
+        exported.unwrap().file
+    }
+
+    fn newest_artifact(&self) -> String {
+        let mut artifacts = self.app.artifacts.oldest_first().unwrap();
+        artifacts.pop().unwrap().name
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_installation_needs_its_licence_settings_and_checks_and_shows_no_secret() {
+    let site = Site::staged().await;
+    let refusals = site.refusals(Default::default()).await;
+    assert!(
+        refusals.contains("needs a licence") && refusals.contains("pin"),
+        "{refusals}"
+    );
+    let foreign = testing::licence(2, "c", 0);
+    assert!(site.configure(json!({}), foreign).await.is_err());
+    let values = json!({"pin": SECRET, "size": "big", "global": {"licence": {"seats": 9}}});
+    assert_eq!(site.license(values, 0).await[0].path, "size");
+    edit_node(&site.world, "n1", |node| node.unfit = true);
+    assert_contains(&site.refusals(Default::default()).await, "n1");
+    edit_node(&site.world, "n1", |node| node.unfit = false);
+
+    let (status, values) = (site.deploy(Default::default()).await, site.values());
+    assert_eq!(
+        (&*status.state, &*status.link),
+        ("ready", "http://10.0.0.1:30080/"),
+        "{status:?}"
+    );
+    assert_eq!(values["pin"], SECRET);
+    assert_eq!(
+        values["global"]["licence"],
+        json!({"customer": "ACME", "expires": "", "fields": {}})
+    );
+    assert_eq!(status.forms[0].secrets, ["pin"]);
+    let (export, audit) = (site.export().await, site.app.store.audit(99));
+    assert!(!format!("{status:?} {export} {audit:?}").contains("hunter2"));
+    assert_eq!(site.app.secrets().unwrap().mask(SECRET), MASK);
+    assert!(site.app.show("operator/bob").unwrap().forms.is_empty());
+
+    let same = file(1, "1.0.0", "v1.33.4");
+    let release = quorate_installer::verify(&same[..]).unwrap().release;
+    let held = || site.app.show(WHO).unwrap().held_release;
+    let lost = &release.artifacts[0].digest;
+    site.app.artifacts.remove_file(lost).unwrap();
+    assert_eq!(held(), "");
+    site.stage(same).await.unwrap();
+    assert_eq!(held(), quorate_installer::release_digest(&release));
+    let again = site.app.deploy(WHO, Default::default()).await;
+    assert!(again.unwrap().nothing_to_do);
+}
+
+#[tokio::test(start_paused = true)]
+async fn wrong_files_and_an_expired_licence_change_nothing() {
+    let site = Site::installed(EXPIRY).await;
+    let (newer, before) = (file(1, "2.0.0", "v1.33.4"), site.newest_artifact());
+    let cut = newer[..newer.len() - 1].to_vec();
+    for wrong in [
+        file(2, "2.0.0", "v1.33.4"),
+        file(1, "0.9.0", "v1.33.4"),
+        [cut.clone(), vec![0]].concat(),
+        cut,
+    ] {
+        assert!(site.stage(wrong).await.is_err());
+    }
+    let answers = Some(ConfigureApplicationRequest {
+        settings: [("web".into(), r#"{"size": 1}"#.into())].into(),
+        ..Default::default()
+    });
+    for (dry_run, size) in [(true, Value::Null), (false, json!(1))] {
+        let status = site
+            .deploy(DeployApplicationRequest {
+                dry_run,
+                answers: answers.clone(),
+                ..Default::default()
+            })
+            .await;
+        assert_eq!((status.has_draft, &site.values()["size"]), (false, &size));
+    }
+    sleep_secs(300).await;
+    site.set(json!({"size": 2})).await;
+    assert_eq!(site.deploy(Default::default()).await.state, "ready");
+    assert_eq!(site.values()["size"], 2);
+    site.stage(newer).await.unwrap();
+    site.stage(file(1, "1.0.0", "v1.33.4")).await.unwrap();
+    assert_contains(&site.refusals(Default::default()).await, "expired");
+    assert_eq!(site.newest_artifact(), before);
+    site.license(json!({}), 0).await;
+    assert_eq!(site.deploy(Default::default()).await.version, "2.0.0");
+    assert_eq!(*site.requests.0.lock().await, ["99"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_update_is_put_back_across_a_restart_and_keeps_the_customers_edits() {
+    let site = Site::installed(0).await;
+    let customized = site.export().await + "snapshots: {keep: 9}\n";
+    converge(&site.app.engine, customized).await;
+    let before = site.values();
+    site.stage(file(1, "2.0.0-broken", "v1.33.5"))
+        .await
+        .unwrap();
+    site.set(json!({"size": 2})).await;
+    assert_eq!(site.refusals(Default::default()).await, "");
+    until("the new chart is applied", || site.values() != before).await;
+    site.app.engine.stop();
+    let site = Site::start(site.world, site.app.store.clone(), site.folder);
+    reconnect(&site.world, &THREE).await;
+
+    let status = site.ended().await;
+    assert_eq!(
+        [&status.state, &status.version, &status.kubernetes_version],
+        ["ready", "1.0.0", "v1.33.5"],
+        "{status:?}"
+    );
+    let failure = status.failure.unwrap();
+    assert_eq!(failure.what, "a container keeps crashing");
+    assert_contains(&failure.next, "support bundle");
+    assert_eq!(
+        (site.values(), site.newest_artifact()),
+        (before, "1.0.0".to_owned())
+    );
+    assert_eq!(
+        count_orders(&site.world, "apply-manifests"),
+        2,
+        "the old chart is applied again"
+    );
+    site.stage(file(1, "2.0.0", "v1.33.5")).await.unwrap();
+    assert_eq!(site.deploy(Default::default()).await.version, "2.0.0");
+    assert_eq!(cluster_record(&site.app.engine).spec.snapshots.keep, 9);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_offline_update_of_kubernetes_needs_the_new_programs_in_its_file() {
+    let with_kubelet = |version: &str, kubernetes: &str, kubelet: &str| {
+        let plain = file(1, version, kubernetes);
+        let mut release = quorate_installer::verify(&plain[..]).unwrap().release;
+        release.artifacts[1] = ArtifactRef {
+            name: "kubelet".into(),
+            version: kubelet.into(),
+            ..release.artifacts[0].clone()
+        };
+        testing::file(1, release, &[b"helm", kubelet.as_bytes()])
+    };
+    let site = Site::installed(0).await;
+    for (version, kubernetes) in [("2.0.0", "v1.33.4"), ("3.0.0", "v1.33.5")] {
+        let complete = with_kubelet(version, kubernetes, &kubernetes[1..]);
+        site.stage(complete).await.unwrap();
+        let status = site.deploy(Default::default()).await;
+        assert_eq!(
+            (status.failure, &*status.kubernetes_version),
+            (None, kubernetes)
+        );
+    }
+    let lacking = with_kubelet("4.0.0", "v1.33.6", "1.33.5");
+    site.stage(lacking).await.unwrap();
+    let refusals = site.refusals(Default::default()).await;
+    assert_contains(&refusals, "the artifacts lack v1.33.6 of kubelet");
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_request_makes_three_machines_highly_available() {
+    for (virtual_ip, load_balancer) in [("10.0.0.100", ""), ("", "10.0.0.100")] {
+        let site = Site::installed(0).await;
+        let mut request = on_any_machine(virtual_ip);
+        request.load_balancer = load_balancer.into();
+        request.ignore_requirements = false;
+        assert_contains(
+            &site.refusals(request.clone()).await,
+            "needs 2 CPUs, and the machine has 1",
+        );
+        request.ignore_requirements = true;
+        let status = site.deploy(request).await;
+        assert_eq!(
+            (status.failure, status.highly_available, &*status.link),
+            (None, true, "http://10.0.0.100:30080/")
+        );
+        assert_eq!(voters(&site.world), THREE);
+        assert_eq!(*site.requests.0.lock().await, THREE);
+        site.stage(file(1, "2.0.0", "v1.33.4")).await.unwrap();
+        let updated = site.deploy(on_any_machine("")).await;
+        assert_eq!((updated.failure, updated.link), (None, status.link));
+        assert_eq!(site.values()["replicas"], 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_file_and_attachments_of_a_backup_bring_the_application_to_a_new_coordinator() {
+    let (lost, new) = (Site::installed(0).await, Site::staged().await);
+    new.set(json!({"pin": "other", "size": 7})).await;
+    let attachments = lost.app.store.read(&Key::source_attachments("c"));
+    let plan = Some(PlanRequest {
+        file: lost.export().await,
+        attachments: attachments.unwrap().unwrap(),
+        ..Default::default()
+    });
+    let request = ApplyRequest {
+        plan,
+        expected_revision: 0,
+    };
+    let begun = new.app.engine.apply(WHO, request).await;
+    done(&new.app.engine, &begun.unwrap().operation).await;
+    let [before, after] = [&lost, &new].map(|site| site.app.show(WHO).unwrap());
+    assert_eq!(
+        (after.version, after.licence, after.forms, new.values()),
+        (before.version, before.licence, before.forms, lost.values())
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn updates_lose_no_setting_and_fill_no_disk() {
+    let site = Site::installed(0).await;
+    site.set(json!({"door": "sesame", "ports": ["x"]})).await;
+    let moved = edited(1, "2.0.0", "v1.33.4", |chart| {
+        chart.namespace = "other".into()
+    });
+    assert!(site.stage(moved).await.is_err());
+    let strict: &[u8] =
+        br#"{"additionalProperties": false, "properties": {"door": {"writeOnly": true}}}"#;
+    let renaming = edited(1, "2.0.0", "v1.33.4", |chart| {
+        *chart = charts::testing::chart(&[("values.schema.json", strict)], "{}")
+    });
+    site.stage(renaming).await.unwrap();
+    assert_contains(&site.refusals(Default::default()).await, "the setting pin");
+    assert_eq!(site.app.secrets().unwrap().mask("sesame"), MASK);
+
+    let stale = site.export().await;
+    for version in ["2.0.0", "3.0.0"] {
+        let newer = edited(1, version, "v1.33.4", |chart| {
+            chart.values.push("more: 1".into());
+            chart.timeout_seconds = 900;
+        });
+        site.stage(newer).await.unwrap();
+        for (disk_bytes, is_refused) in [(1 << 44, true), (1 << 40, false)] {
+            edit_node(&site.world, "n1", |node| node.host.disk_bytes = disk_bytes);
+            sleep_secs(1).await;
+            let refusals = site.refusals(Default::default()).await;
+            assert_eq!(refusals.contains("disk space"), is_refused);
+        }
+        assert_eq!(site.ended().await.version, version);
+    }
+    assert_eq!(
+        (&site.values()["pin"], &site.values()["ports"]),
+        (&json!(SECRET), &Value::Null)
+    );
+    let artifacts = site.app.artifacts.list().unwrap();
+    let names = Vec::from_iter(artifacts.into_iter().map(|artifact| artifact.name));
+    assert_eq!(names, ["2.0.0", "3.0.0", "helm", "quorate.deb"]);
+    assert!(apply(&site.app.engine, stale).await.is_err());
+    let waits = |sent: &Order| matches!(&sent.action, Some(order::Action::ApplyManifests(addons)) if addons.wait_seconds == 900);
+    let world = site.world.state();
+    assert!(world.deliveries.iter().any(|(sent, _)| waits(sent)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_first_file_can_be_discarded_and_reaches_no_other_cluster() {
+    let site = Site::staged().await;
+    let request = ConfigureApplicationRequest {
+        discard: true,
+        ..Default::default()
+    };
+    site.app.configure(WHO, request).await.unwrap();
+    let other = kubeadm_file(0, "").replace("name: c", "name: prod");
+    converge(&site.app.engine, other).await;
+    let refused = site.stage(file(2, "1.0.0", "v1.33.4")).await.unwrap_err();
+    assert_contains(&refused.what, "the cluster prod");
+    assert!(site.app.artifacts.list().unwrap().is_empty());
+}
+
+#[test]
+fn the_disk_reserve_follows_the_kubelets_thresholds() {
+    let config = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\nevictionHard: {nodefs.available: 2%, imagefs.available: 1%}";
+    assert_eq!(requirements::eviction_percent(&[]), 15);
+    assert_eq!(requirements::eviction_percent(&[config.to_owned()]), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn settings_change_while_a_machine_is_down() {
+    let site = Site::installed(0).await;
+    let request = on_any_machine("10.0.0.100");
+    assert_eq!(site.deploy(request).await.failure, None);
+    power_off(&site.world, &["n3"]).await;
+    for size in [1, 2] {
+        site.set(json!({"size": size})).await;
+        let status = site.deploy(Default::default()).await;
+        assert_eq!((status.failure, status.has_draft), (None, false));
+        assert_eq!(site.values()["size"], size);
+    }
+    site.stage(file(1, "2.0.0", "v1.33.4")).await.unwrap();
+    assert_contains(
+        &site.refusals(Default::default()).await,
+        "would wait for n3",
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_declined_file_leaves_the_draft_and_a_short_secret_is_marked() {
+    let site = Site::installed(0).await;
+    site.set(json!({"pin": "4711"})).await;
+    site.stage(file(1, "2.0.0", "v1.33.4")).await.unwrap();
+    let request = ConfigureApplicationRequest {
+        discard_file: true,
+        ..Default::default()
+    };
+    site.app.configure(WHO, request).await.unwrap();
+    assert!(!site.app.staged.exists());
+    assert_eq!(site.deploy(Default::default()).await.version, "1.0.0");
+    assert_eq!(site.chart().secrets, ["4711"]);
+}

@@ -1,0 +1,20 @@
+//! The daemon: the services around the engine, which [`serve`] assembles.
+//!
+//! - `console` is the web console, and `metrics` the metrics listener.
+//! - `uploads` sends encrypted backups away from the site.
+//! - [`server`] has the listeners and gRPC services.
+//! - `application` installs and updates a vendor's application.
+//! - `registry` turns pushes into artifacts.
+//! - `coordinators` adds, removes and upgrades the coordinators.
+
+mod application;
+mod console;
+mod coordinators;
+mod metrics;
+mod registry;
+pub mod serve;
+pub mod server;
+#[cfg(any(test, feature = "testing"))]
+#[allow(clippy::unwrap_used)]
+pub mod testing;
+mod uploads;

@@ -1,0 +1,87 @@
+//! The engine's interface to the agents' sessions. It is a trait so that a simulation can replace the network.
+
+pub mod bridge;
+
+use quorate_access::sessions::Share;
+use quorate_artifacts::Platform;
+use quorate_planner::model::Capability;
+use quorate_proto::limits::AGENT_PACKAGE;
+use quorate_proto::v1::{
+    CoordinatorMessage, EtcdView, HostFacts, KubeView, Markers, NodeReport, OrderDone,
+    OrderProgress, Problem,
+};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The agents of a cluster, by the names of their nodes.
+pub type AgentStates = BTreeMap<String, AgentState>;
+
+#[derive(Clone, Debug, Default)]
+pub struct AgentState {
+    pub node_id: String,
+    pub name: String,
+    pub connected: bool,
+    /// When its last message and its last report arrived, in Unix milliseconds. 0 if this coordinator has received none.
+    pub last_seen_ms: u64,
+    pub reported_ms: u64,
+    pub report: Option<Arc<NodeReport>>,
+    /// The node's clock minus ours, measured when a message arrived. Latency can make a clock seem behind, but never ahead.
+    pub clock_offset_ms: i64,
+    /// The agent's version. Empty until it has connected.
+    pub version: String,
+    /// The protocol version that the agent announced ([`quorate_proto::limits::PROTOCOL`]).
+    pub protocol: u32,
+}
+
+impl AgentState {
+    pub fn host(&self) -> Option<&HostFacts> {
+        self.report.as_ref()?.host.as_ref()
+    }
+
+    pub fn kube(&self) -> Option<&KubeView> {
+        self.report.as_ref()?.kube.as_ref()
+    }
+
+    pub fn etcd(&self) -> Option<&EtcdView> {
+        self.report.as_ref()?.etcd.as_ref()
+    }
+
+    pub fn markers(&self) -> Option<&Markers> {
+        self.report.as_ref()?.markers.as_ref()
+    }
+
+    /// Empty until the first report.
+    pub fn platform(&self) -> Platform {
+        self.host().map(Platform::of).unwrap_or_default()
+    }
+
+    pub fn can(&self, skill: Capability) -> bool {
+        self.protocol >= skill.protocol()
+    }
+
+    /// The version of the package from which the agent was started. Older agents do not report it.
+    pub fn package_version(&self) -> Option<&str> {
+        self.host()?.versions.get(AGENT_PACKAGE).map(String::as_str)
+    }
+}
+
+#[tonic::async_trait]
+pub trait Agents: Send + Sync + 'static {
+    /// Every enrolled node that is not revoked.
+    fn all(&self) -> Vec<AgentState>;
+    fn get(&self, name: &str) -> Option<AgentState>;
+    /// Never blocks. Fails if the agent is disconnected or its queue is full, and the caller then retries later.
+    fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem>;
+    /// Revokes this identity and ends its session, unless it is already revoked or the name was enrolled again.
+    async fn revoke(&self, who: &str, name: &str, node_id: &str) -> Result<(), Problem>;
+}
+
+#[derive(Debug)]
+pub enum AgentEvent {
+    Connected(String, Share),
+    Disconnected(String),
+    Reported(String),
+    Progress(String, OrderProgress),
+    /// Includes the time of arrival in Unix milliseconds, for comparison with reports.
+    Done(String, Box<OrderDone>, u64, Share),
+}

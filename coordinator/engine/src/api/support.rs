@@ -1,0 +1,73 @@
+//! What a support bundle needs from the engine: the nodes' files, and the secrets that must not be in it.
+
+use super::Engine;
+use crate::execute::query;
+use quorate_planner::model::Capability;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{Code, Collect, Problem};
+use quorate_spec::backups::Location;
+use std::collections::{BTreeMap, BTreeSet};
+
+const COLLECT_SECONDS: u32 = 25;
+/// Replacing a shorter password would garble the text, and reveal the password by what is missing.
+const MIN_PASSWORD_BYTES: usize = 5;
+const MIN_KEY_BYTES: usize = 16;
+
+impl Engine {
+    /// A node's files for a support bundle.
+    pub async fn collect(&self, node: &str) -> Result<BTreeMap<String, String>, Problem> {
+        let agent = self.shared.agents.get(node);
+        if agent.is_some_and(|it| !it.can(Capability::Collect)) {
+            let what = "its agent is too old to send more than logs";
+            let next = format!("quorate node upgrade-agent {node}");
+            return Err(Problem::new(Code::AgentTooOld, what).next(next));
+        }
+        let order = self
+            .shared
+            .order(COLLECT_SECONDS, Action::Collect(Collect {}));
+        Ok(query::send(&self.shared, node, order).await?.collected)
+    }
+
+    /// The passwords of all cluster files, and whatever looks like a key in their `files` and their charts' values.
+    pub fn known_secrets(&self) -> Result<BTreeSet<String>, Problem> {
+        let mut secrets = BTreeSet::new();
+        for record in self.shared.clusters()? {
+            let spec = &record.spec;
+            let (proxy, registries) = (&spec.access.proxy, &spec.access.registries);
+            let urls = proxy.iter().flat_map(|it| [&it.http, &it.https]);
+            let urls = urls.chain(registries.values().flat_map(|it| &it.mirrors));
+            let urls = urls.chain(spec.apt.iter().map(|it| &it.line));
+            let passwords = registries.values().map(|it| it.password.as_str());
+            let passwords = passwords.chain(urls.filter_map(|it| url_password(it)));
+            let passwords = passwords.filter(|it| it.len() >= MIN_PASSWORD_BYTES);
+            secrets.extend(passwords.map(str::to_owned));
+            if let Some(Location::Bucket(bucket)) = spec.backups.as_ref().map(|it| &it.location) {
+                secrets.extend(
+                    Some(bucket.secret_access_key.0.clone())
+                        .filter(|it| it.len() >= MIN_PASSWORD_BYTES),
+                );
+            }
+            let charts = spec.manifests.iter().flat_map(|it| &it.chart);
+            let values = charts.flat_map(|it| &it.values);
+            let texts = spec.files.iter().map(|it| &it.content.0).chain(values);
+            secrets.extend(texts.flat_map(|it| keys(it)).map(str::to_owned));
+        }
+        Ok(secrets)
+    }
+}
+
+fn url_password(url: &str) -> Option<&str> {
+    let (login, _) = quorate_proto::withheld::split_login(url)?;
+    Some(login.split_once(':').map_or(login, |it| it.1))
+}
+
+/// Long words with letters and digits. Those with a dot are names or versions.
+fn keys(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|it: char| it.is_whitespace() || "\"',:".contains(it))
+        .filter(|word| {
+            word.len() >= MIN_KEY_BYTES
+                && !word.contains('.')
+                && word.contains(|it: char| it.is_ascii_digit())
+                && word.contains(|it: char| it.is_ascii_alphabetic())
+        })
+}

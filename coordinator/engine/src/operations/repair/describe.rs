@@ -1,0 +1,113 @@
+//! The plan of a repair.
+
+use super::deleted::Deleted;
+use super::select::{self, Cures};
+use crate::observe::Observation;
+use crate::operations::admission::Admission;
+use crate::operations::{plan, removal};
+use quorate_proto::v1::{CheckLine, Cure, PlanRepairResponse, PlanStage, Problem, RepairRequest};
+use quorate_state::cures;
+
+/// `lines` are the cluster's checks.
+pub async fn plan(
+    admission: &Admission<'_>,
+    request: &RepairRequest,
+    lines: &[CheckLine],
+) -> Result<PlanRepairResponse, Problem> {
+    let record = admission.idle(&request.cluster)?.value;
+    let seen = Observation::of(admission.shared, &record)?;
+    let mut deleted = Deleted::find(admission.shared, &record, &record.spec).await?;
+    let (cures, uncured) = select::select(
+        &deleted.overlay(&record.spec, lines, &request.checks),
+        request,
+        &seen.desired,
+    )?;
+    deleted.limit_to(&cures);
+    let interrupts = |(cure, _): &(Cure, String)| {
+        cures::on_node(*cure, false).is_some_and(|it| it.interrupts_etcd())
+    };
+    let is_felt =
+        seen.facts.voters() < 3 && !select::is_full(&seen.facts) && cures.keys().any(interrupts);
+    let rebuilt = cures.keys().filter(|it| it.0 == Cure::RebuildMember);
+    Ok(PlanRepairResponse {
+        stages: stages(&cures, &deleted, &seen, &record.name),
+        warnings: Vec::from_iter(
+            is_felt
+                .then(|| {
+                    "with fewer than three etcd members, clients wait while one is interrupted"
+                        .to_owned()
+                })
+                .into_iter()
+                .chain(deleted.warning),
+        ),
+        refusals: rebuilt
+            .flat_map(|it| removal::admit::rebuild_refusals(admission, &it.1))
+            .collect(),
+        cluster: record.name,
+        revision: record.revision,
+        cures: select::planned(cures),
+        uncured,
+    })
+}
+
+fn stages(cures: &Cures, deleted: &Deleted, seen: &Observation, cluster: &str) -> Vec<PlanStage> {
+    let step = |cure: Cure, node: &str, checks: &[String]| {
+        let node = if node.is_empty() { cluster } else { node };
+        plan::step(
+            node,
+            cure.into(),
+            format!("{} ({})", description(cure), checks.join(", ")),
+        )
+    };
+    let on_nodes = select::repair(cures, &seen.facts, &seen.desired)
+        .parts
+        .into_iter()
+        .map(|part| {
+            let cure = cures::wire(part.cure);
+            (
+                cure,
+                part.nodes
+                    .iter()
+                    .map(|(node, checks)| step(cure, &node.0, checks))
+                    .collect(),
+            )
+        });
+    let operations = cures.iter().filter(|((cure, _), _)| {
+        cures::on_node(*cure, false).is_none() && *cure != Cure::RestoreObjects
+    });
+    let operations =
+        operations.map(|((cure, node), checks)| (*cure, vec![step(*cure, node, checks)]));
+    let mut all = Vec::from_iter(on_nodes.chain(operations));
+    all.extend(
+        deleted
+            .stage()
+            .map(|stage| (Cure::RestoreObjects, stage.steps)),
+    );
+    all.sort_by_key(|it| it.0);
+    all.into_iter()
+        .map(|(_, steps)| PlanStage { steps })
+        .collect()
+}
+
+fn description(cure: Cure) -> &'static str {
+    match cure {
+        Cure::RestoreFiles => "restoring quorate's files, and keeping a copy of the changed ones",
+        Cure::PrepareHost => "setting kernel modules, sysctls and swap, also for later boots",
+        Cure::RenewCertificates => "renewing certificates",
+        Cure::RenewKubeletCertificates => "renewing the kubelet's certificates, and restarting it",
+        Cure::StartServices => "starting and enabling services",
+        Cure::DisarmAlarms => "disarming the alarms whose cause has gone",
+        Cure::Defragment => "defragmenting its etcd member",
+        Cure::RebuildMember => {
+            "removing its etcd member, setting its data aside, and joining it again"
+        }
+        Cure::RestoreStaticPods => {
+            "restoring the control plane's manifests, and setting their copies aside"
+        }
+        Cure::RestoreObjects => "putting back deleted objects",
+        Cure::Reboot => "draining and rebooting it",
+        Cure::RestartKubelet => "restarting the kubelet",
+        Cure::GuardEtcd => "restarting etcd with its data guard and its hash check",
+        Cure::RepairEndpoint => "correcting the references to the endpoint",
+    }
+}

@@ -1,0 +1,205 @@
+//! Chooses the cures for the findings that a request names, and puts them in order (pure).
+
+use crate::operations::refusals::not_a_node;
+use quorate_planner::model::{DesiredState, Facts, Member, NodeName, Repair, RepairPart};
+use quorate_proto::cure::NOSPACE;
+use quorate_proto::v1::{
+    Category, CheckLine, CheckName, Code, Cure, Finding, MaintenanceAction, MaintenanceRequest,
+    PlannedCure, Problem, RepairRequest, Severity,
+};
+use quorate_state::cures;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The names of the findings, by cure and node. The node is empty for a finding about the cluster.
+pub type Cures = BTreeMap<(Cure, String), Vec<String>>;
+
+/// Returns the cures, and the failed checks that have none.
+pub fn select(
+    lines: &[CheckLine],
+    request: &RepairRequest,
+    desired: &DesiredState,
+) -> Result<(Cures, Vec<CheckLine>), Problem> {
+    validate(request, desired)?;
+    if !request.rebuild_member.is_empty() {
+        return Ok((
+            rebuild(lines, &request.rebuild_member, desired)?,
+            Vec::new(),
+        ));
+    }
+    let (mut cures, mut uncured) = (Cures::new(), Vec::new());
+    for (line, finding) in lines
+        .iter()
+        .filter_map(|it| Some((it, it.finding.as_ref()?)))
+    {
+        let is_named = request.checks.iter().any(|it| names(it, finding));
+        let is_failing = matches!(finding.severity(), Severity::Warning | Severity::Fatal);
+        let node = if line.category.parse() == Ok(Category::Node) {
+            line.node.as_str()
+        } else {
+            ""
+        };
+        let is_wanted = is_named || (is_failing && request.checks.is_empty());
+        if !is_wanted || !(request.nodes.is_empty() || request.nodes.iter().any(|it| it == node)) {
+            continue;
+        }
+        match finding.cure().filter(|it| suits(*it, node, desired)) {
+            Some(cure) => cures
+                .entry((cure, node.to_owned()))
+                .or_default()
+                .push(finding.name.clone()),
+            None if is_failing => uncured.push(line.clone()),
+            None => {}
+        }
+    }
+    if !request.confirmed.is_empty() {
+        cures.retain(|(cure, node), checks| {
+            let confirmed = request
+                .confirmed
+                .iter()
+                .find(|it| it.cure.parse() == Ok(*cure) && it.node == *node);
+            checks.retain(|check| confirmed.is_some_and(|it| it.checks.contains(check)));
+            !checks.is_empty()
+        });
+    }
+    let cured = |((_, node), checks): (&(Cure, String), &Vec<String>)| {
+        let place = if node.is_empty() {
+            &request.cluster
+        } else {
+            node
+        };
+        Vec::from_iter(checks.iter().map(|check| format!("{place}/{check}")))
+    };
+    let causes = BTreeSet::from_iter(cures.iter().flat_map(cured));
+    uncured.retain(|line| !causes.contains(&line.caused_by));
+    Ok((cures, uncured))
+}
+
+/// The operator may know of damage that no check recognizes. The removal's own checks protect the quorum.
+fn rebuild(lines: &[CheckLine], node: &str, desired: &DesiredState) -> Result<Cures, Problem> {
+    let refused = |what: String| Problem::new(Code::RefusedRepair, what).at(node);
+    if !suits(Cure::RebuildMember, node, desired) {
+        return Err(
+            refused(format!("{node} has no etcd member")).next("list the members: quorate status")
+        );
+    }
+    let shows_damage = |finding: &Finding| finding.cure() == Some(Cure::RebuildMember);
+    let damaged = lines
+        .iter()
+        .filter(|line| line.finding.as_ref().is_some_and(shows_damage));
+    let damaged = Vec::from_iter(
+        damaged
+            .map(|line| line.node.as_str())
+            .filter(|name| suits(Cure::RebuildMember, name, desired)),
+    );
+    if let Some(other) = damaged.first().filter(|_| !damaged.contains(&node)) {
+        return Err(refused(format!(
+            "the member of {other} is damaged, and {node} could get its data from there"
+        ))
+        .next(format!("first: quorate repair --rebuild-member {other}")));
+    }
+    Ok([(
+        (Cure::RebuildMember, node.to_owned()),
+        vec![CheckName::EtcdMember.to_string()],
+    )]
+    .into())
+}
+
+fn validate(request: &RepairRequest, desired: &DesiredState) -> Result<(), Problem> {
+    if let Some(name) = request.checks.iter().find(|it| !CheckName::exists(it)) {
+        return Err(
+            Problem::new(Code::InvalidName, format!("there is no check {name:?}")).next(format!(
+                "quorate check {} lists the checks",
+                request.cluster
+            )),
+        );
+    }
+    let is_unknown = |node: &&String| desired.nodes.first(node).is_none();
+    let unknown = request.nodes.iter().find(is_unknown);
+    unknown.map_or(Ok(()), |node| Err(not_a_node(node, &request.cluster)))
+}
+
+/// `Service` names the findings of all services.
+fn names(name: &str, finding: &Finding) -> bool {
+    let check = finding.name.split('-').next().unwrap_or_default();
+    [&finding.name, check]
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(name))
+}
+
+/// A node names its own cures, so its roles in the cluster file decide which it may get.
+pub fn suits(cure: Cure, node: &str, desired: &DesiredState) -> bool {
+    let Some(node) = desired.node(&NodeName(node.to_owned())) else {
+        return matches!(
+            cure,
+            Cure::RenewCertificates | Cure::RepairEndpoint | Cure::RestoreObjects
+        );
+    };
+    match cure {
+        Cure::RestoreFiles | Cure::StartServices => true,
+        Cure::PrepareHost
+        | Cure::RenewKubeletCertificates
+        | Cure::RestartKubelet
+        | Cure::Reboot => desired.has_kubernetes() && node.runs_workloads(),
+        Cure::DisarmAlarms | Cure::Defragment | Cure::RebuildMember => node.holds_etcd(),
+        Cure::RestoreStaticPods | Cure::GuardEtcd => desired.has_kubernetes() && node.control_plane,
+        Cure::RenewCertificates => node.is_server(),
+        Cure::RepairEndpoint | Cure::RestoreObjects => false,
+    }
+}
+
+pub fn reboot(nodes: Vec<String>) -> MaintenanceRequest {
+    MaintenanceRequest {
+        action: MaintenanceAction::Reboot.into(),
+        nodes,
+        ..MaintenanceRequest::default()
+    }
+}
+
+pub fn planned(cures: Cures) -> Vec<PlannedCure> {
+    let planned = |((cure, node), checks): ((Cure, String), _)| PlannedCure {
+        cure: cure.to_string(),
+        node,
+        checks,
+    };
+    cures.into_iter().map(planned).collect()
+}
+
+pub fn is_full(facts: &Facts) -> bool {
+    let healths = facts.members().iter().filter_map(|it| it.health.known());
+    healths.flat_map(|it| &it.alarms).any(|it| it == NOSPACE)
+}
+
+/// The state that runs these cures. etcd's leader goes last, so that its leadership moves only once.
+pub fn repair(cures: &Cures, facts: &Facts, desired: &DesiredState) -> Repair {
+    let leads = |node: &NodeName| {
+        let member = desired.node(node).and_then(|it| facts.member(&it.peer_url));
+        member.is_some_and(Member::leads)
+    };
+    let mut all = Vec::from_iter(
+        cures
+            .iter()
+            .map(|((cure, node), checks)| (*cure, NodeName(node.clone()), checks)),
+    );
+    all.sort_by_key(|(cure, node, _)| (*cure, leads(node)));
+    let mut parts = Vec::<RepairPart>::new();
+    for (cure, node, checks) in all {
+        let Some(cure) = cures::on_node(cure, is_full(facts)) else {
+            continue;
+        };
+        match parts
+            .last_mut()
+            .filter(|it| it.cure == cure && !cure.interrupts_server())
+        {
+            Some(part) => drop(part.nodes.insert(node, checks.clone())),
+            None => parts.push(RepairPart {
+                cure,
+                nodes: [(node, checks.clone())].into(),
+                cured: BTreeSet::new(),
+            }),
+        }
+    }
+    Repair {
+        parts,
+        ..Repair::default()
+    }
+}

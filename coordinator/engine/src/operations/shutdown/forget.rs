@@ -1,0 +1,139 @@
+//! Plans and admits `quorate cluster forget`, which frees a cluster's name and machines. It is allowed at any time,
+//! because it is the way out of a cluster that can be neither bootstrapped nor repaired.
+
+use crate::observe::Observation;
+use crate::operations::admission::Admission;
+use crate::operations::plan;
+use crate::operations::refusals::ensure_none;
+use crate::shared::Shared;
+use quorate_planner::model::{ActiveOperation, NodeName, Shutdown, ShutdownTarget, StepKind};
+use quorate_proto::v1::*;
+use quorate_state::records::COORDINATOR;
+use quorate_state::{ClusterRecord, OperationKind};
+use quorate_store::{Entry, Key, Transaction};
+
+struct Proposal {
+    entry: Entry<ClusterRecord>,
+    /// The nodes to reset.
+    reset: Vec<String>,
+    /// The nodes that need a reset but are unreachable.
+    disconnected: Vec<String>,
+    refusals: Vec<Problem>,
+}
+
+pub fn plan(
+    admission: &Admission<'_>,
+    request: &PowerRequest,
+) -> Result<PlanPowerResponse, Problem> {
+    let proposal = evaluate(admission.shared, request)?;
+    let record = &proposal.entry.value;
+    let reset = StepKind::Reset.properties();
+    let steps = proposal
+        .reset
+        .iter()
+        .map(|node| plan::step(node, reset.action, reset.description.to_owned()));
+    let stage = PlanStage {
+        steps: steps.collect(),
+    };
+    Ok(PlanPowerResponse {
+        cluster: record.name.clone(),
+        revision: record.revision,
+        forget: true,
+        stages: [stage]
+            .into_iter()
+            .filter(|it| !it.steps.is_empty())
+            .collect(),
+        warnings: warnings(&proposal, request),
+        refusals: proposal.refusals,
+        ..PlanPowerResponse::default()
+    })
+}
+
+pub async fn begin(
+    admission: &Admission<'_>,
+    request: &PowerRequest,
+) -> Result<ApplyResponse, Problem> {
+    if !admission.caller.starts_with("admin/") && admission.caller != COORDINATOR {
+        return Err(
+            Problem::new(Code::DeniedForget, "only an admin may forget a cluster")
+                .at(request.forget.clone())
+                .because("the cluster's data may be lost")
+                .next("ask an admin; to list the admins: quorate certificates issued 'admin/*'"),
+        );
+    }
+    let proposal = evaluate(admission.shared, request)?;
+    ensure_none(proposal.refusals)?;
+    let mut updated = proposal.entry.value;
+    updated.survivors.clear();
+    updated.dirty = proposal.reset.into_iter().collect();
+    updated.active.retain(|it| {
+        matches!(
+            it,
+            ActiveOperation::EndpointRotation(_)
+                | ActiveOperation::Renewal(_)
+                | ActiveOperation::Drill(_)
+        )
+    });
+    let (wanted, since) = (ShutdownTarget::Forgotten, admission.shared.now());
+    updated
+        .active
+        .suspend_for(ActiveOperation::Shutdown(Shutdown { wanted, since }));
+    let kind = OperationKind::ClusterForget;
+    let transaction = Transaction::new().delete(Key::membership_lock(&updated.name));
+    let known = Some(proposal.entry.revision);
+    admission.begin(kind, updated, known, transaction).await
+}
+
+fn evaluate(shared: &Shared, request: &PowerRequest) -> Result<Proposal, Problem> {
+    let entry = shared.cluster_entry(&request.forget)?;
+    let record = &entry.value;
+    let facts = Observation::of(shared, record)?.facts;
+    let names = record.spec.nodes.iter().map(|node| &node.config.name);
+    let (reset, disconnected) = names
+        .filter(|name| request.reset && !facts.is_untouched(&NodeName((*name).clone())))
+        .cloned()
+        .partition(|name| facts.node(&NodeName(name.clone())).connected);
+    let refusals = fencing_refusal(record).filter(|_| !request.reset);
+    Ok(Proposal {
+        refusals: refusals.into_iter().collect(),
+        reset,
+        disconnected,
+        entry,
+    })
+}
+
+/// Refuses while fencing is armed, because the nodes would unexpectedly stop their pods once the coordinator is gone.
+fn fencing_refusal(record: &ClusterRecord) -> Option<Problem> {
+    (record.isolation.fence_ms > 0 && !record.isolation.armed.is_empty()).then(|| {
+        Problem::new(
+            Code::RefusedFenced,
+            "fencing is enabled: the cluster's nodes freeze stateful pods when they are isolated",
+        )
+        .at(record.name.clone())
+        .next("remove deadNodes from the cluster file, apply it and retry; or reset the nodes: --reset")
+    })
+}
+
+fn warnings(proposal: &Proposal, request: &PowerRequest) -> Vec<String> {
+    let record = &proposal.entry.value;
+    let mut warnings = Vec::new();
+    if request.reset && record.bootstrap_node.is_some() {
+        warnings.push(format!(
+            "all of the cluster's data will be lost; to save etcd first: quorate snapshot create --cluster {}",
+            record.name
+        ));
+    }
+    if !proposal.disconnected.is_empty() {
+        warnings.push(format!(
+            "these nodes cannot be reached and are not reset: {}",
+            proposal.disconnected.join(", ")
+        ));
+    }
+    if !request.reset && record.bootstrap_node.is_some() {
+        warnings.push(
+            "the machines keep running unmanaged, and must be reset before they can join another cluster"
+                .to_owned(),
+        );
+    }
+    warnings
+}

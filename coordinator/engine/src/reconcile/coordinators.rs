@@ -1,0 +1,224 @@
+//! The part of a round that advances the operation on the coordinators. It follows the round of their etcd, in the same loop.
+
+use crate::events::operation::Nodes;
+use crate::operations::coordinators::{begin, end, observe};
+use crate::shared::Shared;
+use crate::shared::machines::{Failure, Machines};
+use quorate_planner::coordinators::{Decision, Facts, Request, Step, backoff_ms};
+use quorate_planner::model::{MAX_ATTEMPTS, NodeName, Phase, Time};
+use quorate_planner::operations::shutdown::BOOT_DEADLINE_MS;
+use quorate_planner::progress::Progress;
+use quorate_proto::limits::{ACTIVE_REPORT_MS, WATCHED_IDLE_REPORT_MS};
+use quorate_proto::sync::lock;
+use quorate_proto::v1::Problem;
+use quorate_state::history::{self, StepEntry};
+use quorate_state::{COORDINATOR, OperationKind};
+use quorate_store::Transaction;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::{AbortHandle, JoinSet};
+
+#[derive(Default)]
+pub struct CoordinatorSteps {
+    tasks: JoinSet<StepEntry>,
+    running: BTreeMap<Step, AbortHandle>,
+    /// The operation and the progress that its watchers have, and when it last had a step or other news.
+    reported: Option<(String, Arc<Nodes>, Time)>,
+    /// There is one coordinator, and nothing to do.
+    is_idle: bool,
+}
+
+impl CoordinatorSteps {
+    /// The time until the next round. The reports of standbys wake no loop.
+    pub fn pause(&self) -> Duration {
+        Duration::from_millis(u64::from(if self.is_idle {
+            WATCHED_IDLE_REPORT_MS
+        } else {
+            ACTIVE_REPORT_MS
+        }))
+    }
+
+    pub async fn round(
+        &mut self,
+        shared: &Arc<Shared>,
+        machines: Arc<dyn Machines>,
+    ) -> Result<(), Problem> {
+        // Before the facts are read, so that they show the effect of each step that no longer runs.
+        self.running.retain(|_, task| !task.is_finished());
+        while let Some(ended) = self.tasks.try_join_next() {
+            if let Ok(entry) = ended {
+                record(shared, entry).await?;
+            }
+        }
+        let turn = shared.leader.turn.lock().await;
+        let mut facts = machines.observe()?;
+        let operation = observe(shared, &mut facts)?;
+        let decision = machines.decide(&facts);
+        self.is_idle = decision.is_done && facts.members.is_empty() && facts.departed.is_empty();
+        let unwanted = self
+            .running
+            .iter()
+            .filter(|(step, _)| !decision.steps.contains(step));
+        unwanted.for_each(|(_, task)| task.abort());
+        lock(&shared.leader.failures).retain(|step, _| decision.steps.contains(step));
+        let known = Vec::from_iter(
+            self.reported
+                .iter()
+                .flat_map(|(_, shown, _)| shown.keys().cloned()),
+        );
+        let nodes = progress(known, &facts, &decision);
+        let id = match operation {
+            None if decision.is_done => String::new(),
+            // A revocation, a restore or a leader of release 0.3.0 has begun this change.
+            None => {
+                begin(
+                    shared,
+                    COORDINATOR,
+                    OperationKind::CoordinatorChange,
+                    Request::Change,
+                    Transaction::new(),
+                )
+                .await?
+            }
+            Some(operation) if decision.is_done => {
+                self.reported = None;
+                return end(shared, operation, None, nodes).await;
+            }
+            Some(operation) => {
+                let (nodes, now) = (Arc::new(nodes), shared.now());
+                let same = self
+                    .reported
+                    .take()
+                    .filter(|(id, shown, _)| *id == operation.id && *shown == nodes);
+                if same.is_none() {
+                    shared
+                        .operation_events
+                        .state(&operation.info(), Arc::clone(&nodes));
+                }
+                let stalled = same.filter(|_| decision.steps.iter().all(Step::is_background));
+                let since = stalled.map_or(now, |(_, _, since)| since);
+                if let Some(problem) = failure(shared, &facts, &decision, now.since(since)) {
+                    return end(shared, operation, Some(problem), Nodes::new()).await;
+                }
+                self.reported = Some((operation.id.clone(), nodes, since));
+                operation.id
+            }
+        };
+        drop(turn);
+        for step in decision.steps {
+            let backs_off = |failure: Failure| {
+                shared.now_ms().abs_diff(failure.at.0) < backoff_ms(failure.attempts)
+            };
+            if self.running.contains_key(&step)
+                || shared.leader.failure(&step).is_some_and(backs_off)
+            {
+                continue;
+            }
+            let node = step.node().unwrap_or(&facts.own).to_owned();
+            let attempt = attempt(
+                Arc::clone(shared),
+                Arc::clone(&machines),
+                if matches!(step, Step::CleanUp(_)) {
+                    String::new()
+                } else {
+                    id.clone()
+                },
+                node,
+                step.clone(),
+            );
+            if step.waits() {
+                self.running.insert(step, self.tasks.spawn(attempt));
+            } else {
+                record(shared, attempt.await).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn attempt(
+    shared: Arc<Shared>,
+    machines: Arc<dyn Machines>,
+    operation: String,
+    node: String,
+    step: Step,
+) -> StepEntry {
+    tracing::info!(?step, %operation, "changing the coordinators");
+    let started = shared.now();
+    let problem = machines.execute(&step).await.err();
+    let (description, at) = (step.description(), shared.now());
+    let mut failures = lock(&shared.leader.failures);
+    let attempts = failures.remove(&step).map_or(1, |last| last.attempts + 1);
+    if let Some(problem) = problem.clone() {
+        tracing::warn!(?step, %problem, "cannot change the coordinators");
+        shared
+            .operation_events
+            .line(&operation, &node, format!("{description}: {problem}"));
+        failures.insert(
+            step,
+            Failure {
+                problem,
+                attempts,
+                at,
+            },
+        );
+    }
+    StepEntry::of_coordinator(operation, description, node, started..at, problem)
+}
+
+async fn record(shared: &Shared, entry: StepEntry) -> Result<(), Problem> {
+    if !entry.operation.is_empty() {
+        shared
+            .commit(history::record(&shared.store, Transaction::new(), [entry]))
+            .await?;
+    }
+    Ok(())
+}
+
+/// A change of the members never fails: half of one must not stay, so it is completed or cancelled.
+fn failure(
+    shared: &Shared,
+    facts: &Facts,
+    decision: &Decision,
+    stalled_ms: u64,
+) -> Option<Problem> {
+    if facts.request == Some(Request::Change) {
+        return None;
+    }
+    let steps = decision.steps.iter().filter(|step| !step.is_background());
+    let mut failures = steps.filter_map(|step| shared.leader.failure(step));
+    if let Some(failure) = failures.find(|failure| failure.attempts >= MAX_ATTEMPTS) {
+        return Some(failure.problem);
+    }
+    (stalled_ms >= BOOT_DEADLINE_MS).then(|| {
+        let waits = decision
+            .waits
+            .iter()
+            .map(|(node, wait)| format!("{node}: {wait}"));
+        super::failure::stalled(waits)
+            .next("fix the cause, then repeat the command; finished steps are not repeated")
+    })
+}
+
+/// A node shows its step, or else what it waits for. Watchers keep showing the `known` nodes, even those that have left.
+fn progress(known: Vec<NodeName>, facts: &Facts, decision: &Decision) -> Nodes {
+    let mut nodes = Nodes::new();
+    let mut show = |node: &str, phase: Phase, detail: &str| {
+        nodes.insert(NodeName(node.to_owned()), Progress::new(phase, detail));
+    };
+    for node in &known {
+        show(&node.0, Phase::Ready, "");
+    }
+    for (node, wait) in &decision.waits {
+        show(node, Phase::Waiting, wait);
+    }
+    for step in decision.steps.iter().filter(|step| !step.is_background()) {
+        show(
+            step.node().unwrap_or(&facts.own),
+            Phase::Update,
+            step.description(),
+        );
+    }
+    nodes
+}

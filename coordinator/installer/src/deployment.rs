@@ -1,0 +1,302 @@
+//! A release with the customer's settings and licence, and the add-ons and attachments that it becomes (pure).
+
+use crate::form::{self, Form};
+use crate::licence::{self, Licence};
+use data_encoding::BASE64;
+use quorate_proto::v1::{
+    ApplicationChart, ApplicationForm, ApplicationRelease, Code, Problem, SettingProblem,
+};
+use quorate_spec::addons::secrets_path;
+use quorate_spec::file::Addon;
+use quorate_spec::{APPLICATION, INSTALLER, charts};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub type Attachments = BTreeMap<String, String>;
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Deployment {
+    pub release: ApplicationRelease,
+    /// By chart.
+    pub settings: BTreeMap<String, Settings>,
+    /// The text of its file.
+    pub licence: Option<String>,
+    pub is_highly_available: bool,
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Settings {
+    pub values: Value,
+    /// The dotted paths that were secret when they were set. They stay so under a later schema.
+    pub secrets: BTreeSet<String>,
+}
+
+impl Deployment {
+    /// Undoes [`Self::attach`].
+    pub fn attached(attachments: &Attachments) -> Option<Self> {
+        let mut deployment: Self = serde_json::from_str(attachments.get(APPLICATION)?).ok()?;
+        for (path, content) in &mut deployment.release.attachments {
+            content.clone_from(attachments.get(path)?);
+        }
+        for chart in &mut deployment.release.charts {
+            let archive = attachments.get(&path(&chart.name, "chart.tgz"))?;
+            chart.chart.as_mut()?.archive.clone_from(archive);
+        }
+        Some(deployment)
+    }
+
+    /// Replaces the installer's attachments, and returns the charts as add-ons. No value is in their text, so no export shows one.
+    pub fn attach(&self, attachments: &mut Attachments) -> Result<Vec<Addon>, Problem> {
+        attachments.retain(|path, _| !path.starts_with(INSTALLER));
+        let (mut rest, mut addons) = (self.clone(), Vec::new());
+        for (path, content) in &mut rest.release.attachments {
+            attachments.insert(path.clone(), std::mem::take(content));
+        }
+        for chart in &mut rest.release.charts {
+            attachments.insert(
+                secrets_path(&path(&chart.name, "chart.tgz")),
+                self.secrets_of(&chart.name).join("\n"),
+            );
+            let mut documents = self.vendor_values(chart);
+            documents.push(yaml(&self.values(chart)?));
+            // With it in their names, an earlier export cannot name only some of the files and so drop the settings.
+            let count = documents.len();
+            let mut add = |file: &str, content: String| {
+                attachments.insert(path(&chart.name, file), content);
+                path(&chart.name, file)
+            };
+            let (packed, documents) = (
+                chart.chart.get_or_insert_default(),
+                documents.into_iter().enumerate(),
+            );
+            addons.push(Addon {
+                name: Some(chart.name.clone()),
+                chart: Some(add("chart.tgz", std::mem::take(&mut packed.archive))),
+                namespace: Some(packed.namespace.clone()),
+                values_files: documents
+                    .map(|(at, text)| add(&format!("values-{}-of-{count}.yaml", at + 1), text))
+                    .collect(),
+                pod_security: serde_json::from_value(json!(chart.pod_security)).ok(),
+                keep_data: Some(true),
+                timeout: (packed.timeout_seconds > 0)
+                    .then(|| format!("{}s", packed.timeout_seconds)),
+                ..Addon::default()
+            });
+        }
+        attachments.insert(APPLICATION.to_owned(), json!(rest).to_string());
+        Ok(addons)
+    }
+
+    /// This application on the cluster of another release. Kubernetes and its add-ons never go back with the charts.
+    pub fn on(mut self, cluster: &ApplicationRelease) -> Self {
+        self.release.cluster_file.clone_from(&cluster.cluster_file);
+        self.release.attachments.clone_from(&cluster.attachments);
+        self
+    }
+
+    pub fn licence(&self) -> Result<Option<Licence>, Problem> {
+        let verify =
+            |text: &String| licence::verify(text, &self.release.vendor_key, &self.release.name);
+        self.licence.as_ref().map(verify).transpose()
+    }
+
+    pub fn chart(&self, name: &str) -> Option<&ApplicationChart> {
+        self.release.charts.iter().find(|chart| chart.name == name)
+    }
+
+    pub fn settings_of(&self, chart: &str) -> Value {
+        self.settings
+            .get(chart)
+            .map_or(json!({}), |settings| settings.values.clone())
+    }
+
+    pub fn patched(&self, chart: &ApplicationChart, patch: &Value) -> Result<Self, Problem> {
+        let (mut patched, mut values) = (self.clone(), self.settings_of(&chart.name));
+        self.form(chart)?.0.patch(&mut values, patch);
+        if values != self.settings_of(&chart.name) {
+            let (all, stored) = (
+                leaves(&values, ""),
+                patched.settings.entry(chart.name.clone()).or_default(),
+            );
+            stored.secrets.retain(|path| {
+                !all.get(path)
+                    .is_some_and(|value| value.is_null() || value == "")
+            });
+            stored.values = values;
+            let secrets = BTreeSet::from_iter(patched.form(chart)?.1.secrets);
+            patched
+                .settings
+                .entry(chart.name.clone())
+                .or_default()
+                .secrets = secrets;
+        }
+        Ok(patched)
+    }
+
+    fn vendor_values(&self, chart: &ApplicationChart) -> Vec<String> {
+        let more =
+            Some(&chart.ha_values).filter(|text| self.is_highly_available && !text.is_empty());
+        chart
+            .chart
+            .iter()
+            .flat_map(|packed| &packed.values)
+            .chain(more)
+            .cloned()
+            .collect()
+    }
+
+    /// The settings with the licence, which no setting can stand in for.
+    fn values(&self, chart: &ApplicationChart) -> Result<Value, Problem> {
+        let mut values = self.settings_of(&chart.name);
+        remove(&mut values, &chart.licence_path);
+        if let Some(licence) = self.licence()?.filter(|_| !chart.licence_path.is_empty()) {
+            let nested = chart
+                .licence_path
+                .rsplit('.')
+                .fold(licence.values(), |inner, key| json!({ key: inner }));
+            form::merge(&mut values, &nested);
+        }
+        Ok(values)
+    }
+
+    /// The chart's form, and what may be shown of it.
+    pub fn form(&self, chart: &ApplicationChart) -> Result<(Form, ApplicationForm), Problem> {
+        let mut packed = chart.chart.clone().unwrap_or_default();
+        packed.values = self.vendor_values(chart);
+        let archive = BASE64.decode(packed.archive.as_bytes()).unwrap_or_default();
+        let schema =
+            charts::file(&archive[..], |path| path == "values.schema.json").unwrap_or_default();
+        let schema = String::from_utf8_lossy(&schema).into_owned();
+        // Helm validates a chart with the defaults of its subcharts.
+        let mut all = charts::values(&packed);
+        let own = all
+            .pop()
+            .and_then(|(_, own)| own.as_object().cloned())
+            .unwrap_or_default();
+        let subcharts = all
+            .into_iter()
+            .filter_map(|(key, values)| Some((key?, values)));
+        let mut defaults = Value::Object(own.into_iter().chain(subcharts).collect());
+        let form = Form::new(&schema, &defaults).map_err(|cause| {
+            Problem::new(Code::RefusedApplication, "the chart's schema is invalid")
+                .next("ask the vendor for a corrected file")
+                .at(&chart.name)
+                .because(cause)
+        })?;
+        let mut settings = self.settings_of(&chart.name);
+        let mut secrets = form.withhold(&mut settings);
+        let earlier = self
+            .settings
+            .get(&chart.name)
+            .into_iter()
+            .flat_map(|stored| &stored.secrets);
+        for path in earlier {
+            if !secrets.contains(path) && remove(&mut settings, path) {
+                secrets.push(path.clone());
+            }
+        }
+        form.withhold(&mut defaults);
+        let shown = ApplicationForm {
+            chart: chart.name.clone(),
+            schema,
+            defaults: defaults.to_string(),
+            fields: chart.fields.clone(),
+            settings: settings.to_string(),
+            secrets,
+            licence_path: chart.licence_path.clone(),
+        };
+        Ok((form, shown))
+    }
+
+    pub fn problems(&self, chart: &ApplicationChart) -> Result<Vec<SettingProblem>, Problem> {
+        let problems = self
+            .form(chart)?
+            .0
+            .validate(&self.values(chart)?)
+            .into_iter();
+        Ok(Vec::from_iter(problems.map(|problem| SettingProblem {
+            chart: chart.name.clone(),
+            path: problem.path,
+            message: problem.message,
+        })))
+    }
+
+    /// The texts in the secret settings.
+    pub fn secrets(&self) -> Vec<String> {
+        self.settings
+            .keys()
+            .flat_map(|chart| self.secrets_of(chart))
+            .collect()
+    }
+
+    fn secrets_of(&self, name: &str) -> Vec<String> {
+        let Settings {
+            values,
+            mut secrets,
+        } = self.settings.get(name).cloned().unwrap_or_default();
+        if let Some(Ok((_, shown))) = self.chart(name).map(|chart| self.form(chart)) {
+            secrets.extend(shown.secrets);
+        }
+        let mut all = leaves(&values, "");
+        all.retain(|path, value| {
+            (value.is_string() || value.is_number())
+                && secrets
+                    .iter()
+                    .any(|secret| format!("{path}.").starts_with(&format!("{secret}.")))
+        });
+        all.values()
+            .map(|value| value.as_str().map_or(value.to_string(), str::to_owned))
+            .collect()
+    }
+}
+
+fn path(chart: &str, file: &str) -> String {
+    format!("{APPLICATION}/{chart}/{file}")
+}
+
+/// JSON, without the characters that YAML refuses or takes for the end of a line.
+fn yaml(values: &Value) -> String {
+    let escape = |letter: char| match letter {
+        '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
+            format!("\\u{:04x}", u32::from(letter))
+        }
+        _ => letter.to_string(),
+    };
+    values.to_string().chars().map(escape).collect()
+}
+
+/// Returns whether there was a value at the dotted path. A key may have dots too, and a list goes as a whole.
+pub fn remove(values: &mut Value, path: &str) -> bool {
+    let mut found = false;
+    if let Some(map) = values.as_object_mut() {
+        map.retain(|key, inner| {
+            let rest = path.strip_prefix(&format!("{key}."));
+            let goes = key == path || (rest.is_some() && inner.is_array());
+            found |= goes || rest.is_some_and(|rest| remove(inner, rest));
+            !goes
+        });
+    }
+    found
+}
+
+/// The scalars, by dotted path.
+pub fn leaves(value: &Value, path: &str) -> BTreeMap<String, Value> {
+    let below =
+        |key: &str, inner: &Value| leaves(inner, format!("{path}.{key}").trim_start_matches('.'));
+    match value {
+        Value::Object(map) => map
+            .iter()
+            .flat_map(|(key, inner)| below(key, inner))
+            .collect(),
+        Value::Array(list) => list
+            .iter()
+            .enumerate()
+            .flat_map(|(at, inner)| below(&at.to_string(), inner))
+            .collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
+            [(path.to_owned(), value.clone())].into()
+        }
+    }
+}

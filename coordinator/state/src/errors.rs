@@ -1,0 +1,71 @@
+//! The errors for a failed store access and for a record that does not exist.
+
+use quorate_proto::v1::{Code, Problem};
+use quorate_store::StoreError;
+
+const CONCURRENT_WRITE: &str = "the cluster was changed by another request at the same time";
+const MAX_ATTEMPTS: u32 = 5;
+
+/// Repeats a request, with all of its checks, if its write has lost against another. A cluster's loop updates the same records up to a few
+/// times a second. An outdated plan has the same code, and is not repeated.
+pub async fn retry_on_conflict<T, F>(mut request: impl FnMut() -> F) -> Result<T, Problem>
+where
+    F: Future<Output = Result<T, Problem>>,
+{
+    let mut attempts = 1;
+    loop {
+        match request().await {
+            Err(problem) if problem.what == CONCURRENT_WRITE && attempts < MAX_ATTEMPTS => {
+                attempts += 1
+            }
+            result => return result,
+        }
+    }
+}
+
+pub fn store_error(error: StoreError) -> Problem {
+    if error.is_conflict() {
+        return Problem::new(Code::RefusedConflict, CONCURRENT_WRITE)
+            .because(error.to_string())
+            .next("check the new state with quorate status, then try again");
+    }
+    Problem::new(Code::Store, error.to_string()).at("the coordinator's state")
+}
+
+pub fn unknown_cluster(name: &str) -> Problem {
+    Problem::new(
+        Code::NotFoundCluster,
+        format!("there is no cluster {name:?}"),
+    )
+    .next("list the clusters with quorate status, or create one with quorate apply -f FILE")
+}
+
+pub fn unknown_operation(id: &str) -> Problem {
+    Problem::new(
+        Code::NotFoundOperation,
+        format!("there is no operation {id:?}"),
+    )
+    .next("quorate operation list")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_lost_write_is_repeated_and_not_forever() {
+        let lost = store_error(StoreError::Conflict("cluster/c".into()));
+        let outdated = Problem::new(Code::RefusedConflict, "the plan is outdated");
+        for (problem, failures, succeeds) in
+            [(&lost, 4, true), (&lost, 5, false), (&outdated, 1, false)]
+        {
+            let mut problems = vec![problem.clone(); failures];
+            let request = || std::future::ready(problems.pop().map_or(Ok(()), Err));
+            assert_eq!(
+                retry_on_conflict(request).await.is_ok(),
+                succeeds,
+                "{problem}"
+            );
+        }
+    }
+}

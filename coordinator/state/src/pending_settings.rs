@@ -1,0 +1,284 @@
+//! Settings of the cluster file that have not reached the running cluster (pure).
+//!
+//! When `apply` changes a setting, the cluster's record keeps what each joined node still has. The rollout works the difference off. What
+//! it cannot carry to a node is reported until the file changes back or the node joins again.
+
+use super::in_effect::{Groups, InEffect};
+use super::records::{ClusterRecord, OrderRecord};
+use super::updates;
+use quorate_planner::model::{Capability, DesiredState, Facts, NodeName, StepKind};
+use quorate_proto::problem::NOT_INSTALLED;
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{CheckLine, CheckName, NodeConfig, PendingSettings};
+use quorate_spec::Spec;
+use quorate_spec::reach::{self, Reach};
+use quorate_spec::settings::{self, Settings};
+use quorate_text::names::at_most;
+use std::collections::BTreeMap;
+
+/// The limit on node or setting names in one message.
+const MAX_NAMES: usize = 20;
+/// The limit on nodes in an operation's record, because hundreds of these records are kept.
+const NODES_KEPT: usize = 100;
+const IMAGES: &str = "images";
+const KUBELET: &str = "KubeletConfiguration.";
+const BOOTSTRAP_TOKENS: &str = "InitConfiguration.bootstrapTokens";
+/// An upload installs an add-on that has been enabled, but never deletes one that has been disabled. Each setting comes with the name of
+/// the agents' finding about its add-on.
+const ADDONS_DISABLED: [(&str, CheckName); 2] = [
+    ("ClusterConfiguration.dns.disabled", CheckName::DNS),
+    ("ClusterConfiguration.proxy.disabled", CheckName::KubeProxy),
+];
+
+/// What is in effect once `new` and the image archives with the digest `images` have replaced those of `old`.
+pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts) -> InEffect {
+    let Some(bootstrap_node) = &old.bootstrap_node else {
+        return InEffect::default();
+    };
+    let before = &old.in_effect;
+    let nodes = old.spec.nodes.iter().map(|node| &node.config);
+    let joined = nodes.filter(|node| may_have_joined(facts, node));
+    let joined: Vec<&str> = joined.map(|node| node.name.as_str()).collect();
+    let documents = |spec: &Spec| settings::of_documents(&spec.cluster.kubeadm_documents);
+    let (old_documents, new_documents) = (documents(&old.spec), documents(new));
+    let known = facts.node(&NodeName(bootstrap_node.clone()));
+    let bootstrapping = known.is_marked(|it| {
+        !it.finished && !it.prepared && (!old.formation.is_formed() || it.bootstrapped)
+    });
+    let bootstrap = before.bootstrap.as_ref().unwrap_or(&old_documents);
+    let differs = *bootstrap != new_documents;
+    let changed = |groups: &Groups, of: fn(&Spec) -> Settings| {
+        groups.changed(&joined, &of(&old.spec), &of(new))
+    };
+    InEffect {
+        images: after_new_images(old, images, facts).images,
+        install: changed(&before.install, settings::of_install),
+        release: changed(&before.release, settings::of_release),
+        kubeadm: (before.kubeadm).changed(&joined, &old_documents, &new_documents),
+        bootstrap: (differs && !bootstrapping).then(|| bootstrap.clone()),
+        bootstrapping: bootstrapping && (differs || before.bootstrapping),
+    }
+}
+
+/// What is in effect once the image archives with this digest are the desired ones.
+pub fn after_new_images(old: &ClusterRecord, images: &str, facts: &Facts) -> InEffect {
+    let nodes = old.spec.nodes.iter().map(|node| &node.config);
+    let keeping =
+        nodes.filter(|it| may_have_joined(facts, it) && keeps_images(&old.spec, facts, &it.name));
+    let keeping = Vec::from_iter(keeping.map(|it| it.name.as_str()));
+    let archives = |digest: &str| Settings::from([(IMAGES.to_owned(), digest.to_owned())]);
+    InEffect {
+        images: (old.in_effect.images).changed(&keeping, &archives(&old.images), &archives(images)),
+        ..old.in_effect.clone()
+    }
+}
+
+/// Whether a node runs containers and its agent is too old to replace their images.
+fn keeps_images(spec: &Spec, facts: &Facts, node: &str) -> bool {
+    let too_old = facts.missing_capability(&NodeName(node.to_owned()), Capability::Images);
+    let node = spec.node(node);
+    too_old.is_some() && node.is_some_and(|it| it.config.member || it.config.worker)
+}
+
+/// A node that has not reported counts as joined. If it joins later, [`after_step`] corrects that.
+pub fn may_have_joined(facts: &Facts, node: &NodeConfig) -> bool {
+    let name = NodeName(node.name.clone());
+    let joins = facts.is_running_any(&[StepKind::Finish, StepKind::JoinWorker], &name);
+    let markers = facts.node(&name).markers.known();
+    let balancer_only = !node.member && !node.worker;
+    joins
+        || facts.unadopted.contains(&name)
+        || markers.is_none_or(|it| it.finished || it.worker || (balancer_only && it.claimed))
+}
+
+/// What is in effect after `done` has succeeded, if that changes it.
+pub fn after_step(
+    record: &ClusterRecord,
+    desired: &DesiredState,
+    done: &OrderRecord,
+) -> Option<InEffect> {
+    let joins = done.step.properties().completes_join;
+    let others = [
+        StepKind::Install,
+        StepKind::Bootstrap,
+        StepKind::UploadConfig,
+        StepKind::UpdateCluster,
+    ];
+    if !(joins || others.contains(&done.step)) || record.in_effect == InEffect::default() {
+        return None;
+    }
+    let node = &done.subject;
+    let mut after = record.in_effect.clone();
+    if let Some(Action::Install(install)) = &done.order.action {
+        let wanted = &desired.node(&NodeName(node.clone()))?.markers.install;
+        if install.digest == wanted.0 && !install.images_only {
+            after.install.remove(node);
+        }
+        if install.images_digest == record.images {
+            after.images.remove(node);
+        }
+    } else if [StepKind::UploadConfig, StepKind::UpdateCluster].contains(&done.step) {
+        let uploaded = settings::of_documents(&done.order.cluster.as_ref()?.kubeadm_documents);
+        let current = settings::of_documents(&record.spec.cluster.kubeadm_documents);
+        let before = after.bootstrap.as_ref().unwrap_or(&current);
+        let mut objects = keeping(BOOTSTRAP_TOKENS, before, uploaded);
+        for (setting, _) in ADDONS_DISABLED {
+            if settings::is_true(&objects, setting) {
+                objects = keeping(setting, before, objects);
+            }
+        }
+        after.bootstrap = (objects != current).then_some(objects);
+    } else if done.step == StepKind::JoinWorker {
+        // A worker takes its kubelet settings from the ConfigMap, which an older agent does not update.
+        let used = settings::of_documents(&done.order.cluster.as_ref()?.kubeadm_documents);
+        let current = settings::of_documents(&record.spec.cluster.kubeadm_documents);
+        let has = keeping(KUBELET, after.bootstrap.as_ref().unwrap_or(&current), used);
+        after.kubeadm.remove(node);
+        if has != current {
+            after.kubeadm.add(node, &has);
+        }
+    } else if joins {
+        // The order may be older than the file.
+        let used = &done.order.cluster.as_ref()?.kubeadm_documents;
+        let outdated = *used != record.spec.cluster.kubeadm_documents;
+        let outdated = outdated.then(|| settings::of_documents(used));
+        after.kubeadm.remove(node);
+        if let Some(used) = &outdated {
+            after.kubeadm.add(node, used);
+        }
+        if after.bootstrapping && record.bootstrap_node.as_ref() == Some(node) {
+            after.bootstrapping = false;
+            after.bootstrap = outdated;
+        }
+    } else {
+        after.bootstrap = None;
+        after.bootstrapping = true;
+    }
+    (after != record.in_effect).then_some(after)
+}
+
+/// `new`, except that the settings whose names start with `prefix` are those of `old`.
+fn keeping(prefix: &str, old: &Settings, mut new: Settings) -> Settings {
+    new.retain(|name, _| !name.starts_with(prefix));
+    let kept = old.iter().filter(|(name, _)| name.starts_with(prefix));
+    new.extend(kept.map(|(name, value)| (name.clone(), value.clone())));
+    new
+}
+
+/// How a setting can still reach the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Remedy {
+    ReplaceNodes,
+    ClusterObjects,
+    UpgradeAgents,
+    AwaitNodes,
+}
+
+/// The settings of the record's file that the cluster lacks, one entry for each set of nodes.
+pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Vec<PendingSettings> {
+    let (spec, in_effect) = (&record.spec, &record.in_effect);
+    let documents = settings::of_documents(&spec.cluster.kubeadm_documents);
+    let too_old = |node: &NodeConfig| {
+        let known = facts.node(&NodeName(node.name.clone()));
+        known.connected && known.missing_capabilities.contains(&Capability::Update)
+    };
+    let no_rollout = spec.members().any(|it| too_old(&it.config));
+    let mut lacking: BTreeMap<(Remedy, String), Vec<&str>> = BTreeMap::new();
+    updates::each_lacking(record, |setting, node, reach| {
+        let is_away = !node.member && !facts.node(&NodeName(node.name.clone())).connected;
+        let remedy = match reach {
+            Reach::Join => Remedy::ReplaceNodes,
+            Reach::Server | Reach::Node if no_rollout || too_old(node) => Remedy::UpgradeAgents,
+            Reach::Node if is_away => Remedy::AwaitNodes,
+            Reach::Nothing | Reach::Server | Reach::Node => return,
+        };
+        lacking
+            .entry((remedy, setting.to_owned()))
+            .or_default()
+            .push(&node.name);
+    });
+    for node in in_effect.images.0.iter().flat_map(|(_, nodes)| nodes) {
+        if keeps_images(spec, facts, node) {
+            let key = (Remedy::UpgradeAgents, IMAGES.to_owned());
+            lacking.entry(key).or_default().push(node);
+        }
+    }
+    let bootstrap = in_effect.bootstrap.as_ref().unwrap_or(&documents);
+    for setting in settings::differences(bootstrap, &documents) {
+        let done_by_hand =
+            settings::is_true(&documents, setting) && is_deleted(setting, components);
+        let disables = ADDONS_DISABLED.iter().any(|it| it.0 == setting)
+            && settings::is_true(&documents, setting);
+        let remedy = match disables || setting.starts_with(BOOTSTRAP_TOKENS) {
+            true => Some(Remedy::ClusterObjects),
+            false => no_rollout.then_some(Remedy::UpgradeAgents),
+        };
+        if let Some(remedy) = remedy.filter(|_| reach::is_cluster_wide(setting) && !done_by_hand) {
+            lacking.entry((remedy, setting.to_owned())).or_default();
+        }
+    }
+    let mut by_nodes: BTreeMap<(Remedy, Vec<&str>), Vec<&str>> = BTreeMap::new();
+    for ((remedy, setting), nodes) in &mut lacking {
+        nodes.sort_unstable();
+        by_nodes
+            .entry((*remedy, nodes.clone()))
+            .or_default()
+            .push(setting);
+    }
+    let entries = by_nodes.into_iter();
+    let entries = entries.map(|((remedy, nodes), settings)| entry(remedy, &settings, &nodes));
+    entries.collect()
+}
+
+/// Whether this setting disables an add-on that the agents no longer find in the cluster.
+fn is_deleted(setting: &str, components: &[CheckLine]) -> bool {
+    let mut findings = components.iter().filter_map(|line| line.finding.as_ref());
+    findings.any(|finding| {
+        let (mut addons, problem) = (ADDONS_DISABLED.iter(), finding.problem.as_ref());
+        addons.any(|it| it.0 == setting && finding.name == it.1)
+            && problem.is_some_and(|it| it.what == NOT_INSTALLED)
+    })
+}
+
+/// Like [`of`], with the node lists truncated for an operation's record.
+pub fn abridged(
+    record: &ClusterRecord,
+    facts: &Facts,
+    components: &[CheckLine],
+) -> Vec<PendingSettings> {
+    let mut pending = of(record, facts, components);
+    for entry in &mut pending {
+        entry.nodes.truncate(NODES_KEPT);
+    }
+    pending
+}
+
+fn entry(remedy: Remedy, settings: &[&str], nodes: &[&str]) -> PendingSettings {
+    let location = match nodes {
+        [] => "any node".to_owned(),
+        _ => at_most(MAX_NAMES, nodes),
+    };
+    let next = match remedy {
+        Remedy::ReplaceNodes => {
+            "A node takes these settings only when it joins. Replace these nodes one at a time (quorate node replace NODE), or change the \
+             file back"
+        }
+        Remedy::ClusterObjects => {
+            "quorate never deletes kube-proxy or CoreDNS, and creates bootstrap tokens only at bootstrap. Change them with kubectl"
+        }
+        Remedy::UpgradeAgents => {
+            "The agents of these nodes or of the control planes are too old to roll this out. Upgrade quorate-agent on them, then \
+             apply the cluster file again"
+        }
+        Remedy::AwaitNodes => {
+            "These workers are unreachable. The coordinator updates them when they return"
+        }
+    };
+    let listed = at_most(MAX_NAMES, settings);
+    let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();
+    PendingSettings {
+        message: format!("not in effect on {location}: {listed}. {next}"),
+        settings: owned(settings),
+        nodes: owned(nodes),
+    }
+}
