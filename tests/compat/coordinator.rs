@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fs;
 use std::net::TcpListener;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, SystemTime};
 
@@ -30,13 +30,18 @@ impl Coordinator {
         fs::remove_dir_all(&folder)?;
         fs::rename(release.path("coordinator/var/lib/quorate/store"), &folder)?;
         // A coordinator refuses a state that carries the ID of another machine.
-        tokio::runtime::Runtime::new()?.block_on(async {
-            let store = Store::open(&folder)?;
-            let unclaim = Transaction::new().delete(Key::meta("machine"));
-            store.commit(unclaim).await?;
-            store.close().await;
-            anyhow::Ok(())
-        })?;
+        commit(&folder, Transaction::new().delete(Key::meta("machine")))?;
+        Self::serve(release, &address)
+    }
+
+    /// As if quorate had been upgraded at the time of the backup. A restore would end the work in progress.
+    pub fn on_records(release: Release, mut backup: Backup) -> Result<Self> {
+        let address = free_address()?;
+        run(&mut install(&release, "init", &address)?)?;
+        let folder = release.path("state/store");
+        fs::remove_dir_all(&folder)?;
+        backup.records.remove("meta/machine");
+        commit(&folder, backup.transaction()?)?;
         Self::serve(release, &address)
     }
 
@@ -89,6 +94,15 @@ impl Drop for Coordinator {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+fn commit(folder: &Path, change: Transaction) -> Result<()> {
+    tokio::runtime::Runtime::new()?.block_on(async {
+        let store = Store::open(folder)?;
+        store.commit(change).await?;
+        store.close().await;
+        Ok(())
+    })
 }
 
 /// Puts a new CA into the backup's header, updates the checksums, and restores it.

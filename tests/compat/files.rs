@@ -16,6 +16,8 @@ use quorate_agent::state::journal;
 use quorate_agent::state::journal::Journal;
 use quorate_agent::state::rollback::{Part, Rollback};
 use quorate_agent::state::{markers, written_files};
+use quorate_daemon::application::record::{Change, Draft, change_key, draft_key, ready_key};
+use quorate_installer::deployment::Deployment;
 use quorate_proto::v1::{ArtifactRef, SnapshotInfo};
 use quorate_setup::context_file::ContextFile;
 use quorate_setup::coordinators::local::Local;
@@ -40,6 +42,10 @@ fn check_record(key: &str, old: &Value) -> Result<()> {
         ["finding", of, id] => (Key::finding(of, id), round_trip::<FindingsRecord>(old)),
         ["history", id] => (Key::history(id), round_trip::<History>(old)),
         ["join", id] => (Key::join(id), round_trip::<JoinRecord>(old)),
+        ["meta", "application-change"] => (change_key(), round_trip::<Change>(old)),
+        ["meta", "application-cluster"] => (Key::application_cluster(), round_trip::<String>(old)),
+        ["meta", "application-draft"] => (draft_key(), round_trip::<Draft>(old)),
+        ["meta", "application-ready"] => (ready_key(), round_trip::<Deployment>(old)),
         ["meta", "coordinators"] => (Key::meta("coordinators"), round_trip::<Coordinators>(old)),
         ["meta", id] => (Key::meta(id), Ok(())),
         ["node", id] => (Key::node(id), round_trip::<NodeRecord>(old)),

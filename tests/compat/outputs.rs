@@ -1,7 +1,7 @@
 //! Today's `-o json` outputs have the fields, values and exit codes of the releases'.
 
 use crate::coordinator::{Coordinator, restore};
-use crate::release::{Release, V0_1, V0_2, V0_3, each, json, name, round_trip};
+use crate::release::{Release, V0_1, V0_2, V0_3, V0_4, each, json, name, round_trip};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_proto::v1;
 use quorate_tests::lab::eventually;
@@ -25,7 +25,7 @@ const OF_THE_MACHINE: [(&str, &str); 8] = [
 
 /// Like [`crate::release::contains`], but messages may be reworded and lists may have more entries. Fields that `changing` names
 /// as `PATH` or `PATH=OLD` only have to keep their type.
-fn resembles(old: &Value, new: &Value, path: &str, changing: &[&str]) -> Result<()> {
+pub fn resembles(old: &Value, new: &Value, path: &str, changing: &[&str]) -> Result<()> {
     let is_message = |it: &Value| it.as_str().is_some_and(|text| text.contains(' '));
     let may_change = || changing.contains(&path) || changing.contains(&&*format!("{path}={old}"));
     match (old, new) {
@@ -99,12 +99,21 @@ fn replay(coordinator: &Coordinator, folder: &str, changing: &[&str]) -> Result<
 fn the_old_state_gives_the_same_outputs() -> Result<()> {
     each(|release| {
         let coordinator = Coordinator::on_state(release)?;
-        let changing = [".epoch", ".version", r#".tokens.state="live""#];
+        let changing = [
+            ".epoch",
+            ".version",
+            ".quorate_version",
+            r#".tokens.state="live""#,
+        ];
         replay(&coordinator, "stored", &changing)?;
 
         // A plan shows a higher revision if today's code reads the same cluster file differently.
         let records = coordinator.release.backup("final")?.records;
-        for (file, key) in [("etcd", "cluster/prod"), ("kubeadm", "cluster/kube")] {
+        for (file, key) in [
+            ("etcd", "cluster/prod"),
+            ("kubeadm", "cluster/kube"),
+            ("wiki", "cluster/wiki"),
+        ] {
             let Some(record) = records.get(key) else {
                 continue;
             };
@@ -117,7 +126,12 @@ fn the_old_state_gives_the_same_outputs() -> Result<()> {
 
 #[test]
 fn a_restored_backup_gives_the_same_outputs() -> Result<()> {
-    for (commit, backup) in [(V0_1, "recovery"), (V0_2, "updating"), (V0_3, "rotating")] {
+    for (commit, backup) in [
+        (V0_1, "recovery"),
+        (V0_2, "updating"),
+        (V0_3, "rotating"),
+        (V0_4, "updating"),
+    ] {
         let coordinator = Coordinator::on_backup(Release::unpack(commit)?, backup)?;
         let changing = [".epoch", ".version", ".tokens.state"];
         // The restore ends the operation that was running.

@@ -2,9 +2,10 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use quorate_state::ClusterRecord;
+use quorate_store::Transaction;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, from_value};
+use serde_json::{Value, from_value, json};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,11 +16,12 @@ use tempfile::TempDir;
 pub const V0_1: &str = "c6bafd5";
 pub const V0_2: &str = "67d21198";
 pub const V0_3: &str = "c47807a7";
+pub const V0_4: &str = "718503ae";
 
 /// Runs the test on the data of each release.
 pub fn each(test: impl Fn(Release) -> Result<()>) -> Result<()> {
     let run = |commit| test(Release::unpack(commit)?).context(commit);
-    [V0_1, V0_2, V0_3].into_iter().try_for_each(run)
+    [V0_1, V0_2, V0_3, V0_4].into_iter().try_for_each(run)
 }
 
 /// An unpacked copy of a release's data, which a test may change.
@@ -88,6 +90,14 @@ impl Backup {
         let records: BTreeMap<_, _> = lines.filter_map(record).collect();
         ensure!(header["records"] == records.len(), "records are missing");
         Ok(Backup { header, records })
+    }
+
+    pub fn transaction(&self) -> Result<Transaction> {
+        let mut all = Transaction::new();
+        for (key, value) in &self.records {
+            all = all.put(from_value(json!(key))?, value);
+        }
+        Ok(all)
     }
 
     pub fn cluster(&self, name: &str) -> Result<ClusterRecord> {

@@ -1,7 +1,7 @@
 //! An upgrade of quorate changes nothing in a cluster whose file is unchanged. If a digest changed, that step would be repeated on every node.
 
 use crate::outputs::undecorate;
-use crate::release::{Release, V0_1, V0_2, V0_3, contains, json, name};
+use crate::release::{Release, V0_1, V0_2, V0_3, V0_4, contains, json, name};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use quorate_access::sessions::Share;
 use quorate_artifacts::Artifacts;
@@ -15,7 +15,7 @@ use quorate_proto::v1::{
 };
 use quorate_state::artifacts::ArtifactChooser;
 use quorate_state::{ClusterRecord, desired, updates};
-use quorate_store::{SimulatedDisk, Store, Transaction};
+use quorate_store::{SimulatedDisk, Store};
 use serde_json::{Value, from_value, json, to_value};
 use std::fs;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -87,6 +87,7 @@ async fn upgrade(
     let (version, protocol) = match release.commit {
         V0_2 => ("0.2.0", 7),
         V0_3 => ("0.3.0", 11),
+        V0_4 => ("0.4.0", 12),
         other => bail!("{other} has no reports"),
     };
     let (mut agents, mut reported_ms) = (Vec::new(), 0);
@@ -108,11 +109,7 @@ async fn upgrade(
     let store = Arc::new(Store::simulated(&SimulatedDisk::new(Box::new(|_, _| {
         Duration::ZERO
     }))));
-    let mut all = Transaction::new();
-    for (key, value) in &records {
-        all = all.put(from_value(json!(key))?, value);
-    }
-    store.commit(all).await?;
+    store.commit(release.backup(backup)?.transaction()?).await?;
     let artifacts = Artifacts::open(release.path("artifacts"), Arc::clone(&store))?;
     let artifacts = ArtifactChooser::new(Arc::new(artifacts), Arc::clone(&store));
 
@@ -159,6 +156,9 @@ async fn the_unchanged_file_plans_nothing_and_no_order_is_sent() -> Result<()> {
         (V0_2, "adopted", "adopted.yaml"),
         (V0_3, "final", "kubeadm.yaml"),
         (V0_3, "standbys", "kubeadm.yaml"),
+        (V0_4, "updated", "updated.yaml"),
+        (V0_4, "final", "wiki.yaml"),
+        (V0_4, "highly-available", "highly-available.yaml"),
     ] {
         let release = Release::unpack(commit)?;
         let (plan, ordered) = upgrade(&release, backup, file).await?;
@@ -169,7 +169,7 @@ async fn the_unchanged_file_plans_nothing_and_no_order_is_sent() -> Result<()> {
             "{plan:#?}"
         );
         ensure!(plan.pending_settings.is_empty(), "{plan:#?}");
-        ensure!(plan.revision == release.backup(backup)?.cluster("kube")?.revision);
+        ensure!(plan.revision == release.backup(backup)?.cluster(&plan.cluster)?.revision);
     }
     Ok(())
 }

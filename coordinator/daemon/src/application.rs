@@ -10,7 +10,7 @@ mod draft;
 mod failures;
 mod high_availability;
 mod plan;
-mod record;
+pub mod record;
 mod requirements;
 mod status;
 mod steps;

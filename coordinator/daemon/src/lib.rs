@@ -7,7 +7,7 @@
 //! - `registry` turns pushes into artifacts.
 //! - `coordinators` adds, removes and upgrades the coordinators.
 
-mod application;
+pub mod application;
 mod console;
 mod coordinators;
 mod metrics;
