@@ -1,7 +1,10 @@
 //! Caches directories that are slow to create, for all labs and later runs.
 
-use std::fs;
+use std::cmp::Reverse;
+use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use anyhow::{Context, Result};
 
@@ -9,6 +12,7 @@ use super::layout::{Layout, digest};
 use super::lock;
 
 const DIGEST_DIGITS: usize = 16;
+const UNFINISHED: &str = "unfinished";
 
 /// The directory for this kind and key. If it does not exist, `make` fills an empty one, which is renamed into place
 /// only on success.
@@ -21,7 +25,7 @@ pub fn folder(kind: &str, key: &[&str], make: impl FnOnce(&Path) -> Result<()>) 
     if folder.is_dir() {
         return Ok(folder);
     }
-    let unfinished = folder.with_extension("unfinished");
+    let unfinished = folder.with_extension(UNFINISHED);
     if unfinished.exists() {
         fs::remove_dir_all(&unfinished)?;
     }
@@ -32,39 +36,97 @@ pub fn folder(kind: &str, key: &[&str], make: impl FnOnce(&Path) -> Result<()>) 
     Ok(folder)
 }
 
-/// Like [`folder`], for large directories whose key changes often. A new one replaces all others of its kind.
-pub fn only_folder(
-    kind: &str,
-    key: &[&str],
-    make: impl FnOnce(&Path) -> Result<()>,
-) -> Result<PathBuf> {
-    folder(kind, key, |new| {
-        // Another kind's name may begin with this one's, but it does not go on with a digest.
-        let is_digest =
-            |rest: &str| rest.len() == DIGEST_DIGITS && u64::from_str_radix(rest, 16).is_ok();
-        remove(kind, is_digest)?;
-        make(new)
-    })
+/// Large directories whose keys change often. Each name has one of them, and only the most recently used are kept.
+pub struct Recent {
+    pub kind: &'static str,
+    pub kept: usize,
 }
 
-/// Deletes the directories of this kind, and of the kinds that begin with it and a hyphen.
-pub fn remove_all(kind: &str) -> Result<()> {
-    remove(kind, |_| true)
+impl Recent {
+    /// Like [`folder`].
+    pub fn folder(
+        &self,
+        name: &str,
+        key: &[&str],
+        make: impl FnOnce(&Path) -> Result<()>,
+    ) -> Result<PathBuf> {
+        let kind = format!("{}-{name}", self.kind);
+        let found = folder(&kind, key, |new| {
+            let mut others = self.finished()?;
+            others.sort_by_key(|other| Reverse(other.used));
+            let (replaced, others): (Vec<_>, _) =
+                others.into_iter().partition(|other| other.kind == kind);
+            let surplus = others.iter().skip(self.kept - 1);
+            replaced
+                .iter()
+                .chain(surplus)
+                .try_for_each(Finished::remove)?;
+            make(new)
+        })?;
+        File::open(&found)?.set_modified(SystemTime::now())?;
+        Ok(found)
+    }
+
+    pub fn clear(&self) -> Result<()> {
+        self.finished()?.iter().try_for_each(Finished::remove)
+    }
+
+    fn finished(&self) -> Result<Vec<Finished>> {
+        let mut found = Vec::new();
+        for entry in fs::read_dir(Layout::from_env()?.home())
+            .into_iter()
+            .flatten()
+        {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            let kind = kind_of(&name).filter(|kind| kind.split('-').next() == Some(self.kind));
+            if let Some(kind) = kind {
+                found.push(Finished {
+                    kind: kind.to_owned(),
+                    used: entry.metadata()?.modified()?,
+                    path: entry.path(),
+                });
+            }
+        }
+        Ok(found)
+    }
 }
 
-/// `matches` gets the rest of a directory's name.
-fn remove(kind: &str, matches: impl Fn(&str) -> bool) -> Result<()> {
-    let prefix = format!("{kind}-");
-    for entry in fs::read_dir(Layout::from_env()?.home())
-        .into_iter()
-        .flatten()
-    {
-        let entry = entry?;
-        let name = entry.file_name();
-        let rest = name.to_str().and_then(|name| name.strip_prefix(&prefix));
-        if rest.is_some_and(&matches) && entry.file_type()?.is_dir() {
-            fs::remove_dir_all(entry.path())?;
+struct Finished {
+    kind: String,
+    used: SystemTime,
+    path: PathBuf,
+}
+
+impl Finished {
+    /// It is renamed first, so that an interruption leaves no half of it in use.
+    fn remove(&self) -> Result<()> {
+        let doomed = self.path.with_extension(UNFINISHED);
+        match fs::rename(&self.path, &doomed) {
+            // A test beside this one has removed it.
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            renamed => Ok(renamed.and_then(|()| fs::remove_dir_all(doomed))?),
         }
     }
-    Ok(())
+}
+
+/// `None` for a lock, and for a directory that is being made.
+fn kind_of(name: &str) -> Option<&str> {
+    let (kind, digest) = name.rsplit_once('-')?;
+    let is_digest = digest.len() == DIGEST_DIGITS && u64::from_str_radix(digest, 16).is_ok();
+    is_digest.then_some(kind)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_finished_directory_has_a_kind() {
+        let name = "saved-load-balancers-0ca8f13733b215a7";
+        assert_eq!(kind_of(name), Some("saved-load-balancers"));
+        assert_eq!(kind_of(&format!("{name}.{UNFINISHED}")), None);
+        assert_eq!(kind_of(&format!("{name}.lock")), None);
+        assert_eq!(kind_of("beside-1"), None);
+    }
 }

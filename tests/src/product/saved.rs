@@ -14,8 +14,11 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// The start of the names of the saved clusters' directories.
-const KIND: &str = "saved";
+/// A cluster takes up to 8 GB. Three tests may each use one at the same time, beside the production cluster and a checkpoint.
+const SAVED: cache::Recent = cache::Recent {
+    kind: "saved",
+    kept: 5,
+};
 const RECORD: &str = "fleet.json";
 /// A cluster is formed again at least this often, before its age starts renewals that no test expects.
 const LIFETIME_SECONDS: i64 = 7 * 24 * 3600;
@@ -49,7 +52,7 @@ pub fn is_enabled() -> bool {
 
 /// Deletes all saved clusters.
 pub fn forget() -> Result<()> {
-    cache::remove_all(KIND)
+    SAVED.clear()
 }
 
 /// A copy of the fleet that `form` makes, once it runs as it did when it was saved.
@@ -72,9 +75,7 @@ pub fn fleet<T: Borrow<Fleet>>(
         include_str!("saved.rs").to_owned(),
     ];
     let key = [key, &common.each_ref().map(String::as_str)].concat();
-    let folder = cache::only_folder(&format!("{KIND}-{name}"), &key, |folder| {
-        save(form()?.borrow(), folder)
-    })?;
+    let folder = SAVED.folder(name, &key, |folder| save(form()?.borrow(), folder))?;
     let hint = "the saved cluster has not come back; `tests/run lab forget` deletes it";
     boot(&folder, packages).context(hint)
 }
