@@ -153,7 +153,10 @@ async fn answer(
     let answered = collection(&method, &path, &body, &mut objects);
     let (status, value) = answered.unwrap_or_else(|| match (method, objects.get_mut(whole)) {
         (_, None) => (404, json!({"message": "not found"})),
-        (Method::PATCH | Method::DELETE, Some(object)) if uid_differs(object, &body) => {
+        (Method::PATCH, Some(object)) if uid_differs(object, &body) => {
+            (422, json!({"message": "metadata.uid: field is immutable"}))
+        }
+        (Method::DELETE, Some(object)) if uid_differs(object, &body) => {
             (409, json!({"message": "another uid"}))
         }
         (Method::PATCH | Method::PUT, Some(object)) => change(object, &body),
@@ -180,6 +183,9 @@ fn collection(
             true => path.to_owned(),
             false => format!("{path}/{}", body["metadata"]["name"].as_str()?),
         };
+        if body["kind"] != "Eviction" && objects.contains_key(&path) {
+            return Some((409, json!({"message": "already exists"})));
+        }
         objects.insert(path, body.clone());
         return Some((201, body.clone()));
     }
