@@ -71,14 +71,20 @@ impl Secrets {
 
     /// For a text with quorate's own words. The shortest secrets are masked only where a value stands.
     pub fn mask(&self, text: &str) -> String {
-        self.replace(text, |found| {
+        let found = self.find(text, |found| {
             found.len() >= MASKED_IN_WORDS_BYTES || is_value(text, found)
-        })
+        });
+        with_masks(text, found)
     }
 
     /// For the output of a program that was given the secrets. However short they are, none of them stays.
     pub fn mask_output(&self, text: &str) -> String {
-        self.replace(text, |_| true)
+        with_masks(text, self.find_in_output(text))
+    }
+
+    /// The parts that [`Self::mask_output`] replaces.
+    pub fn find_in_output(&self, text: &str) -> Vec<Range<usize>> {
+        self.find(text, |_| true)
     }
 
     pub fn mask_problem(&self, problem: &mut Problem) {
@@ -94,7 +100,7 @@ impl Secrets {
     }
 
     /// All secrets are looked for in the original text, because they may overlap.
-    fn replace(&self, text: &str, counts: impl Fn(&Range<usize>) -> bool) -> String {
+    fn find(&self, text: &str, counts: impl Fn(&Range<usize>) -> bool) -> Vec<Range<usize>> {
         let mut found = Vec::new();
         for form in &self.declared {
             found.extend(occurrences(text, form).filter(&counts));
@@ -108,7 +114,7 @@ impl Secrets {
         found.extend(self.remnants(text));
         // A text may be masked again, and a secret may be a part of the mask.
         found.extend(occurrences(text, MASK));
-        with_masks(text, found)
+        found
     }
 
     /// What is left of a secret where the text was cut, or redacted in part, by someone who did not know the secret.

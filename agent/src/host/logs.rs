@@ -12,7 +12,7 @@ mod tests;
 pub use journal::{Unit, read as journal};
 pub use known::known_secrets;
 pub use pods::{Attempt, Container, read as container};
-pub use redact::{redact, redact_flag, redact_value};
+pub use redact::{redact, redact_flag, redact_output, redact_value};
 
 use quorate_proto::mask::CUT;
 pub use quorate_proto::v1::LogLine as Line;

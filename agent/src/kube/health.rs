@@ -13,7 +13,7 @@ pub mod nodes;
 pub mod pod;
 pub mod workload;
 
-use crate::host::logs::redact;
+use crate::host::logs::redact_output;
 use quorate_proto::mask::{GAP, Secrets};
 
 /// Log lines quoted in an error.
@@ -21,9 +21,9 @@ pub const QUOTED_LINES: usize = 8;
 /// Longer log lines are cut. Go programs put the reason for a failure at the end of the line, so the middle is dropped.
 const QUOTED_CHARS: usize = 600;
 
-/// Like [`quote`], for the raw output of a program. The known secrets go first, because neither half of one may be recognized.
+/// Like [`quote`], for the raw output of a program. Secrets go before a line is shortened, because neither half of one may be recognized.
 pub fn quote_output(lines: &[String], secrets: &Secrets) -> String {
-    let text = redact(&secrets.mask_output(&lines.join("\n")));
+    let text = redact_output(&lines.join("\n"), secrets);
     quote(&Vec::from_iter(text.lines().map(str::to_owned)))
 }
 

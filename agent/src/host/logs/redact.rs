@@ -5,7 +5,7 @@ mod structure;
 
 pub use structure::{redact_flag, redact_value};
 
-use quorate_proto::mask::{MASK, with_masks};
+use quorate_proto::mask::{MASK, Secrets, with_masks};
 use std::ops::Range;
 
 /// Endings of the names of secret values, in lower case and without dashes or underscores.
@@ -36,6 +36,19 @@ pub fn redact(text: &str) -> String {
     lines.join("\n")
 }
 
+/// Also masks the known secrets. Both kinds are looked for in the original text, because a known value may be the name in front of another
+/// secret, and a part of a known one may be all that its form gives away.
+pub fn redact_output(text: &str, known: &Secrets) -> String {
+    let mut secrets = known.find_in_output(text);
+    let (mut redactor, mut start) = (Redactor::default(), 0);
+    for line in text.split('\n') {
+        let found = redactor.find(line).into_iter();
+        secrets.extend(found.map(|secret| start + secret.start..start + secret.end));
+        start += line.len() + 1;
+    }
+    with_masks(text, secrets)
+}
+
 /// Redacts consecutive lines. It has state because a PEM key spans several lines.
 #[derive(Default)]
 pub(super) struct Redactor {
@@ -44,8 +57,12 @@ pub(super) struct Redactor {
 
 impl Redactor {
     pub fn line(&mut self, line: &str) -> String {
+        with_masks(line, self.find(line))
+    }
+
+    fn find(&mut self, line: &str) -> Vec<Range<usize>> {
         if self.in_key && line.trim().bytes().all(is_base64) {
-            return MASK.to_owned();
+            return Vec::from_iter(std::iter::once(0..line.len()));
         }
         self.in_key = false;
         let mut secrets = self.private_keys(line);
@@ -55,7 +72,7 @@ impl Redactor {
         }
         secrets.extend(runs(line, is_base64).filter(|run| is_key_material(&line[run.clone()])));
         secrets.extend(url_passwords(line));
-        with_masks(line, secrets)
+        secrets
     }
 
     /// The bodies of PEM private keys that start in this line.
@@ -236,6 +253,15 @@ mod tests {
             assert_eq!(redact(raw), expected.replace('#', MASK));
             assert_eq!(redact(&redact(raw)), redact(raw));
         }
+    }
+
+    #[test]
+    fn a_known_value_does_not_hide_the_name_of_another_secret() {
+        let mut known = Secrets::default();
+        known.suspect("password");
+        known.declare("two words");
+        let redacted = redact_output("start\n+ DB_password=hunter2\ntoken=two words", &known);
+        assert_eq!(redacted, "start\n+ DB_#=#\ntoken=#".replace('#', MASK));
     }
 
     #[test]
