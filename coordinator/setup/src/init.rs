@@ -6,7 +6,7 @@ mod ownership;
 mod privileges;
 pub mod standby;
 
-pub use folders::{make_config_folder, make_state_folder, open_config_folder};
+pub use folders::{CONFIG_DIR, make_config_folder, make_state_folder, open_config_folder};
 pub use privileges::as_owner;
 pub(crate) use privileges::with_owner;
 

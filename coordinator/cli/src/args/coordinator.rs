@@ -6,8 +6,7 @@ use quorate_text::units::parse_duration;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The configuration directory that the systemd unit reads.
-pub const CONFIG_DIR: &str = "/etc/quorate";
+pub use quorate_setup::init::CONFIG_DIR;
 
 pub const STATE_DIR: &str = "/var/lib/quorate";
 pub const CONFIG_FILE: &str = "/etc/quorate/coordinator.yaml";
