@@ -11,9 +11,9 @@ use quorate_system::files::problem;
 use quorate_text::error_chain;
 use reqwest::{StatusCode, header};
 use sha2::{Digest, Sha256};
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, Seek, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::time::Duration;
@@ -52,12 +52,17 @@ impl<'a> Cache<'a> {
     }
 
     pub fn open(streams: &'a Streams, folder: PathBuf) -> Result<Self, Problem> {
-        // Images and charts may come from private registries.
+        // Images and charts may come from private registries. The scratch directory gets charts' values, and an existing cache may be open.
+        let private = Permissions::from_mode(0o700);
         let scratch = std::fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(folder.join("blobs"))
-            .and_then(|()| tempfile::tempdir_in(&folder));
+            .and_then(|()| {
+                tempfile::Builder::new()
+                    .permissions(private)
+                    .tempdir_in(&folder)
+            });
         let scratch = scratch.map_err(|error| {
             problem("create", &folder, &error).next("set XDG_CACHE_HOME to a writable directory")
         })?;

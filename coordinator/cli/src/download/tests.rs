@@ -19,6 +19,17 @@ pub fn cache(folder: &Path) -> Cache<'static> {
     Cache::open(&QUIET, folder.join("cache")).unwrap()
 }
 
+#[test]
+fn scratch_files_are_private_in_a_cache_that_is_not() {
+    use std::os::unix::fs::MetadataExt;
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join("cache")).unwrap();
+    let cache = cache(folder.path());
+    let file = cache.write_scratch("values.yaml", b"").unwrap();
+    let scratch = file.ancestors().nth(2).unwrap();
+    assert_eq!(scratch.metadata().unwrap().mode() & 0o777, 0o700);
+}
+
 /// `respond` gets the server's address and a request, and returns a status and a body, of which at most `limit` bytes are sent.
 pub async fn web_server(
     limit: usize,
