@@ -93,8 +93,9 @@ impl Secrets {
         }
     }
 
-    pub fn mask_result(&self, result: &mut OrderResult) {
-        for text in result.texts_mut() {
+    /// A text that is only a node's name stays, because a finding belongs to that node by it. Every role sees those names anyway.
+    pub fn mask_result(&self, result: &mut OrderResult, is_node: impl Fn(&str) -> bool) {
+        for text in result.texts_mut().filter(|text| !is_node(text)) {
             *text = self.mask(text);
         }
     }

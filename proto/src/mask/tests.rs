@@ -85,6 +85,17 @@ fn secrets_may_overlap_each_other_and_the_mask() {
 }
 
 #[test]
+fn a_result_keeps_the_name_of_its_node() {
+    let mut result = OrderResult {
+        problem: Some(Problem::unlisted("failed", "-pwiki").at("wiki-1")),
+        ..OrderResult::default()
+    };
+    declared("wiki").mask_result(&mut result, |text| text == "wiki-1");
+    let problem = result.problem.unwrap();
+    assert_eq!([problem.what, problem.r#where], ["-p[redacted]", "wiki-1"]);
+}
+
+#[test]
 fn a_suspected_value_stays_in_a_name() {
     let mut secrets = Secrets::default();
     secrets.suspect("webapp");

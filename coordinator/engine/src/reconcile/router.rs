@@ -60,7 +60,8 @@ fn masked(shared: &Shared, mut event: AgentEvent) -> AgentEvent {
         }
         AgentEvent::Done(node, done, ..) => {
             if let Some(result) = &mut done.result {
-                shared.secrets_on(node).mask_result(result);
+                let is_node = |text: &str| shared.cluster_of(text).is_some();
+                shared.secrets_on(node).mask_result(result, is_node);
             }
         }
         AgentEvent::Connected(..) | AgentEvent::Disconnected(_) | AgentEvent::Reported(_) => {}
