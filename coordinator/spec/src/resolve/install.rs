@@ -54,7 +54,7 @@ impl Resolver<'_> {
         {
             self.report(
                 "kubernetes.addons",
-                "the add-ons are larger than 4 MiB in total; apply large ones with kubectl or helm",
+                "the add-ons are larger than 4 MiB in total; list what a chart does not need in its .helmignore, or apply large ones with kubectl or helm",
             );
         }
         manifests

@@ -2,6 +2,7 @@
 
 use crate::server::status::to_status;
 use crate::server::{Caller, Components};
+use quorate_proto::action::APPLY_MANIFESTS;
 use quorate_proto::coordinators::{agent_status, machine};
 use quorate_proto::limits::{LOG_LINES, LOG_READERS};
 use quorate_proto::v1::{Code, LogComponent, LogPage, LogQuery, Problem, ReadLogsRequest};
@@ -166,9 +167,21 @@ pub async fn page(parts: &Components, node: &str, query: LogQuery) -> Result<Log
     // The agent does not have the application's secrets, which the kubelet may quote.
     let secrets = parts.application.secrets()?;
     for line in &mut page.lines {
-        line.text = secrets.mask(&line.text);
+        line.text = secrets.mask(without_addon_cause(&line.text));
     }
     Ok(page)
+}
+
+/// Up to 0.4.0, an agent logged a failure of the add-ons as `CODE: WHAT: CAUSE`. The cause quotes an application's log, which is for admins.
+fn without_addon_cause(line: &str) -> &str {
+    let Some((fields, reason)) = line.split_once(" reason=") else {
+        return line;
+    };
+    let is_of_addons = fields.contains(&format!(" kind={APPLY_MANIFESTS} "));
+    match reason.match_indices(": ").nth(1) {
+        Some((cause, _)) if is_of_addons => &line[..line.len() - reason.len() + cause],
+        _ => line,
+    }
 }
 
 fn validate(parts: &Components, request: &ReadLogsRequest) -> Result<(), Problem> {
@@ -211,4 +224,21 @@ fn away(node: &str, cause: String) -> Problem {
 
 fn stopping() -> Problem {
     Problem::new(Code::UnavailableCoordinator, "the coordinator is stopping")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_agents_log_quotes_no_application() {
+        let line = |kind: &str| {
+            format!(r#"order finished kind={kind} outcome=failed reason="crash-loop: web fails"#)
+        };
+        let with_cause = |kind: &str| line(kind) + r#": + mysql: denied""#;
+        let of_addons = with_cause(APPLY_MANIFESTS);
+        assert_eq!(without_addon_cause(&of_addons), line(APPLY_MANIFESTS));
+        let of_another_order = with_cause("install");
+        assert_eq!(without_addon_cause(&of_another_order), of_another_order);
+    }
 }
