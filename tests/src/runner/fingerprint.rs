@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// What any step may run or read, beside the packages and its own module.
 const SHARED: [&str; 7] = [
@@ -34,7 +34,9 @@ impl Fingerprints {
             add_package(&mut digest, package)?;
         }
         for path in SHARED {
-            add_files(&mut digest, &root().join(path))?;
+            for file in files_at(&root().join(path))? {
+                digest.update(read(&file)?);
+            }
         }
         let variables = std::env::vars_os()
             .map(|(name, value)| format!("{}={}", name.to_string_lossy(), value.to_string_lossy()));
@@ -45,16 +47,16 @@ impl Fingerprints {
         Ok(Fingerprints(digest))
     }
 
-    /// Adds the modules of the test, of the step and of the steps that it needs.
+    /// Adds the modules of the test, of the step and of the steps that it needs, and those that they import.
     pub fn of(&self, test: &Test, step: usize) -> Result<String> {
         let steps = &test.body.steps;
         let needs = steps[step].needs.iter().map(|need| steps[*need].path);
         let functions = needs.chain([test.path, steps[step].path]);
         let mut digest = self.0.clone();
-        for module in BTreeSet::from_iter(functions.map(module_of)) {
-            let folder = root().join("tests/it").join(module);
-            add_files(&mut digest, &folder.with_extension("rs"))?;
-            add_files(&mut digest, &folder)?;
+        for module in with_imported(functions.map(module_of).collect())? {
+            for file in files_of(&module)? {
+                digest.update(read(&file)?);
+            }
         }
         Ok(hex::encode(&digest.finalize()[..8]))
     }
@@ -65,6 +67,43 @@ fn module_of(function: &str) -> String {
     let segments = Vec::from_iter(function.split("::").skip(1));
     let depth = segments.len().saturating_sub(1).min(2);
     segments[..depth].join("/")
+}
+
+/// Adds each module of the same folder that one of these imports, directly or not.
+fn with_imported(mut waiting: Vec<String>) -> Result<BTreeSet<String>> {
+    let mut modules = BTreeSet::new();
+    while let Some(module) = waiting.pop() {
+        if !modules.insert(module.clone()) {
+            continue;
+        }
+        let Some((folder, _)) = module.split_once('/') else {
+            continue;
+        };
+        for file in files_of(&module)? {
+            let source = String::from_utf8_lossy(&read(&file)?).into_owned();
+            let siblings = imported_words(&source).map(|word| format!("{folder}/{word}"));
+            waiting.extend(siblings.filter(|sibling| path_of(sibling).is_file()));
+        }
+    }
+    Ok(modules)
+}
+
+fn imported_words(source: &str) -> impl Iterator<Item = &str> {
+    let imports = ["use super::", "use crate::"].into_iter();
+    let rests = imports.flat_map(|start| source.split(start).skip(1));
+    let paths = rests.filter_map(|rest| rest.split(';').next());
+    let paths = paths.filter(|path| !path.starts_with("support::"));
+    let words = paths.flat_map(|path| path.split(|c: char| !c.is_alphanumeric() && c != '_'));
+    words.filter(|word| !word.is_empty())
+}
+
+fn path_of(module: &str) -> PathBuf {
+    root().join("tests/it").join(module).with_extension("rs")
+}
+
+fn files_of(module: &str) -> Result<Vec<PathBuf>> {
+    let file = path_of(module);
+    Ok([files_at(&file)?, files_at(&file.with_extension(""))?].concat())
 }
 
 /// The package lists the digest of each of its files. Its scripts and fields come from `packaging/`.
@@ -78,17 +117,21 @@ fn add_package(digest: &mut Sha256, package: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Adds a file, or all files below a directory. A missing path adds nothing.
-fn add_files(digest: &mut Sha256, path: &Path) -> Result<()> {
+/// A file, or all files below a directory. A missing path has none.
+fn files_at(path: &Path) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
     if path.is_dir() {
         for entry in BTreeSet::from_iter(machine::files(path)?) {
-            add_files(digest, &entry)?;
+            files.extend(files_at(&entry)?);
         }
     } else if path.is_file() {
-        let content = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-        digest.update(content);
+        files.push(path.to_owned());
     }
-    Ok(())
+    Ok(files)
+}
+
+fn read(file: &Path) -> Result<Vec<u8>> {
+    fs::read(file).with_context(|| format!("cannot read {}", file.display()))
 }
 
 #[cfg(test)]
@@ -100,5 +143,13 @@ mod tests {
         assert_eq!(module_of("it::smoke::boots"), "smoke");
         assert_eq!(module_of("it::etcd::joins::dies"), "etcd/joins");
         assert_eq!(module_of("it::etcd::joins::storage::fills"), "etcd/joins");
+    }
+
+    #[test]
+    fn a_module_brings_those_that_it_imports() {
+        let modules = with_imported(vec!["three_control_planes/lifecycle".to_owned()]).unwrap();
+        assert!(modules.contains("three_control_planes/harm"));
+        assert!(modules.contains("three_control_planes/dead_nodes"));
+        assert!(!modules.contains("three_control_planes/zones"));
     }
 }
