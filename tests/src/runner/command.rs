@@ -1,6 +1,6 @@
 //! The command line of the host tests, which `tests/run` calls once it has built the packages.
 
-use super::fingerprint::Fingerprints;
+use super::fingerprint::{self, Fingerprints};
 use super::play::{AfterFailure, Audience, play};
 use super::results::{self, Outcome, Record};
 use super::schedule::{self, Part};
@@ -157,13 +157,14 @@ struct Recorder<'a> {
     test: &'a Test,
     commit: String,
     /// They are taken before the first step, because the sources may be edited meanwhile.
-    fingerprints: Vec<String>,
+    fingerprints: Vec<Option<String>>,
 }
 
 impl<'a> Recorder<'a> {
     fn new(test: &'a Test) -> Result<Self> {
-        let shared = Fingerprints::new(packages()?)?;
-        let fingerprints = (0..test.body.steps.len()).map(|step| shared.of(test, step));
+        let now = Fingerprints::new(packages()?)?.of_each_step(test)?;
+        let at_start = std::env::var(fingerprint::AT_START).ok();
+        let if_unchanged = |now| fingerprint::if_unchanged(now, at_start.as_deref());
         let root = root().to_string_lossy();
         let describe = [
             "describe",
@@ -176,7 +177,7 @@ impl<'a> Recorder<'a> {
         Ok(Recorder {
             test,
             commit: commit.unwrap_or_default().trim().to_owned(),
-            fingerprints: fingerprints.collect::<Result<_>>()?,
+            fingerprints: now.into_iter().map(if_unchanged).collect(),
         })
     }
 }
@@ -200,7 +201,9 @@ impl Audience for Recorder<'_> {
             seconds: took.as_secs(),
             ended: Timestamp::now(),
             commit: self.commit.clone(),
-            fingerprint: (!Layout::attach()).then(|| self.fingerprints[step].clone()),
+            fingerprint: self.fingerprints[step]
+                .clone()
+                .filter(|_| !Layout::attach()),
         })
     }
 }

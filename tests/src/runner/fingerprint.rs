@@ -24,6 +24,15 @@ const SETTINGS: [&str; 3] = ["QUORATE_KUBERNETES", "QUORATE_RELEASED", "QUORATE_
 /// No step depends on these files of a package, which change with every commit and every edit of the manual.
 const MANUALS: [&str; 2] = ["usr/share/doc/", "usr/share/man/"];
 
+/// The environment variable with the fingerprints that a test's steps had when the whole run began.
+pub(super) const AT_START: &str = "QUORATE_FINGERPRINTS_AT_START";
+
+/// A test may start hours after its program was built. If the step has changed since, the program does not run that change.
+pub(super) fn if_unchanged(now: String, at_start: Option<&str>) -> Option<String> {
+    let is_unchanged = at_start.is_none_or(|all| all.split(' ').any(|then| then == now));
+    is_unchanged.then_some(now)
+}
+
 /// The part that all steps share.
 pub(super) struct Fingerprints(Sha256);
 
@@ -45,6 +54,11 @@ impl Fingerprints {
             digest.update(setting);
         }
         Ok(Fingerprints(digest))
+    }
+
+    pub fn of_each_step(&self, test: &Test) -> Result<Vec<String>> {
+        let steps = 0..test.body.steps.len();
+        steps.map(|step| self.of(test, step)).collect()
     }
 
     /// Adds the modules of the test, of the step and of the steps that it needs, and those that they import.
@@ -143,6 +157,14 @@ mod tests {
         assert_eq!(module_of("it::smoke::boots"), "smoke");
         assert_eq!(module_of("it::etcd::joins::dies"), "etcd/joins");
         assert_eq!(module_of("it::etcd::joins::storage::fills"), "etcd/joins");
+    }
+
+    #[test]
+    fn a_step_that_was_edited_during_the_run_has_no_fingerprint() {
+        let kept = |now: &str, at_start| if_unchanged(now.to_owned(), at_start).is_some();
+        assert!(kept("0a", None));
+        assert!(kept("0a", Some("1b 0a")));
+        assert!(!kept("2c", Some("1b 0a")));
     }
 
     #[test]

@@ -65,7 +65,8 @@ pub(super) struct Record {
     pub ended: jiff::Timestamp,
     /// With a `+` if there were uncommitted changes.
     pub commit: String,
-    /// A run on kept hosts has none, because nothing says what happened to them before.
+    /// A run on kept hosts has none, because nothing says what happened to them before. Neither has a step that was edited
+    /// after the run began.
     pub fingerprint: Option<String>,
 }
 

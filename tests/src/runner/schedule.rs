@@ -1,9 +1,11 @@
 //! Divides the tests over machines, and runs those of one machine side by side, each in a process of its own.
 
+use super::fingerprint::{self, Fingerprints};
 use super::results;
 use super::select::Selection;
 use super::test::Test;
 use crate::lab::Layout;
+use crate::product::packages::packages;
 use anyhow::{Context, Result};
 use std::cmp::Reverse;
 use std::fs::{self, File};
@@ -68,12 +70,17 @@ struct Running<'a> {
 
 /// Starts each test, in the catalog's order, as soon as it fits beside the running ones, and prints its output when it ends.
 pub(super) fn run_all(selections: &[Selection<'_>]) -> Result<()> {
-    let mut waiting = Vec::from_iter(selections);
+    let fingerprints = Fingerprints::new(packages()?)?;
+    let mut waiting = Vec::new();
+    for selection in selections {
+        waiting.push((selection, fingerprints.of_each_step(selection.test)?));
+    }
     let mut running: Vec<Running<'_>> = Vec::new();
     while !waiting.is_empty() || !running.is_empty() {
         let free = Layout::LABS - running.iter().map(|job| job.test.labs).sum::<usize>();
-        if let Some(next) = waiting.iter().position(|next| next.test.labs <= free) {
-            running.push(start(waiting.remove(next))?);
+        if let Some(next) = waiting.iter().position(|(next, _)| next.test.labs <= free) {
+            let (selection, fingerprints) = waiting.remove(next);
+            running.push(start(selection, &fingerprints)?);
             continue;
         }
         std::thread::sleep(POLL);
@@ -87,7 +94,7 @@ pub(super) fn run_all(selections: &[Selection<'_>]) -> Result<()> {
     Ok(())
 }
 
-fn start<'a>(selection: &Selection<'a>) -> Result<Running<'a>> {
+fn start<'a>(selection: &Selection<'a>, fingerprints: &[String]) -> Result<Running<'a>> {
     let test = selection.test;
     let folder = results::folder().join("output");
     fs::create_dir_all(&folder)?;
@@ -102,6 +109,7 @@ fn start<'a>(selection: &Selection<'a>) -> Result<Running<'a>> {
     let mut command = Command::new("/proc/self/exe");
     command.args(["step", "--replay"]).args(selection.names());
     command.env(Layout::LABS_TAKEN, test.labs.to_string());
+    command.env(fingerprint::AT_START, fingerprints.join(" "));
     command.stdin(Stdio::null());
     command.stdout(file.try_clone()?).stderr(file);
     Ok(Running {
