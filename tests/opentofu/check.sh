@@ -71,7 +71,7 @@ expect "a replacement" complete! "destroy token create apply" apply -var workers
 cp terraform.tfstate earlier
 echo '{"resource": {"terraform_data": {"app": {"depends_on": ["module.cluster"], "lifecycle": {"create_before_destroy": true}}}}}' >app.tf.json
 for calls in "create attach" ""; do
-    expect "create_before_destroy" "still a node of prod" "$calls" apply -var workers=1 -var image=new
+    expect "create_before_destroy" "infrastructure that prod needs" "$calls" apply -var workers=1 -var image=new
     if grep -E '^terraform_data.*Destroying' printed; then exit 1; fi
 done
 rm app.tf.json && mv earlier terraform.tfstate
@@ -101,10 +101,17 @@ mv cluster today
 cp -r "$here/0.4.0" cluster
 succeeds "the module of 0.4.0" "" apply
 rm -r cluster && mv today cluster
+cp terraform.tfstate earlier
+for attempt in first second; do
+    expect "today's module and new disks, $attempt attempt" "upgraded the module" "" apply -var disk_type=new
+done
+mv earlier terraform.tfstate
 expect "today's module on its state" "0 changed, 0 destroyed" "" apply
 refused "new disks" -var disk_type=new
 refused "their retry" -var disk_type=new
 expect "the change undone" "No changes" "" apply
+TF_CLI_ARGS_state_pull=-unknown expect "a state that cannot be pulled" "fails here" "" apply
+TF_CLI_ARGS_state_pull=-unknown refused "new disks in it" -var disk_type=new
 refused "a new load balancer" -var balancer=new
 refused "one disk" '-replace=terraform_data.disk["w1"]'
 refused "one backend" '-replace=terraform_data.backend["n1"]'
@@ -121,6 +128,9 @@ mv elsewhere/* .
 export TF_VAR_disk_size=20 TF_VAR_firewalls=2
 succeeds "larger disks and another firewall" "" apply
 refused "that firewall" '-replace=terraform_data.firewall[1]'
+refused "its deletion" -var firewalls=1
+refused "its replacement and a third" -var firewalls=3 '-replace=terraform_data.firewall[1]'
+refused "growth and its deletion" -var workers=2 -var firewalls=1
 export TF_VAR_balancer=new
 succeeds "a new load balancer, with consent" balancer apply -replace=module.cluster.terraform_data.protection
 refused "the next one" -var balancer=next
@@ -129,9 +139,11 @@ refused "growth and a new load balancer" -var workers=2 -var balancer=next
 succeeds "growth alone" "" apply -var workers=2
 refused "the new node's disk" -var workers=2 '-replace=terraform_data.disk["w2"]'
 expect "a removal and new disks" "infrastructure that prod needs" remove apply -var disk_type=new
+refused "a removal and no firewalls" -var firewalls=0
 succeeds "the removal alone" "disk w2" apply
 quorate node remove w1
 refused "a replacement and new disks" "$(replace w1)" -var disk_type=new
+refused "a replacement and a new load balancer" "$(replace w1)" -var balancer=next
 succeeds "a replacement with its disk" "disk w1" apply "$(replace w1)" '-replace=terraform_data.disk["w1"]'
 cp terraform.tfstate earlier
 echo '{"resource": {"terraform_data": {"app": {"depends_on": ["module.cluster"], "lifecycle": {"create_before_destroy": true}}}}}' >app.tf.json
@@ -149,12 +161,19 @@ for shape in \
     "[toset(values(terraform_data.disk)[*].id), values(terraform_data.backend)[*].id, terraform_data.balancer.output]"; do
     list "$shape"
     succeeds "$shape" "" apply
+    refused "  growth and new disks" -var control_planes=2 -var disk_type=new
     succeeds "  growth" "" apply -var control_planes=2
     refused "  the new disk" -var control_planes=2 '-replace=terraform_data.disk["n2"]'
     quorate node remove n2
+    refused "  a replacement and new disks" -var control_planes=2 "$(replace n2)" -var disk_type=new
     succeeds "  a replacement" "" apply -var control_planes=2 "$(replace n2)"
+    refused "  a removal and no disks" -var has_disks=false
     succeeds "  a removal" "disk n2" apply
     expect "  no change" "No changes" "" apply
     refused "  new disks" -var disk_type=new
     QUORATE_DESTROY=prod succeeds "  destroy" "balancer disk n1 disk w1 firewall 0 firewall 1" destroy
 done
+
+list "[terraform_data.disk, one(terraform_data.firewall)]"
+succeeds "an optional resource that is absent" "" apply -var firewalls=0
+succeeds "its creation" "" apply -var firewalls=1

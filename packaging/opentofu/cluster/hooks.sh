@@ -49,7 +49,8 @@ ensure_no_node() {
     [[ -z $cluster || $cluster = "${CLUSTER:-$cluster}" ]] || fail "$NODE is a node of $cluster, and not of $CLUSTER. Check QUORATE_CONTEXT." \
         "If another machine has taken the name, run: tofu state rm 'module.MODULE.terraform_data.machine[\"$NODE\"]'"
     [ -z "$cluster" ] || fail "The plan replaces the machine of $NODE, which is still a node of $cluster. No machine was destroyed." \
-        "If its image has changed, add that argument to ignore_changes. To replace this one machine, see quorate-cloud(7)."
+        "If its image has changed, add that argument to ignore_changes. To replace this one machine, see quorate-cloud(7)." \
+        "If you have just upgraded the module from 0.4.0, apply that before any other change."
 }
 
 connected_agent() {
@@ -137,6 +138,17 @@ ensure_unused() {
     fi
     ensure_no_node
     ensure_no_coordinator "$NODE"
+}
+
+# Prints what the stored state says of the infrastructure. OpenTofu has started the provider that runs this.
+recorded() {
+    query=$(cat)
+    opentofu=/proc/$(awk '$1 == "PPid:" { print $2 }' "/proc/$PPID/status")/exe
+    is_readable=true
+    state=$(TF_CLI_ARGS='' TF_INPUT=0 "$opentofu" state pull) || is_readable=false state=
+    # A warning about the CLI's configuration may come first.
+    sed -n '/^{/,$p' <<<"$state" |
+        jq -n --argjson query "$query" --argjson is_readable "$is_readable" -f "$(dirname -- "$0")/recorded.jq"
 }
 
 # The infrastructure is destroyed only if this succeeds.

@@ -81,8 +81,8 @@ resource "terraform_data" "user_data" {
 resource "terraform_data" "machine" {
   for_each         = var.nodes
   input            = local.owner
-  triggers_replace = [var.machines[each.key].id, terraform_data.token[each.key].id]
-  depends_on       = [var.infrastructure, var.endpoint, terraform_data.guard]
+  triggers_replace = [var.machines[each.key].id, "${terraform_data.token[each.key].id}${local.upgrade_guard[each.key]}"]
+  depends_on       = [var.infrastructure, var.endpoint, terraform_data.record]
 
   provisioner "local-exec" {
     interpreter = ["bash", "${path.module}/hooks.sh"]
