@@ -22,8 +22,13 @@ pub trait Subject: Borrow<Fleet> + Sized + 'static {
     /// Whether the steps that need a failed one are worth running.
     fn is_healthy(&self) -> bool {
         let fleet: &Fleet = self.borrow();
-        let status = || fleet.quorate(&["status"]).map(Some);
-        fleet.nodes.iter().all(Host::running) && eventually(RECOVERY, "health", status).is_ok()
+        let healthy = || {
+            // The command fails while a cluster is unhealthy.
+            let status = fleet.json(&["status"])?;
+            Ok(Some(status["clusters"][0].is_object()))
+        };
+        fleet.nodes.iter().all(Host::running)
+            && eventually(RECOVERY, "health", healthy).unwrap_or(false)
     }
 }
 
