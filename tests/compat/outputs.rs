@@ -11,7 +11,7 @@ use std::time::Duration;
 
 pub const STARTUP: Duration = Duration::from_secs(10);
 
-/// The coordinator of 0.3.0 ran on a node and had the directory of the backups. That of the test has neither.
+/// The coordinators of 0.3.0 and 0.4.0 ran on a node, and the former had the directory of the backups. That of the test has neither.
 const OF_THE_MACHINE: [(&str, &str); 8] = [
     ("/availability", "losses"),
     ("/availability", "other_machines"),
@@ -79,6 +79,8 @@ fn replay(coordinator: &Coordinator, folder: &str, changing: &[&str]) -> Result<
                     node["revoked"] = name.ends_with(".coordinator").into();
                 }
             }
+        }
+        if [V0_3, V0_4].contains(&coordinator.release.commit) {
             for (object, field) in OF_THE_MACHINE {
                 if let Some(Value::Object(fields)) = old.pointer_mut(object) {
                     fields.remove(field);
@@ -207,6 +209,7 @@ fn outputs_of_a_live_cluster_fit_the_messages() -> Result<()> {
             let name = name(&file);
             let check = match name.split('-').next().unwrap_or_default() {
                 "adopt" => round_trip::<v1::PlanAdoptionResponse>,
+                "application" => round_trip::<v1::ApplicationStatus>,
                 "certificates" => round_trip::<v1::ShowCertificatesResponse>,
                 "check" => round_trip::<v1::CheckResponse>,
                 "coordinators" => round_trip::<v1::ListCoordinatorsResponse>,

@@ -10,6 +10,7 @@ use quorate_engine::agents::{AgentEvent, AgentState, Agents};
 use quorate_engine::shared::{Clock, Shared};
 use quorate_proto::sync::lock;
 use quorate_proto::v1::coordinator_message::Message;
+use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     ConfigureLoadBalancer, CoordinatorMessage, NodeReport, PlanRequest, PlanResponse, Problem,
 };
@@ -59,8 +60,11 @@ impl Agents for Recorded {
     fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem> {
         if let Some(Message::Delivery(delivery)) = message.message {
             let action = delivery.order.and_then(|it| it.action);
-            self.ordered()
-                .push(format!("{name}: {:?}", action.map(|it| it.kind())));
+            // A plan asks agents of 0.4.0 which objects have been deleted, and that changes nothing.
+            if !matches!(action, Some(Action::ListMissing(_))) {
+                let kind = action.map(|action| action.kind());
+                self.ordered().push(format!("{name}: {kind:?}"));
+            }
         }
         Ok(())
     }
