@@ -11,7 +11,7 @@ use quorate_state::disclosure::{has_application, withheld};
 impl Application {
     /// The secret settings of the draft, of what is applied, and of what a failed change goes back to.
     pub fn secrets(&self) -> Result<Secrets, Problem> {
-        Ok(self.load()?.secrets())
+        Ok(secrets_of(&self.load()?))
     }
 
     /// An operation of any cluster, with its steps.
@@ -32,20 +32,18 @@ impl Application {
     }
 }
 
-impl State {
-    fn secrets(&self) -> Secrets {
-        let drafted = self.drafted().ok();
-        let all = drafted.iter().chain(&self.applied).chain(&self.installed);
-        let mut secrets = Secrets::default();
-        secrets.declare_all(all.flat_map(Deployment::secrets));
-        secrets
-    }
+fn secrets_of(state: &State) -> Secrets {
+    let drafted = state.drafted().ok();
+    let all = drafted.iter().chain(&state.applied).chain(&state.installed);
+    let mut secrets = Secrets::default();
+    secrets.declare_all(all.flat_map(Deployment::secrets));
+    secrets
+}
 
-    /// Why the last change has failed.
-    pub fn failure_for(&self, who: &str) -> Option<Problem> {
-        let problem = self.change.failure.clone()?;
-        Some(shown_to(who, problem, &self.secrets()))
-    }
+/// Why the last change has failed.
+pub fn of_last_change(state: &State, who: &str) -> Option<Problem> {
+    let problem = state.change.failure.clone()?;
+    Some(shown_to(who, problem, &secrets_of(state)))
 }
 
 /// It is masked again, because an earlier release may have stored it, and because a rollback's order lacks the failed change's secrets.

@@ -1,7 +1,7 @@
 //! Describes the application.
 
 use super::Application;
-use super::failures::is_admin;
+use super::failures::{self, is_admin};
 use super::record::{Change, State};
 use quorate_engine::observe::components;
 use quorate_installer::deployment::Deployment;
@@ -79,7 +79,7 @@ impl Application {
             },
             steps: steps(change),
             busy: change.step().is_some(),
-            failure: state.failure_for(who),
+            failure: failures::of_last_change(&state, who),
             workloads,
             highly_available: installed.is_some_and(|old| old.is_highly_available)
                 && control_planes.len() > 2,
