@@ -87,8 +87,10 @@ fn run(catalog: &[Test], verb: Verb) -> Result<()> {
         Verb::Full { filters, .. } => matching(catalog, &filters)?,
     };
     let selections = without_unavailable(selections);
-    schedule::run_all(&selections)?;
-    report(&selections, began)
+    let failed = schedule::run_all(&selections)?;
+    report(&selections, began)?;
+    ensure!(failed.is_empty(), "{failed:?} crashed after their steps");
+    Ok(())
 }
 
 fn matching<'a>(catalog: &'a [Test], filters: &[String]) -> Result<Vec<Selection<'a>>> {

@@ -69,13 +69,15 @@ struct Running<'a> {
 }
 
 /// Starts each test, in the catalog's order, as soon as it fits beside the running ones, and prints its output when it ends.
-pub(super) fn run_all(selections: &[Selection<'_>]) -> Result<()> {
+/// Returns the names of those whose processes have failed.
+pub(super) fn run_all(selections: &[Selection<'_>]) -> Result<Vec<&'static str>> {
     let fingerprints = Fingerprints::new(packages()?)?;
     let mut waiting = Vec::new();
     for selection in selections {
         waiting.push((selection, fingerprints.of_each_step(selection.test)?));
     }
     let mut running: Vec<Running<'_>> = Vec::new();
+    let mut failed = Vec::new();
     while !waiting.is_empty() || !running.is_empty() {
         let free = Layout::LABS - running.iter().map(|job| job.test.labs).sum::<usize>();
         if let Some(next) = waiting.iter().position(|(next, _)| next.test.labs <= free) {
@@ -86,12 +88,15 @@ pub(super) fn run_all(selections: &[Selection<'_>]) -> Result<()> {
         std::thread::sleep(POLL);
         for mut job in std::mem::take(&mut running) {
             match job.process.try_wait()? {
-                Some(_) => print_output(&job)?,
+                Some(status) => {
+                    print_output(&job)?;
+                    failed.extend((!status.success()).then(|| job.test.name()));
+                }
                 None => running.push(job),
             }
         }
     }
-    Ok(())
+    Ok(failed)
 }
 
 fn start<'a>(selection: &Selection<'a>, fingerprints: &[String]) -> Result<Running<'a>> {
