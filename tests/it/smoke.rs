@@ -119,14 +119,17 @@ pub fn commands_and_files_of_a_host() -> Result<()> {
         (output.status, output.stdout.trim(), output.stderr.trim()),
         (7, "out", "err")
     );
-    let error = host.ok(["ls", "/nowhere"]).unwrap_err().to_string();
+    let error = host
+        .ok(["ls", "/nowhere"])
+        .expect_err("no such file")
+        .to_string();
     assert!(
         error.contains("lb: `ls /nowhere`") && error.contains("No such file"),
         "{error}"
     );
     let error = host
         .run_within(Duration::from_millis(200), ["sleep", "60"])
-        .unwrap_err();
+        .expect_err("a timeout");
     assert!(
         error.to_string().contains("not done after 200ms"),
         "{error}"
@@ -143,7 +146,7 @@ pub fn commands_and_files_of_a_host() -> Result<()> {
     host.push_dir(local.path(), "/root/folder")?;
     host.pull("/root/folder/a file", &local.path().join("back"))?;
     assert_eq!(std::fs::read(local.path().join("back"))?, bytes);
-    let error = host.read("/nowhere").unwrap_err().to_string();
+    let error = host.read("/nowhere").expect_err("no such file").to_string();
     assert!(error.contains("lb: cannot read /nowhere"), "{error}");
 
     // Killing a background command also kills its children.

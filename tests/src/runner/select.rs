@@ -125,7 +125,9 @@ mod tests {
 
     #[test]
     fn two_steps_cannot_share_a_name() {
-        assert!(ensure_unique_names(&catalog![Ci, 1, 1, life; Ci, 1, 1, keys;]).is_ok());
-        assert!(ensure_unique_names(&catalog![Ci, 1, 1, life; Ci, 1, 1, life;]).is_err());
+        let distinct = catalog![Ci, 1, 1, life; Ci, 1, 1, keys;];
+        assert!(ensure_unique_names(&distinct).is_ok());
+        let twice = catalog![Ci, 1, 1, life; Ci, 1, 1, life;];
+        assert!(ensure_unique_names(&twice).is_err());
     }
 }
