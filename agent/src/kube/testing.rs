@@ -171,7 +171,7 @@ async fn answer(
     Ok(response)
 }
 
-/// Handles requests on a collection: create, and list or delete by label.
+/// Handles requests on a collection: create, list the disruption budgets, and list or delete by label.
 fn collection(
     method: &Method,
     path: &str,
@@ -192,6 +192,11 @@ fn collection(
     // A list that the test wrote itself.
     if objects.contains_key(path) {
         return None;
+    }
+    if *method == Method::GET && path.ends_with("/poddisruptionbudgets") {
+        let items = objects.iter().filter(|(name, _)| name.starts_with(path));
+        let items = Vec::from_iter(items.map(|(_, budget)| budget));
+        return Some((200, json!({"items": items})));
     }
     let (under, selector) = path.split_once("?labelSelector=")?;
     let (label, value) = selector.split_once('=').unwrap_or((selector, ""));
