@@ -8,6 +8,7 @@ use crate::isolation;
 use crate::kubeadm::etcd_data_guard;
 use crate::link::enroll::{self, Options};
 use crate::orders::install::prepare_host;
+use crate::orders::kubeadm::addons;
 use crate::orders::snapshot::import;
 use crate::paths::Paths;
 use crate::state::identity::not_enrolled;
@@ -87,6 +88,9 @@ enum Command {
     /// Complete interrupted certificate installations (used by the agent at startup)
     #[command(hide = true)]
     CompletePairs,
+    /// Adjust the manifest on standard input (used by Helm)
+    #[command(hide = true, name = addons::POST_RENDER)]
+    PostRender { overrides: PathBuf },
     /// Show the node's identity, connection and running orders. Exits with code 4 if the agent is not connected.
     Status {
         /// Output format
@@ -150,6 +154,7 @@ fn reexec_as_root(command: &Command, root: &Path) -> Result<(), Problem> {
         | Command::Fence
         | Command::Execute { .. }
         | Command::CompletePairs
+        | Command::PostRender { .. }
         | Command::Version => false,
     };
     if !needs_root || geteuid().is_root() || root != Path::new("/") {
@@ -179,6 +184,7 @@ fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
         })?,
         Command::Execute { id } => in_runtime(daemon::execute(paths, &id))?,
         Command::CompletePairs => key_pair::complete_all(&paths)?,
+        Command::PostRender { overrides } => addons::post_render(&overrides)?,
         Command::Enroll { token, options } => {
             let token = read_token(token)?;
             in_runtime(enroll_node(&paths, &token, options))?;

@@ -174,6 +174,7 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
             Some(wanted) => Box::pin(kubeadm::put_back::run(context, order, wanted)).await,
             None => Box::pin(kubeadm::addons::run(context, order)).await,
         },
+        Action::InterruptJobs(order) => kubeadm::addons::interrupt_jobs(context, order).await,
         Action::ListMissing(order) => kubeadm::put_back::list(context, order).await,
         Action::UploadConfig(order) => kubeadm::upload_config::run(context, order).await,
         Action::SetEtcdServers(_) => control_plane::etcd_servers::run(context).await,

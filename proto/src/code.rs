@@ -284,6 +284,7 @@ pub enum Code {
     InvalidZone,
     Isolation,
     IsolationUnreadable,
+    JobRunning,
     JoinAbandoned,
     JoinMaterial,
     JoinUnfinished,

@@ -18,6 +18,7 @@ impl Problem {
             Code::CrashLoop,
             Code::PodCannotStart,
             Code::ManifestsRefused,
+            Code::JobRunning,
             Code::DnsUnavailable,
             Code::UpdateRefused,
             Code::UpdateRolledBack,

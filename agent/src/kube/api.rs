@@ -102,7 +102,12 @@ impl Api {
         Ok(Api::at(target))
     }
 
+    /// On the heap, because the state of a TLS handshake would otherwise be part of every caller's future, and overflow an order's stack.
     async fn call(&mut self, call: Call<'_>) -> Result<Response, Problem> {
+        Box::pin(self.call_on_any_connection(call)).await
+    }
+
+    async fn call_on_any_connection(&mut self, call: Call<'_>) -> Result<Response, Problem> {
         #[cfg(test)]
         if call.method != Method::GET {
             crate::host::fault_injection::effect(format!("{} {}", call.method, call.path))?;
@@ -246,7 +251,9 @@ impl Api {
             accept: "*/*",
             ..Call::get(path)
         };
-        let mut connection = Connection::open(&self.target, within).await.ok()?;
+        let mut connection = Box::pin(Connection::open(&self.target, within))
+            .await
+            .ok()?;
         let answer = connection.call(call, within).await.ok()?;
         answer
             .success()

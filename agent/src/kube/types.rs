@@ -23,7 +23,7 @@ lenient_structs! {
         owner_references: Vec<OwnerReference>,
         managed_fields: Vec<ManagedFields>,
     }
-    struct OwnerReference { kind: String, name: String, uid: String, controller: bool }
+    struct OwnerReference { api_version: String, kind: String, name: String, uid: String, controller: bool }
     struct ManagedFields { subresource: String, time: Option<Timestamp> }
     struct Condition {
         r#type: ConditionType,
@@ -124,7 +124,7 @@ lenient_structs! {
     }
     struct Event { r#type: String, reason: String, message: String, last_timestamp: Option<Timestamp> }
     struct VolumeClaim { spec: VolumeClaimSpec }
-    struct VolumeClaimSpec { volume_name: String }
+    struct VolumeClaimSpec { volume_name: String, storage_class_name: Option<String> }
     struct PersistentVolume { metadata: Metadata, spec: PersistentVolumeSpec }
     struct PersistentVolumeSpec {
         claim_ref: Metadata,
@@ -144,6 +144,7 @@ lenient_structs! {
         selector: Verbatim<Selector>,
         template: Pod,
         update_strategy: UpdateStrategy,
+        volume_claim_templates: Vec<VolumeClaim>,
     }
     struct UpdateStrategy { r#type: String, rolling_update: RollingUpdate }
     struct RollingUpdate { partition: u64 }
@@ -204,6 +205,7 @@ pub enum ConditionType {
     ReplicaFailure,
     Approved,
     Denied,
+    Complete,
     Failed,
     #[default]
     Other,
@@ -356,9 +358,35 @@ impl Pod {
         command.filter_map(move |it| it.strip_prefix(option))
     }
 
+    /// The names of the volume claims that it mounts.
+    pub fn claims(&self) -> impl Iterator<Item = &str> {
+        let volumes = self.spec.volumes.iter();
+        volumes
+            .filter_map(|volume| Some(volume.persistent_volume_claim.as_ref()?.claim_name.as_str()))
+    }
+
     pub fn host_paths(&self) -> impl Iterator<Item = &str> {
         let volumes = self.spec.volumes.iter();
         volumes.filter_map(|it| Some(it.host_path.as_ref()?.path.as_str()))
+    }
+}
+
+impl PodStatus {
+    /// The init containers first.
+    pub fn containers(&self) -> impl Iterator<Item = &ContainerStatus> {
+        self.init_container_statuses
+            .iter()
+            .chain(&self.container_statuses)
+    }
+}
+
+impl Terminated {
+    pub fn describe(&self) -> String {
+        let code = self
+            .exit_code
+            .map_or("unknown".to_owned(), |code| code.to_string());
+        let details = format!("{} {}", self.reason, self.message);
+        format!("exit code {code}, {}", details.trim())
     }
 }
 

@@ -77,6 +77,7 @@ tests! {
     configure_local_proxy: ConfigureLocalProxy => Run(vec![kubeadm::configure_local_proxy(), kubeadm::remove_local_proxy()]),
     spread_dns: SpreadDns => Run(vec![objects::spread_dns()]),
     apply_manifests: ApplyManifests => Run(vec![objects::apply_manifests()]),
+    interrupt_jobs: InterruptJobs => Run(vec![objects::interrupt_jobs()]),
     upload_config: UploadConfig => Run(vec![objects::upload_config()]),
     configure_node: ConfigureNode => Run(vec![objects::configure_node()]),
     delete_node: DeleteNode => Run(vec![objects::delete_node()]),

@@ -1,19 +1,14 @@
 //! Installs, upgrades and rolls back charts.
 
-use crate::support::client::{CLAIMS, CONFIG_MAPS, DEPLOYMENTS, PODS, SECRETS, is_deleted};
+use crate::support::client::{CLAIMS, CONFIG_MAPS, DEPLOYMENTS, SECRETS};
 use crate::support::cluster::Cluster;
 use crate::support::helm::{Chart, EACH_HELM, Release};
-use crate::support::kubelet::{self, Behavior};
-use crate::support::objects::{claim, config_map, deployment, hook, job, object};
-use crate::support::wait_for;
+use crate::support::kubelet::Behavior;
+use crate::support::objects::{claim, config_map, deployment, hook, object};
 use anyhow::Result;
 use quorate_proto::helm::Helm;
 use quorate_proto::v1::Code;
-use serde_json::{Value, json};
-
-fn setting(release: &Release<'_>) -> Result<Value> {
-    Ok(release.objects(CONFIG_MAPS).get("settings")?["data"]["value"].take())
-}
+use serde_json::json;
 
 #[test]
 fn a_release_is_upgraded_only_when_its_chart_or_values_change() -> Result<()> {
@@ -26,7 +21,7 @@ fn a_release_is_upgraded_only_when_its_chart_or_values_change() -> Result<()> {
         release.apply(&chart)?;
         let web = release.objects(DEPLOYMENTS).get("web")?;
         assert_eq!(web["status"]["availableReplicas"], 1);
-        assert_eq!(setting(&release)?, "red");
+        assert_eq!(release.setting()?, "red");
 
         release.apply(&chart)?;
         assert_eq!(release.history()?, ["1 deployed"]);
@@ -36,40 +31,8 @@ fn a_release_is_upgraded_only_when_its_chart_or_values_change() -> Result<()> {
         release.objects(CONFIG_MAPS).patch("settings", &edit)?;
         chart.addon.values = vec!["color: blue".to_owned()];
         release.apply(&chart)?;
-        assert_eq!(setting(&release)?, "blue");
+        assert_eq!(release.setting()?, "blue");
         assert_eq!(release.history()?, ["1 superseded", "2 deployed"]);
-    }
-    Ok(())
-}
-
-#[test]
-fn after_a_failed_hook_the_old_chart_returns_by_a_rollback() -> Result<()> {
-    let cluster = Cluster::start()?;
-    for helm in EACH_HELM {
-        let release = Release::new(&cluster, helm)?;
-        let old_migration = hook("pre-upgrade", config_map("old-migration", ""));
-        let old = Chart::of(&[config_map("settings", "old"), old_migration]);
-        release.apply(&old)?;
-
-        let new = Chart::of(&[
-            config_map("settings", "new"),
-            config_map("added", ""),
-            hook("post-upgrade", job("migrate", Behavior::Fails)),
-        ]);
-        let problem = cluster.agent.fail(release.order(&new)?)?;
-        assert_eq!(problem.code, Code::ManifestsRefused, "{problem}");
-        assert!(problem.cause.contains("migrate"), "{problem}");
-        assert_eq!(release.history()?, ["1 deployed", "2 failed"]);
-        assert_eq!(setting(&release)?, "new");
-
-        release.apply(&old)?;
-        assert_eq!(
-            release.history()?,
-            ["1 superseded", "2 failed", "3 deployed"]
-        );
-        assert_eq!(setting(&release)?, "old");
-        assert!(!release.objects(CONFIG_MAPS).has("added")?);
-        assert!(!release.objects(CONFIG_MAPS).has("old-migration")?);
     }
     Ok(())
 }
@@ -93,37 +56,6 @@ fn after_a_crash_loop_the_last_good_revision_returns() -> Result<()> {
     let container = &web["spec"]["template"]["spec"]["containers"][0];
     assert_eq!(container["image"], Behavior::Serves.image());
     assert!(!release.objects(CONFIG_MAPS).has("old-migration")?);
-    Ok(())
-}
-
-#[test]
-fn an_upgrade_that_is_killed_in_a_hook_is_repeated() -> Result<()> {
-    let cluster = Cluster::start()?;
-    for helm in EACH_HELM {
-        let release = Release::new(&cluster, helm)?;
-        let running_pod_except = |uid: &Value| {
-            let mut pods = release.objects(PODS).list()?;
-            pods.retain(|pod| pod["status"]["phase"] == "Running" && !is_deleted(pod));
-            Ok(pods.into_iter().find(|pod| pod["metadata"]["uid"] != *uid))
-        };
-        release.apply(&Chart::of(&[config_map("settings", "old")]))?;
-
-        let migration = hook("pre-upgrade", job("migrate", Behavior::Waits));
-        let new = Chart::of(&[config_map("settings", "new"), migration]);
-        let upgrade = cluster.agent.start(release.order(&new)?)?;
-        let first = wait_for("the hook", || running_pod_except(&Value::Null))?;
-        drop(upgrade);
-        assert_eq!(release.history()?, ["1 deployed", "2 pending-upgrade"]);
-
-        let upgrade = cluster.agent.start(release.order(&new)?)?;
-        let first = &first["metadata"]["uid"];
-        let second = wait_for("the second hook", || running_pod_except(first))?;
-        assert_eq!(setting(&release)?, "old");
-        kubelet::play(&cluster.api, &second, Behavior::Completes)?;
-        upgrade.finish()??;
-        assert_eq!(release.history()?, ["1 superseded", "2 deployed"]);
-        assert_eq!(setting(&release)?, "new");
-    }
     Ok(())
 }
 

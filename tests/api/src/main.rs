@@ -1,11 +1,12 @@
 //! `run-order ROOT ORDER` executes one order with the agent's code, on a node whose files are under `ROOT`.
 //!
 //! Like the unit of an order, it is a process of its own, so a test can choose its `PATH` and kill it. `ORDER` is a JSON file, and an
-//! artifact's name is its path. The progress goes to stderr, and the result to stdout as JSON.
+//! artifact's name is its path. The progress goes to stderr, and the result to stdout as JSON. Helm runs this program too, as its
+//! post-renderer.
 
 use anyhow::{Context as _, Result};
 use quorate_agent::context::{Artifacts, Context, Progress};
-use quorate_agent::orders;
+use quorate_agent::orders::{self, kubeadm::addons};
 use quorate_agent::paths::Paths;
 use quorate_proto::v1::{Activity, ArtifactRef, Order, Problem};
 use std::path::PathBuf;
@@ -35,7 +36,11 @@ impl Artifacts for LocalFiles {
 async fn main() -> Result<()> {
     let mut arguments = std::env::args_os().skip(1);
     let mut argument = || arguments.next().context("usage: run-order ROOT ORDER");
-    let paths = Paths::under(argument()?);
+    let first = argument()?;
+    if first == addons::POST_RENDER {
+        return Ok(addons::post_render(argument()?.as_ref())?);
+    }
+    let paths = Paths::under(first);
     let order: Order = serde_json::from_slice(&std::fs::read(argument()?)?)?;
     let context = Context {
         paths,

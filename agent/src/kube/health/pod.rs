@@ -22,6 +22,8 @@ pub struct PodHealth {
     /// Seconds since the pod was created or one of its containers was last started.
     pub age: i64,
     pub state: State,
+    /// The names of its volume claims.
+    pub claims: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +76,9 @@ impl PodHealth {
         if pod.has_finished() || metadata.is_terminating() {
             return None;
         }
-        let times = containers(pod)
+        let times = pod
+            .status
+            .containers()
             .map(started)
             .chain([metadata.creation_timestamp]);
         Some(PodHealth {
@@ -87,6 +91,7 @@ impl PodHealth {
                 .concat(),
             age: times.filter_map(|it| age(it, now)).min().unwrap_or(0),
             state: state(pod, now),
+            claims: pod.claims().map(str::to_owned).collect(),
         })
     }
 
@@ -96,6 +101,20 @@ impl PodHealth {
 
     pub fn is_ready(&self) -> bool {
         matches!(self.state, State::Ready | State::Running { ready: true })
+    }
+
+    /// Whether it fails, and the failing container does not run now. One that has just been restarted may have begun a migration.
+    pub fn is_between_attempts(&self) -> bool {
+        let runs = |failure: &PodFailure| {
+            matches!(
+                failure.kind,
+                FailureKind::Crash {
+                    restarted: true,
+                    ..
+                }
+            )
+        };
+        self.failure().is_some_and(|failure| !runs(failure))
     }
 
     pub fn failure(&self) -> Option<&PodFailure> {
@@ -109,7 +128,7 @@ impl PodHealth {
 }
 
 fn state(pod: &Pod, now: Timestamp) -> State {
-    if let Some(failure) = containers(pod).find_map(|it| failure(it, now)) {
+    if let Some(failure) = pod.status.containers().find_map(|it| failure(it, now)) {
         return State::Failing(failure);
     }
     let scheduled = pod.status.conditions.get(ConditionType::PodScheduled);
@@ -127,11 +146,11 @@ fn state(pod: &Pod, now: Timestamp) -> State {
     let has_run =
         |it: &ContainerStatus| it.state.waiting.is_none() || it.last_state.terminated.is_some();
     let is_running = |it: &ContainerStatus| it.state.running.is_some();
-    if ready && !containers(pod).any(is_new) {
+    if ready && !pod.status.containers().any(is_new) {
         State::Ready
-    } else if ready || containers(pod).any(is_running) {
+    } else if ready || pod.status.containers().any(is_running) {
         State::Running { ready }
-    } else if containers(pod).next().is_none() || !containers(pod).all(has_run) {
+    } else if pod.status.containers().next().is_none() || !pod.status.containers().all(has_run) {
         State::Creating
     } else {
         State::Running { ready }
@@ -168,17 +187,13 @@ fn failure(container: &ContainerStatus, now: Timestamp) -> Option<PodFailure> {
     if attempt < LOOP_RESTARTS || exit.reason == "Unknown" {
         return None;
     }
-    let code = exit
-        .exit_code
-        .map_or("unknown".to_owned(), |it| it.to_string());
-    let details = format!("{} {}", exit.reason, exit.message);
     Some(PodFailure {
         kind: FailureKind::Crash {
             container: container.name.clone(),
             restarted,
         },
         attempt,
-        message: format!("exit code {code}, {}", details.trim()),
+        message: exit.describe(),
     })
 }
 
@@ -209,14 +224,6 @@ pub fn failure_in_events(events: &[Event]) -> Option<PodFailure> {
         attempt: time.as_second().unsigned_abs(),
         message: format!("{reason}: {}", newest.message),
     })
-}
-
-fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    let status = &pod.status;
-    status
-        .init_container_statuses
-        .iter()
-        .chain(&status.container_statuses)
 }
 
 fn started(container: &ContainerStatus) -> Option<Timestamp> {

@@ -105,6 +105,10 @@ impl Workload {
         })
     }
 
+    pub fn all_of(objects: &[Value]) -> Vec<Self> {
+        objects.iter().filter_map(Workload::from_object).collect()
+    }
+
     pub fn path(&self) -> String {
         let resource = self.kind.resource();
         let (namespace, name) = (percent_encode(&self.namespace), percent_encode(&self.name));
@@ -291,19 +295,18 @@ pub async fn last_lines(api: &mut Api, pod: &PodHealth, failure: &PodFailure) ->
     else {
         return Vec::new();
     };
-    log_lines(api, pod, container, *restarted).await
+    log_lines(api, &pod.path(), container, *restarted).await
 }
 
 /// The last lines of a container's current or previous run, with their secrets. Empty if the log cannot be read.
 pub async fn log_lines(
     api: &mut Api,
-    pod: &PodHealth,
+    pod_path: &str,
     container: &str,
     previous: bool,
 ) -> Vec<String> {
     let path = format!(
-        "{}/log?container={container}&previous={previous}&tailLines=100&limitBytes={LOG_BYTES}",
-        pod.path()
+        "{pod_path}/log?container={container}&previous={previous}&tailLines=100&limitBytes={LOG_BYTES}"
     );
     let mut text = api.text(&path, LOG_TIMEOUT).await.unwrap_or_default();
     // The kubelet may have stopped within a secret, whose start is masked only before this mark.
@@ -362,6 +365,28 @@ pub struct Addon {
     /// Its pods may log a chart's values, which only the order that brings them can censor.
     #[serde(default)]
     pub has_values: bool,
+    /// What Helm was last told to do with a chart, until that has rolled out or is rolled back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<Attempt>,
+}
+
+impl Addon {
+    pub fn last_good_revision(&self) -> Option<u64> {
+        self.last_good.as_ref()?.parse().ok()
+    }
+
+    /// The attempt, unless Helm has refused it at once, so that the release's `newest` revision is still one that has rolled out.
+    pub fn attempt_at(&self, newest: u64) -> Option<Attempt> {
+        let newest = Some(newest.to_string());
+        self.attempt
+            .filter(|_| self.rolled_out != newest && self.last_good != newest)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Attempt {
+    Installation,
+    Upgrade,
 }
 
 /// Records in the cluster which workloads the add-ons have.

@@ -9,8 +9,9 @@ use crate::orders::testing::{endpoint_at, kube_proxy_pod, member};
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    ApplyManifests, ApproveServing, ConfigureNode, DeleteNode, DrainNode, Manifest, NodeConfig,
-    RestartKubeProxy, SetClusterEndpoint, TaintNode, UncordonNode, UntaintNode, UploadConfig,
+    ApplyManifests, ApproveServing, ConfigureNode, DeleteNode, DrainNode, InterruptJobs, Manifest,
+    NodeConfig, RestartKubeProxy, SetClusterEndpoint, TaintNode, UncordonNode, UntaintNode,
+    UploadConfig,
 };
 use serde_json::{Value, json};
 use std::sync::LazyLock;
@@ -51,6 +52,16 @@ pub fn apply_manifests() -> Case {
         let path = "/apis/apps/v1/namespaces/default/deployments/web";
         env.api.put(path, scaled_down);
     })
+}
+
+/// The fake API server has no releases. The API tests repeat the order with one.
+pub fn interrupt_jobs() -> Case {
+    let releases = [("web".to_owned(), "default".to_owned())].into();
+    case(
+        Kubeadm,
+        Action::InterruptJobs(InterruptJobs { releases }),
+        is_control_plane,
+    )
 }
 
 /// The user has removed their kubelet and kube-proxy settings.

@@ -1,13 +1,19 @@
 //! Applies the add-ons, and waits until their workloads have rolled out and the cluster DNS resolves a Service.
 
+mod changed;
+mod claims;
 mod data;
 mod helm;
+mod hooks;
+mod jobs;
 mod objects;
+mod owners;
 mod pod_security;
 mod put_back;
 pub mod rollouts;
 mod waiter;
 
+pub use helm::{POST_RENDER, post_render};
 pub use put_back::put_back;
 
 use crate::context::{Context, Done, Outcome};
@@ -15,11 +21,14 @@ use crate::host::files;
 use crate::host::logs::known_secrets;
 use crate::kube::api::Api;
 use crate::kube::health::quote_output;
-use crate::kube::health::workload::{self, Addon, Workload};
+use crate::kube::health::workload::{self, Addon, Attempt, Workload};
 use crate::kube::kubectl::kubectl;
 use crate::kubeadm::{crash_loop, flannel, ownership};
 use crate::state::markers;
-use quorate_proto::v1::{ApplyManifests, Code, Manifest, Problem};
+use changed::{Changed, ChangedAddon};
+use helm::{Decision, Release, Revisions};
+use jobs::Job;
+use quorate_proto::v1::{ApplyManifests, Code, InterruptJobs, Manifest, Problem};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use waiter::AddonWaiter;
@@ -27,6 +36,8 @@ use waiter::AddonWaiter;
 const POLL: Duration = Duration::from_millis(500);
 /// Pause between attempts to apply a file.
 const RETRY: Duration = Duration::from_secs(3);
+/// Enough for a file of thousands of objects on a busy API server.
+const KUBECTL_TIMEOUT: Duration = Duration::from_secs(600);
 /// kubectl errors that go away once another add-on has started.
 const TRANSIENT_ERRORS: [&str; 5] = [
     "no matches for kind",
@@ -59,6 +70,18 @@ pub async fn run(context: &Context, action: &ApplyManifests) -> Done {
     Ok(Outcome::done())
 }
 
+/// Ends what the releases run once, at a person's request. Whatever waits for it then goes on.
+pub async fn interrupt_jobs(context: &Context, action: &InterruptJobs) -> Done {
+    ownership::require(context)?;
+    let mut api = Api::new(&context.paths)?;
+    for (release, namespace) in &action.releases {
+        for job in helm::interrupt_jobs(&mut api, Revisions { release, namespace }).await? {
+            context.say(format!("interrupted {job}"));
+        }
+    }
+    Ok(Outcome::done())
+}
+
 /// Applies one stage after the other. A stage ends with an add-on that is waited for.
 async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Problem> {
     let mut api = Api::new(&context.paths)?;
@@ -78,30 +101,39 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
     let (manifests, mut done) = (pinned(&action.manifests, pins_flannel), 0);
     pod_security::label_namespaces(&mut api, &manifests, true).await?;
     let mut workloads = Vec::new();
+    let mut changed = Vec::new();
     let is_restore = context.restored_snapshot().is_some();
     for stage in manifests.split_inclusive(|manifest| manifest.wait) {
         let range = done..done + stage.len();
         done = range.end;
         let mut contents = Vec::new();
-        for (manifest, record) in stage.iter().zip(&mut records[range.clone()]) {
-            let version = match &manifest.chart {
-                Some(chart) => helm::install(
-                    context,
-                    &mut api,
-                    action,
-                    &manifest.name,
-                    chart,
-                    record.last_good.as_deref(),
-                )
-                .await?
-                .to_string(),
+        for (manifest, at) in stage.iter().zip(range.clone()) {
+            let release = manifest.chart.as_ref();
+            let release = release.map(|chart| Release::new(context, action, &manifest.name, chart));
+            let version = match &release {
+                Some(release) => {
+                    Box::pin(change_release(&mut api, release, &mut records, at)).await?;
+                    release.newest(&mut api).await?.to_string()
+                }
                 None => files::sha256(manifest.yaml.as_bytes()).unwrap_or_default(),
             };
+            let record = &mut records[at];
+            // An agent before 0.4.0 has recorded no versions.
+            let is_known = record.rolled_out.is_some() || record.last_good.is_some();
+            let is_changed = record.attempt.is_some()
+                || (is_known && record.last_good.as_ref() != Some(&version));
             record
                 .rolled_out
                 .take_if(|earlier| *earlier != version || is_restore);
-            let all = objects_in(context, action, manifest, pins_flannel).await?;
-            record.workloads = all.iter().filter_map(Workload::from_object).collect();
+            let all = objects_in(context, &mut api, action, manifest, pins_flannel).await?;
+            record.workloads = Workload::all_of(&all);
+            match &release {
+                Some(release) if is_changed => {
+                    changed.push(changed_release(&mut api, release, record, &all).await?)
+                }
+                _ if record.rolled_out.is_none() => changed.push(ChangedAddon::manifest(&all)),
+                _ => {}
+            }
             if manifest.chart.is_some() && pins_flannel {
                 flannel::in_release(&mut api, &record.workloads).await?;
             }
@@ -117,14 +149,21 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
             contents.push((all, version));
         }
         workload::record_addons(&mut api, &records).await?;
-        workloads = roll_out(
-            context,
-            action,
-            &parse(stage)?,
-            workloads,
-            done == records.len(),
-        )
+        let is_last = done == records.len();
+        let awaited = changed.iter().cloned();
+        let awaited = match is_last {
+            true => awaited.collect(),
+            false => awaited.map(ChangedAddon::without_operators).collect(),
+        };
+        let files = parse(stage)?;
+        workloads = Box::pin(roll_out(
+            context, action, &files, workloads, awaited, is_last,
+        ))
         .await?;
+        // That includes the add-ons whose workloads were postponed until now.
+        for record in records[..done].iter_mut().filter(|_| workloads.is_empty()) {
+            record.attempt = None;
+        }
         for ((all, version), record) in contents.iter().zip(&mut records[range]) {
             record.rolled_out = workloads.is_empty().then(|| version.clone());
             // Helm does not run for a release that is up to date, so its deleted objects stay missing.
@@ -142,6 +181,48 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
     Ok(())
 }
 
+/// Records the attempt before Helm begins, because what becomes of it decides the next one.
+async fn change_release(
+    api: &mut Api,
+    release: &Release<'_>,
+    records: &mut [Addon],
+    at: usize,
+) -> Result<(), Problem> {
+    let record = &mut records[at];
+    let decision = release.prepare(api, record).await?;
+    record.attempt = match decision {
+        Decision::Install | Decision::Reinstall => {
+            // The revisions are counted anew.
+            record.rolled_out = None;
+            record.last_good = None;
+            Some(Attempt::Installation)
+        }
+        Decision::Upgrade => Some(Attempt::Upgrade),
+        Decision::RollBack { .. } => None,
+        Decision::Keep | Decision::Abandon(_) | Decision::Refuse => {
+            record.attempt = record.attempt_at(release.newest(api).await?);
+            return Ok(());
+        }
+    };
+    workload::record_addons(api, records).await?;
+    release.change(api, decision).await
+}
+
+async fn changed_release(
+    api: &mut Api,
+    release: &Release<'_>,
+    record: &Addon,
+    objects: &[Value],
+) -> Result<ChangedAddon, Problem> {
+    let changed_at = release.changed_at(api, record).await?;
+    let changed = ChangedAddon::release(objects, release.revisions, changed_at);
+    // A rollback may run an old migration again, whose failure says nothing about the old version.
+    Ok(match record.attempt {
+        Some(_) => changed.with_jobs(Job::all_of(objects)),
+        None => changed,
+    })
+}
+
 fn pinned(manifests: &[Manifest], pins_flannel: bool) -> Vec<Manifest> {
     let mut all = manifests.to_vec();
     for manifest in all.iter_mut().filter(|_| pins_flannel) {
@@ -152,6 +233,7 @@ fn pinned(manifests: &[Manifest], pins_flannel: bool) -> Vec<Manifest> {
 
 async fn objects_in(
     context: &Context,
+    api: &mut Api,
     action: &ApplyManifests,
     manifest: &Manifest,
     pins_flannel: bool,
@@ -159,7 +241,8 @@ async fn objects_in(
     let Some(chart) = &manifest.chart else {
         return Ok(objects::read(&manifest.yaml));
     };
-    helm::objects(context, action, &manifest.name, chart, pins_flannel).await
+    let release = Release::new(context, action, &manifest.name, chart);
+    Box::pin(release.objects(api, pins_flannel)).await
 }
 
 /// Applies the files, and waits for the workloads. The last stage also waits for DNS.
@@ -170,11 +253,14 @@ async fn roll_out(
     action: &ApplyManifests,
     files: &[&Manifest],
     addons: Vec<Workload>,
+    changed: Vec<ChangedAddon>,
     is_last: bool,
 ) -> Result<Vec<Workload>, Problem> {
-    let end =
-        Instant::now() + Duration::from_secs(action.wait_seconds.into()).min(context.time_left());
-    let mut wait = AddonWaiter::new(context, action.nodes as usize, addons)?;
+    let timeout = Duration::from_secs(action.wait_seconds.into());
+    let deadline = || Instant::now() + timeout.min(context.time_left());
+    let mut end = deadline();
+    let changed = Changed::new(context, changed, timeout)?;
+    let mut wait = AddonWaiter::new(context, action.nodes as usize, addons, changed)?;
     let mut deferred = apply(context, files).await?;
     let seen = rollouts::read_workloads(&mut wait.api, &wait.workloads).await?;
     rollouts::replace_failing(&mut wait.api, &seen).await?;
@@ -193,6 +279,9 @@ async fn roll_out(
             (None, Some(problem)) => problem,
             (None, None) => return Ok(wait.postponed()),
         };
+        if wait.changed.has_pending_job() {
+            end = deadline();
+        }
         if Instant::now() >= end {
             // A permanent failure would have ended the wait earlier.
             return Err(Problem {
@@ -254,7 +343,7 @@ async fn apply<'a>(context: &Context, files: &'a [&'a Manifest]) -> Result<Defer
                 "-",
             ])
             .input(file.yaml.clone())
-            .timeout(context.time_left())
+            .timeout(context.time_left().min(KUBECTL_TIMEOUT))
             .run()
             .await?;
         if output.success() {

@@ -92,7 +92,7 @@ async fn wait_for_rollout(
         if rollout.updated && rollout.available >= available.min(rollout.desired) {
             return Ok(Ok(()));
         }
-        if let Some(problem) = failures.permanent(api, &seen, false, &secrets).await? {
+        if let Some(problem) = failures.permanent(api, &seen, false, &[], &secrets).await? {
             return Ok(Err(problem));
         }
         if *workload == Workload::kube_proxy() && replaced.advance(context, api).await? {

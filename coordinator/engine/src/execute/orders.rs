@@ -19,7 +19,8 @@ use quorate_state::{ClusterRecord, OrderRecord, cures, desired, load_balancer};
 use quorate_planner::controllers::virtual_ip;
 use quorate_planner::model::{
     Address, Capability, DRAIN_SECONDS, DesiredState, EVICTED_READY_SECONDS, Facts,
-    MANIFEST_WAIT_SECONDS, Maintenance, MembershipStep, NodeName, Step, StepKind,
+    JOB_OVERTIME_SECONDS, MANIFEST_WAIT_SECONDS, Maintenance, MembershipStep, NodeName, Step,
+    StepKind,
 };
 use quorate_planner::operations::renewal;
 use quorate_proto::kubeadm::{SHUTDOWN_DELAY_SECONDS, node_endpoint};
@@ -133,6 +134,9 @@ impl<'a> OrderBuilder<'a> {
                 .iter()
                 .map(|it| u32::from(it.wait) + u32::from(it.chart.is_some()));
             seconds += waits.sum::<u32>() * addons.wait_seconds;
+            if addons.manifests.iter().any(|addon| addon.chart.is_some()) {
+                seconds += JOB_OVERTIME_SECONDS;
+            }
         }
         let mut order = self.order(&on.0, seconds, action);
         if self.facts.is_able(on, Capability::WithheldParts) {

@@ -75,6 +75,10 @@ impl Agent {
 }
 
 impl Running {
+    pub fn has_ended(&mut self) -> Result<bool> {
+        Ok(self.0.exit_status()?.is_some())
+    }
+
     /// The outer error is the test's, and the inner one the order's.
     pub fn finish(self) -> Result<Result<OrderResult, Problem>> {
         Ok(serde_json::from_str(&self.0.finish()?)?)

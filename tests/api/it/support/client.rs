@@ -14,12 +14,18 @@ pub struct Resource(pub &'static str, pub &'static str);
 pub const BUDGETS: Resource = Resource("/apis/policy/v1", "poddisruptionbudgets");
 pub const CLAIMS: Resource = Resource("/api/v1", "persistentvolumeclaims");
 pub const CONFIG_MAPS: Resource = Resource("/api/v1", "configmaps");
+pub const DEFINITIONS: Resource =
+    Resource("/apis/apiextensions.k8s.io/v1", "customresourcedefinitions");
 pub const DEPLOYMENTS: Resource = Resource("/apis/apps/v1", "deployments");
+pub const JOBS: Resource = Resource("/apis/batch/v1", "jobs");
 pub const NODES: Resource = Resource("/api/v1", "nodes");
 pub const PODS: Resource = Resource("/api/v1", "pods");
 pub const SECRETS: Resource = Resource("/api/v1", "secrets");
 pub const SERVICES: Resource = Resource("/api/v1", "services");
 pub const SLICES: Resource = Resource("/apis/discovery.k8s.io/v1", "endpointslices");
+pub const STATEFUL_SETS: Resource = Resource("/apis/apps/v1", "statefulsets");
+pub const STORAGE_CLASSES: Resource = Resource("/apis/storage.k8s.io/v1", "storageclasses");
+pub const VOLUMES: Resource = Resource("/api/v1", "persistentvolumes");
 
 pub struct Client {
     api: RefCell<Api>,

@@ -1,7 +1,7 @@
 //! A control plane for one test. It ends with the test.
 
 use super::agent::Agent;
-use super::client::{Client, NODES};
+use super::client::{Client, NODES, STORAGE_CLASSES, VOLUMES};
 use super::kubelet::Kubelet;
 use super::servers::Servers;
 use anyhow::Result;
@@ -49,6 +49,26 @@ impl Cluster {
         cluster.add_node("n1")?;
         cluster.kubelet = Some(Kubelet::start(&cluster.paths)?);
         Ok(cluster)
+    }
+
+    /// A free volume of 1 GiB. Its class, unless that is empty, provisions nothing and lets claims grow.
+    pub fn add_volume(&self, name: &str, class: &str) -> Result<()> {
+        let classes = self.api.all(STORAGE_CLASSES);
+        if !class.is_empty() && !classes.has(class)? {
+            classes.create(&json!({
+                "metadata": {"name": class},
+                "provisioner": "kubernetes.io/no-provisioner",
+                "allowVolumeExpansion": true,
+            }))?;
+        }
+        let spec = json!({
+            "storageClassName": class,
+            "accessModes": ["ReadWriteOnce"],
+            "capacity": {"storage": "1Gi"},
+            "hostPath": {"path": format!("/srv/{name}")},
+        });
+        let volume = json!({"metadata": {"name": name}, "spec": spec});
+        self.api.all(VOLUMES).create(&volume).map(drop)
     }
 
     /// The Node is ready. It has no address, so nothing tries to reach its kubelet.

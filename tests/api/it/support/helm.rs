@@ -1,17 +1,17 @@
 //! Charts that a test writes, and their releases with either Helm.
 
 use super::agent::addons;
-use super::client::{Collection, Resource, SECRETS};
+use super::client::{CONFIG_MAPS, Collection, PODS, Resource, SECRETS, is_deleted};
 use super::cluster::Cluster;
-use super::objects;
 use super::process::Process;
+use super::{objects, wait_for};
 use anyhow::Result;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use quorate_proto::helm::Helm;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{self, ApplyManifests, ArtifactRef, Manifest};
+use quorate_proto::v1::{self, ArtifactRef, Manifest};
 use quorate_tests::kit::programs::Programs;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -106,10 +106,12 @@ impl<'a> Release<'a> {
             wait: true,
             ..Manifest::default()
         };
-        Ok(Action::ApplyManifests(ApplyManifests {
-            helm: Some(self.helm.clone()),
-            ..addons(vec![addon])
-        }))
+        let mut order = addons(vec![addon]);
+        order.helm = Some(self.helm.clone());
+        if chart.addon.timeout_seconds > 0 {
+            order.wait_seconds = chart.addon.timeout_seconds;
+        }
+        Ok(Action::ApplyManifests(order))
     }
 
     /// Runs [`Self::order`], which must succeed.
@@ -119,6 +121,34 @@ impl<'a> Release<'a> {
 
     pub fn objects(&self, resource: Resource) -> Collection<'a> {
         self.cluster.api.within(&self.namespace, resource)
+    }
+
+    /// The value of the ConfigMap `settings`.
+    pub fn setting(&self) -> Result<Value> {
+        Ok(self.objects(CONFIG_MAPS).get("settings")?["data"]["value"].take())
+    }
+
+    fn running_pods(&self, app: &str) -> Result<Vec<Value>> {
+        let mut pods = self.objects(PODS).list()?;
+        pods.retain(|pod| pod["metadata"]["labels"]["app"] == app);
+        pods.retain(|pod| pod["status"]["phase"] == "Running" && !is_deleted(pod));
+        Ok(pods)
+    }
+
+    /// Waits for a running pod of this workload or Job that is none of the `earlier` ones.
+    pub fn await_pod(&self, app: &str, earlier: &[&Value]) -> Result<Value> {
+        let is_new = |pod: &Value| earlier.iter().all(|other| uid(other) != uid(pod));
+        wait_for("the pod", || {
+            Ok(self.running_pods(app)?.into_iter().find(is_new))
+        })
+    }
+
+    /// Whether the pod still runs, and no other of its workload or Job does.
+    pub fn is_only_pod(&self, pod: &Value) -> Result<bool> {
+        let app = pod["metadata"]["labels"]["app"]
+            .as_str()
+            .unwrap_or_default();
+        Ok(self.running_pods(app)?.iter().map(uid).eq([uid(pod)]))
     }
 
     /// The number and the status of each revision, such as `1 deployed`.
@@ -137,4 +167,8 @@ impl<'a> Release<'a> {
         }
         Ok(revisions.into_values().collect())
     }
+}
+
+fn uid(object: &Value) -> &Value {
+    &object["metadata"]["uid"]
 }

@@ -1,6 +1,6 @@
 //! Stands in for the scheduler and the kubelets. No container runs: a pod gets the status that its image names.
 
-use super::client::{Client, NODES, PODS, is_deleted, name_of};
+use super::client::{CLAIMS, Client, NODES, PODS, is_deleted, name_of};
 use anyhow::{Context, Result};
 use jiff::{SignedDuration, Timestamp};
 use quorate_agent::paths::Paths;
@@ -13,6 +13,9 @@ use std::time::Duration;
 const POLL: Duration = Duration::from_millis(100);
 /// The agent does not trust a container that has only just started.
 const RUNNING_FOR: SignedDuration = SignedDuration::from_mins(1);
+
+/// The termination message of every container. Without a kubelet, there are no logs.
+pub const LAST_WORDS: &str = "column title is missing";
 
 /// What a pod does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +61,7 @@ impl Behavior {
 
     fn container_status(self, container: &Value) -> Value {
         let started = (Timestamp::now() - RUNNING_FOR).to_string();
-        let exit = |code: u8| json!({"terminated": {"exitCode": code, "startedAt": started, "finishedAt": started}});
+        let exit = |code: u8| json!({"terminated": {"exitCode": code, "message": LAST_WORDS, "startedAt": started, "finishedAt": started}});
         let mut status = json!({"name": container["name"], "image": container["image"], "ready": self == Self::Serves});
         status["state"] = match self {
             Self::Serves | Self::Waits => json!({"running": {"startedAt": started}}),
@@ -152,6 +155,11 @@ fn advance(api: &Client, pod: &Value) -> Result<()> {
         let options =
             json!({"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}});
         api.call(async |api| api.delete_with_options(&path, &options).await)?;
+    } else if pod["spec"]["nodeName"].is_null() && lacks_volume(api, pod)? {
+        let unschedulable =
+            json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable"});
+        let patch = json!({"status": {"conditions": [unschedulable]}});
+        api.call(async |api| api.merge(&format!("{path}/status"), &patch).await)?;
     } else if pod["spec"]["nodeName"].is_null() {
         let binding =
             json!({"metadata": {"name": name_of(pod)}, "target": {"name": node_for(api, pod)?}});
@@ -160,6 +168,18 @@ fn advance(api: &Client, pod: &Value) -> Result<()> {
         play(api, pod, Behavior::of(pod))?;
     }
     Ok(())
+}
+
+fn lacks_volume(api: &Client, pod: &Value) -> Result<bool> {
+    let claims = api.within(namespace_of(pod), CLAIMS);
+    for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
+        if let Some(name) = volume["persistentVolumeClaim"]["claimName"].as_str()
+            && claims.get(name)?["status"]["phase"] != "Bound"
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// The node that a DaemonSet has chosen, or else the first one without a cordon.

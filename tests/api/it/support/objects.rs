@@ -46,6 +46,16 @@ pub fn deployment(name: &str, behavior: Behavior) -> Value {
     with_spec(object("apps/v1", "Deployment", name), spec)
 }
 
+/// Its pod has the claim `data-NAME-0`, of this class.
+pub fn stateful_set(name: &str, behavior: Behavior, class: &str) -> Value {
+    let mut data = claim("data");
+    data["spec"]["storageClassName"] = json!(class);
+    let mut set = deployment(name, behavior);
+    set["kind"] = json!("StatefulSet");
+    set["spec"]["volumeClaimTemplates"] = json!([data]);
+    set
+}
+
 /// It makes one attempt.
 pub fn job(name: &str, behavior: Behavior) -> Value {
     let mut template = pod_template(name, behavior);
@@ -58,6 +68,12 @@ pub fn job(name: &str, behavior: Behavior) -> Value {
 pub fn hook(events: &str, mut object: Value) -> Value {
     object["metadata"]["annotations"]["helm.sh/hook"] = json!(events);
     object
+}
+
+/// Says when Helm deletes a hook, such as `hook-succeeded`.
+pub fn with_policy(policy: &str, mut hook: Value) -> Value {
+    hook["metadata"]["annotations"]["helm.sh/hook-delete-policy"] = json!(policy);
+    hook
 }
 
 pub fn service(app: &str) -> Value {

@@ -1,370 +1,497 @@
-//! Installs and upgrades charts with the helm binary from the artifacts.
+//! Brings a release to the wanted chart and values.
 //!
-//! Each revision that quorate creates has two labels. The digest of the chart and values shows that a release is up to date. The
-//! revision's own number shows that quorate created it, because Helm copies labels to the revisions of other commands too. Helm refuses
-//! to touch a release with a pending revision, so quorate deletes one of its own that was interrupted.
+//! `decide` chooses from the `revisions` what to do. Before Helm runs, whatever the last attempt has started must end, and its `leftovers`
+//! go, as do the objects that hinder a `reinstall`. `crds` are applied first,
+//! `one_way` adjusts the objects that cannot go back, and `supervise` follows the hooks of the `program`.
 
-use super::objects::{namespace, read};
+mod crds;
+mod decide;
+mod leftovers;
+mod one_way;
+mod program;
+mod reinstall;
+mod revisions;
+mod supervise;
+
+pub use decide::Decision;
+pub use program::POST_RENDER;
+pub use revisions::Revisions;
+
+use super::jobs::{Job, Phase, Watch};
+use super::{POLL, claims, data, hooks, objects, rollouts};
 use crate::context::{Context, malformed};
 use crate::host::files;
-use crate::host::logs::known_secrets;
-use crate::host::tool::Tool;
-use crate::kube::api::{Api, conflict, local_endpoint};
-use crate::kube::health::{blames_dependency, quote_output};
-use crate::kube::types::Object;
+use crate::host::tool::Output;
+use crate::kube::api::Api;
+use crate::kube::health::pod::{PodHealth, State};
+use crate::kube::health::workload::{Addon, Attempt, Workload};
 use crate::kubeadm::flannel;
-use crate::net::http::authority;
-use crate::orders::install::binaries;
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
-use quorate_proto::helm::{Helm, lacks_remote_schema};
+use jiff::Timestamp;
+use one_way::Override;
+use program::Program;
+use quorate_proto::helm::lacks_remote_schema;
 use quorate_proto::v1::{ApplyManifests, Chart, Code, Problem};
+use revisions::{Content, Revision, Status};
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::time::Duration;
 
-const DIGEST_LABEL: &str = "quorate.dev/digest";
-const REVISION_LABEL: &str = "quorate.dev/revision";
 /// A label value has at most 63 characters.
 const DIGEST_LENGTH: usize = 32;
-const MAX_MANIFEST_BYTES: usize = 64 * 1024 * 1024;
 const REVISIONS_KEPT: &str = "--history-max=5";
+/// A dry run creates none.
+const NO_REVISION: u64 = 0;
+/// A control plane that the coordinator has lost may still run Helm, which goes on within this time after its hook.
+const OTHER_HELM_GRACE: Duration = Duration::from_secs(2);
 
-/// Returns the number of the revision that has the chart.
-pub async fn install(
-    context: &Context,
-    api: &mut Api,
-    action: &ApplyManifests,
-    name: &str,
-    chart: &Chart,
-    last_good: Option<&str>,
-) -> Result<u64, Problem> {
-    let mut digest = files::sha256(json!(chart).to_string().as_bytes()).unwrap_or_default();
-    digest.truncate(DIGEST_LENGTH);
-    let folder = home(context);
-    let history = revisions(api, name, &chart.namespace).await?;
-    if chart.keep_data && !history.is_empty() {
-        super::data::keep(api, objects(context, action, name, chart, false).await?).await?;
-    }
-    let rollback = to_undo(&history, &digest, last_good);
-    if let Some((target, failed)) = rollback {
-        context.say(format!(
-            "rolling the release {name} back to revision {target}"
-        ));
-        // Helm undoes only its newest revision, which must not be an earlier attempt at this.
-        for attempt in history
-            .iter()
-            .filter(|revision| number(revision) > number(failed))
-        {
-            api.delete(&path(attempt, chart)).await?;
-        }
-        let program = Program::fetch(context, action, chart).await?;
-        let tool = program
-            .tool(&["rollback", name, &target.to_string()])
-            .arg(format!("--timeout={}s", action.wait_seconds));
-        if !tool.timeout(context.time_left()).run().await?.success() {
-            // A rollback stops at an object that the failed revision lacks and has not deleted. An upgrade adopts that, and
-            // starts from the newest revision with this label.
-            let path = path(failed, chart);
-            api.merge(
-                &path,
-                &json!({"metadata": {"labels": {"status": "deployed"}}}),
-            )
-            .await?
-            .ok_or_else(|| conflict(&path))?;
+pub struct Release<'a> {
+    context: &'a Context,
+    action: &'a ApplyManifests,
+    chart: &'a Chart,
+    pub revisions: Revisions<'a>,
+    digest: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Command {
+    Install,
+    Upgrade,
+    /// It finishes a rollback, and so must not run the old version's migrations.
+    UpgradeWithoutHooks,
+}
+
+impl<'a> Release<'a> {
+    pub fn new(
+        context: &'a Context,
+        action: &'a ApplyManifests,
+        name: &'a str,
+        chart: &'a Chart,
+    ) -> Self {
+        let mut digest = files::sha256(json!(chart).to_string().as_bytes()).unwrap_or_default();
+        digest.truncate(DIGEST_LENGTH);
+        Release {
+            context,
+            action,
+            chart,
+            revisions: Revisions {
+                release: name,
+                namespace: &chart.namespace,
+            },
+            digest,
         }
     }
-    if let Some(revision) = next_revision(context, api, name, chart, &digest).await? {
-        let mut flags = vec![format!(
-            "--labels={DIGEST_LABEL}={digest},{REVISION_LABEL}={revision}"
-        )];
-        // An upgrade that finishes a rollback must not run the old version's migrations.
-        flags.extend(rollback.map(|_| "--no-hooks".to_owned()));
-        files::remove_tree(&folder)?;
-        let upgraded = upgrade(context, action, name, chart, flags).await;
-        files::remove_tree(&folder)?;
-        upgraded?;
-        context.say(format!("installed the chart {name}"));
+
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(self.action.wait_seconds.into())
     }
-    let history = revisions(api, name, &chart.namespace).await?;
-    Ok(history.iter().map(number).max().unwrap_or_default())
-}
 
-/// The values may be secret, so Helm reads them from /run.
-fn home(context: &Context) -> PathBuf {
-    context.paths.runtime().join("helm")
-}
-
-fn label<'a>(revision: &'a Object, key: &str) -> &'a str {
-    revision.metadata.labels.text(key)
-}
-
-fn number(revision: &Object) -> u64 {
-    label(revision, "version").parse().unwrap_or_default()
-}
-
-fn is_own(revision: &Object) -> bool {
-    revision.metadata.labels.get(REVISION_LABEL) == revision.metadata.labels.get("version")
-}
-
-fn path(revision: &Object, chart: &Chart) -> String {
-    format!(
-        "/api/v1/namespaces/{}/secrets/{}",
-        chart.namespace, revision.metadata.name
-    )
-}
-
-/// The deployed or the last good revision if it is the wanted one, and a later one of quorate's to undo. An upgrade would run the old
-/// version's upgrade hooks, and leave all that a failed revision has added.
-fn to_undo<'a>(
-    history: &'a [Object],
-    digest: &str,
-    last_good: Option<&str>,
-) -> Option<(u64, &'a Object)> {
-    let is_wanted = |revision: &Object| revision.metadata.labels.get(DIGEST_LABEL) == Some(digest);
-    let mut newest_first = Vec::from_iter(history);
-    newest_first.sort_by_key(|revision| std::cmp::Reverse(number(revision)));
-    let at = newest_first.iter().position(|revision| {
-        let labels = &revision.metadata.labels;
-        is_wanted(revision)
-            && (labels.text("status") == "deployed" || last_good == Some(labels.text("version")))
-    })?;
-    // A rollback has the labels of its target.
-    let is_attempt =
-        |revision: &Object| is_wanted(revision) && label(revision, "status") != "pending-upgrade";
-    let failed = *newest_first[..at]
-        .iter()
-        .find(|revision| !is_attempt(revision))?;
-    is_own(failed).then_some((number(newest_first[at]), failed))
-}
-
-pub async fn revisions(api: &mut Api, name: &str, namespace: &str) -> Result<Vec<Object>, Problem> {
-    api.list(&format!(
-        "/api/v1/namespaces/{namespace}/secrets?labelSelector=owner%3Dhelm%2Cname%3D{name}"
-    ))
-    .await
-}
-
-/// The revision to create, unless the release is up to date. Deletes the newest revision if it is pending and quorate's own.
-async fn next_revision(
-    context: &Context,
-    api: &mut Api,
-    name: &str,
-    chart: &Chart,
-    digest: &str,
-) -> Result<Option<u64>, Problem> {
-    let namespace = &chart.namespace;
-    let Some(newest) = revisions(api, name, namespace)
-        .await?
-        .into_iter()
-        .max_by_key(number)
-    else {
-        return Ok(Some(1));
-    };
-    let (number, labels) = (number(&newest), &newest.metadata.labels);
-    let status = labels.text("status");
-    if !status.starts_with("pending-") {
-        let is_current = status == "deployed" && labels.get(DIGEST_LABEL) == Some(digest);
-        return Ok((!is_current).then_some(number + 1));
+    /// 0 if the release does not exist.
+    pub async fn newest(&self, api: &mut Api) -> Result<u64, Problem> {
+        let history = self.revisions.list(api).await?;
+        Ok(history.last().map_or(0, |newest| newest.number))
     }
-    if !is_own(&newest) {
-        return Err(Problem::new(Code::ManifestsRefused, format!("the release {name} is {status}, and quorate has not started that"))
-            .next(format!("wait for the other helm command, or: helm --namespace {namespace} rollback {name}; then apply again")));
-    }
-    context.say(format!(
-        "removing the interrupted revision of the release {name}, which is {status}"
-    ));
-    api.delete(&path(&newest, chart)).await?;
-    Ok(Some(number))
-}
 
-async fn upgrade(
-    context: &Context,
-    action: &ApplyManifests,
-    name: &str,
-    chart: &Chart,
-    mut flags: Vec<String>,
-) -> Result<(), Problem> {
-    let program = Program::fetch(context, action, chart).await?;
-    let version = Helm::of(&program.stdout(&["version", "--short"]).await?)?;
-    let write = |name: &str, content: &[u8]| {
-        let file = home(context).join(name);
-        files::write_atomic(&file, content, 0o600).map(|()| file.display().to_string())
-    };
-    flags.push(format!("--timeout={}s", action.wait_seconds));
-    for (at, values) in chart.values.iter().enumerate() {
-        flags.push(format!(
-            "--values={}",
-            write(&format!("values-{at}.yaml"), values.as_bytes())?
-        ));
-    }
-    let mut skips_schema = false;
-    let output = loop {
-        let output = program
-            .tool(&[
-                "upgrade",
-                "--install",
-                "--create-namespace",
-                "--reset-values",
-                REVISIONS_KEPT,
-            ])
-            .args(version.upgrade_flags().iter().copied())
-            .args(flags.clone())
-            .args(skips_schema.then_some("--skip-schema-validation"))
-            .args(["--", name, &program.archive])
-            .timeout(context.time_left())
-            .run()
-            .await?;
-        if output.success() || skips_schema || !lacks_remote_schema(&output.stderr) {
-            break output;
+    /// Returns what [`Self::change`] has to do, once nothing of the last attempt runs any more.
+    pub async fn prepare(&self, api: &mut Api, record: &Addon) -> Result<Decision, Problem> {
+        let Revisions { release, namespace } = self.revisions;
+        let mut decision = self.decide(api, record).await?;
+        if ![Decision::Keep, Decision::Refuse].contains(&decision) {
+            let attempt = record.attempt_at(self.newest(api).await?);
+            self.settle(api, attempt.is_some()).await?;
+            decision = self.decide(api, record).await?;
         }
-        context.say(format!("the schema of the chart {name} refers to a URL that cannot be loaded, so Helm 3.16 or later skips it"));
-        skips_schema = true;
-    };
-    if output.success() {
-        return Ok(());
-    }
-    let lines = Vec::from_iter(output.stderr.lines().map(str::to_owned));
-    let secrets = known_secrets(context.material.as_deref());
-    let is_transient = blames_dependency(&lines)
-        || lines
-            .iter()
-            .any(|it| it.contains("etcdserver:") || it.contains("failed calling webhook"));
-    let (code, next) = match is_transient {
-        true => (
-            Code::ApiUnavailable,
-            "if this persists, check the service that the cause names: quorate check",
-        ),
-        false => (
-            Code::ManifestsRefused,
-            "correct the chart or its values, and apply the cluster file again",
-        ),
-    };
-    Err(
-        Problem::new(code, format!("helm cannot install the chart {name}"))
-            .because(quote_output(&lines, &secrets))
-            .next(next),
-    )
-}
-
-/// The objects of the installed release, with the marks by which Helm knows them as its own.
-pub async fn objects(
-    context: &Context,
-    action: &ApplyManifests,
-    name: &str,
-    chart: &Chart,
-    pins_flannel: bool,
-) -> Result<Vec<Value>, Problem> {
-    let program = Program::fetch(context, action, chart).await?;
-    let mut all = read(&program.stdout(&["show", "crds", &program.archive]).await?);
-    let mut yaml = program.stdout(&["get", "manifest", name]).await?;
-    files::remove_tree(Path::new(&program.home))?;
-    if pins_flannel {
-        yaml = flannel::in_manifest(&yaml);
-    }
-    for mut object in read(&yaml) {
-        let marks = json!({"metadata": {
-            "namespace": namespace(&object).unwrap_or(&chart.namespace),
-            "labels": {"app.kubernetes.io/managed-by": "Helm"},
-            "annotations": {"meta.helm.sh/release-name": name, "meta.helm.sh/release-namespace": chart.namespace},
-        }});
-        crate::kubeadm::documents::merge(&mut object, &marks);
-        all.push(object);
-    }
-    Ok(all)
-}
-
-/// The helm binary, set up for one chart and this node's API server.
-struct Program {
-    path: String,
-    home: String,
-    archive: String,
-    flags: [String; 3],
-}
-
-impl Program {
-    async fn fetch(
-        context: &Context,
-        action: &ApplyManifests,
-        chart: &Chart,
-    ) -> Result<Self, Problem> {
-        let artifact = action.helm.as_ref().ok_or_else(|| {
-            Problem::new(Code::ManifestsRefused, "the artifacts have no helm binary")
-                .next("quorate artifacts pull -f FILE")
-        })?;
-        let folder = home(context);
-        // /run does not allow programs to be executed.
-        let (helm, archive) = (context.paths.state().join("helm"), folder.join("chart.tgz"));
-        binaries::copy(&context.artifacts.fetch(artifact).await?, &helm)?;
-        let content = BASE64_STANDARD
-            .decode(&chart.archive)
-            .map_err(|_| malformed("the chart is not in base64"))?;
-        files::write_atomic(&archive, &content, 0o600)?;
-        let (host, port) = local_endpoint(&context.paths)?;
-        Ok(Program {
-            path: helm.display().to_string(),
-            home: folder.display().to_string(),
-            archive: archive.display().to_string(),
-            flags: [
-                format!("--namespace={}", chart.namespace),
-                format!(
-                    "--kubeconfig={}",
-                    context.paths.kubernetes("admin.conf").display()
-                ),
-                format!("--kube-apiserver=https://{}", authority(&host, port)),
-            ],
-        })
+        if let Decision::Abandon(number) = decision {
+            self.context.say(format!(
+                "revision {number} of the release {release} was interrupted"
+            ));
+            self.revisions.mark_newest_failed(api).await?;
+            decision = self.decide(api, record).await?;
+        }
+        if !matches!(decision, Decision::Refuse | Decision::Abandon(_)) {
+            return Ok(decision);
+        }
+        let what = format!(
+            "the release {release} has a pending revision, and quorate has not started that"
+        );
+        Err(Problem::new(Code::ManifestsRefused, what).next(format!(
+            "wait for the other helm command, or: helm --namespace {namespace} rollback {release}; then apply again"
+        )))
     }
 
-    async fn stdout(&self, words: &[&str]) -> Result<String, Problem> {
-        Ok(self.tool(words).ok().await?.stdout)
-    }
-
-    fn tool<'a>(&self, words: &[&str]) -> Tool<'a> {
-        Tool::new(self.path.clone())
-            .max_stdout(MAX_MANIFEST_BYTES)
-            .env("HOME", &self.home)
-            .args(words.iter().copied())
-            .args(self.flags.clone())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The revisions from 1 on, each with its status, its digest and the number that quorate has given it.
-    fn history(revisions: &[(&str, &str, &str)]) -> Vec<Object> {
-        let numbered = revisions.iter().zip(1_u64..);
-        Vec::from_iter(numbered.map(|((status, digest, own), version)| {
-            let labels = json!({"status": status, "version": version.to_string(), DIGEST_LABEL: digest, REVISION_LABEL: own});
-            Object::from(json!({"metadata": {"labels": labels}}))
+    async fn decide(&self, api: &mut Api, record: &Addon) -> Result<Decision, Problem> {
+        let history = self.revisions.list(api).await?;
+        let newest = self.revisions.newest_content(api).await?;
+        let attempt = history
+            .last()
+            .and_then(|newest| record.attempt_at(newest.number));
+        let must_repeat_job =
+            attempt.is_some() && !leftovers::failed_jobs(api, &newest).await?.is_empty();
+        // It may have become ready after quorate had stopped waiting, and have been in use since.
+        let was_never_ready = attempt == Some(Attempt::Installation)
+            && (must_repeat_job || !is_ready(api, &newest).await?);
+        Ok(decide::decide(decide::Facts {
+            history: &history,
+            digest: &self.digest,
+            last_good: record.last_good_revision(),
+            was_never_ready,
+            must_repeat_job,
         }))
     }
 
-    #[test]
-    fn a_failed_revision_is_rolled_back_if_the_deployed_one_is_wanted() {
-        let (deployed, failed) = (("deployed", "old", "1"), ("failed", "new", "2"));
-        let upgrading = ("pending-upgrade", "new", "2");
-        let rolling_back = ("pending-rollback", "old", "1");
-        let someone_elses = ("pending-upgrade", "old", "1");
-        for (revisions, wanted, expected) in [
-            (&[deployed, failed][..], "old", Some((1, 2))),
-            (&[deployed, upgrading, rolling_back], "old", Some((1, 2))),
-            (&[deployed, failed], "new", None),
-            (&[deployed, failed, someone_elses], "old", None),
-            (&[deployed], "old", None),
-        ] {
-            let history = history(revisions);
-            let undone = to_undo(&history, wanted, None).map(|(to, from)| (to, number(from)));
-            assert_eq!(undone, expected, "{revisions:?}");
+    /// Waits for whatever of the newest revision may be migrating data, and deletes the hooks that would be in the way.
+    /// Its ordinary Jobs and its pods count only if the revision `is_unproven`.
+    async fn settle(&self, api: &mut Api, is_unproven: bool) -> Result<(), Problem> {
+        let content = self.revisions.newest_content(api).await?;
+        let mut jobs = Job::all_of(&content.hooks);
+        if is_unproven {
+            jobs.extend(Job::all_of(&content.objects));
+            self.await_starting_data(api, &content).await?;
+        }
+        let mut watch = Watch::new(self.context, self.timeout())?;
+        while watch.await_end(&jobs).await? {
+            tokio::time::sleep(OTHER_HELM_GRACE).await;
+        }
+        leftovers::delete_hooks(api, &content).await
+    }
+
+    /// A pod that has a claim, runs and is not ready may be a database that converts its files. It gets the timeout from its start.
+    async fn await_starting_data(&self, api: &mut Api, content: &Content) -> Result<(), Problem> {
+        let is_starting = |pod: &&PodHealth| {
+            !pod.claims.is_empty()
+                && pod.state == State::Running { ready: false }
+                && pod.age < self.action.wait_seconds.into()
+        };
+        let end = tokio::time::Instant::now() + self.timeout();
+        let mut announced = String::new();
+        while tokio::time::Instant::now() < end {
+            let seen = rollouts::read_workloads(api, &Workload::all_of(&content.objects)).await?;
+            let mut pods = seen.iter().flat_map(|(_, rollout)| &rollout.pods);
+            let Some(pod) = pods.find(is_starting) else {
+                break;
+            };
+            if announced != pod.name {
+                announced.clone_from(&pod.name);
+                let line = format!(
+                    "waiting: pod {}/{announced} has data and is still starting",
+                    pod.namespace
+                );
+                self.context.say(line);
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    pub async fn change(&self, api: &mut Api, decision: Decision) -> Result<(), Problem> {
+        let program = match decision {
+            Decision::Keep | Decision::Abandon(_) | Decision::Refuse => return Ok(()),
+            _ => Program::fetch(self.context, self.action, self.chart).await?,
+        };
+        let history = self.revisions.list(api).await?;
+        if self.chart.keep_data {
+            let installed = self.installed_objects(api, &history).await?;
+            let holders = data::holders(api, &installed).await?;
+            data::keep(api, holders).await?;
+        }
+        if let Decision::RollBack { to, failed } = decision {
+            return self.roll_back(api, &program, to, failed).await;
+        }
+        let definitions = self.definitions(api, Some(&program)).await?;
+        crds::apply(self.context, api, self.revisions.release, &definitions).await?;
+        let last = self.revisions.newest_content(api).await?;
+        let failed_jobs = leftovers::failed_jobs(api, &last).await?;
+        let is_pending = history
+            .last()
+            .is_some_and(|newest| newest.status.is_pending());
+        let is_current = history
+            .last()
+            .is_some_and(|newest| newest.digest == self.digest);
+        if is_pending || (is_current && !failed_jobs.is_empty()) {
+            self.revisions.mark_newest_failed(api).await?;
+        }
+        leftovers::delete_all(api, failed_jobs).await?;
+        let command = match decision {
+            Decision::Upgrade => Command::Upgrade,
+            Decision::Reinstall => {
+                self.forget_installation(api, &program, &history, &last)
+                    .await?
+            }
+            _ => Command::Install,
+        };
+        self.deploy(api, &program, command).await
+    }
+
+    /// Prepares another installation, unless that would endanger data. Returns the command that follows.
+    async fn forget_installation(
+        &self,
+        api: &mut Api,
+        program: &Program,
+        history: &[Revision],
+        failed: &Content,
+    ) -> Result<Command, Problem> {
+        let next = self.dry_run(program, Command::Install).await?;
+        let render_again = self.dry_run(program, Command::Install);
+        if let Some(object) = reinstall::endangered(api, &next, render_again).await? {
+            self.context.say(format!(
+                "the release is upgraded, because another installation would replace {object}"
+            ));
+            return Ok(Command::Upgrade);
+        }
+        reinstall::clear(api, failed, &next).await?;
+        for revision in history.iter().rev() {
+            self.revisions.delete(api, revision.number).await?;
+        }
+        Ok(Command::Install)
+    }
+
+    /// When the first revision after the last good one was created. `None` stands for any time.
+    pub async fn changed_at(
+        &self,
+        api: &mut Api,
+        record: &Addon,
+    ) -> Result<Option<Timestamp>, Problem> {
+        let history = self.revisions.list(api).await?;
+        let is_later = |revision: &&Revision| Some(revision.number) > record.last_good_revision();
+        Ok(history
+            .iter()
+            .find(is_later)
+            .and_then(|revision| revision.created))
+    }
+
+    /// An upgrade deletes what the last deployed revision has and the new one lacks, and a rollback what a later one has.
+    async fn installed_objects(
+        &self,
+        api: &mut Api,
+        history: &[Revision],
+    ) -> Result<Vec<Value>, Problem> {
+        let is_deployed = |revision: &Revision| revision.status == Status::Deployed;
+        let from = history.iter().rposition(is_deployed).unwrap_or(0);
+        let mut all = Vec::new();
+        for revision in &history[from..] {
+            let content = self.revisions.content(api, revision.number).await?;
+            all.extend(content.unwrap_or_default().objects);
+        }
+        Ok(all)
+    }
+
+    async fn roll_back(
+        &self,
+        api: &mut Api,
+        program: &Program,
+        to: u64,
+        failed: u64,
+    ) -> Result<(), Problem> {
+        let Revisions { release, namespace } = self.revisions;
+        self.context.say(format!(
+            "rolling the release {release} back to revision {to}"
+        ));
+        let undone = self
+            .revisions
+            .content(api, failed)
+            .await?
+            .unwrap_or_default();
+        let is_definition = |object: &&Value| object["kind"] == crds::KIND;
+        data::keep(api, undone.objects.iter().filter(is_definition).collect()).await?;
+        let target = self.revisions.content(api, to).await?.unwrap_or_default();
+        let mut overrides = one_way::grown_claims(api, &target.objects).await?;
+        overrides.extend(one_way::changed_crds(api, &target.objects).await?);
+        if !overrides.is_empty() {
+            let manifest = one_way::apply(&target.manifest, namespace, &overrides);
+            self.revisions.replace_manifest(api, to, &manifest).await?;
+        }
+        let has_hooks = target.hooks.iter().any(hooks::runs_at_rollback);
+        let without_hooks = has_hooks.then_some("--no-hooks");
+        for flag in [None].into_iter().chain(without_hooks.map(Some)) {
+            // Helm undoes only its newest revision, which must not be an earlier attempt at this.
+            for attempt in (failed + 1..=self.newest(api).await?).rev() {
+                self.revisions.delete(api, attempt).await?;
+            }
+            let helm = program
+                .tool(&["rollback", release, &to.to_string()])
+                .arg(supervise::timeout_flag(self.context))
+                .args(flag);
+            let ended = supervise::run(self, helm, failed + 1).await?;
+            if ended.output.success() {
+                return Ok(());
+            }
+            if let Some(problem) = ended.failed_hook {
+                self.context.warn(format!(
+                    "{}, so the release is rolled back without hooks",
+                    problem.what
+                ));
+            }
+            self.settle(api, false).await?;
+        }
+        // A rollback stops at an object that the failed revision lacks and has not deleted. An upgrade adopts that.
+        self.revisions.mark_deployed(api, failed).await?;
+        self.deploy(api, program, Command::UpgradeWithoutHooks)
+            .await
+    }
+
+    /// Creates the next revision.
+    async fn deploy(
+        &self,
+        api: &mut Api,
+        program: &Program,
+        command: Command,
+    ) -> Result<(), Problem> {
+        let number = self.newest(api).await? + 1;
+        let mut flags = vec![revisions::labels_flag(&self.digest, number)];
+        let overrides = self.clear_the_way(api, program, command).await?;
+        if !overrides.is_empty() {
+            let input = json!([self.revisions.namespace, overrides]).to_string();
+            let file = program.write("overrides.json", input.as_bytes())?;
+            flags.extend(program.post_renderer(&file)?);
+        }
+        self.helm(program, command, flags, number).await?;
+        self.context
+            .say(format!("installed the chart {}", self.revisions.release));
+        Ok(())
+    }
+
+    /// Deals with the existing objects that Helm could not change as the chart says. Returns what it must leave as it is.
+    async fn clear_the_way(
+        &self,
+        api: &mut Api,
+        program: &Program,
+        command: Command,
+    ) -> Result<Vec<Override>, Problem> {
+        let finishes_rollback = command == Command::UpgradeWithoutHooks;
+        let is_near = |claim: &claims::Claim| claim.metadata.namespace == self.revisions.namespace;
+        if !finishes_rollback && !claims::all(api).await?.iter().any(is_near) {
+            return Ok(Vec::new());
+        }
+        let next = self.dry_run(program, command).await?;
+        leftovers::delete_unservable_claims(api, &next).await?;
+        let mut overrides = one_way::grown_claims(api, &next.objects).await?;
+        for Override { object, .. } in &overrides {
+            self.context.warn(format!(
+                "{object} keeps its size, because a claim cannot shrink"
+            ));
+        }
+        if finishes_rollback {
+            overrides.extend(one_way::changed_crds(api, &next.objects).await?);
+        }
+        Ok(overrides)
+    }
+
+    async fn dry_run(&self, program: &Program, command: Command) -> Result<Content, Problem> {
+        let flags = ["--dry-run=server", "--output=json"].map(str::to_owned);
+        let output = self
+            .helm(program, command, flags.into(), NO_REVISION)
+            .await?;
+        let rendered = serde_json::from_str(&output.stdout);
+        let unreadable = |_| Problem::new(Code::ManifestsRefused, "helm has printed no release");
+        Ok(Content::of(
+            rendered.map_err(unreadable)?,
+            self.revisions.namespace,
+        ))
+    }
+
+    /// Runs a command that must succeed, and that creates the revision `number`.
+    async fn helm(
+        &self,
+        program: &Program,
+        command: Command,
+        mut flags: Vec<String>,
+        number: u64,
+    ) -> Result<Output, Problem> {
+        const SKIP_SCHEMA: &str = "--skip-schema-validation";
+        let release = self.revisions.release;
+        let words: &[&str] = match command {
+            Command::Install => &["install"],
+            Command::Upgrade => &["upgrade", "--install", "--reset-values", REVISIONS_KEPT],
+            Command::UpgradeWithoutHooks => {
+                &["upgrade", "--no-hooks", "--reset-values", REVISIONS_KEPT]
+            }
+        };
+        loop {
+            let helm = program
+                .tool(words)
+                .arg("--create-namespace")
+                .arg(supervise::timeout_flag(self.context))
+                .args(program.version.upgrade_flags().iter().copied())
+                .args(program.values.iter().chain(&flags).cloned())
+                .args(["--", release, &program.archive]);
+            let ended = supervise::run(self, helm, number).await?;
+            if ended.output.success() {
+                return Ok(ended.output);
+            }
+            if !lacks_remote_schema(&ended.output.stderr)
+                || flags.iter().any(|flag| flag == SKIP_SCHEMA)
+            {
+                let what = format!("helm cannot install the chart {release}");
+                let own = || program::failure(self.context, what, &ended.output);
+                return Err(ended.failed_hook.unwrap_or_else(own));
+            }
+            self.context.say(format!("the schema of the chart {release} refers to a URL that cannot be loaded, so Helm 3.16 or later skips it"));
+            flags.push(SKIP_SCHEMA.to_owned());
         }
     }
 
-    #[test]
-    fn only_a_return_to_the_last_good_revision_rolls_a_deployed_one_back() {
-        let history = history(&[("superseded", "old", "1"), ("deployed", "new", "2")]);
-        let targets =
-            ["1", "2"].map(|good| to_undo(&history, "old", Some(good)).map(|(target, _)| target));
-        assert_eq!(targets, [Some(1), None]);
+    /// The objects in the chart's `crds` directories. Helm is fetched only if there are some, and `program` is `None`.
+    async fn definitions(
+        &self,
+        api: &mut Api,
+        program: Option<&Program>,
+    ) -> Result<Vec<Value>, Problem> {
+        let Some(chart) = crds::chart_of_definitions(&program::archive(self.chart)?)? else {
+            return Ok(Vec::new());
+        };
+        match program {
+            Some(program) => crds::render(api, program, &chart).await,
+            None => {
+                let program = Program::fetch(self.context, self.action, self.chart).await?;
+                crds::render(api, &program, &chart).await
+            }
+        }
     }
+
+    /// The objects of the installed release, with the marks by which Helm knows them as its own.
+    pub async fn objects(&self, api: &mut Api, pins_flannel: bool) -> Result<Vec<Value>, Problem> {
+        let Revisions { release, namespace } = self.revisions;
+        let mut manifest = self.revisions.newest_content(api).await?.manifest;
+        if pins_flannel {
+            manifest = flannel::in_manifest(&manifest);
+        }
+        let marks = json!({"metadata": {
+            "labels": {"app.kubernetes.io/managed-by": "Helm"},
+            "annotations": {objects::RELEASE_NAME: release, "meta.helm.sh/release-namespace": namespace},
+        }});
+        let mut all = self.definitions(api, None).await?;
+        for mut object in objects::read_in(&manifest, namespace) {
+            crate::kubeadm::documents::merge(&mut object, &marks);
+            all.push(object);
+        }
+        Ok(all)
+    }
+}
+
+async fn is_ready(api: &mut Api, content: &Content) -> Result<bool, Problem> {
+    let workloads = Workload::all_of(&content.objects);
+    let seen = rollouts::read_workloads(api, &workloads).await?;
+    Ok(seen.len() == workloads.len() && seen.iter().all(|(_, rollout)| rollout.is_complete()))
+}
+
+/// Ends the hooks and Jobs of a release's newest revision, even if they run. Returns those that had not ended.
+pub async fn interrupt_jobs(api: &mut Api, revisions: Revisions<'_>) -> Result<Vec<Job>, Problem> {
+    let content = revisions.newest_content(api).await?;
+    let mut interrupted = Vec::new();
+    for job in Job::all_of(&[content.hooks, content.objects].concat()) {
+        if [Phase::Idle, Phase::Running].contains(&job.observe(api).await?.phase) {
+            job.interrupt(api).await?;
+            interrupted.push(job);
+        }
+    }
+    Ok(interrupted)
+}
+
+/// The command [`POST_RENDER`]: copies a manifest from stdin to stdout, with the overrides in this file.
+pub fn post_render(file: &Path) -> Result<(), Problem> {
+    let input: Option<(String, Vec<Override>)> = files::read_valid_json(file)?;
+    let (namespace, overrides) = input.ok_or_else(|| malformed("the overrides cannot be read"))?;
+    let manifest = std::io::read_to_string(std::io::stdin());
+    let manifest = manifest.map_err(files::cannot("read the manifest for", file))?;
+    println!("{}", one_way::apply(&manifest, &namespace, &overrides));
+    Ok(())
 }

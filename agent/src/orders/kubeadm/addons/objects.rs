@@ -1,11 +1,17 @@
 //! The objects of an add-on that are meant to last: where they are in the API, and which of them have been deleted.
 
+use super::hooks;
 use crate::json::array;
 use crate::kube::api::{Api, percent_encode};
 use crate::kube::inventory::{self, name_of};
 use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+
+/// Between the documents of a manifest.
+pub const SEPARATOR: &str = "\n---";
+/// The annotation by which Helm knows an object as that of a release.
+pub const RELEASE_NAME: &str = "meta.helm.sh/release-name";
 
 crate::json::lenient_structs! {
     struct Discovery { resources: Vec<Resource> }
@@ -26,16 +32,31 @@ pub fn read(yaml: &str) -> Vec<Value> {
             .cloned()
             .unwrap_or_else(|| vec![document])
     };
-    yaml.split("\n---")
+    yaml.split(SEPARATOR)
         .flat_map(objects)
         .filter(|object| object["metadata"]["name"].is_string())
         .collect()
 }
 
+/// Like [`read`], for the manifest of a release in this namespace.
+pub fn read_in(yaml: &str, default: &str) -> Vec<Value> {
+    let objects = read(yaml).into_iter();
+    objects
+        .map(|object| in_namespace(object, default))
+        .collect()
+}
+
+/// Gives an object a namespace, unless it has one. The API server ignores that of a kind without namespaces.
+pub fn in_namespace(mut object: Value, default: &str) -> Value {
+    if namespace(&object).is_none() {
+        object["metadata"]["namespace"] = json!(default);
+    }
+    object
+}
+
 /// What runs once or expires is neither missed nor put back.
 fn lasts(object: &Value) -> bool {
-    let is_hook = object["metadata"]["annotations"]["helm.sh/hook"].is_string();
-    !is_hook
+    !hooks::is_hook(object)
         && match object["kind"].as_str().unwrap_or_default() {
             "Job" | "Event" | "Lease" | "CertificateSigningRequest" => false,
             "Pod" => object["spec"]["restartPolicy"]
@@ -74,38 +95,59 @@ pub async fn present(
     api: &mut Api,
     objects: &[Value],
 ) -> Result<BTreeMap<String, String>, Problem> {
-    let (mut found, mut discovered) = (BTreeMap::new(), BTreeMap::<String, Discovery>::new());
-    for object in objects {
-        let group = match object["apiVersion"].as_str() {
-            Some("v1") => "/api/v1".to_owned(),
-            version => format!("/apis/{}", version.unwrap_or_default()),
-        };
-        if !discovered.contains_key(&group) {
-            match api.get_or_empty(&group).await {
-                Ok(resources) => drop(discovered.insert(group.clone(), resources)),
-                // An aggregated API is down, perhaps for want of another of these objects.
-                Err(problem) if problem.code == Code::ApiRefused => {
-                    found.insert(name_of(object, namespace(object)), group);
-                    continue;
-                }
-                Err(problem) => return Err(problem),
+    let mut locator = Locator::default();
+    let mut found = BTreeMap::new();
+    for object in objects.iter().filter(|object| lasts(object)) {
+        match locator.locate(api, object).await {
+            // One that cannot be read does not count as deleted.
+            Ok(Some(place)) if inventory::exists(api, &place.path).await != Ok(false) => {
+                found.insert(place.name, place.path);
             }
-        }
-        let Some((name, path)) = locate(object, &discovered[&group]).filter(|_| lasts(object))
-        else {
-            continue;
-        };
-        // One that cannot be read does not count as deleted.
-        let path = format!("{group}/{path}");
-        if inventory::exists(api, &path).await != Ok(false) {
-            found.insert(name, path);
+            Ok(_) => {}
+            // An aggregated API is down, perhaps for want of another of these objects.
+            Err(problem) if problem.code == Code::ApiRefused => {
+                found.insert(name_of(object, namespace(object)), group_version(object));
+            }
+            Err(problem) => return Err(problem),
         }
     }
     Ok(found)
 }
 
-/// The object's name, and its path below its group version, whose discovery document this is.
-fn locate(object: &Value, discovery: &Discovery) -> Option<(String, String)> {
+pub struct Place {
+    /// One of the object's [`names`].
+    pub name: String,
+    pub path: String,
+}
+
+/// Finds objects in the API. It reads the discovery document of each group version once.
+#[derive(Default)]
+pub struct Locator(BTreeMap<String, Discovery>);
+
+impl Locator {
+    /// `None` if the API does not serve the object's kind.
+    pub async fn locate(
+        &mut self,
+        api: &mut Api,
+        object: &Value,
+    ) -> Result<Option<Place>, Problem> {
+        let group = group_version(object);
+        if !self.0.contains_key(&group) {
+            self.0
+                .insert(group.clone(), api.get_or_empty(&group).await?);
+        }
+        Ok(place_in(object, &group, &self.0[&group]))
+    }
+}
+
+fn group_version(object: &Value) -> String {
+    match object["apiVersion"].as_str() {
+        Some("v1") => "/api/v1".to_owned(),
+        version => format!("/apis/{}", version.unwrap_or_default()),
+    }
+}
+
+fn place_in(object: &Value, group: &str, discovery: &Discovery) -> Option<Place> {
     let serves =
         |resource: &&Resource| object["kind"] == resource.kind && !resource.name.contains('/');
     let resource = discovery.resources.iter().find(serves)?;
@@ -116,8 +158,10 @@ fn locate(object: &Value, discovery: &Discovery) -> Option<(String, String)> {
         .map(|name| format!("namespaces/{}/", percent_encode(name)))
         .unwrap_or_default();
     let name = percent_encode(object["metadata"]["name"].as_str()?);
-    let path = format!("{scope}{}/{name}", resource.name);
-    Some((name_of(object, namespace), path))
+    Some(Place {
+        name: name_of(object, namespace),
+        path: format!("{group}/{scope}{}/{name}", resource.name),
+    })
 }
 
 /// A manifest of the `wanted` objects that do not exist. A `lost` namespace returns whole, with its Jobs, whose results went with it.

@@ -1,6 +1,7 @@
 //! Creates the deleted objects of add-ons again.
 
-use super::{helm, objects, objects_in, parse, pinned, pod_security, roll_out};
+use super::helm::{Decision, Release};
+use super::{objects, objects_in, parse, pinned, pod_security, roll_out};
 use crate::context::Context;
 use crate::kube::api::Api;
 use crate::kube::health::workload::{self, Workload};
@@ -55,17 +56,16 @@ pub async fn put_back(
             continue;
         };
         // A release is lost with its namespace.
-        if let Some(chart) = &manifest.chart
-            && helm::revisions(&mut api, &manifest.name, &chart.namespace)
-                .await?
-                .is_empty()
-        {
-            helm::install(context, &mut api, action, &manifest.name, chart, None).await?;
-            if pins_flannel {
-                flannel::in_release(&mut api, &record.workloads).await?;
+        if let Some(chart) = &manifest.chart {
+            let release = Release::new(context, action, &manifest.name, chart);
+            if release.newest(&mut api).await? == 0 {
+                Box::pin(release.change(&mut api, Decision::Install)).await?;
+                if pins_flannel {
+                    flannel::in_release(&mut api, &record.workloads).await?;
+                }
             }
         }
-        let all = objects_in(context, action, &manifest, pins_flannel).await?;
+        let all = objects_in(context, &mut api, action, &manifest, pins_flannel).await?;
         let lost = if manifest.chart.is_some() {
             &[][..]
         } else {
@@ -77,7 +77,7 @@ pub async fn put_back(
     let (new, old): (Vec<_>, Vec<_>) = workloads
         .into_iter()
         .partition(|workload| names.contains(&workload.to_string()));
-    roll_out(context, action, &parse(&files)?, new, false).await?;
+    roll_out(context, action, &parse(&files)?, new, Vec::new(), false).await?;
     for workload in &old {
         renew_tokens(context, &mut api, workload, names).await?;
     }

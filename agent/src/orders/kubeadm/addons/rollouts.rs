@@ -37,9 +37,9 @@ pub async fn read_workloads(
 
 /// Deletes failing pods, so that their controllers replace them at once. The kubelet would otherwise wait up to five minutes before it
 /// tries a corrected image, and a StatefulSet or an `OnDelete` DaemonSet would never give such a pod its corrected template.
-pub async fn replace_failing(api: &mut Api, seen: &WorkloadStatus) -> Result<(), Problem> {
+pub async fn replace_failing(api: &mut Api, seen: &[(Workload, Rollout)]) -> Result<(), Problem> {
     for pod in seen.iter().flat_map(|(_, rollout)| &rollout.pods) {
-        if pod.failure().is_some() {
+        if pod.is_between_attempts() {
             api.delete(&pod.path()).await?;
         }
     }
@@ -105,11 +105,13 @@ struct Record {
 
 impl Failures {
     /// The first permanent failure among these pods. `nodes_missing`: some nodes of the cluster file have not joined yet.
+    /// The pods of the `dependent` workloads may crash, because something that they need is still starting.
     pub async fn permanent(
         &mut self,
         api: &mut Api,
         seen: &WorkloadStatus,
         nodes_missing: bool,
+        dependent: &[Workload],
         secrets: &Secrets,
     ) -> Result<Option<Problem>, Problem> {
         let pods = || seen.iter().flat_map(|(_, rollout)| &rollout.pods);
@@ -125,12 +127,13 @@ impl Failures {
             .filter_map(|it| PodHealth::read(it, Timestamp::now()))
             .filter(|other| !pods().any(|pod| pod.uid == other.uid))
             .collect();
-        for (own, (_, rollout)) in seen.iter().enumerate() {
+        for (own, (workload, rollout)) in seen.iter().enumerate() {
             for pod in &rollout.pods {
                 let Some(failure) = pod.failure() else {
                     continue;
                 };
-                let excused = may_recover(pod, own, seen, nodes_missing)
+                let excused = (dependent.contains(workload) && failure.kind != FailureKind::Image)
+                    || may_recover(pod, own, seen, nodes_missing)
                     || others
                         .iter()
                         .any(|it| it.node == pod.node && is_starting(it));
@@ -206,7 +209,7 @@ fn may_recover(
     })
 }
 
-fn is_starting(pod: &PodHealth) -> bool {
+pub fn is_starting(pod: &PodHealth) -> bool {
     match pod.state {
         State::Creating => true,
         State::Running { .. } => pod.age < STARTING_SECONDS,

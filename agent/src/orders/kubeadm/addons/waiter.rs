@@ -1,5 +1,6 @@
 //! Says what applied add-ons still wait for: their workloads, a pod network and the cluster DNS.
 
+use super::changed::Changed;
 use super::pod_security;
 use super::rollouts::{self, Failures, WorkloadStatus};
 use crate::context::Context;
@@ -33,6 +34,7 @@ pub struct AddonWaiter<'a> {
     addons: Vec<Workload>,
     /// The add-ons, kube-proxy, CoreDNS, and a pod network that an operator has created.
     pub workloads: Vec<Workload>,
+    pub changed: Changed<'a>,
     failures: Failures,
     secrets: Secrets,
     /// When the add-ons' workloads finished rolling out.
@@ -52,6 +54,7 @@ impl<'a> AddonWaiter<'a> {
         context: &'a Context,
         expected_nodes: usize,
         addons: Vec<Workload>,
+        changed: Changed<'a>,
     ) -> Result<Self, Problem> {
         Ok(AddonWaiter {
             context,
@@ -63,6 +66,7 @@ impl<'a> AddonWaiter<'a> {
             ]
             .concat(),
             addons,
+            changed,
             failures: Failures::default(),
             secrets: known_secrets(context.material.as_deref()),
             rolled_out: None,
@@ -89,13 +93,31 @@ impl<'a> AddonWaiter<'a> {
     pub async fn poll(&mut self, applying: bool) -> Result<Option<Problem>, Problem> {
         // A poll that ends early, as with an overloaded API server, restarts the grace period.
         let dns_fails = self.dns_failing_since.take();
+        let nodes: Vec<Node> = self.api.list(&cached(NODES)).await?;
+        let lost = Vec::from_iter(nodes.iter().filter_map(lost_name));
+        // An operator's workload may be bound to the lost node, as those of Ceph are.
+        if lost.is_empty() {
+            let owned = self.changed.new_workloads(&mut self.api).await?;
+            self.addons.extend_from_slice(&owned);
+            self.workloads.extend(owned);
+        }
+        let pending_job = self.changed.pending_job(&mut self.api).await?;
         let seen = rollouts::read_workloads(&mut self.api, &self.workloads).await?;
         rollouts::replace_abandoned(&mut self.api, &seen).await?;
-        let nodes: Vec<Node> = self.api.list(&cached(NODES)).await?;
         let nodes_missing = nodes.len() < self.expected_nodes;
+        self.changed
+            .ensure_storage(&mut self.api, &seen, nodes_missing)
+            .await?;
+        let dependent = self.changed.excuse(&mut self.api, &seen, &lost).await?;
         if let Some(problem) = self
             .failures
-            .permanent(&mut self.api, &seen, nodes_missing, &self.secrets)
+            .permanent(
+                &mut self.api,
+                &seen,
+                nodes_missing,
+                &dependent,
+                &self.secrets,
+            )
             .await?
         {
             return Err(problem);
@@ -109,7 +131,10 @@ impl<'a> AddonWaiter<'a> {
             self.rolled_out.get_or_insert_with(Instant::now);
             return Ok(self.finish(format!("{WARNING}{}", cloud::uninitialized("the nodes"))));
         }
-        let lost = Vec::from_iter(nodes.iter().filter_map(lost_name));
+        if pending_job.is_some() {
+            self.rolled_out = None;
+            return Ok(pending_job);
+        }
         for (workload, rollout) in &seen {
             // kube-proxy on a node that is down must not keep an add-on from being changed, so it is waited for only while it crashes.
             let awaited = self.addons.contains(workload)
@@ -139,7 +164,10 @@ impl<'a> AddonWaiter<'a> {
                 ));
             }
         }
-        self.rolled_out.get_or_insert_with(Instant::now);
+        let rolled_out = self.rolled_out.get_or_insert_with(Instant::now);
+        if let Some(problem) = self.changed.awaited_operator(rolled_out.elapsed()) {
+            return Ok(Some(problem));
+        }
         if applying {
             return Ok(None);
         }
@@ -176,7 +204,7 @@ impl<'a> AddonWaiter<'a> {
         let pods = coredns_pods(seen).unwrap_or_default();
         let unready = State::Running { ready: false };
         if let Some(pod) = pods.iter().find(|it| it.state == unready) {
-            let mut lines = workload::log_lines(&mut self.api, pod, "coredns", false).await;
+            let mut lines = workload::log_lines(&mut self.api, &pod.path(), "coredns", false).await;
             lines.push(format!(
                 "pod {} on {} runs but is not ready",
                 pod.name, pod.node

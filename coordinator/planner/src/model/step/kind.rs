@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 pub const MAX_PROBES: u32 = 30;
 /// How long add-ons may take to become ready.
 pub const MANIFEST_WAIT_SECONDS: u32 = 300;
+/// How much longer the hooks and Jobs of charts are awaited while they run, because they may be migrating data.
+pub const JOB_OVERTIME_SECONDS: u32 = 2 * 3_600;
 /// The timeout of `kubectl drain`.
 pub const DRAIN_SECONDS: u32 = 300;
 /// How long a rollout waits for the pods that it has evicted. With more, a drain whose control plane dies would outlast the progress deadline.

@@ -1,0 +1,273 @@
+//! What a changed add-on waits for beyond its own workloads: its Jobs, the workloads that operators create for it, and volumes.
+
+use super::helm::Revisions;
+use super::jobs::{Job, Outlook, Watch};
+use super::owners::{self, Owners};
+use super::rollouts::{self, WorkloadStatus};
+use super::{claims, objects};
+use crate::context::Context;
+use crate::kube::api::{Api, cached};
+use crate::kube::health::pod::{PodHealth, State};
+use crate::kube::health::workload::{Controller, Rollout, Workload};
+use crate::kube::types::{Metadata, Object};
+use jiff::Timestamp;
+use quorate_proto::v1::{Code, Problem};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// How long an operator that runs may take to create or change the workloads of a custom resource.
+const OPERATOR_REACTS_WITHIN: Duration = Duration::from_secs(10);
+/// How long a storage class or a volume may take to appear once nothing else is starting.
+const STORAGE_GRACE: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Default)]
+pub struct ChangedAddon {
+    workloads: Vec<Workload>,
+    release: String,
+    namespace: String,
+    jobs: Vec<Job>,
+    /// The names of its custom resources.
+    custom: BTreeSet<String>,
+    /// What an operator has not touched since this time is no part of the change.
+    changed_at: Option<Timestamp>,
+    has_pending_job: bool,
+}
+
+impl ChangedAddon {
+    /// A manifest's Jobs and custom resources may be meant to wait for something that comes much later.
+    pub fn manifest(objects: &[Value]) -> Self {
+        ChangedAddon {
+            workloads: Workload::all_of(objects),
+            ..ChangedAddon::default()
+        }
+    }
+
+    pub fn release(
+        objects: &[Value],
+        revisions: Revisions<'_>,
+        changed_at: Option<Timestamp>,
+    ) -> Self {
+        let custom = objects.iter().filter(|object| owners::is_custom(object));
+        ChangedAddon {
+            release: revisions.release.to_owned(),
+            namespace: revisions.namespace.to_owned(),
+            custom: custom.flat_map(objects::names).collect(),
+            changed_at,
+            ..ChangedAddon::manifest(objects)
+        }
+    }
+
+    pub fn with_jobs(self, jobs: Vec<Job>) -> Self {
+        ChangedAddon { jobs, ..self }
+    }
+
+    /// For a stage before the last. An operator's workloads may need a later add-on, such as the one with the storage.
+    pub fn without_operators(mut self) -> Self {
+        self.custom.clear();
+        self
+    }
+
+    fn has_touched(&self, workload: &Metadata) -> bool {
+        let of_spec = workload
+            .managed_fields
+            .iter()
+            .filter(|entry| entry.subresource.is_empty());
+        let mut times = of_spec
+            .map(|entry| entry.time)
+            .chain([workload.creation_timestamp]);
+        times.any(|time| time >= self.changed_at)
+    }
+
+    /// The workloads other than `own` that exist.
+    fn siblings<'s>(&self, own: &Workload, seen: &'s WorkloadStatus) -> Vec<&'s Rollout> {
+        let is_sibling = |workload: &Workload| workload != own && self.workloads.contains(workload);
+        let siblings = seen.iter().filter(|(workload, _)| is_sibling(workload));
+        siblings.map(|(_, rollout)| rollout).collect()
+    }
+}
+
+/// The changed add-ons up to one stage.
+pub struct Changed<'a> {
+    addons: Vec<ChangedAddon>,
+    watch: Watch<'a>,
+    owners: Owners,
+    /// The workloads whose crashes were excused, and that have not been restarted since.
+    excused: Vec<Workload>,
+    restarted: Vec<Workload>,
+    unservable_since: Option<Instant>,
+}
+
+impl<'a> Changed<'a> {
+    pub fn new(
+        context: &'a Context,
+        addons: Vec<ChangedAddon>,
+        timeout: Duration,
+    ) -> Result<Self, Problem> {
+        Ok(Changed {
+            addons,
+            watch: Watch::new(context, timeout)?,
+            owners: Owners::default(),
+            excused: Vec::new(),
+            restarted: Vec::new(),
+            unservable_since: None,
+        })
+    }
+
+    /// The workloads that the custom resources own and that were not known yet.
+    pub async fn new_workloads(&mut self, api: &mut Api) -> Result<Vec<Workload>, Problem> {
+        let mut found = Vec::new();
+        if self.addons.iter().all(|addon| addon.custom.is_empty()) {
+            return Ok(found);
+        }
+        for kind in [
+            Controller::Deployment,
+            Controller::DaemonSet,
+            Controller::StatefulSet,
+        ] {
+            let path = format!("/apis/apps/v1/{}", kind.resource());
+            for Object { metadata } in api.list::<Object>(&cached(&path)).await? {
+                let owners = self.owners.of(api, &metadata).await?;
+                let mut addons = self.addons.iter_mut();
+                let owner = addons.find(|addon| {
+                    !addon.custom.is_disjoint(&owners) && addon.has_touched(&metadata)
+                });
+                let workload = Workload {
+                    kind,
+                    namespace: metadata.namespace,
+                    name: metadata.name,
+                };
+                if let Some(addon) = owner.filter(|addon| !addon.workloads.contains(&workload)) {
+                    addon.workloads.push(workload.clone());
+                    found.push(workload);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// What is left once the known workloads have been ready for this long.
+    pub fn awaited_operator(&self, ready_for: Duration) -> Option<Problem> {
+        let has_custom = self.addons.iter().any(|addon| !addon.custom.is_empty());
+        let what = "an operator may still create workloads for the chart's custom resources";
+        (has_custom && ready_for < OPERATOR_REACTS_WITHIN)
+            .then(|| Problem::new(Code::RolloutIncomplete, what))
+    }
+
+    /// The first Job that has not ended. If one has failed or is stuck, its revision fails too, because the Job may not be kept.
+    pub async fn pending_job(&mut self, api: &mut Api) -> Result<Option<Problem>, Problem> {
+        let mut pending = None;
+        for addon in &mut self.addons {
+            addon.has_pending_job = false;
+            for job in &addon.jobs {
+                match self.watch.look(job).await? {
+                    Outlook::Over => continue,
+                    Outlook::Pending => {
+                        addon.has_pending_job = true;
+                        let what = format!("{job} has not ended");
+                        pending.get_or_insert(Problem::new(Code::RolloutIncomplete, what));
+                        continue;
+                    }
+                    Outlook::Stuck => self.watch.interrupt(job).await?,
+                    Outlook::Failed => {}
+                }
+                let revisions = Revisions {
+                    release: &addon.release,
+                    namespace: &addon.namespace,
+                };
+                revisions.mark_newest_failed(api).await?;
+                return Err(self.watch.known_failure(job));
+            }
+        }
+        Ok(pending)
+    }
+
+    /// Whether the time does not count, because a Job may be migrating data. A Job has its own limits.
+    pub fn has_pending_job(&self) -> bool {
+        self.addons.iter().any(|addon| addon.has_pending_job)
+    }
+
+    /// The workloads that may crash for want of a Job or another workload of their add-on, which is still starting.
+    ///
+    /// Once the others are ready, it restarts the crashing pods, for which the kubelet would wait up to five minutes.
+    pub async fn excuse(
+        &mut self,
+        api: &mut Api,
+        seen: &WorkloadStatus,
+        lost: &[&str],
+    ) -> Result<Vec<Workload>, Problem> {
+        let mut excused = Vec::new();
+        for status in seen {
+            let (workload, rollout) = status;
+            let mut addons = self.addons.iter();
+            let Some(addon) = addons.find(|addon| addon.workloads.contains(workload)) else {
+                continue;
+            };
+            let siblings = addon.siblings(workload, seen);
+            let mut pods = siblings.iter().flat_map(|sibling| &sibling.pods);
+            // A Job is more likely to wait for a database than the other way round.
+            let has_data = rollout.pods.iter().any(|pod| !pod.claims.is_empty());
+            if (addon.has_pending_job && !has_data) || pods.any(|pod| is_starting(pod, lost)) {
+                excused.push(workload.clone());
+                let is_failing = rollout.pods.iter().any(|pod| pod.failure().is_some());
+                if is_failing && !self.excused.contains(workload) {
+                    self.excused.push(workload.clone());
+                }
+            } else if self.excused.contains(workload) && !self.restarted.contains(workload) {
+                self.restarted.push(workload.clone());
+                excused.push(workload.clone());
+                rollouts::replace_failing(api, std::slice::from_ref(status)).await?;
+            }
+        }
+        Ok(excused)
+    }
+
+    /// Fails if a pod waits for a claim that nothing can serve. A node that is missing or a pod that starts may still bring storage.
+    pub async fn ensure_storage(
+        &mut self,
+        api: &mut Api,
+        seen: &WorkloadStatus,
+        nodes_missing: bool,
+    ) -> Result<(), Problem> {
+        let since = self.unservable_since.take();
+        let all = || seen.iter().flat_map(|(_, rollout)| &rollout.pods);
+        let is_changed = |workload: &Workload| {
+            self.addons
+                .iter()
+                .any(|addon| addon.workloads.contains(workload))
+        };
+        let changed = seen.iter().filter(|(workload, _)| is_changed(workload));
+        let mut waiting = Vec::from_iter(changed.flat_map(|(_, rollout)| &rollout.pods));
+        waiting
+            .retain(|pod| matches!(pod.state, State::Unschedulable(_)) && !pod.claims.is_empty());
+        if waiting.is_empty() || nodes_missing || all().any(rollouts::is_starting) {
+            return Ok(());
+        }
+        let unservable = claims::unservable(api).await?;
+        let Some(claim) = unservable.iter().find(|claim| {
+            let mounts = |pod: &&PodHealth| {
+                pod.namespace == claim.metadata.namespace
+                    && pod.claims.contains(&claim.metadata.name)
+            };
+            waiting.iter().any(mounts)
+        }) else {
+            return Ok(());
+        };
+        let since = since.unwrap_or_else(Instant::now);
+        self.unservable_since = Some(since);
+        match since.elapsed() < STORAGE_GRACE {
+            true => Ok(()),
+            false => Err(claim.unservable_problem()),
+        }
+    }
+}
+
+/// `lost` has the nodes that no longer report.
+fn is_starting(pod: &PodHealth, lost: &[&str]) -> bool {
+    match pod.state {
+        State::Creating | State::Running { ready: false } => !lost.contains(&pod.node.as_str()),
+        // Its volume is being provisioned.
+        State::Unschedulable(_) => !pod.claims.is_empty() && lost.is_empty(),
+        State::Ready | State::Running { ready: true } | State::Failing(_) => false,
+    }
+}

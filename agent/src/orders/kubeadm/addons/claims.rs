@@ -1,0 +1,162 @@
+//! Finds the volume claims that nothing in the cluster can serve.
+
+use super::objects;
+use crate::json::{array, lenient_structs};
+use crate::kube::api::{Api, cached};
+use crate::kube::types::{Metadata, PersistentVolume, VolumeClaimSpec};
+use quorate_proto::v1::{Code, Problem};
+use serde_json::{Value, json};
+
+pub const KIND: &str = "PersistentVolumeClaim";
+const CLAIMS: &str = "/api/v1/persistentvolumeclaims";
+const VOLUMES: &str = "/api/v1/persistentvolumes";
+const CLASSES: &str = "/apis/storage.k8s.io/v1/storageclasses";
+const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
+const DEFAULT_CLASS: [&str; 2] = [
+    "storageclass.kubernetes.io/is-default-class",
+    "storageclass.beta.kubernetes.io/is-default-class",
+];
+/// It comes before the field.
+const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
+
+lenient_structs! {
+    struct Claim { metadata: Metadata, spec: VolumeClaimSpec }
+    struct StorageClass { metadata: Metadata, provisioner: String }
+}
+
+pub async fn all(api: &mut Api) -> Result<Vec<Claim>, Problem> {
+    api.list(CLAIMS).await
+}
+
+/// They have no volume, no class that provisions one, and no free volume of their class.
+pub async fn unservable(api: &mut Api) -> Result<Vec<Claim>, Problem> {
+    let mut claims = all(api).await?;
+    claims.retain(|claim| !claim.is_bound());
+    if claims.is_empty() {
+        return Ok(claims);
+    }
+    let classes: Vec<StorageClass> = api.list(&cached(CLASSES)).await?;
+    let volumes: Vec<PersistentVolume> = api.list(&cached(VOLUMES)).await?;
+    claims.retain(|claim| !can_be_served(claim, &classes, &volumes));
+    Ok(claims)
+}
+
+fn can_be_served(claim: &Claim, classes: &[StorageClass], volumes: &[PersistentVolume]) -> bool {
+    let is_default = |class: &StorageClass| {
+        let annotations = &class.metadata.annotations;
+        DEFAULT_CLASS
+            .iter()
+            .any(|key| annotations.text(key) == "true")
+    };
+    let class = classes.iter().find(|class| match claim.class() {
+        Some(name) => class.metadata.name == name,
+        None => is_default(class),
+    });
+    let name = class
+        .map(|class| class.metadata.name.as_str())
+        .or(claim.class());
+    let fits = |volume: &PersistentVolume| match &volume.spec.claim_ref {
+        nobody if nobody.name.is_empty() => {
+            volume.spec.storage_class_name == name.unwrap_or_default()
+        }
+        owner => owner.qualified_name() == claim.metadata.qualified_name(),
+    };
+    class.is_some_and(|class| class.provisioner != NO_PROVISIONER) || volumes.iter().any(fits)
+}
+
+impl Claim {
+    pub fn is_bound(&self) -> bool {
+        !self.spec.volume_name.is_empty()
+    }
+
+    /// `None` stands for the default class, and an empty name for no class.
+    fn class(&self) -> Option<&str> {
+        let annotated = self.metadata.annotations.get(CLASS_ANNOTATION);
+        annotated.or(self.spec.storage_class_name.as_deref())
+    }
+
+    pub fn path(&self) -> String {
+        let Metadata {
+            namespace, name, ..
+        } = &self.metadata;
+        format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}")
+    }
+
+    /// Whether an object of a chart is this claim, or a StatefulSet that creates it.
+    pub fn comes_from(&self, object: &Value) -> bool {
+        let name = object["metadata"]["name"].as_str().unwrap_or_default();
+        let creates = |template: &Value| {
+            let prefix = format!(
+                "{}-{name}-",
+                template["metadata"]["name"].as_str().unwrap_or_default()
+            );
+            let ordinal = self.metadata.name.strip_prefix(&prefix);
+            ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
+        };
+        let is_this = object["kind"] == KIND && name == self.metadata.name;
+        objects::namespace(object) == Some(self.metadata.namespace.as_str())
+            && (is_this
+                || array(&object["spec"]["volumeClaimTemplates"])
+                    .iter()
+                    .any(creates))
+    }
+
+    /// Does nothing if the claim has changed since it was read, as by getting a volume.
+    pub async fn delete(&self, api: &mut Api) -> Result<(), Problem> {
+        let unchanged =
+            json!({"uid": self.metadata.uid, "resourceVersion": self.metadata.resource_version});
+        let options = json!({"preconditions": unchanged});
+        api.delete_with_options(&self.path(), &options)
+            .await
+            .map(drop)
+    }
+
+    pub fn unservable_problem(&self) -> Problem {
+        let lack = match self.class() {
+            None => "the cluster has no default storage class that provisions volumes".to_owned(),
+            Some("") => "it asks for no storage class".to_owned(),
+            Some(class) => {
+                format!("the cluster has no storage class {class} that provisions volumes")
+            }
+        };
+        let claim = self.metadata.qualified_name();
+        Problem::new(Code::PodCannotStart, format!("nothing can serve the volume claim {claim}"))
+            .because(format!("{lack}, and no free volume fits"))
+            .next("choose another storage class in the chart's values, or add the class or a volume; then apply the cluster file again")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_claim_needs_a_class_that_provisions_or_a_free_volume() {
+        let class = |name: &str, provisioner: &str, is_default: &str| {
+            let metadata = json!({"name": name, "annotations": {DEFAULT_CLASS[0]: is_default}});
+            StorageClass::from(json!({"metadata": metadata, "provisioner": provisioner}))
+        };
+        let classes = [
+            class("ceph", "rbd", "true"),
+            class("disks", NO_PROVISIONER, "false"),
+        ];
+        let free = json!({"storageClassName": "disks"});
+        let taken = json!({"storageClassName": "disks", "claimRef": {"name": "other"}});
+        for (wanted, volume, expected) in [
+            (None, &taken, true),
+            (Some("ceph"), &taken, true),
+            (Some("disks"), &free, true),
+            (Some("disks"), &taken, false),
+            (Some("gp2"), &free, false),
+            (Some(""), &free, false),
+        ] {
+            let claim = json!({"metadata": {"name": "data"}, "spec": {"storageClassName": wanted}});
+            let volumes = [json!({"spec": volume}).into()];
+            assert_eq!(
+                can_be_served(&claim.into(), &classes, &volumes),
+                expected,
+                "{wanted:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Applies the definitions in a chart's `crds` directories, which Helm creates at an installation and never updates.
+//!
+//! A definition only ever gains versions and fields, because the API server drops from stored objects what their definition lacks.
+
+use super::program::Program;
+use super::revisions::MAX_UNPACKED_BYTES;
+use crate::context::Context;
+use crate::json::array;
+use crate::kube::api::{Api, percent_encode};
+use crate::kube::types::Object;
+use crate::orders::kubeadm::addons::{POLL, objects};
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+use quorate_proto::v1::{Code, Problem};
+use serde_json::{Value, json};
+use std::io::{self, Read};
+use std::time::{Duration, Instant};
+
+pub const KIND: &str = "CustomResourceDefinition";
+const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+/// Deeper than the subcharts of any real chart.
+const MAX_DEPTH: usize = 10;
+const ESTABLISHED_WITHIN: Duration = Duration::from_secs(60);
+/// An API server uses a new schema shortly after it has stored it, and no status says when.
+const SCHEMA_DELAY: Duration = Duration::from_secs(1);
+
+/// The chart with only its definitions and what decides which subcharts are enabled. `None` if it has no definitions.
+///
+/// `helm show crds` includes disabled subcharts, and the templates may not render before the definitions exist.
+pub fn chart_of_definitions(archive: &[u8]) -> Result<Option<Vec<u8>>, Problem> {
+    let mut has_definitions = false;
+    let stripped = strip(archive, MAX_DEPTH, &mut has_definitions).map_err(|error| {
+        Problem::new(Code::ManifestsRefused, "the chart's archive cannot be read")
+            .because(error.to_string())
+            .next("package the chart again")
+    })?;
+    Ok(has_definitions.then_some(stripped))
+}
+
+fn strip(archive: &[u8], depth: usize, has_definitions: &mut bool) -> io::Result<Vec<u8>> {
+    let mut stripped = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
+    let unpacked = GzDecoder::new(archive).take(MAX_UNPACKED_BYTES as u64);
+    for entry in tar::Archive::new(unpacked).entries()? {
+        let mut entry = entry?;
+        if !entry.header().entry_type().is_file() {
+            continue;
+        }
+        let path = entry.path()?.to_string_lossy().into_owned();
+        let segments = Vec::from_iter(path.split('/').skip(1));
+        let mut in_chart = &segments[..];
+        while let ["charts", _, _, ..] = in_chart {
+            in_chart = &in_chart[2..];
+        }
+        let mut content = Vec::new();
+        entry.read_to_end(&mut content)?;
+        match in_chart {
+            ["Chart.yaml" | "requirements.yaml" | "values.yaml"] => {}
+            ["crds", _, ..] => *has_definitions = true,
+            ["charts", subchart] if subchart.ends_with(".tgz") && depth > 0 => {
+                content = strip(&content, depth - 1, has_definitions)?;
+            }
+            _ => continue,
+        }
+        let mut header = tar::Header::new_gnu();
+        header.set_size(content.len() as u64);
+        stripped.append_data(&mut header, &path, &content[..])?;
+    }
+    stripped.into_inner()?.finish()
+}
+
+/// The objects in the `crds` directories of the chart and of its enabled subcharts.
+pub async fn render(
+    api: &mut Api,
+    program: &Program,
+    chart_of_definitions: &[u8],
+) -> Result<Vec<Value>, Problem> {
+    let chart = program.write("crds.tgz", chart_of_definitions)?;
+    let server: Value = api.get_or_empty("/version").await?;
+    let version = server["gitVersion"].as_str().unwrap_or_default();
+    let helm = program
+        .tool(&["template", "--include-crds", &chart])
+        .arg(format!("--kube-version={version}"))
+        .args(program.values.clone());
+    Ok(objects::read(&helm.ok().await?.stdout))
+}
+
+/// Returns once the API server uses the definitions.
+pub async fn apply(
+    context: &Context,
+    api: &mut Api,
+    release: &str,
+    rendered: &[Value],
+) -> Result<(), Problem> {
+    let manager = format!("quorate-{release}");
+    let query = format!("?fieldManager={}", percent_encode(&manager));
+    let is_definition = |object: &&Value| object["kind"] == KIND;
+    let mut changed = Vec::new();
+    for wanted in rendered.iter().filter(is_definition) {
+        let name = wanted["metadata"]["name"].as_str().unwrap_or_default();
+        let path = format!("{DEFINITIONS}/{}", percent_encode(name));
+        match api.get::<Value>(&path).await? {
+            None => {
+                let created = api.create(&format!("{DEFINITIONS}{query}"), wanted).await;
+                created.map_err(|problem| refused(name, problem))?;
+            }
+            Some(live) if is_managed_by_another(&live, release, &manager) => {
+                if lacks(&live, wanted) {
+                    context.warn(format!(
+                        "the CRD {name} lacks fields or versions that the chart {release} has, and stays as it is because something else manages it"
+                    ));
+                }
+                continue;
+            }
+            // It has come from a later version of this chart or of another.
+            Some(live) if lacks(wanted, &live) && !lacks(&live, wanted) => continue,
+            Some(live) => {
+                let patch = update(&live, wanted);
+                let patched = api.merge(&format!("{path}{query}"), &patch).await;
+                let patched = patched.map_err(|problem| refused(name, problem))?;
+                if patched.is_some_and(|new| new["spec"] == live["spec"]) {
+                    continue;
+                }
+            }
+        }
+        context.say(format!("applied the CRD {name}"));
+        changed.push(path);
+    }
+    for path in &changed {
+        await_established(api, path).await?;
+    }
+    if !changed.is_empty() {
+        tokio::time::sleep(SCHEMA_DELAY).await;
+    }
+    Ok(())
+}
+
+fn refused(name: &str, answer: Problem) -> Problem {
+    match answer.code == Code::ApiRefused {
+        true => Problem::new(
+            Code::ApiRefused,
+            format!("the API server did not accept the CRD {name}"),
+        )
+        .because(answer.what)
+        .next("correct the chart, and apply the cluster file again"),
+        false => answer,
+    }
+}
+
+/// Several charts bring the same definitions, such as those of the Gateway API, and some people apply them by hand.
+fn is_managed_by_another(live: &Value, release: &str, own_manager: &str) -> bool {
+    let annotations = Object::from(live.clone()).metadata.annotations;
+    let owner = annotations.get(objects::RELEASE_NAME);
+    let writes_versions = |entry: &&Value| entry["fieldsV1"]["f:spec"].get("f:versions").is_some();
+    let entries = array(&live["metadata"]["managedFields"]).iter();
+    let mut managers = entries
+        .filter(writes_versions)
+        .map(|entry| &entry["manager"]);
+    owner.is_some_and(|owner| owner != release)
+        || managers.any(|manager| manager != "helm" && manager != own_manager)
+}
+
+fn update(live: &Value, wanted: &Value) -> Value {
+    let mut patch = json!({"spec": wanted["spec"]});
+    patch["spec"]["versions"] = widened(wanted, live);
+    for field in ["labels", "annotations"] {
+        if wanted["metadata"][field].is_object() {
+            patch["metadata"][field] = wanted["metadata"][field].clone();
+        }
+    }
+    // A controller has replaced the chart's placeholder.
+    const CA: &str = "/spec/conversion/webhook/clientConfig/caBundle";
+    if let Some((placeholder, ca)) = patch.pointer_mut(CA).zip(live.pointer(CA)) {
+        *placeholder = ca.clone();
+    }
+    patch
+}
+
+/// Whether `other` has a version or a field that `definition` has not.
+pub fn lacks(definition: &Value, other: &Value) -> bool {
+    array(&widened(definition, other)) != array(&definition["spec"]["versions"])
+}
+
+/// The versions of `definition`, with the versions and fields that only `other` has.
+pub fn widened(definition: &Value, other: &Value) -> Value {
+    const SCHEMA: &str = "/schema/openAPIV3Schema";
+    let mut versions = array(&definition["spec"]["versions"]).to_vec();
+    for version in array(&other["spec"]["versions"]) {
+        let same = versions
+            .iter_mut()
+            .find(|own| own["name"] == version["name"]);
+        match same {
+            Some(same) => {
+                if let Some((own, more)) = same.pointer_mut(SCHEMA).zip(version.pointer(SCHEMA)) {
+                    add_fields(own, more);
+                }
+            }
+            None => {
+                let mut kept = version.as_object().cloned().unwrap_or_default();
+                kept.insert("storage".to_owned(), json!(false));
+                versions.push(kept.into());
+            }
+        }
+    }
+    versions.into()
+}
+
+fn add_fields(schema: &mut Value, other: &Value) {
+    for nested in ["items", "additionalProperties"] {
+        if let Some((own, more)) = schema.get_mut(nested).zip(other.get(nested)) {
+            add_fields(own, more);
+        }
+    }
+    let own = schema.get_mut("properties").and_then(Value::as_object_mut);
+    let Some((own, more)) = own.zip(other["properties"].as_object()) else {
+        return;
+    };
+    for (name, field) in more {
+        match own.get_mut(name) {
+            Some(same) => add_fields(same, field),
+            None => drop(own.insert(name.clone(), field.clone())),
+        }
+    }
+}
+
+async fn await_established(api: &mut Api, path: &str) -> Result<(), Problem> {
+    let began = Instant::now();
+    let is_established =
+        |condition: &Value| condition["type"] == "Established" && condition["status"] == "True";
+    while began.elapsed() < ESTABLISHED_WITHIN {
+        let definition: Value = api.get_or_empty(path).await?;
+        let conditions = array(&definition["status"]["conditions"]);
+        if conditions.iter().any(is_established) {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    Err(
+        Problem::new(Code::ApiRefused, "the API server does not serve the CRD")
+            .at(path)
+            .next("its conditions say why: kubectl describe crd"),
+    )
+}

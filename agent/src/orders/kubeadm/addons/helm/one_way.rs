@@ -1,0 +1,119 @@
+//! Adjusts what Helm applies for the objects that cannot go back: a claim does not shrink, and a narrower CRD loses stored fields.
+
+use super::crds;
+use crate::kube::api::Api;
+use crate::orders::kubeadm::addons::claims;
+use crate::orders::kubeadm::addons::objects::{self, Locator};
+use quorate_proto::v1::Problem;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+const SIZE: &str = "/spec/resources/requests/storage";
+const VERSIONS: &str = "/spec/versions";
+
+/// A field of an object that gets another value than the chart has.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Override {
+    /// With its kind and namespace.
+    pub object: String,
+    pointer: String,
+    value: Value,
+}
+
+/// Keeps the size of each claim that is larger than `wanted` says.
+pub async fn grown_claims(api: &mut Api, wanted: &[Value]) -> Result<Vec<Override>, Problem> {
+    let size = |claim: &Value| {
+        let quantity = claim.pointer(SIZE)?;
+        bytes(
+            &quantity
+                .as_str()
+                .map_or(quantity.to_string(), str::to_owned),
+        )
+    };
+    overrides(api, wanted, claims::KIND, SIZE, |wanted, live| {
+        let has_grown = size(live)? > size(wanted)?;
+        live.pointer(SIZE).filter(|_| has_grown).cloned()
+    })
+    .await
+}
+
+/// Keeps the versions and fields of each CRD that has more than `wanted` says.
+pub async fn changed_crds(api: &mut Api, wanted: &[Value]) -> Result<Vec<Override>, Problem> {
+    overrides(api, wanted, crds::KIND, VERSIONS, |wanted, live| {
+        crds::lacks(wanted, live).then(|| crds::widened(live, wanted))
+    })
+    .await
+}
+
+async fn overrides(
+    api: &mut Api,
+    wanted: &[Value],
+    kind: &str,
+    pointer: &str,
+    value: impl Fn(&Value, &Value) -> Option<Value>,
+) -> Result<Vec<Override>, Problem> {
+    let mut locator = Locator::default();
+    let mut found = Vec::new();
+    for object in wanted.iter().filter(|object| object["kind"] == kind) {
+        let Some(place) = locator.locate(api, object).await? else {
+            continue;
+        };
+        let live: Value = api.get_or_empty(&place.path).await?;
+        found.extend(value(object, &live).map(|value| Override {
+            object: place.name,
+            pointer: pointer.to_owned(),
+            value,
+        }));
+    }
+    Ok(found)
+}
+
+/// Rewrites only the documents that change.
+pub fn apply(manifest: &str, namespace: &str, overrides: &[Override]) -> String {
+    let rewrite = |document: &str| {
+        let [mut object] = <[Value; 1]>::try_from(objects::read(document)).ok()?;
+        let names = objects::names(&objects::in_namespace(object.clone(), namespace));
+        let change = overrides.iter().find(|one| names.contains(&one.object))?;
+        *object.pointer_mut(&change.pointer)? = change.value.clone();
+        // Helm would take a manifest that starts with a brace for JSON.
+        Some(format!("\n# Adjusted by quorate\n{object}"))
+    };
+    let documents = manifest.split(objects::SEPARATOR);
+    let documents = documents.map(|document| rewrite(document).unwrap_or(document.to_owned()));
+    Vec::from_iter(documents).join(objects::SEPARATOR)
+}
+
+/// The value of a Kubernetes quantity, such as `1.5Gi`.
+fn bytes(quantity: &str) -> Option<f64> {
+    let number = quantity.trim_end_matches(char::is_alphabetic);
+    let unit = &quantity[number.len()..];
+    let (prefix, base) = match unit.strip_suffix('i') {
+        Some(prefix) => (prefix, 1024_f64),
+        None => (unit, 1000_f64),
+    };
+    let power = match prefix {
+        "m" => -1,
+        "" => 0,
+        "k" | "K" => 1,
+        "M" => 2,
+        "G" => 3,
+        "T" => 4,
+        "P" => 5,
+        "E" => 6,
+        _ => return None,
+    };
+    Some(number.parse::<f64>().ok()? * base.powi(power))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quantities_are_compared_by_value() {
+        let ascending = ["1e3", "2k", "1Mi", "1G", "1Gi", "1.5Gi", "1Ti"].map(bytes);
+        assert!(ascending[0].is_some() && ascending.is_sorted());
+        assert_eq!(bytes("1024Mi"), bytes("1Gi"));
+        assert_eq!(bytes("big"), None);
+    }
+}

@@ -1,0 +1,144 @@
+//! The helm binary from the artifacts, set up for one chart and this node's API server.
+
+use super::revisions::MAX_UNPACKED_BYTES;
+use crate::context::{Context, malformed};
+use crate::host::files;
+use crate::host::logs::known_secrets;
+use crate::host::tool::{Output, Tool};
+use crate::kube::api::local_endpoint;
+use crate::kube::health::{blames_dependency, quote_output};
+use crate::net::http::authority;
+use crate::orders::install::binaries;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use quorate_proto::helm::Helm;
+use quorate_proto::v1::{ApplyManifests, Chart, Code, Problem};
+use serde_json::json;
+use std::path::PathBuf;
+
+/// The agent's command that Helm runs as a post-renderer.
+pub const POST_RENDER: &str = "post-render";
+const PLUGIN: &str = "quorate";
+
+/// Its files are deleted when it is dropped.
+pub struct Program {
+    pub version: Helm,
+    /// The path of the chart.
+    pub archive: String,
+    /// The flags that give the chart its values.
+    pub values: Vec<String>,
+    path: String,
+    /// The values may be secret, so it is in /run.
+    home: PathBuf,
+    cluster: [String; 3],
+}
+
+pub fn archive(chart: &Chart) -> Result<Vec<u8>, Problem> {
+    let decoded = BASE64_STANDARD.decode(&chart.archive);
+    decoded.map_err(|_| malformed("the chart is not in base64"))
+}
+
+impl Program {
+    pub async fn fetch(
+        context: &Context,
+        action: &ApplyManifests,
+        chart: &Chart,
+    ) -> Result<Self, Problem> {
+        let artifact = action.helm.as_ref().ok_or_else(|| {
+            Problem::new(Code::ManifestsRefused, "the artifacts have no helm binary")
+                .next("quorate artifacts pull -f FILE")
+        })?;
+        // /run does not allow programs to be executed.
+        let helm = context.paths.state().join("helm");
+        binaries::copy(&context.artifacts.fetch(artifact).await?, &helm)?;
+        let (host, port) = local_endpoint(&context.paths)?;
+        let kubeconfig = context.paths.kubernetes("admin.conf");
+        let mut program = Program {
+            version: Helm::V3,
+            archive: String::new(),
+            values: Vec::new(),
+            path: helm.display().to_string(),
+            home: context.paths.runtime().join("helm"),
+            cluster: [
+                format!("--namespace={}", chart.namespace),
+                format!("--kubeconfig={}", kubeconfig.display()),
+                format!("--kube-apiserver=https://{}", authority(&host, port)),
+            ],
+        };
+        files::remove_tree(&program.home)?;
+        program.version = Helm::of(&program.tool(&["version", "--short"]).ok().await?.stdout)?;
+        program.archive = program.write("chart.tgz", &archive(chart)?)?;
+        for (at, values) in chart.values.iter().enumerate() {
+            let file = program.write(&format!("values-{at}.yaml"), values.as_bytes())?;
+            program.values.push(format!("--values={file}"));
+        }
+        Ok(program)
+    }
+
+    /// Returns the file's path.
+    pub fn write(&self, name: &str, content: &[u8]) -> Result<String, Problem> {
+        let file = self.home.join(name);
+        files::write_atomic(&file, content, 0o600)?;
+        Ok(file.display().to_string())
+    }
+
+    pub fn tool<'a>(&self, words: &[&str]) -> Tool<'a> {
+        let plugins = self.home.join("plugins");
+        Tool::new(self.path.clone())
+            .max_stdout(MAX_UNPACKED_BYTES)
+            .env("HOME", &self.home.display().to_string())
+            .env("HELM_PLUGINS", &plugins.display().to_string())
+            .args(words.iter().copied())
+            .args(self.cluster.clone())
+    }
+
+    /// The flags that pass the rendered objects through the agent's [`POST_RENDER`] command, with this argument.
+    pub fn post_renderer(&self, argument: &str) -> Result<Vec<String>, Problem> {
+        let agent =
+            std::env::current_exe().map_err(files::cannot("find the agent for", &self.home))?;
+        let renderer = match self.version {
+            Helm::V3 => agent.display().to_string(),
+            Helm::V4 => {
+                let plugin = json!({
+                    "apiVersion": "v1",
+                    "type": "postrenderer/v1",
+                    "name": PLUGIN,
+                    "version": "1.0.0",
+                    "runtime": "subprocess",
+                    "runtimeConfig": {"platformCommand": [{"command": agent.display().to_string()}]},
+                });
+                let file = format!("plugins/{PLUGIN}/plugin.yaml");
+                self.write(&file, plugin.to_string().as_bytes())?;
+                PLUGIN.to_owned()
+            }
+        };
+        Ok(vec![
+            format!("--post-renderer={renderer}"),
+            format!("--post-renderer-args={POST_RENDER}"),
+            format!("--post-renderer-args={argument}"),
+        ])
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        if let Err(problem) = files::remove_tree(&self.home) {
+            tracing::warn!(%problem, "cannot delete Helm's files");
+        }
+    }
+}
+
+/// Why Helm has failed, where no hook is the cause.
+pub fn failure(context: &Context, what: String, output: &Output) -> Problem {
+    let lines = Vec::from_iter(output.stderr.lines().map(str::to_owned));
+    let blames_api =
+        |line: &String| line.contains("etcdserver:") || line.contains("failed calling webhook");
+    let problem = match blames_dependency(&lines) || lines.iter().any(blames_api) {
+        true => Problem::new(Code::ApiUnavailable, what)
+            .next("if this persists, check the service that the cause names: quorate check"),
+        false => Problem::new(Code::ManifestsRefused, what)
+            .next("correct the chart or its values, and apply the cluster file again"),
+    };
+    let secrets = known_secrets(context.material.as_deref());
+    problem.because(quote_output(&lines, &secrets))
+}

@@ -1,0 +1,63 @@
+//! Follows owner references upward, as from a claim through a StatefulSet to the custom resource of an operator.
+
+use super::objects::Locator;
+use crate::kube::api::Api;
+use crate::kube::types::{Metadata, Object, OwnerReference};
+use quorate_proto::v1::Problem;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Reads each owner once.
+#[derive(Default)]
+pub struct Owners {
+    locator: Locator,
+    /// The name and the owners of each, by UID.
+    known: BTreeMap<String, (Option<String>, Vec<OwnerReference>)>,
+}
+
+impl Owners {
+    /// The names of the object's owners, of theirs, and so on, as [`super::objects::names`] has them.
+    pub async fn of(
+        &mut self,
+        api: &mut Api,
+        object: &Metadata,
+    ) -> Result<BTreeSet<String>, Problem> {
+        let mut names = BTreeSet::new();
+        let mut unread = object.owner_references.clone();
+        while let Some(owner) = unread.pop() {
+            if !self.known.contains_key(&owner.uid) {
+                let read = self.read(api, &owner, &object.namespace).await?;
+                self.known.insert(owner.uid.clone(), read);
+            }
+            if let (Some(name), above) = &self.known[&owner.uid]
+                && names.insert(name.clone())
+            {
+                unread.extend_from_slice(above);
+            }
+        }
+        Ok(names)
+    }
+
+    async fn read(
+        &mut self,
+        api: &mut Api,
+        owner: &OwnerReference,
+        namespace: &str,
+    ) -> Result<(Option<String>, Vec<OwnerReference>), Problem> {
+        let metadata = json!({"name": owner.name, "namespace": namespace});
+        let reference =
+            json!({"apiVersion": owner.api_version, "kind": owner.kind, "metadata": metadata});
+        let Some(place) = self.locator.locate(api, &reference).await? else {
+            return Ok((None, Vec::new()));
+        };
+        let Object { metadata } = api.get_or_empty(&place.path).await?;
+        Ok((Some(place.name), metadata.owner_references))
+    }
+}
+
+/// Whether an operator, and not Kubernetes, acts on the object.
+pub fn is_custom(object: &Value) -> bool {
+    let version = object["apiVersion"].as_str().unwrap_or_default();
+    let group = version.split_once('/').map_or("", |(group, _)| group);
+    group.contains('.') && !group.ends_with(".k8s.io")
+}
