@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 pub const DOWNLOADS: &str = "https://get.helm.sh";
-const VERSION: &str = "v3.19.0";
+const VERSION: &str = "v4.2.4";
 
 /// The helm in `PATH` if it has the architecture and a supported version, and otherwise the one that Helm publishes.
 pub async fn binary(
