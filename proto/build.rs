@@ -5,6 +5,7 @@ use tonic_prost_build::{Builder, FileDescriptorSet};
 /// Fields that were added to a message from which the coordinator computes a digest. The digest must not change while they are unset, or
 /// an upgraded coordinator would reconfigure running nodes.
 const OMITTED_BY_DEFAULT: &[&str] = &[
+    "ApplicationRelease.updates_from",
     "Chart.keep_data",
     "Chart.secrets",
     "Chart.timeout_seconds",

@@ -1,9 +1,10 @@
 //! A vendor's application: add-ons with a form.
 //!
 //! What runs is a [`Deployment`], which is stored with the cluster's desired state by the same apply. The `record` has only the draft and
-//! the change in progress. `draft` takes files, settings and licences, `plan` admits a change, `steps` requests its operations one after
-//! the other, `status` describes it all, and `failures` decides who sees why a change has failed.
+//! the `change` in progress. `draft` takes files, settings and licences, `plan` admits a change, `steps` requests its operations as the
+//! planner decides, `stop` ends it early, `status` describes it all, and `failures` decides who sees why a change has failed.
 
+pub mod change;
 mod cluster_file;
 mod describe;
 mod draft;
@@ -14,6 +15,7 @@ pub mod record;
 mod requirements;
 mod status;
 mod steps;
+mod stop;
 #[cfg(test)]
 mod tests;
 

@@ -107,6 +107,8 @@ fn router(gate: Gate) -> Router {
         )
         .route(session::UPLOAD, get(draft::update).post(draft::upload))
         .route("/application/discard", post(draft::discard))
+        .route("/application/stop", post(overview::stop))
+        .route("/application/interrupt", post(overview::interrupt))
         .route("/application/review", get(review::plan).post(review::run))
         .route(
             "/application/machines",

@@ -7,6 +7,7 @@ mod check;
 mod cluster_file;
 pub mod coordinators;
 mod endpoint;
+mod jobs;
 mod status;
 mod support;
 mod users;

@@ -56,10 +56,25 @@ pub fn check_succeeds(
     } else if parse_version(&new.version) < parse_version(version) {
         format!("the installer has an older version, {}", new.version)
     } else {
-        return Ok(());
+        return check_updates(new, version);
     };
     Err(Problem::new(Code::RefusedInstaller, what).next(format!(
         "use an installer of {name} {version} or later; nothing was changed"
+    )))
+}
+
+/// Refuses to skip a version that the vendor requires, as for its migration.
+pub fn check_updates(new: &ApplicationRelease, installed: &str) -> Result<(), Problem> {
+    let oldest = &new.updates_from;
+    if parse_version(installed) >= parse_version(oldest) {
+        return Ok(());
+    }
+    let what = format!(
+        "version {} cannot update {installed}, which is installed",
+        new.version
+    );
+    Err(Problem::new(Code::RefusedInstaller, what).next(format!(
+        "first update to {oldest}, and then run this file again; nothing was changed"
     )))
 }
 
@@ -85,6 +100,13 @@ mod tests {
             assert!(succeeds(["a", "notes", version]));
         }
         assert!(!succeeds(["a", "notes", "1.10.1"]));
+        let after_a_migration = ApplicationRelease {
+            updates_from: "1.9.0".to_owned(),
+            ..release(["a", "notes", "1.10.0"])
+        };
+        let updates =
+            |version| check_succeeds(&after_a_migration, &release(["a", "notes", version])).is_ok();
+        assert_eq!(["1.8.3", "1.9.0"].map(updates), [false, true]);
         assert!(!succeeds(["a", "shop", "1.0.0"]) && !succeeds(["b", "notes", "1.0.0"]));
     }
 }

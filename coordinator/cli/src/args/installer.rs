@@ -151,6 +151,14 @@ pub enum ApplicationCommand {
         #[command(flatten)]
         deploy: DeployArgs,
     },
+    /// Stop the running change; the last version is put back once any migration has ended
+    Stop,
+    /// End a migration that hangs, which can damage the application's data
+    Interrupt {
+        /// Continue without a prompt
+        #[arg(long)]
+        yes: bool,
+    },
     /// Make the application highly available on three machines
     ///
     /// Examples:

@@ -61,6 +61,30 @@ pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<
                 .apply(&answers, Default::default(), &deploy)
                 .await
         }
+        ApplicationCommand::Stop => {
+            let request = StopApplicationChangeRequest {};
+            let stopped = application
+                .api
+                .call(Client::stop_application_change, request);
+            stopped.await.map_err(explain_version("application stop"))?;
+            session
+                .streams
+                .note("The change is being stopped. To follow that: quorate application status");
+            Ok(Exit::Ok)
+        }
+        ApplicationCommand::Interrupt { yes } => {
+            let question = "Interrupting a migration can damage the application's data. Interrupt all that run?";
+            confirm::yes(session.streams, question, yes)?;
+            let request = InterruptMigrationsRequest {};
+            let interrupted = application.api.long(Client::interrupt_migrations, request);
+            interrupted
+                .await
+                .map_err(explain_version("application interrupt"))?;
+            session
+                .streams
+                .note("Any migration that was running is being ended, and counts as failed.");
+            Ok(Exit::Ok)
+        }
         ApplicationCommand::Ha {
             virtual_ip,
             load_balancer,
@@ -227,7 +251,7 @@ impl<'a> Application<'a> {
         args: &DeployArgs,
     ) -> Outcome<Exit> {
         if self.before.busy && !args.dry_run {
-            self.follow(&args.watch).await?;
+            self.follow_earlier_change(answers, &args.watch).await?;
         }
         let started = self.start(answers, request, args).await;
         if matches!(started, Ok(true)) {
@@ -293,6 +317,24 @@ impl<'a> Application<'a> {
             Some(exit) => Err(Failure::all(exit, begun.refusals)),
             None => Ok(!begun.nothing_to_do),
         }
+    }
+
+    async fn follow_earlier_change(&self, answers: &Answers, args: &WatchArgs) -> Outcome<()> {
+        let streams = self.api.streams;
+        if answers.is_empty() {
+            return self.follow(args).await;
+        }
+        streams.alert(
+            "A change is already running, with the settings that it began with. Yours are applied once it has succeeded.\n\
+             To stop it instead: quorate application stop",
+        );
+        let followed = self.follow(args).await;
+        if followed.is_err() {
+            streams.alert(
+                "The settings of this command have not been applied. To apply them, run it again.",
+            );
+        }
+        followed
     }
 
     async fn follow(&self, args: &WatchArgs) -> Outcome<()> {

@@ -3,8 +3,9 @@
 use super::plan::Outline;
 use super::{Show, check, count};
 use crate::failure::problem_lines;
-use quorate_proto::v1::{ApplicationStatus, DeployApplicationResponse, Severity};
-use quorate_text::units::{ms, rfc3339};
+use quorate_proto::v1::{ApplicationStatus, ApplicationStep, DeployApplicationResponse, Severity};
+use quorate_system::clock;
+use quorate_text::units::{ms, rfc3339, took};
 use quorate_text::{Style, Tone, clean_lines};
 
 impl Show for ApplicationStatus {
@@ -38,9 +39,7 @@ impl Show for ApplicationStatus {
             .steps
             .iter()
             .filter(|_| self.busy || self.failure.is_some());
-        let text = clean_lines(
-            rows.chain(steps.map(|step| format!("  {:8}{}", step.state, step.description))),
-        );
+        let text = clean_lines(rows.chain(steps.map(step_line)));
         let problems = self
             .workloads
             .iter()
@@ -51,6 +50,17 @@ impl Show for ApplicationStatus {
 
     fn names(&self) -> Vec<String> {
         vec![self.name.clone()]
+    }
+}
+
+fn step_line(step: &ApplicationStep) -> String {
+    let line = format!("  {:8}{}", step.state, step.description);
+    match step.started_unix_ms {
+        0 => line,
+        started => format!(
+            "{line} ({})",
+            took(started, step.finished_unix_ms, clock::unix_ms())
+        ),
     }
 }
 

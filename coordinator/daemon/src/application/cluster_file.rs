@@ -7,6 +7,7 @@ use quorate_spec::export::field;
 use quorate_spec::file::{self, ClusterFile, Mode, Role};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use std::cmp::Ordering;
 
 fn unreadable(cause: impl ToString) -> Problem {
     Problem::new(
@@ -50,10 +51,18 @@ pub fn updated(
         &tree(&new),
     )))?;
     let versions = [current.version, new.version].into_iter().flatten();
-    file.version = versions.max_by(|one, other| {
-        compare_versions(one.trim_start_matches('v'), other.trim_start_matches('v'))
-    });
+    file.version = versions.max_by(|one, other| compare_kubernetes(one, other));
     Ok(file)
+}
+
+pub fn has_newer_kubernetes(release: &ApplicationRelease, other: &ApplicationRelease) -> bool {
+    let version = |release| of_vendor(release).ok()?.version;
+    let versions = version(release).zip(version(other));
+    versions.is_some_and(|(own, other)| compare_kubernetes(&own, &other).is_gt())
+}
+
+fn compare_kubernetes(one: &str, other: &str) -> Ordering {
+    compare_versions(one.trim_start_matches('v'), other.trim_start_matches('v'))
 }
 
 /// Where both have changed a value, the customer's stays.

@@ -1,6 +1,7 @@
 //! Takes an installer file, settings and a licence into the draft.
 
-use super::record::{Change, Draft, State, draft_key};
+use super::change::Change;
+use super::record::{Draft, State, draft_key};
 use super::{Application, refused};
 use quorate_artifacts::{Chunks, Upload};
 use quorate_installer::deployment::{self, Deployment, Settings};
@@ -44,7 +45,7 @@ impl Application {
             .iter()
             .any(|old| old.release.version == release.version);
         let is_known = is_installed || state.draft.release.as_ref() == Some(release);
-        if is_known && state.change.step().is_some() {
+        if is_known && state.change.progress.step().is_some() {
             return Ok(());
         }
         state.ensure_idle()?;

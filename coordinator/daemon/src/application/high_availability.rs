@@ -1,8 +1,9 @@
 //! Chooses the machines and the endpoint of the change that makes the application highly available.
 
+use super::change::{Balancer, Goal};
 use super::record::State;
 use super::{Application, refused};
-use quorate_planner::application as planner;
+use quorate_planner::application::{self as planner, Progress};
 use quorate_proto::v1::{DeployApplicationRequest, DeployApplicationResponse, Problem};
 use quorate_spec::address::{host_port, parse_endpoint};
 
@@ -59,13 +60,16 @@ impl Application {
             format!("The endpoint moves to {address}."),
             "The pods of a lost machine move to the others. Their data follows only on replicated or shared storage.".to_owned(),
         ]);
-        let change = &mut state.change;
-        change.has_virtual_ip = request.load_balancer.trim().is_empty();
-        if !change.has_virtual_ip {
+        let has_virtual_ip = request.load_balancer.trim().is_empty();
+        let balancer = if has_virtual_ip {
+            Balancer::VirtualIp(endpoint)
+        } else {
             plan.warnings.push(format!("your load balancer must forward {address} to port {API_PORT} of {all}, and the application's port too"));
-        }
-        change.steps = planner::high_availability(change.has_virtual_ip);
-        (change.machines, change.endpoint) = (machines, Some(endpoint));
+            Balancer::External(endpoint)
+        };
+        state.change.progress = Progress::new(planner::high_availability(has_virtual_ip));
+        state.change.goal = Goal::HighAvailability(balancer);
+        state.change.machines = machines;
         Ok(())
     }
 }

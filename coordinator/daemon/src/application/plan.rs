@@ -1,9 +1,10 @@
 //! Checks a change of the application, and stores its steps.
 
+use super::change::{Balancer, Change};
 use super::describe::changes;
-use super::record::{Change, State, draft_key};
+use super::record::{State, draft_key};
 use super::{Application, draft, refused};
-use quorate_planner::application::{self as planner, Step, Update};
+use quorate_planner::application::{self as planner, Progress, Step, Update};
 use quorate_proto::coordinators::{PACKAGE, is_older};
 use quorate_proto::v1::*;
 use quorate_setup::coordinators::local::PACKAGE_VERSION;
@@ -98,12 +99,12 @@ impl Application {
         match state.request(first) {
             Err(problem)
                 if problem.code == Code::FileSyntax
-                    && state.change.steps.contains(&Step::UpgradeQuorate) =>
+                    && state.change.progress.includes(Step::UpgradeQuorate) =>
             {
                 plan.warnings.push("only the new quorate can read the changes of the cluster, so they are checked after its upgrade".to_owned());
             }
             file => {
-                let is_staged = state.change.steps.contains(&Step::AddArtifacts);
+                let is_staged = state.change.progress.includes(Step::AddArtifacts);
                 let staged: &[ArtifactRef] = if is_staged { &release.artifacts } else { &[] };
                 let planned = self.engine.plan_with(who, file?, staged).await?;
                 plan.changes.extend(planned.changes);
@@ -116,7 +117,7 @@ impl Application {
             && !state.change.machines.is_empty()
             && request.expected_revision == 0
         {
-            let last = if state.change.has_virtual_ip {
+            let last = if let Some(Balancer::VirtualIp(_)) = state.change.balancer() {
                 Step::AddVirtualIp
             } else {
                 first
@@ -168,8 +169,11 @@ impl Application {
         }
         plan.nothing_to_do = old == Some(&target) && state.applied.as_ref() == old;
         plan.changes = changes(old, &target);
+        if state.cluster_ahead_of_draft().is_some() {
+            plan.changes.push("Kubernetes and its add-ons stay as they are, because they are newer than those of this version.".to_owned());
+        }
         let Some(applied) = &state.applied else {
-            state.change.steps = vec![Step::Install];
+            state.change.progress = Progress::new(vec![Step::Install]);
             state.change.machines.clone_from(&request.machines);
             if request.machines.is_empty() {
                 let own = self.leader.machine().ok_or_else(|| {
@@ -209,13 +213,14 @@ impl Application {
         if is_ready {
             state.change.ready_without = down;
         }
-        state.change.steps = planner::update(Update {
+        let steps = planner::update(Update {
             is_installed: old.is_some(),
             has_file: is_new && state.draft.release.is_some(),
             upgrades_quorate: quorate.is_some(),
             changes_cluster: applied.clone().on(release) != *applied,
             is_ready,
         });
+        state.change.progress = Progress::new(steps);
         Ok(())
     }
 }

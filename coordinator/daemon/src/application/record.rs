@@ -1,9 +1,10 @@
 //! The draft and the change in progress, read together with what the cluster runs.
 
+use super::change::{Change, Goal};
 use super::{Application, cluster_file, refused};
 use quorate_installer::deployment::{Attachments, Deployment, Settings};
-use quorate_planner::application::Step;
-use quorate_proto::v1::{ApplicationRelease, Endpoint, PlanRequest, Problem};
+use quorate_planner::application::{self as planner, Applied, Step};
+use quorate_proto::v1::{ApplicationRelease, PlanRequest, Problem};
 use quorate_spec::address::host_port;
 use quorate_spec::export;
 use quorate_spec::file::{DeadPolicy, Mode};
@@ -22,33 +23,6 @@ pub struct Draft {
     pub offsets: Vec<u64>,
     pub settings: BTreeMap<String, Settings>,
     pub licence: Option<String>,
-}
-
-/// It is small, because each step writes it and each round reads it.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Change {
-    pub ordered_by: String,
-    pub cluster: String,
-    pub steps: Vec<Step>,
-    /// The operation of each step that has ended, and whether it has succeeded.
-    pub ended: Vec<(String, bool)>,
-    /// That of the current step.
-    pub operation: String,
-    pub failure: Option<Problem>,
-    /// The control planes.
-    pub machines: Vec<String>,
-    /// Set if the change makes the cluster highly available.
-    pub endpoint: Option<Endpoint>,
-    pub has_virtual_ip: bool,
-    /// The machines that were down when the change began, if the application was ready nevertheless.
-    pub ready_without: Vec<String>,
-}
-
-impl Change {
-    pub fn step(&self) -> Option<Step> {
-        self.steps.get(self.ended.len()).copied()
-    }
 }
 
 pub fn change_key() -> Key {
@@ -108,7 +82,7 @@ impl Application {
         // The draft's release has arrived without a change, so by a restore. Earlier answers must not replace the restored ones.
         if let Some((applied, drafted)) = state.applied.as_ref().zip(state.draft.release.as_ref())
             && applied.release == *drafted
-            && state.change.steps.is_empty()
+            && state.change.progress.state() == planner::State::Idle
             && store.revision_of(&ready_key()).is_none()
         {
             state.draft = Draft::default();
@@ -140,10 +114,10 @@ impl State {
     }
 
     pub fn ensure_idle(&self) -> Result<(), Problem> {
-        match self.change.step() {
+        match self.change.progress.step() {
             Some(_) => Err(refused(
                 "the application is being changed",
-                "wait until that has ended, and try again",
+                "try again once that has ended, or stop it: quorate application stop",
             )),
             None => Ok(()),
         }
@@ -153,6 +127,9 @@ impl State {
     pub fn drafted(&self) -> Result<Deployment, Problem> {
         let mut drafted = self.applied.clone().unwrap_or_default();
         drafted.release = self.draft.release.clone().unwrap_or(drafted.release);
+        if let Some(ahead) = self.cluster_ahead_of_draft() {
+            drafted = drafted.on(ahead);
+        }
         drafted.settings.extend(self.draft.settings.clone());
         drafted.licence = self.draft.licence.clone().or(drafted.licence);
         match drafted.release.name.is_empty() {
@@ -164,18 +141,35 @@ impl State {
         }
     }
 
+    /// The release whose cluster stays, because a failed update has brought a newer Kubernetes than the draft's file has.
+    pub fn cluster_ahead_of_draft(&self) -> Option<&ApplicationRelease> {
+        let applied = &self.applied.as_ref()?.release;
+        cluster_file::has_newer_kubernetes(applied, self.draft.release.as_ref()?).then_some(applied)
+    }
+
     /// What the change leads to.
     pub fn target(&self) -> Result<Deployment, Problem> {
         match self
             .applied
             .as_ref()
-            .filter(|_| self.change.endpoint.is_some())
+            .filter(|_| self.change.goal != Goal::DeployDraft)
         {
             Some(applied) => Ok(Deployment {
                 is_highly_available: true,
                 ..applied.clone()
             }),
             None => self.drafted(),
+        }
+    }
+
+    pub fn applied_version(&self) -> Applied {
+        match &self.installed {
+            None => Applied::First,
+            Some(installed) if self.target().is_ok_and(|target| target == *installed) => {
+                Applied::NewReady
+            }
+            Some(_) if self.applied == self.installed => Applied::Old,
+            Some(_) => Applied::NewNotReady,
         }
     }
 
@@ -206,13 +200,12 @@ impl State {
             None => cluster_file::of_vendor(&deployment.release)?,
         };
         cluster_file::add_control_planes(&mut file, &change.machines)?;
-        if let Some(endpoint) = &change.endpoint {
-            let virtual_ip = change.has_virtual_ip.then(|| endpoint.host.clone());
+        if let Some(balancer) = change.balancer() {
+            let virtual_ip = balancer.virtual_ip().map(str::to_owned);
             if step != Step::JoinControlPlanes {
-                let mode = if change.has_virtual_ip {
-                    Mode::Managed
-                } else {
-                    Mode::External
+                let mode = match virtual_ip {
+                    Some(_) => Mode::Managed,
+                    None => Mode::External,
                 };
                 cluster_file::balance(&mut file, mode, virtual_ip);
             } else if file.load_balancer.virtual_ip != virtual_ip {

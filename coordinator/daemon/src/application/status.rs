@@ -2,15 +2,17 @@
 
 use super::Application;
 use super::failures::{self, is_admin};
-use super::record::{Change, State};
+use super::record::State;
 use quorate_engine::observe::components;
 use quorate_installer::deployment::Deployment;
+use quorate_planner::application::{Outcome, Progress, State as ChangeState, Step};
 use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::*;
 use quorate_setup::coordinators::local::PACKAGE_VERSION;
 use quorate_spec::address::bracketed;
 use quorate_state::ClusterRecord;
+use quorate_state::records::OperationRecord;
 
 impl Application {
     pub fn show(&self, who: &str) -> Result<ApplicationStatus, Problem> {
@@ -38,12 +40,16 @@ impl Application {
         };
         let ((health, workloads), (control_planes, free)) =
             (self.health(&state), self.machines(&state));
-        let summary = match (change.step(), &change.failure, installed) {
-            (Some(_), Some(_), _) => ApplicationState::RollingBack,
-            (Some(_), None, None) => ApplicationState::Installing,
-            (Some(_), None, Some(_)) => ApplicationState::Updating,
-            (None, Some(_), None) => ApplicationState::Failed,
-            (None, ..) => health,
+        let summary = match (change.progress.state(), installed) {
+            (ChangeState::RollingBack(_), _) => ApplicationState::RollingBack,
+            (ChangeState::Advancing(_) | ChangeState::Stopping(_), None) => {
+                ApplicationState::Installing
+            }
+            (ChangeState::Advancing(_) | ChangeState::Stopping(_), Some(_)) => {
+                ApplicationState::Updating
+            }
+            (ChangeState::Failed, None) => ApplicationState::Failed,
+            (ChangeState::Idle | ChangeState::Succeeded | ChangeState::Failed, _) => health,
         };
         let held = self.held_artifacts().unwrap_or_default();
         let is_held = |artifact: &ArtifactRef| held.contains(&artifact.digest);
@@ -77,14 +83,55 @@ impl Application {
                 true => self.forms(&drafted)?,
                 false => Vec::new(),
             },
-            steps: steps(change),
-            busy: change.step().is_some(),
+            steps: self.steps(&change.progress)?,
+            busy: change.progress.step().is_some(),
+            stopping: matches!(change.progress.state(), ChangeState::Stopping(_)),
             failure: failures::of_last_change(&state, who),
             workloads,
             highly_available: installed.is_some_and(|old| old.is_highly_available)
                 && control_planes.len() > 2,
             machines: [control_planes, free].concat(),
         })
+    }
+
+    fn steps(&self, progress: &Progress) -> Result<Vec<ApplicationStep>, Problem> {
+        let ended = progress.ended.iter().map(|ended| {
+            let state = match ended.outcome {
+                Outcome::Succeeded => StepState::Done,
+                Outcome::Failed => StepState::Failed,
+            };
+            self.step(ended.step, state, ended.operation.as_deref())
+        });
+        let remaining = progress
+            .remaining
+            .iter()
+            .enumerate()
+            .map(|(at, step)| match at {
+                0 => self.step(*step, StepState::Running, progress.operation.as_deref()),
+                _ => self.step(*step, StepState::Waiting, None),
+            });
+        ended.chain(remaining).collect()
+    }
+
+    fn step(
+        &self,
+        step: Step,
+        state: StepState,
+        operation: Option<&str>,
+    ) -> Result<ApplicationStep, Problem> {
+        let record = self.operation(operation)?;
+        let info = record.map(|record| record.info()).unwrap_or_default();
+        Ok(ApplicationStep {
+            description: step.description().to_owned(),
+            state: state.to_string(),
+            operation: operation.unwrap_or_default().to_owned(),
+            started_unix_ms: info.started_unix_ms,
+            finished_unix_ms: info.finished_unix_ms,
+        })
+    }
+
+    pub(super) fn operation(&self, id: Option<&str>) -> Result<Option<OperationRecord>, Problem> {
+        id.map_or(Ok(None), |id| self.engine.shared.operation(id))
     }
 
     fn forms(&self, drafted: &Deployment) -> Result<Vec<ApplicationForm>, Problem> {
@@ -163,21 +210,4 @@ impl Application {
         free.sort();
         (members.map(|node| node.config.name.clone()).collect(), free)
     }
-}
-
-fn steps(change: &Change) -> Vec<ApplicationStep> {
-    let steps = change.steps.iter().enumerate().map(|(at, step)| {
-        let (operation, state) = match change.ended.get(at) {
-            Some((operation, true)) => (operation.as_str(), StepState::Done),
-            Some((operation, false)) => (operation.as_str(), StepState::Failed),
-            None if at == change.ended.len() => (change.operation.as_str(), StepState::Running),
-            None => ("", StepState::Waiting),
-        };
-        ApplicationStep {
-            description: step.description().to_owned(),
-            state: state.to_string(),
-            operation: operation.to_owned(),
-        }
-    });
-    steps.collect()
 }

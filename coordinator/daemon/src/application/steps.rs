@@ -1,17 +1,21 @@
 //! Requests the operation of each step of a change, when the planner says so. The clusters' own loops do the work.
 
+use super::change::{Balancer, Change, Goal};
 use super::plan::quorate_version;
-use super::record::{Change, State, change_key, draft_key, ready_key};
+use super::record::{State, change_key, draft_key, ready_key};
 use super::{Application, refused};
 use quorate_installer::deployment::Deployment;
-use quorate_planner::application::{self as planner, Attempt, Decision, Facts, Step};
+use quorate_planner::application::{
+    self as planner, Applied, Attempt, Cause, Decision, Facts, Failure, Outcome, Recovery, Refusal,
+    Step,
+};
 use quorate_planner::model::{StepKind, Time};
 use quorate_proto::v1::{
     ApplyRequest, ArtifactRef, CancelOperationRequest, Code, OperationState, Problem,
     RotateEndpointRequest, UpgradeQuorateRequest,
 };
 use quorate_state::history;
-use quorate_state::records::COORDINATOR;
+use quorate_state::records::{COORDINATOR, OperationRecord};
 use quorate_store::Transaction;
 use quorate_system::files;
 use std::sync::Arc;
@@ -28,6 +32,13 @@ struct Obstacles {
     refusal: Option<(Time, Problem)>,
 }
 
+impl Obstacles {
+    fn refuse(&mut self, problem: Problem, now: Time) {
+        let since = self.refusal.take().map_or(now, |(since, _)| since);
+        self.refusal = Some((since, problem));
+    }
+}
+
 impl Application {
     /// Runs while this coordinator leads.
     pub async fn run(self: Arc<Self>) {
@@ -41,93 +52,100 @@ impl Application {
     }
 
     async fn advance(&self, obstacles: &mut Obstacles) -> Result<(), Problem> {
-        let shared = &self.engine.shared;
         let change: Change = self.store.read(&change_key())?.unwrap_or_default();
-        let Some(step) = change.step() else {
+        if change.progress.step().is_none() {
             return Ok(());
-        };
-        let (operation, now) = (shared.operation(&change.operation)?, shared.now());
-        let is_busy = shared
-            .cached_cluster(&change.cluster)?
-            .is_some_and(|cluster| cluster.record.operation.is_some());
-        obstacles.busy = is_busy.then_some(obstacles.busy.unwrap_or(now));
-        obstacles.refusal.take_if(|_| is_busy);
-        let cancelled_by = operation
-            .as_ref()
-            .and_then(|operation| operation.cancelled_by.clone());
-        let decision = planner::next(Facts {
-            attempt: match operation.as_ref().map(|operation| operation.state) {
-                None | Some(OperationState::Superseded) => Attempt::None,
-                Some(OperationState::Running)
-                    if cancelled_by.is_none() && self.awaits_lost_machine(&change)? =>
-                {
-                    Attempt::AwaitsLostMachine
-                }
-                Some(OperationState::Cancelled) if cancelled_by.as_deref() == Some(COORDINATOR) => {
-                    Attempt::Done
-                }
-                Some(OperationState::Running) => Attempt::Running,
-                Some(OperationState::Done) => Attempt::Done,
-                Some(OperationState::Failed | OperationState::Cancelled) => Attempt::Failed,
-            },
-            is_copying: matches!(step, Step::UpdateCluster | Step::UpdateApplication)
-                && obstacles
-                    .refusal
-                    .iter()
-                    .any(|(_, problem)| problem.code == Code::RefusedCoordinators),
-            busy_ms: obstacles.busy.map(|since| now.since(since)),
-            refused_ms: obstacles
-                .refusal
-                .as_ref()
-                .map(|(since, _)| now.since(*since)),
-        });
-        let failure = match decision {
-            Decision::Wait => return Ok(()),
+        }
+        let operation = self.operation(change.progress.operation.as_deref())?;
+        let facts = self.facts(&change, operation.as_ref(), obstacles)?;
+        let id = change.progress.operation.clone().unwrap_or_default();
+        match change.progress.next(facts) {
+            Decision::Wait => Ok(()),
+            Decision::Start(step) => self.begin(step, obstacles).await,
             Decision::StopWaiting => {
                 let line = "the application is ready, so the change does not wait for the machines that are down";
-                shared
+                self.engine
+                    .shared
                     .operation_events
-                    .line(&change.operation, "", line.to_owned());
-                let request = CancelOperationRequest {
-                    id: change.operation,
-                };
-                return self
-                    .engine
-                    .cancel_operation(COORDINATOR, request)
+                    .line(&id, "", line.to_owned());
+                self.cancel(COORDINATOR, id).await
+            }
+            Decision::Cancel => {
+                self.cancel(&change.stopped_by.unwrap_or_default(), id)
                     .await
-                    .map(drop);
             }
-            Decision::Proceed => None,
-            Decision::Fail => operation
-                .and_then(|operation| operation.problem)
-                .or(obstacles.refusal.take().map(|(_, problem)| problem))
-                .or(Some(refused(
-                    "another operation has not ended",
-                    "quorate operation list",
-                ))),
-            Decision::Start => {
+            Decision::End(outcome) => {
+                let refusal = std::mem::take(obstacles)
+                    .refusal
+                    .map(|(_, problem)| problem);
                 let mut state = self.load()?;
-                match self.start(step, &state).await {
-                    Ok(id) if id.is_empty() => None,
-                    Ok(id) => {
-                        state.change.operation = id;
-                        return self.save(&state, Transaction::new()).await;
-                    }
-                    Err(problem) => {
-                        let since = obstacles
-                            .refusal
-                            .take()
-                            .map_or(shared.now(), |(since, _)| since);
-                        obstacles.refusal = Some((since, problem));
-                        return Ok(());
-                    }
+                match outcome {
+                    Outcome::Succeeded => state.change.progress.succeed(),
+                    Outcome::Failed => self.fail(&mut state, operation.as_ref(), refusal),
                 }
+                self.save_ended_step(&state).await
             }
-        };
-        *obstacles = Obstacles::default();
-        self.end(step, failure).await
+        }
     }
 
+    fn facts(
+        &self,
+        change: &Change,
+        operation: Option<&OperationRecord>,
+        obstacles: &mut Obstacles,
+    ) -> Result<Facts, Problem> {
+        let now = self.engine.shared.now();
+        let cluster = self.engine.shared.cached_cluster(&change.cluster)?;
+        let is_busy = cluster.is_some_and(|cluster| cluster.record.operation.is_some());
+        obstacles.busy = is_busy.then_some(obstacles.busy.unwrap_or(now));
+        obstacles.refusal.take_if(|_| is_busy);
+        let cancelled_by = operation.and_then(|operation| operation.cancelled_by.as_deref());
+        let attempt = match operation.map(|operation| operation.state) {
+            None | Some(OperationState::Superseded) => Attempt::None,
+            Some(OperationState::Running) if cancelled_by.is_some() => Attempt::Cancelling,
+            Some(OperationState::Running) if self.awaits_lost_machine(change)? => {
+                Attempt::AwaitsLostMachine
+            }
+            Some(OperationState::Running) => Attempt::Running,
+            Some(OperationState::Cancelled) if cancelled_by == Some(COORDINATOR) => Attempt::Done,
+            Some(OperationState::Done) => Attempt::Done,
+            Some(OperationState::Failed | OperationState::Cancelled) => Attempt::Failed,
+        };
+        Ok(Facts {
+            attempt,
+            busy_ms: obstacles.busy.map(|since| now.since(since)),
+            refusal: obstacles.refusal.as_ref().map(|(since, problem)| Refusal {
+                ms: now.since(*since),
+                by_standbys: problem.code == Code::RefusedCoordinators,
+            }),
+        })
+    }
+
+    async fn begin(&self, step: Step, obstacles: &mut Obstacles) -> Result<(), Problem> {
+        let id = match self.start(step, &self.load()?).await {
+            Ok(id) => id,
+            Err(problem) => {
+                obstacles.refuse(problem, self.engine.shared.now());
+                return Ok(());
+            }
+        };
+        // A person may have stopped the change meanwhile.
+        let mut state = self.load()?;
+        if id.is_empty() {
+            *obstacles = Obstacles::default();
+            state.change.progress.succeed();
+            return self.save_ended_step(&state).await;
+        }
+        state.change.progress.operation = Some(id);
+        self.save(&state, Transaction::new()).await
+    }
+
+    async fn cancel(&self, who: &str, id: String) -> Result<(), Problem> {
+        let request = CancelOperationRequest { id };
+        self.engine.cancel_operation(who, request).await.map(drop)
+    }
+
+    /// Whether the charts are ready, and all orders that are left are for machines that are down.
     fn awaits_lost_machine(&self, change: &Change) -> Result<bool, Problem> {
         let shared = &self.engine.shared;
         let Some(cluster) = shared.cached_cluster(&change.cluster)? else {
@@ -135,10 +153,7 @@ impl Application {
         };
         let down = self.down(Some(&cluster.record));
         let orders = shared.pending_orders(&change.cluster)?;
-        Ok(matches!(
-            change.step(),
-            Some(Step::UpdateApplication | Step::RollBack)
-        ) && cluster.record.operation.as_ref() == Some(&change.operation)
+        Ok(cluster.record.operation == change.progress.operation
             && cluster.desired.manifests.is_none()
             && !cluster.record.update.run.active
             && !down.is_empty()
@@ -187,8 +202,8 @@ impl Application {
             Step::MoveEndpoint => {
                 let request = RotateEndpointRequest {
                     cluster: release.name,
-                    to: change.endpoint.clone(),
-                    external: !change.has_virtual_ip,
+                    to: change.balancer().map(Balancer::endpoint).cloned(),
+                    external: matches!(change.balancer(), Some(Balancer::External(_))),
                     soak_seconds: SOAK_SECONDS,
                     ..RotateEndpointRequest::default()
                 };
@@ -216,6 +231,7 @@ impl Application {
     fn for_customer(&self, step: Step, operation: &str, problem: Problem) -> Problem {
         let of_charts = history::last_problem(&self.store, operation, StepKind::ApplyManifests);
         match of_charts.filter(|_| problem.code == Code::OperationFailed) {
+            Some(own) if own.code == Code::JobRunning => own.next("try again once it has ended; if it hangs, ask the vendor, and interrupt it: quorate application interrupt"),
             Some(own) => own.next("if a setting is the cause, correct it and try again; otherwise send the vendor a support bundle: quorate support-bundle"),
             None => Problem {
                 what: format!(
@@ -229,65 +245,87 @@ impl Application {
         }
     }
 
-    async fn end(&self, step: Step, failure: Option<Problem>) -> Result<(), Problem> {
-        let mut state = self.load()?;
-        // A version that has become ready stays, because it may have migrated the data.
-        let has_arrived = state.installed.is_some() && state.installed == state.target().ok();
+    /// Ends the current step as failed. `refusal` is why it got no operation.
+    fn fail(
+        &self,
+        state: &mut State,
+        operation: Option<&OperationRecord>,
+        refusal: Option<Problem>,
+    ) {
         let down = self.down(state.cluster.as_deref());
-        let operation = self.engine.shared.operation(&state.change.operation)?;
-        let failure =
-            failure.map(|problem| self.for_customer(step, &state.change.operation, problem));
+        let applied = state.applied_version();
         let change = &mut state.change;
-        change
-            .ended
-            .push((std::mem::take(&mut change.operation), failure.is_none()));
-        if let Some(mut problem) = failure {
-            let stays = step == Step::UpdateApplication
-                && state.applied != state.installed
-                && operation.is_some_and(|operation| {
-                    let is_definite = operation.failures.iter().any(|failure| {
-                        failure.kind == StepKind::ApplyManifests && failure.permanent
-                    });
-                    operation.cancelled_by.is_none()
-                        && planner::may_blame_machines(&down, &change.ready_without, is_definite)
-                });
-            if stays {
-                problem.next = format!(
-                    "the change stays, because the loss of {} may be the cause: repair that and try again, or go back: quorate application apply --discard",
-                    down.join(", ")
-                );
-            }
-            change.steps.truncate(change.ended.len());
-            let undoing = planner::after_failure(
-                &change.steps,
-                state.installed.is_some() && !has_arrived && !stays,
-            );
-            change.steps.extend(undoing);
-            change.failure.get_or_insert(problem);
-        }
-        let mut written = Transaction::new();
-        if state.change.step().is_none() {
-            written = state.remember_installed();
-            if has_arrived && state.change.endpoint.is_none() {
-                written = written.delete(draft_key());
-            }
-        }
-        let (change, previous) = (&state.change, self.store.read::<Deployment>(&ready_key())?);
-        if change.step().is_none()
-            && change.failure.is_none()
-            && change.steps.contains(&Step::AddArtifacts)
+        let mut failures = operation.iter().flat_map(|operation| &operation.failures);
+        let is_cancelled = operation.is_some_and(|operation| operation.cancelled_by.is_some());
+        let cause = if is_cancelled || change.stopped_by.is_some() {
+            Cause::Stopped
+        } else if failures
+            .any(|failure| failure.kind == StepKind::ApplyManifests && failure.permanent)
         {
-            let [new, previous] = [state.installed.clone(), previous].map(artifacts_of);
-            if let Err(problem) = self
-                .remove_artifacts(&change.ordered_by, move |old| {
-                    is_obsolete(old, &previous, &new)
-                })
-                .await
-            {
+            Cause::Charts
+        } else {
+            Cause::Other
+        };
+        let step = change.progress.step().unwrap_or(Step::Install);
+        let own = operation
+            .and_then(|operation| operation.problem.clone())
+            .or(refusal);
+        let own = own.unwrap_or_else(|| {
+            refused("another operation has not ended", "quorate operation list")
+        });
+        let mut problem = match &change.stopped_by {
+            Some(who) if change.failure.is_none() => Problem::new(
+                Code::OperationCancelled,
+                format!("{who} has stopped the change"),
+            )
+            .next("change the settings if you like, and try again"),
+            _ => self.for_customer(
+                step,
+                change.progress.operation.as_deref().unwrap_or_default(),
+                own,
+            ),
+        };
+        let recovery = change.progress.fail(Failure {
+            applied,
+            cause,
+            down: &down,
+            ready_without: &change.ready_without,
+        });
+        if recovery == Recovery::AwaitMachines {
+            problem.next = format!(
+                "the change stays, because the loss of {} may be the cause: repair that and try again, or go back: quorate application apply --discard",
+                down.join(", ")
+            );
+        }
+        // The person must learn what keeps the last version from returning.
+        if change.failure.is_none() || problem.code == Code::JobRunning {
+            change.failure = Some(problem);
+        }
+    }
+
+    /// After the last step, it also records what is installed, and removes what no version needs.
+    async fn save_ended_step(&self, state: &State) -> Result<(), Problem> {
+        let change = &state.change;
+        if change.progress.step().is_some() {
+            return self.save(state, Transaction::new()).await;
+        }
+        let mut written = state.remember_installed();
+        if state.applied_version() == Applied::NewReady && change.goal == Goal::DeployDraft {
+            written = written.delete(draft_key());
+        }
+        // The artifacts of a cluster that is ahead belong to neither version.
+        if change.progress.state() == planner::State::Succeeded
+            && change.progress.includes(Step::AddArtifacts)
+            && state.cluster_ahead_of_draft().is_none()
+        {
+            let new = artifacts_of(state.installed.clone());
+            let previous = artifacts_of(self.store.read(&ready_key())?);
+            let is_obsolete = move |old: &ArtifactRef| is_obsolete(old, &previous, &new);
+            if let Err(problem) = self.remove_artifacts(&change.ordered_by, is_obsolete).await {
                 tracing::warn!(%problem, "cannot remove the artifacts of earlier versions");
             }
         }
-        self.save(&state, written).await
+        self.save(state, written).await
     }
 }
 

@@ -546,3 +546,78 @@ async fn a_declined_file_leaves_the_draft_and_a_short_secret_is_marked() {
     assert_eq!(site.deploy(Default::default()).await.version, "1.0.0");
     assert_eq!(site.chart().secrets, ["4711"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stopped_change_is_put_back_and_says_who_stopped_it() {
+    let site = Site::installed(0).await;
+    let stop = || site.app.stop(WHO, StopApplicationChangeRequest {});
+    assert_contains(&stop().await.unwrap_err().what, "not being changed");
+    let before = site.values();
+    site.set(json!({"size": 2})).await;
+    assert_eq!(site.refusals(Default::default()).await, "");
+    stop().await.unwrap();
+    assert!(site.app.show(WHO).unwrap().stopping);
+
+    let status = site.ended().await;
+    assert_eq!(
+        status.failure.unwrap().what,
+        format!("{WHO} has stopped the change")
+    );
+    assert_eq!((&*status.state, site.values()), ("ready", before));
+    assert_eq!(site.deploy(Default::default()).await.failure, None);
+    assert_eq!(site.values()["size"], 2);
+
+    site.app
+        .interrupt(WHO, InterruptMigrationsRequest {})
+        .await
+        .unwrap();
+    assert_eq!(count_orders(&site.world, "interrupt-jobs"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_file_keeps_the_cluster_that_a_failed_update_has_brought() {
+    let with_network = |version: &str, kubernetes: &str, network: &str| {
+        let plain = file(1, version, kubernetes);
+        let mut release = quorate_installer::verify(&plain[..]).unwrap().release;
+        let manifest =
+            format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {network}}}}}");
+        release
+            .attachments
+            .insert("installer:/cni.yaml".into(), manifest);
+        release.artifacts[2] = ArtifactRef {
+            name: format!("network-{network}"),
+            images: vec![format!("example.com/network:{network}")],
+            ..release.artifacts[1].clone()
+        };
+        testing::file(
+            1,
+            release,
+            &[b"helm", version.as_bytes(), network.as_bytes()],
+        )
+    };
+    let site = Site::installed(0).await;
+    site.stage(with_network("2.0.0-broken", "v1.33.5", "new"))
+        .await
+        .unwrap();
+    assert!(site.deploy(Default::default()).await.failure.is_some());
+
+    for version in ["1.0.1", "1.0.2"] {
+        site.stage(with_network(version, "v1.33.4", "old"))
+            .await
+            .unwrap();
+        let status = site.deploy(Default::default()).await;
+        assert_eq!((status.failure, &*status.version), (None, version));
+        assert_eq!(
+            (&*status.kubernetes_version, status.has_draft),
+            ("v1.33.5", false)
+        );
+        let manifests = cluster_record(&site.app.engine).spec.manifests;
+        assert_contains(&manifests[0].yaml, "name: new");
+        let artifacts = site.app.artifacts.list().unwrap();
+        assert!(
+            artifacts
+                .iter()
+                .any(|artifact| artifact.name == "network-new")
+        );
+    }
+}

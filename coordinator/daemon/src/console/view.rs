@@ -4,8 +4,8 @@ use askama::Template;
 use askama::filters::HtmlSafe;
 use quorate_planner::model::Phase;
 use quorate_proto::v1::{
-    ApplicationStatus, Availability, ClusterNodeStatus, ClusterStatus, Distribution, Finding,
-    OperationInfo, Problem, Severity,
+    ApplicationStatus, ApplicationStep, Availability, ClusterNodeStatus, ClusterStatus,
+    Distribution, Finding, OperationInfo, Problem, Severity,
 };
 use quorate_system::clock;
 use quorate_text::{Tone, readiness, units};
@@ -165,6 +165,12 @@ pub fn took(start_ms: i64, end_ms: i64) -> String {
 
 pub trait OperationView {
     fn took(&self) -> String;
+}
+
+impl OperationView for ApplicationStep {
+    fn took(&self) -> String {
+        took(self.started_unix_ms, self.finished_unix_ms)
+    }
 }
 
 impl OperationView for OperationInfo {

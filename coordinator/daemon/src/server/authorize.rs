@@ -38,7 +38,7 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 const RENEW: &str = "/quorate.v1.Agent/Renew";
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 74] = [
+pub const METHODS: [(&str, Allowed); 76] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
@@ -122,6 +122,11 @@ pub const METHODS: [(&str, Allowed); 74] = [
     ("/quorate.v1.Operator/StageApplication", Allowed::Admins),
     ("/quorate.v1.Operator/ConfigureApplication", Allowed::Admins),
     ("/quorate.v1.Operator/DeployApplication", Allowed::Admins),
+    (
+        "/quorate.v1.Operator/StopApplicationChange",
+        Allowed::Admins,
+    ),
+    ("/quorate.v1.Operator/InterruptMigrations", Allowed::Admins),
     // Recovery discards data that other members may hold.
     ("/quorate.v1.Operator/Recover", Allowed::Admins),
 ];

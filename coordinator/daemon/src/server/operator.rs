@@ -75,6 +75,8 @@ impl Operator for OperatorService {
         change_coordinators(ChangeCoordinatorsRequest) -> ChangeCoordinatorsResponse = coordinators.change;
         configure_application(ConfigureApplicationRequest) -> ConfigureApplicationResponse = application.configure;
         deploy_application(DeployApplicationRequest) -> DeployApplicationResponse = application.deploy;
+        stop_application_change(StopApplicationChangeRequest) -> StopApplicationChangeResponse = application.stop;
+        interrupt_migrations(InterruptMigrationsRequest) -> InterruptMigrationsResponse = application.interrupt;
     }
 
     forward! {

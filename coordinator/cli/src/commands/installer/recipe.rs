@@ -25,6 +25,8 @@ pub struct Recipe {
     pub name: String,
     title: Option<String>,
     version: String,
+    #[serde(rename = "updatesFrom")]
+    updates_from: Option<String>,
     icon: Option<PathBuf>,
     notes: Option<String>,
     link: Option<String>,
@@ -109,6 +111,10 @@ impl Recipe {
                 && !url.contains(['{', ' '])
                 && reqwest::Url::parse(&url).is_ok()
         };
+        let is_earlier = |version: &String| {
+            parse_version(version)
+                .is_some_and(|version| Some(version) < parse_version(&self.version))
+        };
         for (field, is_valid, what) in [
             (
                 "name",
@@ -119,6 +125,11 @@ impl Recipe {
                 "version",
                 parse_version(&self.version).is_some(),
                 "the version must be a semantic one, such as 1.2.0 or 1.2.0-rc.1",
+            ),
+            (
+                "updatesFrom",
+                self.updates_from.iter().all(is_earlier),
+                "updatesFrom must be a semantic version that is lower than version",
             ),
             (
                 "link",
@@ -154,6 +165,7 @@ impl Recipe {
             name: self.name.clone(),
             title: self.title.clone().unwrap_or(self.name.clone()),
             version: self.version.clone(),
+            updates_from: self.updates_from.clone().unwrap_or_default(),
             icon: icon
                 .map_err(|what| invalid(&self.path, "icon", what))?
                 .unwrap_or_default(),

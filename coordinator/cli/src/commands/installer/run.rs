@@ -72,6 +72,7 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
         licence::verify(text, &release.vendor_key, &release.name)?;
     }
     let digest = quorate_installer::release_digest(&release);
+    let artifacts = release.artifacts.clone();
     let locate = |(artifact, offset)| LocalArtifact {
         artifact,
         offset,
@@ -79,12 +80,7 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     };
     let machine = Machine {
         streams,
-        artifacts: release
-            .artifacts
-            .into_iter()
-            .zip(offsets)
-            .map(locate)
-            .collect(),
+        artifacts: artifacts.into_iter().zip(offsets).map(locate).collect(),
     };
     let lock = is_local
         .then(machine::lock)
@@ -110,6 +106,11 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     }
     let application = Application::open(session).await?;
     let is_first = application.before.version.is_empty();
+    if !is_first {
+        // A coordinator of 0.4.0 does not know the field.
+        quorate_installer::check_updates(&release, &application.before.version)
+            .map_err(Failure::classified)?;
+    }
     if is_first && args.deploy.dry_run && application.before.staged_version != release.version {
         streams.print("The coordinator would get the application and its artifacts.\n")?;
         return Ok(Exit::Ok);

@@ -1,7 +1,9 @@
 //! What each role reads after a pod has printed a secret setting. The model's agent masks nothing, as an older one may not.
 
 use super::*;
-use crate::application::record::{Change, change_key};
+use crate::application::change::Change;
+use crate::application::record::change_key;
+use quorate_planner::application::Outcome;
 use quorate_state::OperationRecord;
 use tokio_stream::StreamExt;
 
@@ -79,7 +81,9 @@ async fn the_records_of_an_earlier_release_show_no_more() {
     change.failure = Some(unmasked.clone());
     store.put(change_key(), &change).await.unwrap();
 
-    let (failed, _) = change.ended.iter().find(|(_, done)| !done).unwrap();
+    let mut ended = change.progress.ended.iter();
+    let failed = ended.find(|step| step.outcome == Outcome::Failed).unwrap();
+    let failed = failed.operation.as_ref().unwrap();
     let key = Key::operation(failed);
     let mut operation: OperationRecord = store.read(&key).unwrap().unwrap();
     operation.failures[0].last_error = unmasked.to_string();

@@ -7,6 +7,10 @@ use crate::console::view::*;
 use askama::Template;
 use axum::response::{IntoResponse, Redirect, Response};
 use quorate_proto::v1::*;
+use quorate_system::clock;
+
+/// Before this, the page does not offer to interrupt a migration. It is the shortest timeout of a chart.
+const SLOW_STEP_MS: i64 = 5 * 60_000;
 
 /// The start page: the application if there is one, and otherwise the clusters.
 pub async fn start(session: Session) -> Response {
@@ -25,6 +29,22 @@ struct Overview {
     consoles: Vec<(String, String)>,
     may_change: bool,
     session: Session,
+}
+
+impl Overview {
+    /// Whether a migration may be what the change waits for, or has given up on.
+    fn may_hang(&self) -> bool {
+        let has_given_up = self
+            .app
+            .failure
+            .iter()
+            .any(|failure| failure.code == Code::JobRunning);
+        let is_slow = |step: &ApplicationStep| {
+            let ms = clock::unix_ms().saturating_sub(step.started_unix_ms);
+            step.started_unix_ms != 0 && step.finished_unix_ms == 0 && ms > SLOW_STEP_MS
+        };
+        has_given_up || self.app.steps.iter().any(is_slow)
+    }
 }
 
 pub async fn show(session: Session) -> Result<Response, PageError> {
@@ -49,4 +69,16 @@ pub async fn show(session: Session) -> Result<Response, PageError> {
         session,
     };
     Ok(Page::live("Overview", &page).into_response())
+}
+
+pub async fn stop(session: Session) -> Result<Redirect, PageError> {
+    let request = StopApplicationChangeRequest {};
+    session.api().stop_application_change(request).await?;
+    Ok(Redirect::to("/application"))
+}
+
+pub async fn interrupt(session: Session) -> Result<Redirect, PageError> {
+    let request = InterruptMigrationsRequest {};
+    session.api().interrupt_migrations(request).await?;
+    Ok(Redirect::to("/application"))
 }

@@ -19,7 +19,9 @@ const PAGES: [&str; 8] = [
     "/clusters/a/add-node",
     "/actions/snapshot?cluster=a",
 ];
-const WRITES: [&str; 17] = [
+const WRITES: [&str; 19] = [
+    "/application/stop",
+    "/application/interrupt",
     "/application/licence",
     "/application/update",
     "/application/discard",

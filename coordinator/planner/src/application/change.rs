@@ -1,0 +1,358 @@
+//! The state machine of a change: which step runs, when it ends, and what follows a failure.
+
+use super::Step;
+
+/// How long a step's request is repeated. A new leader refuses some until the agents have reported.
+const REFUSED_FOR_MS: u64 = 45_000;
+/// How long the standbys may take to copy the artifacts of an update.
+const COPYING_FOR_MS: u64 = 30 * 60_000;
+/// How long a step waits for someone else's operation, such as a maintenance window.
+const BUSY_FOR_MS: u64 = 6 * 3_600_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// No change has been requested for the draft.
+    Idle,
+    Advancing(Step),
+    /// A person has asked it to stop. The step is cancelled, or does not start.
+    Stopping(Step),
+    RollingBack(Step),
+    Succeeded,
+    Failed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Succeeded,
+    Failed,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EndedStep {
+    pub step: Step,
+    pub operation: Option<String>,
+    pub outcome: Outcome,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    pub ended: Vec<EndedStep>,
+    /// The first one is the current step.
+    pub remaining: Vec<Step>,
+    /// The ID of the current step's operation, once it has one.
+    pub operation: Option<String>,
+    pub is_stopped: bool,
+}
+
+/// What has become of the current step's operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Attempt {
+    /// There is none, or another apply has superseded it.
+    None,
+    Running,
+    /// It has nothing left to do but wait for a machine that is down.
+    AwaitsLostMachine,
+    /// It was cancelled, and has not ended yet.
+    Cancelling,
+    Done,
+    /// It has failed or was cancelled.
+    Failed,
+}
+
+/// Why the current step's request has been refused, and for how long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub ms: u64,
+    pub by_standbys: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Facts {
+    pub attempt: Attempt,
+    /// How long the cluster has had an operation.
+    pub busy_ms: Option<u64>,
+    pub refusal: Option<Refusal>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Decision {
+    Wait,
+    Start(Step),
+    /// Cancel the operation, after which the step counts as done.
+    StopWaiting,
+    /// Cancel the operation, after which the step has failed.
+    Cancel,
+    End(Outcome),
+}
+
+/// Which version the cluster is told to run when a step fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Applied {
+    /// No version has been ready yet.
+    First,
+    Old,
+    NewNotReady,
+    /// It stays, because it may have migrated the data.
+    NewReady,
+}
+
+/// Why a step has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// A person has stopped it.
+    Stopped,
+    /// The charts are at fault whatever the machines do, as when a pod crashes.
+    Charts,
+    Other,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Failure<'a> {
+    pub applied: Applied,
+    pub cause: Cause,
+    /// The machines whose agents are not connected.
+    pub down: &'a [String],
+    /// Those that were down when the change began, if the application was ready nevertheless.
+    pub ready_without: &'a [String],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recovery {
+    /// There is nothing to go back to.
+    None,
+    RollBack,
+    /// The new version stays, because the machines that are down may be the cause.
+    AwaitMachines,
+}
+
+impl Progress {
+    pub fn new(steps: Vec<Step>) -> Self {
+        Progress {
+            remaining: steps,
+            ..Progress::default()
+        }
+    }
+
+    pub fn step(&self) -> Option<Step> {
+        self.remaining.first().copied()
+    }
+
+    pub fn includes(&self, step: Step) -> bool {
+        self.has_ended(step) || self.remaining.contains(&step)
+    }
+
+    fn has_ended(&self, step: Step) -> bool {
+        self.ended.iter().any(|ended| ended.step == step)
+    }
+
+    pub fn state(&self) -> State {
+        let mut ended = self.ended.iter();
+        let has_failed = ended.any(|ended| ended.outcome == Outcome::Failed);
+        match self.step() {
+            Some(step) if has_failed => State::RollingBack(step),
+            Some(step) if self.is_stopped => State::Stopping(step),
+            Some(step) => State::Advancing(step),
+            None if has_failed => State::Failed,
+            None if self.ended.is_empty() => State::Idle,
+            None => State::Succeeded,
+        }
+    }
+
+    pub fn next(&self, facts: Facts) -> Decision {
+        let (step, is_stopping) = match self.state() {
+            State::Advancing(step) | State::RollingBack(step) => (step, false),
+            State::Stopping(step) => (step, true),
+            State::Idle | State::Succeeded | State::Failed => return Decision::Wait,
+        };
+        let changes_charts = matches!(step, Step::UpdateApplication | Step::RollBack);
+        match facts.attempt {
+            Attempt::Done => Decision::End(Outcome::Succeeded),
+            Attempt::Failed => Decision::End(Outcome::Failed),
+            Attempt::AwaitsLostMachine if changes_charts => Decision::StopWaiting,
+            Attempt::Running | Attempt::AwaitsLostMachine if is_stopping => Decision::Cancel,
+            Attempt::Running | Attempt::AwaitsLostMachine | Attempt::Cancelling => Decision::Wait,
+            Attempt::None if is_stopping || is_overdue(step, facts) => {
+                Decision::End(Outcome::Failed)
+            }
+            Attempt::None if facts.busy_ms.is_some() => Decision::Wait,
+            Attempt::None => Decision::Start(step),
+        }
+    }
+
+    pub fn succeed(&mut self) {
+        self.end(Outcome::Succeeded);
+    }
+
+    /// Replaces the remaining steps with those that undo what has begun, unless the new version stays.
+    pub fn fail(&mut self, failure: Failure<'_>) -> Recovery {
+        const UNDOING: [(Step, Step); 2] = [
+            (Step::AddArtifacts, Step::RestoreImages),
+            (Step::UpdateApplication, Step::RollBack),
+        ];
+        let recovery = recovery(self.step(), failure);
+        self.end(Outcome::Failed);
+        self.remaining.clear();
+        for (step, undo) in UNDOING {
+            if recovery == Recovery::RollBack && self.has_ended(step) && !self.has_ended(undo) {
+                self.remaining.push(undo);
+            }
+        }
+        recovery
+    }
+
+    fn end(&mut self, outcome: Outcome) {
+        if let Some(step) = self.step() {
+            self.remaining.remove(0);
+            self.ended.push(EndedStep {
+                step,
+                operation: self.operation.take(),
+                outcome,
+            });
+        }
+    }
+}
+
+fn is_overdue(step: Step, facts: Facts) -> bool {
+    let needs_copies = matches!(step, Step::UpdateCluster | Step::UpdateApplication);
+    let is_refused_for_long = |refusal: Refusal| match refusal.by_standbys && needs_copies {
+        true => refusal.ms > COPYING_FOR_MS,
+        false => refusal.ms > REFUSED_FOR_MS,
+    };
+    facts.busy_ms > Some(BUSY_FOR_MS) || facts.refusal.is_some_and(is_refused_for_long)
+}
+
+fn recovery(step: Option<Step>, failure: Failure<'_>) -> Recovery {
+    // Even a machine that the application was ready without can keep a rollout from finishing.
+    let may_be_the_cause = |machine: &String| match failure.cause {
+        Cause::Stopped => false,
+        Cause::Charts => !failure.ready_without.contains(machine),
+        Cause::Other => true,
+    };
+    let blames_machines =
+        step == Some(Step::UpdateApplication) && failure.down.iter().any(may_be_the_cause);
+    match failure.applied {
+        Applied::First | Applied::NewReady => Recovery::None,
+        Applied::NewNotReady if blames_machines => Recovery::AwaitMachines,
+        Applied::NewNotReady | Applied::Old => Recovery::RollBack,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Step::*;
+    use super::*;
+
+    const CRASH: Failure<'_> = Failure {
+        applied: Applied::NewNotReady,
+        cause: Cause::Charts,
+        down: &[],
+        ready_without: &[],
+    };
+
+    fn update_at(step: Step) -> Progress {
+        let mut progress = Progress::new(vec![AddArtifacts, UpdateCluster, UpdateApplication]);
+        while progress.step() != Some(step) {
+            progress.succeed();
+        }
+        progress
+    }
+
+    fn facts(attempt: Attempt) -> Facts {
+        Facts {
+            attempt,
+            busy_ms: None,
+            refusal: None,
+        }
+    }
+
+    #[test]
+    fn only_what_has_begun_is_undone_and_only_once() {
+        let mut early = update_at(UpdateCluster);
+        early.fail(CRASH);
+        assert_eq!(early.remaining, [RestoreImages]);
+
+        let mut late = update_at(UpdateApplication);
+        let states = [(); 3].map(|()| {
+            late.fail(CRASH);
+            late.state()
+        });
+        let expected = [
+            State::RollingBack(RestoreImages),
+            State::RollingBack(RollBack),
+            State::Failed,
+        ];
+        assert_eq!(states, expected);
+    }
+
+    #[test]
+    fn a_version_stays_if_it_was_ready_or_is_the_first() {
+        for applied in [Applied::First, Applied::NewReady] {
+            let mut progress = update_at(UpdateApplication);
+            assert_eq!(progress.fail(Failure { applied, ..CRASH }), Recovery::None);
+            assert_eq!(progress.state(), State::Failed);
+        }
+    }
+
+    #[test]
+    fn a_failure_that_a_lost_machine_may_explain_is_not_blamed_on_the_charts() {
+        let down = &["n1".to_owned()][..];
+        for (cause, ready_without, expected) in [
+            (Cause::Charts, &[][..], Recovery::AwaitMachines),
+            (Cause::Other, down, Recovery::AwaitMachines),
+            (Cause::Charts, down, Recovery::RollBack),
+            (Cause::Stopped, &[], Recovery::RollBack),
+        ] {
+            let failure = Failure {
+                cause,
+                down,
+                ready_without,
+                ..CRASH
+            };
+            assert_eq!(
+                update_at(UpdateApplication).fail(failure),
+                expected,
+                "{cause:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_step_waits_for_other_operations_but_not_for_ever() {
+        let decide = |busy_ms, refused_ms: Option<u64>| {
+            let by_standbys = true;
+            update_at(UpdateCluster).next(Facts {
+                attempt: Attempt::None,
+                busy_ms,
+                refusal: refused_ms.map(|ms| Refusal { ms, by_standbys }),
+            })
+        };
+        let failed = Decision::End(Outcome::Failed);
+        assert_eq!(decide(Some(0), None), Decision::Wait);
+        assert_eq!(
+            decide(None, Some(2 * REFUSED_FOR_MS)),
+            Decision::Start(UpdateCluster)
+        );
+        assert_eq!(decide(Some(u64::MAX), None), failed);
+        assert_eq!(decide(None, Some(u64::MAX)), failed);
+    }
+
+    #[test]
+    fn a_stop_ends_the_change_but_not_its_rollback() {
+        let mut progress = update_at(UpdateApplication);
+        progress.is_stopped = true;
+        for (attempt, expected) in [
+            (Attempt::None, Decision::End(Outcome::Failed)),
+            (Attempt::Running, Decision::Cancel),
+            (Attempt::Cancelling, Decision::Wait),
+            (Attempt::Done, Decision::End(Outcome::Succeeded)),
+        ] {
+            assert_eq!(progress.next(facts(attempt)), expected, "{attempt:?}");
+        }
+        progress.fail(CRASH);
+        assert_eq!(
+            progress.next(facts(Attempt::None)),
+            Decision::Start(RestoreImages)
+        );
+        assert_eq!(progress.next(facts(Attempt::Running)), Decision::Wait);
+    }
+}
