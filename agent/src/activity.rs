@@ -18,6 +18,7 @@ pub enum Task {
     SetUpPackages,
     ImportImages,
     PullImages,
+    AwaitJob,
 }
 
 impl Task {
@@ -32,6 +33,7 @@ impl Task {
             Task::SetUpPackages => ("setting up packages", "packages"),
             Task::ImportImages => ("importing images", "images"),
             Task::PullImages => ("pulling images", "images"),
+            Task::AwaitJob => ("waiting for a migration or another job", ""),
         };
         Activity {
             task: task.to_owned(),

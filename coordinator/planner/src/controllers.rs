@@ -8,7 +8,7 @@ pub mod images;
 pub(crate) mod limits;
 pub mod local_proxy;
 pub mod nodes;
-mod objects;
+pub mod objects;
 pub mod orphaned_nodes;
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ mod tests;
 use crate::controllers::{
     self,
     dead::{self, Dead},
-    external_etcd, images, orphaned_nodes,
+    external_etcd, images, objects, orphaned_nodes,
 };
 use crate::etcd_servers;
 use crate::health;
@@ -52,9 +52,12 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     let mut progress = progress::all(facts, desired, &membership, now);
     progress::report_external_etcd(cx, &mut progress);
     operation.report(cx, planned, &mut progress);
-    let outcome = operation
-        .outcome(cx, planned)
-        .unwrap_or_else(|| convergence(cx, &membership, &side, &progress));
+    let outcome = operation.outcome(cx, planned).unwrap_or_else(|| {
+        match convergence(cx, &membership, &side, &progress) {
+            Outcome::Settled if awaits_addons(cx, operation) => Outcome::Working,
+            outcome => outcome,
+        }
+    });
     Round {
         membership,
         steps: side,
@@ -105,6 +108,17 @@ fn with_controllers(
     steps.extend_from_slice(&dead.steps);
     steps.extend(orphaned_nodes::steps(facts, desired, cx.now));
     (membership, steps, dead)
+}
+
+/// Their step is not offered in every round, as between two attempts or while the nodes import images.
+fn awaits_addons(cx: Inputs<'_>, operation: &dyn Operation) -> bool {
+    let is_allowed = |node: &DesiredNode| {
+        let via = node.name.clone();
+        operation.allows_step(cx, &Step::ApplyManifests { via })
+    };
+    objects::lacks_addons(cx.facts, cx.desired)
+        && !operation.is_exclusive()
+        && cx.desired.control_planes().any(is_allowed)
 }
 
 /// Whether the cluster has reached its desired state, is getting there, or cannot.

@@ -198,3 +198,32 @@ fn a_database_that_starts_excuses_crashes_and_delays_a_rollback() -> Result<()> 
     assert_eq!(release.setting()?, "old");
     Ok(())
 }
+
+#[test]
+fn a_database_is_not_put_back_under_the_migration_of_a_chart_that_only_the_new_version_has()
+-> Result<()> {
+    let cluster = Cluster::start()?;
+    let database = Release::new(&cluster, Helm::V3)?;
+    let web = Release::new(&cluster, Helm::V4)?;
+    database.apply(&old())?;
+    let migrating = Chart::of(&[hook("pre-install", job("migrate", Behavior::Waits))]);
+    let new_database = Chart::of(&[config_map("settings", "new")]);
+    let (Action::ApplyManifests(mut both), Action::ApplyManifests(mut second)) =
+        (database.order(&new_database)?, web.order(&migrating)?)
+    else {
+        anyhow::bail!("these are no orders for add-ons");
+    };
+    second.manifests[0].name = "web".to_owned();
+    both.manifests.append(&mut second.manifests);
+    let upgrade = cluster.agent.start(Action::ApplyManifests(both))?;
+    let pod = web.await_pod("migrate", &[])?;
+    drop(upgrade);
+
+    let rollback = cluster.agent.start(database.order(&old())?)?;
+    sleep(LONG_ENOUGH);
+    assert_eq!(database.setting()?, "new");
+    kubelet::play(&cluster.api, &pod, Behavior::Completes)?;
+    rollback.finish()??;
+    assert_eq!(database.setting()?, "old");
+    Ok(())
+}

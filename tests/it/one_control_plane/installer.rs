@@ -2,6 +2,8 @@
 //!
 //! Root's umask is 077 throughout, as on a hardened machine. The version that fails prints the database's password.
 
+pub mod migrations;
+
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON, sh};
 use crate::support::vendor::{

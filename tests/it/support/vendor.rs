@@ -46,10 +46,26 @@ rm -r artifacts agent coordinator"#;
 /// The crashing version adds it, and the rollback must keep it.
 const CLAIM: &str = "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: uploads}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n";
+/// Helm deletes it when it has failed, and does not when it has been left behind.
+const HOOK: &str = r#"apiVersion: batch/v1
+kind: Job
+metadata:
+  name: migrate
+  annotations: {helm.sh/hook: "post-install,pre-upgrade", helm.sh/hook-delete-policy: "hook-succeeded,hook-failed"}
+spec:
+  backoffLimit: 0
+  template:
+    spec:
+      restartPolicy: Never
+      terminationGracePeriodSeconds: 2
+      containers: [{name: migrate, image: "IMAGE", command: [sh, -c, {{ .Values.migration | default "true" | quote }}]}]
+"#;
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Release {
     First,
+    /// The first version with Helm 4, and with a hook that runs the setting `migration` as a script.
+    Migrating,
     Update,
     Crashing,
     /// The API server rejects its last object, so Helm fails half-way.
@@ -61,7 +77,7 @@ pub enum Release {
 /// Returns the file's name. A kept lab keeps its files.
 pub fn installer(lab: &Lab, release: Release) -> Result<String> {
     let version = match release {
-        Release::First => "1.0.0",
+        Release::First | Release::Migrating => "1.0.0",
         Release::Update => "1.1.0",
         Release::Crashing => "1.2.0",
         Release::Rejected => "1.3.0",
@@ -167,7 +183,14 @@ fn build(lab: &Lab, release: Release, version: &str) -> Result<()> {
             fs::write(&file, edit(&fs::read_to_string(&file)?, old, new)?)?;
         }
     }
-    fs::copy(kit::helm("3.19")?, artifacts.join("helm"))?;
+    let helm = if release == Release::Migrating {
+        let hook = HOOK.replace("IMAGE", kit::BUSYBOX);
+        fs::write(outside.join("chart/templates/hook.yaml"), hook)?;
+        kit::helm("4.2")?
+    } else {
+        kit::helm("3.19")?
+    };
+    fs::copy(helm, artifacts.join("helm"))?;
     fs::copy(&packages()?.agent, artifacts.join("agent.deb"))?;
     fs::copy(&packages()?.coordinator, artifacts.join("coordinator.deb"))?;
     let mut program = fs::read_to_string(outside.join("web/notes.py"))?;

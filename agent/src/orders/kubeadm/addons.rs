@@ -26,7 +26,7 @@ use crate::kube::kubectl::kubectl;
 use crate::kubeadm::{crash_loop, flannel, ownership};
 use crate::state::markers;
 use changed::{Changed, ChangedAddon};
-use helm::{Decision, Release, Revisions};
+use helm::{Decision, Release, Revisions, migrations};
 use jobs::Job;
 use quorate_proto::v1::{ApplyManifests, Code, InterruptJobs, Manifest, Problem};
 use serde_json::{Value, json};
@@ -74,12 +74,52 @@ pub async fn run(context: &Context, action: &ApplyManifests) -> Done {
 pub async fn interrupt_jobs(context: &Context, action: &InterruptJobs) -> Done {
     ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
-    for (release, namespace) in &action.releases {
-        for job in helm::interrupt_jobs(&mut api, Revisions { release, namespace }).await? {
-            context.say(format!("interrupted {job}"));
-        }
+    let records = workload::recorded_addons(&mut api)
+        .await?
+        .unwrap_or_default();
+    let named = action
+        .releases
+        .iter()
+        .map(|(release, namespace)| Revisions { release, namespace });
+    // A rollback also waits for a chart that only the failed version has.
+    let all = Vec::from_iter(named.chain(records.iter().filter_map(attempted_release)));
+    for revisions in all {
+        let content = revisions.newest_content(&mut api).await?;
+        migrations::interrupt(context, &mut api, content).await?;
     }
     Ok(Outcome::done())
+}
+
+fn attempted_release(record: &Addon) -> Option<Revisions<'_>> {
+    Some(Revisions {
+        release: &record.name,
+        namespace: record.attempt.and(record.namespace.as_deref())?,
+    })
+}
+
+/// No release changes while the last attempt at any of them still runs, because one chart may migrate the database of another.
+async fn await_earlier_attempts(
+    context: &Context,
+    api: &mut Api,
+    action: &ApplyManifests,
+    records: &[Addon],
+) -> Result<(), Problem> {
+    let attempted = Vec::from_iter(records.iter().filter_map(attempted_release));
+    let mut changes_release = false;
+    for manifest in action.manifests.iter().filter(|_| !attempted.is_empty()) {
+        let record = records.iter().find(|record| record.name == manifest.name);
+        if let Some((chart, record)) = manifest.chart.as_ref().zip(record) {
+            let release = Release::new(context, action, &manifest.name, chart);
+            let decision = release.decide(api, record).await?;
+            changes_release |= ![Decision::Keep, Decision::Install].contains(&decision);
+        }
+    }
+    let timeout = Duration::from_secs(action.wait_seconds.into());
+    for revisions in attempted.into_iter().filter(|_| changes_release) {
+        let content = revisions.newest_content(api).await?;
+        migrations::await_end(context, api, &content, timeout, true).await?;
+    }
+    Ok(())
 }
 
 /// Applies one stage after the other. A stage ends with an add-on that is waited for.
@@ -88,6 +128,7 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
     let earlier = workload::recorded_addons(&mut api)
         .await?
         .unwrap_or_default();
+    Box::pin(await_earlier_attempts(context, &mut api, action, &earlier)).await?;
     // An add-on keeps its record until its stage begins.
     let record = |manifest: &Manifest| {
         let known = earlier.iter().find(|it| it.name == manifest.name).cloned();
@@ -204,6 +245,7 @@ async fn change_release(
             return Ok(());
         }
     };
+    record.namespace = Some(release.revisions.namespace.to_owned());
     workload::record_addons(api, records).await?;
     release.change(api, decision).await
 }

@@ -276,7 +276,7 @@ impl Application {
         let mut problem = match &change.stopped_by {
             Some(who) if change.failure.is_none() => Problem::new(
                 Code::OperationCancelled,
-                format!("{who} has stopped the change"),
+                format!("the change was stopped by {who}"),
             )
             .next("change the settings if you like, and try again"),
             _ => self.for_customer(

@@ -561,7 +561,7 @@ async fn a_stopped_change_is_put_back_and_says_who_stopped_it() {
     let status = site.ended().await;
     assert_eq!(
         status.failure.unwrap().what,
-        format!("{WHO} has stopped the change")
+        format!("the change was stopped by {WHO}")
     );
     assert_eq!((&*status.state, site.values()), ("ready", before));
     assert_eq!(site.deploy(Default::default()).await.failure, None);

@@ -38,11 +38,7 @@ pub fn steps(cx: Inputs<'_>) -> Vec<Step> {
     }
     if uploads_config(facts, desired, &via) {
         steps.push(Step::UploadConfig { via: via.clone() });
-    } else if let Some(wanted) = &desired.manifests
-        && !facts
-            .nodes
-            .values()
-            .any(|it| it.is_marked(|markers| &markers.manifests == wanted))
+    } else if lacks_addons(facts, desired)
         && !images::are_pending(facts, desired)
         && !is_applying_manifests(cx)
     {
@@ -62,6 +58,14 @@ pub fn steps(cx: Inputs<'_>) -> Vec<Step> {
         steps.extend(configure_node(facts, desired, node, &markers, &via));
     }
     steps
+}
+
+/// Whether no control plane has applied the desired add-ons.
+pub fn lacks_addons(facts: &Facts, desired: &DesiredState) -> bool {
+    desired.manifests.as_ref().is_some_and(|wanted| {
+        let mut nodes = facts.nodes.values();
+        !nodes.any(|node| node.is_marked(|markers| &markers.manifests == wanted))
+    })
 }
 
 /// A busy API server may be unready for a moment, and Helm fails when a second control plane begins the same release.

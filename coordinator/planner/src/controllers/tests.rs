@@ -286,6 +286,21 @@ fn add_ons_move_to_another_control_plane_only_once_the_first_is_unreachable() {
 }
 
 #[test]
+fn an_apply_does_not_end_between_two_attempts_at_its_add_ons() {
+    let (mut facts, mut desired) = (healthy(1), kubeadm(1));
+    let outcome =
+        |facts: &Facts, desired: &DesiredState| crate::round::next(facts, desired, NOW).outcome;
+    assert_eq!(outcome(&facts, &desired), Outcome::Settled);
+    desired.manifests = Some(Digest("add-ons".into()));
+    facts.failures.push(StepFailure {
+        retry_at: NOW.plus(1_000),
+        ..failure("n1", StepKind::ApplyManifests, 1)
+    });
+    assert_eq!(controller_steps(&facts, &desired), []);
+    assert_eq!(outcome(&facts, &desired), Outcome::Working);
+}
+
+#[test]
 fn a_survivor_of_a_recovery_is_reset_only_if_it_cannot_rejoin_as_it_is() {
     let step = |desired: DesiredState, change: fn(&mut Facts)| {
         let mut facts = healthy(1);

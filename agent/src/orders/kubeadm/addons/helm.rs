@@ -1,12 +1,13 @@
 //! Brings a release to the wanted chart and values.
 //!
-//! `decide` chooses from the `revisions` what to do. Before Helm runs, whatever the last attempt has started must end, and its `leftovers`
-//! go, as do the objects that hinder a `reinstall`. `crds` are applied first,
-//! `one_way` adjusts the objects that cannot go back, and `supervise` follows the hooks of the `program`.
+//! `decide` chooses from the `revisions` what to do. Before Helm runs, the `migrations` of the last attempt must end, and its `leftovers`
+//! go, as do the objects that hinder a `reinstall`. `crds` are applied first, `one_way` adjusts the objects that cannot go back, and
+//! `supervise` follows the hooks while the `program` runs.
 
 mod crds;
 mod decide;
 mod leftovers;
+pub mod migrations;
 mod one_way;
 mod program;
 mod reinstall;
@@ -17,13 +18,11 @@ pub use decide::Decision;
 pub use program::POST_RENDER;
 pub use revisions::Revisions;
 
-use super::jobs::{Job, Phase, Watch};
-use super::{POLL, claims, data, hooks, objects, rollouts};
+use super::{claims, data, hooks, objects, rollouts};
 use crate::context::{Context, malformed};
 use crate::host::files;
 use crate::host::tool::Output;
 use crate::kube::api::Api;
-use crate::kube::health::pod::{PodHealth, State};
 use crate::kube::health::workload::{Addon, Attempt, Workload};
 use crate::kubeadm::flannel;
 use jiff::Timestamp;
@@ -41,8 +40,6 @@ const DIGEST_LENGTH: usize = 32;
 const REVISIONS_KEPT: &str = "--history-max=5";
 /// A dry run creates none.
 const NO_REVISION: u64 = 0;
-/// A control plane that the coordinator has lost may still run Helm, which goes on within this time after its hook.
-const OTHER_HELM_GRACE: Duration = Duration::from_secs(2);
 
 pub struct Release<'a> {
     context: &'a Context,
@@ -118,7 +115,7 @@ impl<'a> Release<'a> {
         )))
     }
 
-    async fn decide(&self, api: &mut Api, record: &Addon) -> Result<Decision, Problem> {
+    pub async fn decide(&self, api: &mut Api, record: &Addon) -> Result<Decision, Problem> {
         let history = self.revisions.list(api).await?;
         let newest = self.revisions.newest_content(api).await?;
         let attempt = history
@@ -138,48 +135,10 @@ impl<'a> Release<'a> {
         }))
     }
 
-    /// Waits for whatever of the newest revision may be migrating data, and deletes the hooks that would be in the way.
-    /// Its ordinary Jobs and its pods count only if the revision `is_unproven`.
     async fn settle(&self, api: &mut Api, is_unproven: bool) -> Result<(), Problem> {
         let content = self.revisions.newest_content(api).await?;
-        let mut jobs = Job::all_of(&content.hooks);
-        if is_unproven {
-            jobs.extend(Job::all_of(&content.objects));
-            self.await_starting_data(api, &content).await?;
-        }
-        let mut watch = Watch::new(self.context, self.timeout())?;
-        while watch.await_end(&jobs).await? {
-            tokio::time::sleep(OTHER_HELM_GRACE).await;
-        }
+        migrations::await_end(self.context, api, &content, self.timeout(), is_unproven).await?;
         leftovers::delete_hooks(api, &content).await
-    }
-
-    /// A pod that has a claim, runs and is not ready may be a database that converts its files. It gets the timeout from its start.
-    async fn await_starting_data(&self, api: &mut Api, content: &Content) -> Result<(), Problem> {
-        let is_starting = |pod: &&PodHealth| {
-            !pod.claims.is_empty()
-                && pod.state == State::Running { ready: false }
-                && pod.age < self.action.wait_seconds.into()
-        };
-        let end = tokio::time::Instant::now() + self.timeout();
-        let mut announced = String::new();
-        while tokio::time::Instant::now() < end {
-            let seen = rollouts::read_workloads(api, &Workload::all_of(&content.objects)).await?;
-            let mut pods = seen.iter().flat_map(|(_, rollout)| &rollout.pods);
-            let Some(pod) = pods.find(is_starting) else {
-                break;
-            };
-            if announced != pod.name {
-                announced.clone_from(&pod.name);
-                let line = format!(
-                    "waiting: pod {}/{announced} has data and is still starting",
-                    pod.namespace
-                );
-                self.context.say(line);
-            }
-            tokio::time::sleep(POLL).await;
-        }
-        Ok(())
     }
 
     pub async fn change(&self, api: &mut Api, decision: Decision) -> Result<(), Problem> {
@@ -471,19 +430,6 @@ async fn is_ready(api: &mut Api, content: &Content) -> Result<bool, Problem> {
     let workloads = Workload::all_of(&content.objects);
     let seen = rollouts::read_workloads(api, &workloads).await?;
     Ok(seen.len() == workloads.len() && seen.iter().all(|(_, rollout)| rollout.is_complete()))
-}
-
-/// Ends the hooks and Jobs of a release's newest revision, even if they run. Returns those that had not ended.
-pub async fn interrupt_jobs(api: &mut Api, revisions: Revisions<'_>) -> Result<Vec<Job>, Problem> {
-    let content = revisions.newest_content(api).await?;
-    let mut interrupted = Vec::new();
-    for job in Job::all_of(&[content.hooks, content.objects].concat()) {
-        if [Phase::Idle, Phase::Running].contains(&job.observe(api).await?.phase) {
-            job.interrupt(api).await?;
-            interrupted.push(job);
-        }
-    }
-    Ok(interrupted)
 }
 
 /// The command [`POST_RENDER`]: copies a manifest from stdin to stdout, with the overrides in this file.

@@ -3,6 +3,7 @@
 //! Any of them may migrate data, so one whose container runs is never interrupted, however long it takes, unless a person asks for that.
 
 use super::{POLL, hooks, objects};
+use crate::activity::{self, Task};
 use crate::context::Context;
 use crate::host::logs::known_secrets;
 use crate::json::lenient_structs;
@@ -12,7 +13,7 @@ use crate::kube::health::quote_output;
 use crate::kube::health::workload::{log_lines, read_pods};
 use crate::kube::types::{self, ConditionStatus, ConditionType, Conditions, Metadata, Pod};
 use jiff::Timestamp;
-use quorate_proto::v1::{Code, Problem};
+use quorate_proto::v1::{Activity, Code, Problem};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -224,6 +225,7 @@ pub struct Watch<'a> {
     api: Api,
     timeout: Duration,
     answered: Instant,
+    next_activity: Instant,
     notes: BTreeMap<Job, Notes>,
 }
 
@@ -234,6 +236,7 @@ impl<'a> Watch<'a> {
             api: Api::new(&context.paths)?,
             timeout,
             answered: Instant::now(),
+            next_activity: Instant::now(),
             notes: BTreeMap::new(),
         })
     }
@@ -251,6 +254,13 @@ impl<'a> Watch<'a> {
         let age = observed
             .created
             .map(|created| Timestamp::now().duration_since(created));
+        if observed.phase == Phase::Running && self.next_activity <= self.answered {
+            self.next_activity = self.answered + activity::INTERVAL;
+            self.context.progress.activity(Activity {
+                seconds: age.unwrap_or_default().unsigned_abs().as_secs(),
+                ..Task::AwaitJob.at(0, 0, &job.name)
+            });
+        }
         let is_overdue = age.is_some_and(|age| age.unsigned_abs() > self.timeout);
         let has_idled = notes
             .idle_since
