@@ -53,9 +53,10 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     progress::report_external_etcd(cx, &mut progress);
     operation.report(cx, planned, &mut progress);
     let outcome = operation.outcome(cx, planned).unwrap_or_else(|| {
-        match convergence(cx, &membership, &side, &progress) {
-            Outcome::Settled if awaits_addons(cx, operation) => Outcome::Working,
-            outcome => outcome,
+        let outcome = convergence(cx, &membership, &side, &progress);
+        match outcome == Outcome::Settled && awaits_addons(cx, operation) {
+            true => Outcome::Working,
+            false => outcome,
         }
     });
     Round {
@@ -110,7 +111,7 @@ fn with_controllers(
     (membership, steps, dead)
 }
 
-/// Their step is not offered in every round, as between two attempts or while the nodes import images.
+/// Their step is not offered in every round, as while the only API server starts after a power cut.
 fn awaits_addons(cx: Inputs<'_>, operation: &dyn Operation) -> bool {
     let is_allowed = |node: &DesiredNode| {
         let via = node.name.clone();

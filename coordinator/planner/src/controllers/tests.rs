@@ -286,18 +286,15 @@ fn add_ons_move_to_another_control_plane_only_once_the_first_is_unreachable() {
 }
 
 #[test]
-fn an_apply_does_not_end_between_two_attempts_at_its_add_ons() {
+fn an_apply_waits_for_an_api_server_that_can_take_its_add_ons() {
     let (mut facts, mut desired) = (healthy(1), kubeadm(1));
-    let outcome =
-        |facts: &Facts, desired: &DesiredState| crate::round::next(facts, desired, NOW).outcome;
-    assert_eq!(outcome(&facts, &desired), Outcome::Settled);
+    node_mut(&mut facts, "n1").api_ready = Observed::Known(false);
+    let outcome = |desired: &DesiredState| crate::round::next(&facts, desired, NOW).outcome;
+    assert_eq!(outcome(&desired), Outcome::Settled);
+
     desired.manifests = Some(Digest("add-ons".into()));
-    facts.failures.push(StepFailure {
-        retry_at: NOW.plus(1_000),
-        ..failure("n1", StepKind::ApplyManifests, 1)
-    });
     assert_eq!(controller_steps(&facts, &desired), []);
-    assert_eq!(outcome(&facts, &desired), Outcome::Working);
+    assert_eq!(outcome(&desired), Outcome::Working);
 }
 
 #[test]

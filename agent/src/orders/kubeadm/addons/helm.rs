@@ -141,11 +141,9 @@ impl<'a> Release<'a> {
         leftovers::delete_hooks(api, &content).await
     }
 
+    /// Carries out a decision to install, upgrade or roll back.
     pub async fn change(&self, api: &mut Api, decision: Decision) -> Result<(), Problem> {
-        let program = match decision {
-            Decision::Keep | Decision::Abandon(_) | Decision::Refuse => return Ok(()),
-            _ => Program::fetch(self.context, self.action, self.chart).await?,
-        };
+        let program = Program::fetch(self.context, self.action, self.chart).await?;
         let history = self.revisions.list(api).await?;
         if self.chart.keep_data {
             let installed = self.installed_objects(api, &history).await?;
@@ -169,13 +167,13 @@ impl<'a> Release<'a> {
             self.revisions.mark_newest_failed(api).await?;
         }
         leftovers::delete_all(api, failed_jobs).await?;
-        let command = match decision {
-            Decision::Upgrade => Command::Upgrade,
-            Decision::Reinstall => {
-                self.forget_installation(api, &program, &history, &last)
-                    .await?
-            }
-            _ => Command::Install,
+        let command = if decision == Decision::Reinstall {
+            self.forget_installation(api, &program, &history, &last)
+                .await?
+        } else if decision == Decision::Upgrade {
+            Command::Upgrade
+        } else {
+            Command::Install
         };
         self.deploy(api, &program, command).await
     }
