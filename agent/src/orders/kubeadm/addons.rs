@@ -13,7 +13,7 @@ mod put_back;
 pub mod rollouts;
 mod waiter;
 
-pub use helm::{POST_RENDER, post_render};
+pub use helm::{POST_RENDER, decide, post_render};
 pub use put_back::put_back;
 
 use crate::context::{Context, Done, Outcome};

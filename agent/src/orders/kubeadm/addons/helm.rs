@@ -5,7 +5,7 @@
 //! `supervise` follows the hooks while the `program` runs.
 
 mod crds;
-mod decide;
+pub mod decide;
 mod leftovers;
 pub mod migrations;
 mod one_way;

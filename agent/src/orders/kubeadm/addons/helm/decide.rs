@@ -1,6 +1,6 @@
 //! Decides what brings a release from its revisions to the wanted chart and values. Pure.
 
-use super::revisions::{Revision, Status};
+pub use super::revisions::{Revision, Status};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Facts<'a> {
