@@ -8,6 +8,7 @@ mod adoption;
 mod effects;
 pub mod etcd;
 mod execution;
+pub mod helm;
 pub mod keys;
 mod kubeadm;
 pub mod kubernetes;
