@@ -1,10 +1,11 @@
 //! Downloads what a cluster file needs, on a machine that can reach its sources.
 //!
 //! [`cache`] holds verified files and resumes interrupted downloads. [`packages`] runs apt, [`images`] and [`addons`] read from web servers
-//! and, through [`registry`], from OCI registries, and [`render`] runs [`helm`] on the charts. [`distribution`] lists apt's sources, and
-//! [`repository`] asks that of Kubernetes for its versions and its key.
+//! and, through [`registry`], from OCI registries, and [`render`] runs [`helm`] on the charts, with the [`builtin_apis`].
+//! [`distribution`] lists apt's sources, and [`repository`] asks that of Kubernetes for its versions and its key.
 
 pub mod addons;
+pub mod builtin_apis;
 pub mod cache;
 pub mod distribution;
 pub mod helm;
