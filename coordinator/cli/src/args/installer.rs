@@ -60,6 +60,9 @@ pub struct BuildArgs {
     /// Take everything from the paths, and fail if they lack something
     #[arg(long)]
     pub offline: bool,
+    /// The installer that customers have; warn of what the update deletes or cannot change
+    #[arg(long, value_name = "FILE")]
+    pub previous: Option<PathBuf>,
     #[command(flatten)]
     pub download: DownloadArgs,
 }

@@ -1,10 +1,17 @@
 //! `quorate installer`.
 
 mod build;
+mod checks;
 mod cluster_file;
+mod image_ids;
+mod later_revision;
 mod machine;
+mod previous;
 mod recipe;
+mod repack;
+mod review;
 mod run;
+mod samples;
 mod schemas;
 
 use super::Session;

@@ -1,40 +1,58 @@
-//! Renders the charts without a cluster, to find their images.
+//! Renders the charts without a cluster, to find their images and objects.
 
 use super::cache::Cache;
-use super::tool;
+use super::{builtin_apis, tool};
 use data_encoding::BASE64;
+use quorate_proto::releases::Minor;
 use quorate_proto::v1::{Chart, Manifest, Problem};
 use quorate_spec::charts;
-use quorate_text::one_line;
 use serde_json::{Value, json};
 use std::path::Path;
 use tokio::process::Command;
 
-/// Returns the add-ons, with what each chart installs in its place, including its hooks.
+/// What an add-on installs, including a chart's hooks except its tests.
+pub struct Rendered {
+    pub addon: Manifest,
+    pub documents: Vec<Document>,
+    /// One for each document that cannot be read.
+    pub warnings: Vec<String>,
+}
+
+pub struct Document {
+    pub text: String,
+    pub objects: Vec<Value>,
+}
+
 pub async fn addons(
     cache: &Cache<'_>,
     helm: &Path,
     addons: &[Manifest],
     kubernetes: &str,
-) -> Result<Vec<Manifest>, Problem> {
-    let (mut all, mut apis) = (Vec::new(), Vec::new());
+) -> Result<Vec<Rendered>, Problem> {
+    // By itself, Helm knows the API versions of Kubernetes but not their kinds.
+    let served = Minor::parse(kubernetes)
+        .into_iter()
+        .flat_map(builtin_apis::served_by);
+    let mut apis = Vec::from_iter(served.map(|api| format!("{}/{}", api.version, api.kind)));
+    let mut all = Vec::new();
     for addon in addons {
-        let name = &addon.name;
         let yaml = match &addon.chart {
             None => addon.yaml.clone(),
             Some(chart) => {
                 let mut command = Command::new(helm);
                 command.args(["template", "--skip-tests", "--include-crds"]);
                 command.args(["--kube-version", kubernetes]);
-                command.args(apis.iter().map(|it| format!("--api-versions={it}")));
-                template(cache, command, name, chart).await?
+                command.args(apis.iter().map(|api| format!("--api-versions={api}")));
+                template(cache, command, &addon.name, chart).await?
             }
         };
-        let (documents, warnings) = readable(name, &yaml, &mut apis);
-        warnings
+        let rendered = Rendered::read(addon.clone(), &yaml);
+        let objects = rendered
+            .documents
             .iter()
-            .for_each(|it| cache.streams.alert(&one_line(it)));
-        all.extend(documents);
+            .flat_map(|document| &document.objects);
+        apis.extend(objects.flat_map(defined_apis));
+        all.push(rendered);
     }
     Ok(all)
 }
@@ -72,27 +90,43 @@ fn instead_of_lookups(chart: &Chart) -> Vec<String> {
     values.collect()
 }
 
-/// Returns each document that can be read, and a warning for each other one. Adds the APIs that they define.
-fn readable(name: &str, yaml: &str, apis: &mut Vec<String>) -> (Vec<Manifest>, Vec<String>) {
-    let (mut documents, mut warnings) = (Vec::new(), Vec::new());
-    for text in yaml.split("\n---\n") {
-        // The parser's own message quotes the document, which may be a Secret.
-        let Ok(objects) = charts::documents(text) else {
-            let source = text.lines().find_map(|it| it.strip_prefix("# Source: "));
-            warnings.push(format!(
-                "warning: {} of the add-on {name} cannot be read; if it names images, list them in kubernetes.images",
-                source.unwrap_or("a document")
-            ));
-            continue;
-        };
-        apis.extend(objects.iter().flat_map(defined_apis));
-        documents.push(Manifest {
-            name: name.to_owned(),
-            yaml: text.to_owned(),
-            ..Manifest::default()
-        });
+impl Rendered {
+    pub fn read(addon: Manifest, yaml: &str) -> Self {
+        let mut documents = Vec::new();
+        let mut warnings = Vec::new();
+        for text in yaml.split("\n---\n") {
+            match charts::documents(text) {
+                Ok(objects) => documents.push(Document { text: text.to_owned(), objects }),
+                // The parser's own message quotes the document, which may be a Secret.
+                Err(_) => warnings.push(format!(
+                    "{} of the add-on {} cannot be read; if it names images, list them in kubernetes.images",
+                    source(text).unwrap_or("a document"),
+                    addon.name
+                )),
+            }
+        }
+        Rendered {
+            addon,
+            documents,
+            warnings,
+        }
     }
-    (documents, warnings)
+
+    /// Each document as a manifest with the add-on's name.
+    pub fn manifests(&self) -> impl Iterator<Item = Manifest> {
+        self.documents.iter().map(|document| Manifest {
+            name: self.addon.name.clone(),
+            yaml: document.text.clone(),
+            ..Manifest::default()
+        })
+    }
+}
+
+/// The chart's file that Helm has made a document of.
+pub fn source(document: &str) -> Option<&str> {
+    document
+        .lines()
+        .find_map(|line| line.strip_prefix("# Source: "))
 }
 
 /// What a CustomResourceDefinition adds to the `Capabilities` of later charts.
@@ -120,7 +154,9 @@ mod tests {
                     spec: {containers: [{image: old, image: new}]}\n\
                     ---\n# Source: app/templates/b.yaml\npassword: [SECRET\n\
                     ---\nspec: {containers: [{image: last}]}\n";
-        let (documents, warnings) = readable("app", yaml, &mut Vec::new());
+        let rendered = Rendered::read(Manifest::default(), yaml);
+        let documents = Vec::from_iter(rendered.manifests());
+        let warnings = rendered.warnings;
         let expected = [
             "docker.io/library/last:latest",
             "docker.io/library/new:latest",

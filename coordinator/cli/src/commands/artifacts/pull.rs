@@ -8,22 +8,24 @@ use crate::download::cache::Cache;
 use crate::download::distribution::{self, Mirrors};
 use crate::download::packages::{self, Sources};
 use crate::download::registry::Registries;
-use crate::download::{addons, helm, images, render, repository};
+use crate::download::render::{self, Rendered};
+use crate::download::{addons, helm, images, repository};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::render::count;
+use crate::streams::Streams;
 use quorate_artifacts::{Platform, merged_releases, supports_architecture};
 use quorate_proto::releases::{self, Minor, parse_version};
 use quorate_proto::v1::{Code, PlanRequest, Problem};
 use quorate_spec::address::placeholder;
-use quorate_spec::{Spec, apt, file};
+use quorate_spec::{Spec, addon_subnets, apt, file};
 use quorate_state::desired;
 use quorate_system::clock;
 use quorate_text::units::bytes;
 use quorate_text::{clean, clean_path};
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
     let streams = session.streams;
@@ -49,8 +51,9 @@ pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
     if spec.has_charts() {
         let architecture = packages::own_platform().architecture;
         let helm = helm::binary(&cache, &args.download.helm_downloads, &architecture).await?;
-        let images = images_of_charts(&cache, &helm, &spec).await?;
-        spec.images.extend(images);
+        let rendered =
+            render::addons(&cache, &helm, &spec.manifests, &spec.cluster.version).await?;
+        add_images(streams, &mut spec, &rendered);
     }
     gather(&mut found, &registries, &args.download, &spec, &platforms).await?;
 
@@ -298,19 +301,21 @@ pub fn etcd_patch(spec: &Spec) -> Option<String> {
     quorate_state::images::etcd_patch(spec).map(|it| quorate_spec::images::full_name(&it))
 }
 
-pub async fn images_of_charts(
-    cache: &Cache<'_>,
-    helm: &Path,
-    spec: &Spec,
-) -> Result<Vec<String>, Problem> {
-    let rendered = render::addons(cache, helm, &spec.manifests, &spec.cluster.version).await?;
-    let nodes = Vec::from_iter(spec.nodes.iter().map(|it| &it.config));
-    for warning in
-        quorate_spec::addon_subnets::warnings(&rendered, &spec.cluster.pod_subnet, &nodes)
-    {
-        cache.streams.warn(&warning);
+/// Adds the images of the rendered add-ons to `spec`, and warns once of each thing that is wrong with them.
+pub fn add_images(streams: &Streams, spec: &mut Spec, rendered: &[Rendered]) {
+    let manifests = Vec::from_iter(rendered.iter().flat_map(Rendered::manifests));
+    let nodes = Vec::from_iter(spec.nodes.iter().map(|node| &node.config));
+    let mut warnings =
+        BTreeSet::from_iter(rendered.iter().flat_map(|addon| addon.warnings.clone()));
+    warnings.extend(addon_subnets::warnings(
+        &manifests,
+        &spec.cluster.pod_subnet,
+        &nodes,
+    ));
+    for warning in warnings {
+        streams.warn(&warning);
     }
-    Ok(quorate_spec::images::of(&rendered))
+    spec.images.extend(quorate_spec::images::of(&manifests));
 }
 
 #[cfg(test)]

@@ -1,7 +1,10 @@
 //! `quorate installer build`.
 
+use super::checks::Cluster;
+use super::previous::Previous;
 use super::recipe::{Recipe, invalid};
-use super::{cluster_file, schemas};
+use super::review::Review;
+use super::{cluster_file, samples, schemas};
 use crate::args::BuildArgs;
 use crate::bundle::LocalArtifact;
 use crate::commands::artifacts::{self, pull};
@@ -30,7 +33,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 struct Build<'a> {
     args: &'a BuildArgs,
@@ -44,6 +47,8 @@ pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outco
     let mut release = recipe.release()?;
     let cluster_path = recipe.beside(&recipe.cluster);
     let cluster = cluster_file::read(&cluster_path, &recipe.name)?;
+    let open_previous = |path| Previous::open(path, &recipe.name, key);
+    let previous = args.previous.as_deref().map(open_previous).transpose()?;
     let output = files::replace_like(&args.output, quorate_installer::MAGIC)?;
     let cache = &Cache::of_user(streams)?;
     let mut build = Build::new(args, cache).await?;
@@ -65,8 +70,21 @@ pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outco
         .add_charts(&recipe, &registries, &mut release, &mut spec)
         .await
         .map_err(renaming("kubernetes.addons", "charts"))?;
-    build.add_artifacts(&registries, spec).await?;
+    let review = Review {
+        recipe: &recipe,
+        previous,
+        cluster: Cluster::of(&spec)
+            .ok_or_else(|| invalid(&cluster_path, "version", "it is no version of Kubernetes"))?,
+    };
+    build.add_packages(&mut spec)?;
+    streams.note("Rendering the charts.");
+    let renderings = review
+        .render(cache, &build.helm().await?, &release, &spec)
+        .await?;
+    pull::add_images(streams, &mut spec, &renderings.next);
+    build.add_artifacts(&registries, &spec).await?;
     release.artifacts = build.artifacts(&Platform::default());
+    review.report(streams, renderings, &release, &build.found.0)?;
     let size = write(
         streams,
         output,
@@ -193,7 +211,7 @@ impl<'a> Build<'a> {
                 path,
             )
             .await?;
-        for (at, (written, mut addon)) in recipe.charts.iter().zip(own.manifests).enumerate() {
+        for (at, (written, addon)) in recipe.charts.iter().zip(own.manifests).enumerate() {
             let wrong = |what: String| invalid(path, &format!("charts[{at}]"), what);
             if spec.manifests.iter().any(|other| other.name == addon.name) {
                 return Err(wrong(format!(
@@ -202,34 +220,21 @@ impl<'a> Build<'a> {
                 ))
                 .into());
             }
-            let shipped = written.with(addon.clone());
-            let chart = addon.chart.get_or_insert_default();
-            let (sample, refused) = written.sample(&shipped).map_err(wrong)?;
-            for problem in refused {
-                let warning = format!("warning: by the schema of {}, {problem}", shipped.name);
-                self.cache.streams.alert(&clean(&warning));
+            let shipped = written.with(addon);
+            let sample = samples::of(&shipped, &written.sample_values).map_err(wrong)?;
+            for problem in sample.refused {
+                let warning = format!("by the schema of {}, {problem}", shipped.name);
+                self.cache.streams.warn(&warning);
             }
-            // Made-up answers need not pass the schema.
-            schemas::replace(chart, &mut |_| "{}".to_owned())
-                .map_err(|error| wrong(error.to_string()))?;
-            for values in [sample.to_string(), shipped.ha_values.clone()]
-                .into_iter()
-                .filter(|values| !values.is_empty())
-            {
-                addon.chart.get_or_insert_default().values.push(values);
-                spec.manifests.push(addon.clone());
-            }
+            spec.manifests.extend(sample.addons);
             release.charts.push(shipped);
         }
         Ok(())
     }
 
-    async fn add_artifacts(
-        &mut self,
-        registries: &Registries<'_>,
-        mut spec: Spec,
-    ) -> Result<(), Problem> {
-        let (cache, download) = (self.cache, &self.args.download);
+    /// With `--offline`, it fails early if the paths lack what the cluster needs.
+    fn add_packages(&self, spec: &mut Spec) -> Result<(), Problem> {
+        let cache = self.cache;
         // High availability needs these later.
         spec.packages
             .extend(["haproxy", "keepalived"].map(str::to_owned));
@@ -248,9 +253,9 @@ impl<'a> Build<'a> {
             }
         }
         if self.args.offline {
-            self.check(&spec)?;
+            self.check(spec)?;
             let all = self.artifacts(&Platform::default());
-            if let Some(image) = pull::etcd_patch(&spec)
+            if let Some(image) = pull::etcd_patch(spec)
                 && !all.iter().any(|archive| archive.images.contains(&image))
             {
                 let warning = format!(
@@ -259,27 +264,32 @@ impl<'a> Build<'a> {
                 cache.streams.alert(&clean(&warning));
             }
         }
-        cache.streams.note("Finding the images of the charts.");
+        Ok(())
+    }
+
+    async fn helm(&self) -> Result<PathBuf, Problem> {
         let architecture = own_platform().architecture;
-        let helm = match self.found.program("helm", &architecture) {
-            Some(given) => given.copy_into(cache.scratch.path())?,
-            None => helm::binary(cache, &download.helm_downloads, &architecture).await?,
-        };
-        let images = pull::images_of_charts(cache, &helm, &spec).await;
-        spec.images.extend(images.map_err(|problem| {
-            problem.next(
-                "correct the chart, or put what a customer would answer into its sampleValues",
-            )
-        })?);
+        match self.found.program("helm", &architecture) {
+            Some(given) => given.copy_into(self.cache.scratch.path()),
+            None => {
+                helm::binary(
+                    self.cache,
+                    &self.args.download.helm_downloads,
+                    &architecture,
+                )
+                .await
+            }
+        }
+    }
+
+    async fn add_artifacts(
+        &mut self,
+        registries: &Registries<'_>,
+        spec: &Spec,
+    ) -> Result<(), Problem> {
         if !self.args.offline {
-            pull::gather(
-                &mut self.found,
-                registries,
-                download,
-                &spec,
-                &self.platforms,
-            )
-            .await?;
+            let download = &self.args.download;
+            pull::gather(&mut self.found, registries, download, spec, &self.platforms).await?;
         }
         self.found.0.retain(|LocalArtifact { artifact, .. }| {
             !matches!(
@@ -290,7 +300,7 @@ impl<'a> Build<'a> {
                 .iter()
                 .any(|platform| platform.supports(artifact))
         });
-        self.check(&spec)
+        self.check(spec)
     }
 
     /// What the file lacks, a customer in an air gap cannot get.

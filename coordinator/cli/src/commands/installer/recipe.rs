@@ -3,9 +3,7 @@
 use crate::attachments::MAX_FILE_BYTES;
 use crate::files;
 use data_encoding::BASE64;
-use quorate_installer::deployment::Deployment;
-use quorate_installer::form::{self, Kind};
-use quorate_installer::{Licence, parse_version};
+use quorate_installer::parse_version;
 use quorate_proto::kubeadm::security::PodSecurity;
 use quorate_proto::v1::{
     ApplicationChart, ApplicationRelease, Code, Manifest, Problem, Requirements,
@@ -78,7 +76,7 @@ pub struct RecipeChart {
     #[serde(skip_serializing)]
     ha_values: Option<Map<String, Value>>,
     #[serde(default, skip_serializing)]
-    sample_values: Map<String, Value>,
+    pub sample_values: Map<String, Value>,
 }
 
 pub fn invalid(path: &Path, field: &str, what: impl Into<String>) -> Problem {
@@ -196,55 +194,6 @@ impl RecipeChart {
                     .map(|values| json!(values).to_string()),
             ),
         }
-    }
-
-    /// Values that stand in for a customer's answers and licence while the chart is rendered, and what the schema refuses
-    /// although no customer is asked for it. Fails if the form cannot be shown.
-    pub fn sample(&self, chart: &ApplicationChart) -> Result<(Value, Vec<form::Problem>), String> {
-        let (schema, _) = Deployment::default()
-            .form(chart)
-            .map_err(|problem| problem.cause)?;
-        let mut sample = json!({});
-        let mut set = |path: Vec<&str>, value: Value| {
-            form::merge(
-                &mut sample,
-                &path
-                    .into_iter()
-                    .rfold(value, |inner, key| json!({key: inner})),
-            );
-        };
-        let mut asked = schema.fields(&self.form)?;
-        asked.retain(|field| field.required);
-        for field in &asked {
-            if matches!(field.kind, Kind::Text | Kind::Paragraph) {
-                set(
-                    field.path.iter().map(String::as_str).collect(),
-                    json!("sample"),
-                );
-            }
-        }
-        if let Some(path) = &self.licence_path {
-            let licence = Licence {
-                customer: "sample".to_owned(),
-                ..Licence::default()
-            };
-            set(path.split('.').collect(), licence.values());
-        }
-        form::merge(&mut sample, &json!(self.sample_values));
-        let mut values = sample.clone();
-        form::merge(
-            &mut values,
-            &json!(self.ha_values.clone().unwrap_or_default()),
-        );
-        let licensed = format!("{}.", self.licence_path.as_deref().unwrap_or_default());
-        let mut refused = schema.validate(&values);
-        refused.retain(|problem| {
-            !problem.path.starts_with(&licensed)
-                && asked
-                    .iter()
-                    .all(|field| field.path.join(".") != problem.path)
-        });
-        Ok((sample, refused))
     }
 }
 

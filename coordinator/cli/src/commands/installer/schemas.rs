@@ -2,17 +2,15 @@
 //!
 //! A schema is edited as text, since the order of its keys is that of the form.
 
-use crate::bundle;
+use super::repack;
 use crate::download::cache::Cache;
-use data_encoding::BASE64;
-use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use quorate_proto::v1::Chart;
 use quorate_text::one_line;
 use regex::{Captures, Regex};
 use reqwest::Url;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::io;
 use std::sync::LazyLock;
 
 /// All of Kubernetes' types are fewer than a thousand.
@@ -123,30 +121,7 @@ fn redirect(text: &str, targets: &mut Vec<Url>, remote: impl Fn(&str) -> Option<
 
 /// Replaces the schemas of the chart and its subcharts.
 pub fn replace(chart: &mut Chart, change: &mut dyn FnMut(&str) -> String) -> io::Result<()> {
-    let archive = BASE64
-        .decode(chart.archive.as_bytes())
-        .map_err(io::Error::other)?;
-    chart.archive = BASE64.encode(&repack(&archive, change)?);
-    Ok(())
-}
-
-fn repack(archive: &[u8], change: &mut dyn FnMut(&str) -> String) -> io::Result<Vec<u8>> {
-    let mut packed = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
-    for entry in tar::Archive::new(GzDecoder::new(archive)).entries()? {
-        let (mut entry, mut content) = (entry?, Vec::new());
-        entry.read_to_end(&mut content)?;
-        let path = entry.path()?.display().to_string();
-        if path.ends_with("/values.schema.json") {
-            content = change(String::from_utf8_lossy(&content).trim_start_matches('\u{feff}'))
-                .into_bytes();
-        } else if path.ends_with(".tgz") && path.rsplit('/').nth(1) == Some("charts") {
-            content = repack(&content, change)?;
-        }
-        if entry.header().entry_type().is_file() {
-            bundle::append(&mut packed, &path, content.len() as u64, &content[..])?;
-        }
-    }
-    packed.into_inner()?.finish()
+    repack::chart(chart, |path| path.ends_with("/values.schema.json"), change)
 }
 
 #[cfg(test)]

@@ -1,0 +1,96 @@
+//! Renders the new installer and the previous one, and prints what the checks find.
+
+use super::checks::{self, Cluster, Finding};
+use super::previous::{Answers, Previous, Revision};
+use super::recipe::Recipe;
+use crate::bundle::LocalArtifact;
+use crate::download::cache::Cache;
+use crate::download::render::{self, Rendered};
+use crate::failure::problem_lines;
+use crate::streams::Streams;
+use quorate_proto::v1::{ApplicationRelease, Problem};
+use quorate_spec::Spec;
+use quorate_text::one_line;
+use std::path::Path;
+
+pub struct Review<'a> {
+    pub recipe: &'a Recipe,
+    pub previous: Option<Previous>,
+    pub cluster: Cluster,
+}
+
+pub struct Renderings {
+    pub next: Vec<Rendered>,
+    /// What the comparison with the previous charts has found.
+    of_update: Vec<Finding>,
+}
+
+impl Review<'_> {
+    /// Only a chart of the new installer can fail it.
+    pub async fn render(
+        &self,
+        cache: &Cache<'_>,
+        helm: &Path,
+        release: &ApplicationRelease,
+        spec: &Spec,
+    ) -> Result<Renderings, Problem> {
+        let render_next = async || {
+            let rendered =
+                render::addons(cache, helm, &spec.manifests, &spec.cluster.version).await;
+            rendered.map_err(|problem| {
+                problem.next(
+                    "correct the chart, or put what a customer would answer into its sampleValues",
+                )
+            })
+        };
+        let Some(previous) = &self.previous else {
+            return Ok(Renderings {
+                next: render_next().await?,
+                of_update: Vec::new(),
+            });
+        };
+        let charts = release.charts.iter().zip(&self.recipe.charts);
+        let answers = Answers::from_iter(
+            charts.map(|(shipped, written)| (shipped.name.as_str(), &written.sample_values)),
+        );
+        let before = previous
+            .render(cache, helm, &answers, Revision::First)
+            .await;
+        let next = render_next().await?;
+        let after = previous
+            .render(cache, helm, &answers, Revision::Later)
+            .await;
+        let of_update = match (before, after) {
+            (Ok(before), Ok(after)) => checks::of_update([&before, &after], &next, &self.cluster),
+            (Err(problem), _) | (_, Err(problem)) => vec![Finding::of_whole(
+                one_line(&problem.r#where),
+                format!(
+                    "the update is not checked, because the previous installer cannot be rendered: {}",
+                    one_line(&problem.cause)
+                ),
+                "add the values that the previous chart needs to its sampleValues",
+            )],
+        };
+        Ok(Renderings { next, of_update })
+    }
+
+    pub fn report(
+        &self,
+        streams: &Streams,
+        renderings: Renderings,
+        release: &ApplicationRelease,
+        packed: &[LocalArtifact],
+    ) -> Result<(), Problem> {
+        let mut findings = checks::of_installation(release, &renderings.next, &self.cluster);
+        if let Some(previous) = &self.previous {
+            findings.extend(previous.check_version(release));
+            findings.extend(renderings.of_update);
+            findings.extend(previous.check_tags(packed)?);
+        }
+        for warning in checks::warnings(&findings) {
+            let text = problem_lines(&warning, "  ", &streams.err_style());
+            streams.alert(&format!("warning: {}", text.trim_end()));
+        }
+        Ok(())
+    }
+}
