@@ -7,7 +7,7 @@ mod credentials;
 pub mod helm;
 pub mod kubelet;
 pub mod objects;
-mod process;
+pub mod process;
 mod servers;
 
 use anyhow::Result;
