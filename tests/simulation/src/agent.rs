@@ -59,13 +59,17 @@ pub fn start(world: &Arc<World>, name: &str) {
 /// The model's report of the node.
 fn observe(process: &Process, sequence: u64, pace: &Pace) -> NodeReport {
     process.world.settle();
-    let model = &process.world.lock().model;
+    let state = process.world.lock();
+    let model = &state.model;
     let mut report = model.report(&process.name, pace);
     report.sequence = sequence;
     let machine = &model.nodes[&process.name];
     report.isolation = machine.fence.view();
     for life in report.kube.iter_mut().flat_map(|kube| &mut kube.lives) {
         life.unheard_ms = Some(machine.fence.unheard_ms(&life.name, model.now_ms));
+    }
+    if let Some(kube) = report.kube.as_mut().filter(|kube| kube.api_ready) {
+        kube.addons.extend(state.application.finding());
     }
     report.host.get_or_insert_default().addresses = vec![machine.address.clone()];
     // HAProxy checks the health of API servers.
@@ -248,8 +252,9 @@ async fn serve(process: &Process, runner: &Arc<Runner>, outbox: &Arc<Outbox>, li
                         }
                         pace = asked;
                     }
+                    Some(Theirs::Cancel(order)) => process.machine(|machine| machine.cancelled.extend([order.id])),
                     Some(Theirs::Goodbye(_)) | None => return,
-                    Some(Theirs::Welcome(_) | Theirs::Heard(_) | Theirs::LogQuery(_) | Theirs::Cancel(_) | Theirs::Pulse(_)) => {}
+                    Some(Theirs::Welcome(_) | Theirs::Heard(_) | Theirs::LogQuery(_) | Theirs::Pulse(_)) => {}
                 }
             }
             () = outbox.changed() => {

@@ -1,6 +1,7 @@
 //! Coordinators that each lack one rule, to prove that the checks detect it. Each wraps the real planner and hides facts from it or drops
-//! its steps: the product has no switch for this.
+//! its steps: the product has no switch for this. The last ones wrap an agent's choice of a Helm command.
 
+use quorate_agent::orders::kubeadm::addons::decide::{self, Decision as HelmDecision};
 use quorate_planner::membership;
 use quorate_planner::model::{
     ActiveOperation, Advance, ChangeKind, Decision, DesiredState, Facts, Inputs, KeyPart, KeyStage,
@@ -193,4 +194,20 @@ pub fn without_fence_time(facts: &Facts, desired: &DesiredState, now: Time) -> R
     let mut impatient = desired.clone();
     impatient.dead_nodes.after_ms = 0;
     round::next(facts, &impatient, now)
+}
+
+/// An agent takes a revision with the wanted chart for done, even if it has failed.
+pub fn without_status(facts: decide::Facts<'_>) -> HelmDecision {
+    match facts.history.last() {
+        Some(newest) if newest.digest == facts.digest => HelmDecision::Keep,
+        Some(_) | None => decide::decide(facts),
+    }
+}
+
+/// An agent takes every pending revision for someone else's.
+pub fn without_own_revisions(facts: decide::Facts<'_>) -> HelmDecision {
+    match facts.history.last() {
+        Some(newest) if newest.status.is_pending() => HelmDecision::Refuse,
+        Some(_) | None => decide::decide(facts),
+    }
 }

@@ -22,6 +22,7 @@ pub(super) struct Summary {
     pub schedules: u64,
     pub events: u64,
     pub faults: BTreeMap<&'static str, u64>,
+    pub reached: BTreeMap<&'static str, u64>,
     pub operations: Operations,
     pub coverage: Coverage,
     pub failed: Vec<(u64, Vec<String>)>,
@@ -35,6 +36,9 @@ impl Summary {
         self.events += report.events;
         for (kind, count) in report.faults {
             *self.faults.entry(kind).or_default() += count;
+        }
+        for (what, count) in report.reached {
+            *self.reached.entry(what).or_default() += count;
         }
         self.operations.add(report.topology, &report.completed);
         self.coverage.merge(&report.coverage);
@@ -56,7 +60,12 @@ pub fn scratch() -> PathBuf {
 }
 
 /// Runs these seeds on `jobs` threads.
-pub(super) fn run_all(seeds: RangeInclusive<u64>, jobs: usize, verbose: bool) -> Result<Summary> {
+pub(super) fn run_all(
+    seeds: RangeInclusive<u64>,
+    options: &Options,
+    jobs: usize,
+    verbose: bool,
+) -> Result<Summary> {
     let summary = Mutex::new(Summary::default());
     let next = AtomicU64::new(*seeds.start());
     let (began, scratch) = (Instant::now(), scratch());
@@ -66,12 +75,17 @@ pub(super) fn run_all(seeds: RangeInclusive<u64>, jobs: usize, verbose: bool) ->
             if seed > *seeds.end() {
                 return Ok(());
             }
-            let report = run(seed, &scratch, Options::default())?;
+            let report = run(seed, &scratch, options.clone())?;
             let mut summary = lock(&summary);
             if verbose && !report.violations.is_empty() && summary.failed.len() < SHOWN {
                 // Print it now, because the run may last for hours.
                 println!("seed {seed}: {}", report.violations.join("\n  "));
-                println!("  replay it: tests/run simulate --seed {seed} --trace");
+                let flag = if options.application {
+                    " --application"
+                } else {
+                    ""
+                };
+                println!("  replay it: tests/run simulate{flag} --seed {seed} --trace");
             }
             summary.add(report);
         }
@@ -100,9 +114,13 @@ pub(super) fn run_all(seeds: RangeInclusive<u64>, jobs: usize, verbose: bool) ->
 }
 
 /// `tests/run simulate`
-pub fn many(seeds: RangeInclusive<u64>, jobs: usize) -> Result<()> {
+pub fn many(seeds: RangeInclusive<u64>, jobs: usize, application: bool) -> Result<()> {
     let began = Instant::now();
-    let summary = run_all(seeds, jobs, true)?;
+    let options = Options {
+        application,
+        ..Options::default()
+    };
+    let summary = run_all(seeds, &options, jobs, true)?;
     let seconds = began.elapsed().as_secs_f64();
     println!(
         "{} schedules in {seconds:.1} s: {:.0} a second on {jobs} threads, {} events",
@@ -119,6 +137,10 @@ pub fn many(seeds: RangeInclusive<u64>, jobs: usize) -> Result<()> {
     for (kind, count) in &summary.faults {
         println!("{count:>10}  {kind}");
     }
+    println!("\n{:>10}  with a vendor's application", "times");
+    for (what, count) in &summary.reached {
+        println!("{count:>10}  {what}");
+    }
     println!("\n{}\n{}", summary.operations, summary.coverage);
     ensure!(
         summary.failed.is_empty(),
@@ -128,7 +150,7 @@ pub fn many(seeds: RangeInclusive<u64>, jobs: usize) -> Result<()> {
     );
     let missed = summary.operations.missed(summary.schedules);
     ensure!(
-        missed.is_empty(),
+        missed.is_empty() || application,
         "no kubeadm cluster went through {missed:?}"
     );
     let missed = summary.coverage.missed(summary.schedules);
@@ -137,9 +159,10 @@ pub fn many(seeds: RangeInclusive<u64>, jobs: usize) -> Result<()> {
 }
 
 /// `tests/run simulate --seed`
-pub fn one(seed: u64, trace: bool) -> Result<()> {
+pub fn one(seed: u64, trace: bool, application: bool) -> Result<()> {
     let options = Options {
         keep_trace: trace,
+        application,
         ..Options::default()
     };
     let report = run(seed, &scratch(), options).context("cannot run the schedule")?;

@@ -1,8 +1,12 @@
 //! The coordinators' processes: the real engine and store transactions, on a simulated disk and network.
 
+mod application;
+
 use super::World;
 use super::network::Network;
 use super::site::{SITES, Site};
+use application::OnlyHelm;
+use quorate_daemon::application::Application;
 use quorate_engine::Engine;
 use quorate_engine::agents::AgentEvent;
 use quorate_engine::shared::{Choose, Decide, Shared};
@@ -12,6 +16,7 @@ use quorate_setup::backup::discard_work_in_progress;
 use quorate_state::ArtifactChoice;
 use quorate_state::desired::ArtifactNeeds;
 use quorate_store::{Store, StoreError};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -25,9 +30,18 @@ const DEPOSED_RUNS: Duration = Duration::from_secs(7);
 pub struct Coordinator {
     world: Arc<World>,
     at: usize,
+    setup: Setup,
+    engine: Mutex<Option<Arc<Engine>>>,
+    application: Mutex<Option<Arc<Application>>>,
+}
+
+/// How a coordinator differs from the usual one.
+#[derive(Clone, Default)]
+struct Setup {
     decide: Option<Decide>,
     choose: Option<Choose>,
-    engine: Mutex<Option<Arc<Engine>>>,
+    /// It has a vendor's application, and this folder for its files.
+    state_directory: Option<PathBuf>,
 }
 
 pub struct Coordinators {
@@ -37,9 +51,26 @@ pub struct Coordinators {
 
 impl Coordinators {
     pub fn new(world: &Arc<World>, decide: Option<&Decide>, choose: Option<Choose>) -> Arc<Self> {
+        let setup = Setup {
+            decide: decide.cloned(),
+            choose,
+            state_directory: None,
+        };
+        Coordinators::with(world, &setup)
+    }
+
+    pub fn with_application(world: &Arc<World>, state_directory: &Path) -> Arc<Self> {
+        let setup = Setup {
+            state_directory: Some(state_directory.to_owned()),
+            ..Setup::default()
+        };
+        Coordinators::with(world, &setup)
+    }
+
+    fn with(world: &Arc<World>, setup: &Setup) -> Arc<Self> {
         Arc::new(Coordinators {
             world: Arc::clone(world),
-            all: std::array::from_fn(|at| Coordinator::new(world, at, decide, choose)),
+            all: std::array::from_fn(|at| Coordinator::new(world, at, setup.clone())),
         })
     }
 
@@ -77,18 +108,13 @@ impl ArtifactChoice for NoArtifacts {
 }
 
 impl Coordinator {
-    fn new(
-        world: &Arc<World>,
-        at: usize,
-        decide: Option<&Decide>,
-        choose: Option<Choose>,
-    ) -> Arc<Self> {
+    fn new(world: &Arc<World>, at: usize, setup: Setup) -> Arc<Self> {
         let coordinator = Arc::new(Coordinator {
             world: Arc::clone(world),
             at,
-            decide: decide.cloned(),
-            choose,
+            setup,
             engine: Mutex::default(),
+            application: Mutex::default(),
         });
         tokio::spawn(Arc::clone(&coordinator).step_down());
         coordinator
@@ -102,7 +128,19 @@ impl Coordinator {
         lock(&self.engine).clone()
     }
 
+    pub fn application(&self) -> Option<Arc<Application>> {
+        lock(&self.application).clone()
+    }
+
+    /// Starts or ends the application's loop too.
     fn set(&self, engine: Option<Arc<Engine>>) -> Option<Arc<Engine>> {
+        let parts = engine.as_ref().zip(self.setup.state_directory.as_ref());
+        let started = parts.map(|(engine, folder)| application::start(engine, folder));
+        *lock(&self.application) = started.transpose().unwrap_or_else(|problem| {
+            let violation = format!("the application's loop does not start: {problem}");
+            self.world.violated(violation);
+            None
+        });
         std::mem::replace(&mut lock(&self.engine), engine)
     }
 
@@ -117,6 +155,10 @@ impl Coordinator {
         let epoch = site.epoch() + 1;
         world.lock().sessions[self.at].events = Some(sender);
         let (clock, ids) = (Arc::clone(world), Arc::clone(world));
+        let artifacts: Arc<dyn ArtifactChoice> = match self.setup.state_directory {
+            Some(_) => Arc::new(OnlyHelm),
+            None => Arc::new(NoArtifacts),
+        };
         let shared = Shared::new(
             store,
             Arc::new(Network {
@@ -124,7 +166,7 @@ impl Coordinator {
                 at: self.at,
                 epoch,
             }),
-            Arc::new(NoArtifacts),
+            artifacts,
             epoch,
             "simulated",
             Arc::new(move || clock.now_ms()),
@@ -136,11 +178,11 @@ impl Coordinator {
                 u128::from(state.random.next()) << 16 | u128::from(state.model.next_id() & 0xffff);
             Ulid::from_parts(now, random)
         }));
-        let mut shared = match &self.decide {
+        let mut shared = match &self.setup.decide {
             Some(decide) => shared.with_decide(Arc::clone(decide)),
             None => shared,
         };
-        shared.choose = self.choose.unwrap_or(shared.choose);
+        shared.choose = self.setup.choose.unwrap_or(shared.choose);
         match Engine::start_with(shared, events) {
             Ok(engine) => {
                 self.set(Some(engine));

@@ -302,6 +302,19 @@ pub async fn during_operation(world: Arc<World>, coordinators: Arc<Coordinators>
     );
 }
 
+/// May hit a machine that runs an order, for so long that another control plane gets the order too.
+pub async fn during_change(world: Arc<World>, coordinators: Arc<Coordinators>) {
+    world.sleep(1_000, 15_000).await;
+    let mut names = world.names();
+    names.retain(|name| world.machine(name, |machine| !machine.units.is_empty()));
+    let name = world.lock().random.pick_any(&names).cloned();
+    if let Some(name) = name.filter(|_| world.lock().fault_occurs(400)) {
+        let faults = [Fault::LinkIsCut, Fault::AgentDies, Fault::HostDies];
+        let fault = *world.lock().random.pick(&faults);
+        spawn_lasting(&world, &coordinators, fault, name, 30_000);
+    }
+}
+
 /// Hits the pod's node with several faults. A calm outage has one, after all others, and the pod must soon run elsewhere.
 pub async fn outage(world: &Arc<World>, coordinators: &Arc<Coordinators>, calm: bool) {
     use Fault::*;

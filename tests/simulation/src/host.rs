@@ -26,6 +26,8 @@ pub struct Host {
     /// The names of the running transient units.
     pub units: BTreeSet<String>,
     pub units_changed: Arc<Notify>,
+    /// The orders that the coordinator has cancelled. Only one that installs a chart heeds that.
+    pub cancelled: BTreeSet<String>,
     /// When the kubelet next renews its Lease.
     pub lease_renews_ms: u64,
     /// When the containers of the pod will have exited.
@@ -110,6 +112,7 @@ impl World {
             machine.kubeadm.runs_pods = false;
             machine.lease_renews_ms = 0;
             machine.units.clear();
+            machine.cancelled.clear();
             machine.units_changed.notify_waiters();
             machine.kill_agent();
         });

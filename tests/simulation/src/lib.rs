@@ -9,11 +9,13 @@
 //!   `standbys` has schedules of its own for the operations on them.
 //! - Scenarios: a `scenario` has a `cluster` and `goals`. The `operator` pursues them with `requests` and manual `interventions`, in spite
 //!   of `faults`. Some end with an `absence` of the operator.
+//! - A vendor's `application` has schedules of its own, in which a `customer` takes the operator's place.
 //! - Verdict: `checks` holds the invariants, `outcome` the result of the goals, `broken` the coordinators that must violate them, and
 //!   `coverage` the operations and crash points that were reached.
 
 mod absence;
 mod agent;
+mod application;
 #[cfg(test)]
 mod broken;
 mod checks;
@@ -21,6 +23,7 @@ mod cluster;
 pub mod command;
 mod coordinator;
 mod coverage;
+mod customer;
 mod failover;
 mod faults;
 mod fence;
@@ -46,6 +49,7 @@ mod trace;
 #[cfg(test)]
 mod tests;
 
+use application::Application;
 use checks::Checks;
 use cluster::Policy;
 use goals::Operation;
@@ -84,6 +88,8 @@ struct State {
     pub random: Random,
     pub trace: Trace,
     pub checks: Checks,
+    /// It stays empty unless the schedule has a customer.
+    pub application: Application,
     pub sessions: [Sessions; SITES],
     /// How often each fault was injected.
     pub faults: BTreeMap<&'static str, u64>,

@@ -23,15 +23,19 @@ struct Simulate {
     /// Print every event of the schedule
     #[arg(long, requires = "seed")]
     trace: bool,
+    /// Give every schedule a vendor's application, instead of only a few
+    #[arg(long)]
+    application: bool,
 }
 
 fn main() -> Result<()> {
     let args = Simulate::parse();
     if let Some(seed) = args.seed {
-        return command::one(seed, args.trace);
+        return command::one(seed, args.trace, args.application);
     }
     let processors = || std::thread::available_parallelism().map_or(1, usize::from);
-    command::many(args.seeds, args.jobs.unwrap_or_else(processors))
+    let jobs = args.jobs.unwrap_or_else(processors);
+    command::many(args.seeds, jobs, args.application)
 }
 
 /// Parses an inclusive range such as `1..1000`.

@@ -1,6 +1,9 @@
 //! Runs one schedule, from its seed to its verdict.
 
+mod application;
+
 use super::absence::Absence;
+use super::application::Procedure;
 use super::cluster::{Cluster, Topology, address_of};
 use super::coordinator::Coordinators;
 use super::coverage::Coverage;
@@ -28,6 +31,8 @@ const FAULTS_END: Duration = Duration::from_secs(900);
 const REST: Duration = Duration::from_secs(20);
 /// Only one in this many schedules is logged, because logging doubles the time.
 const LOGGED_EVERY: u64 = 16;
+/// One in this many seeds has a vendor's application instead of a scenario.
+const APPLICATION_EVERY: u64 = 25;
 /// Without optimization, the calls of the operator alone take most of the default size.
 const STACK_BYTES: usize = 8 << 20;
 const POLL: Duration = Duration::from_millis(500);
@@ -43,6 +48,9 @@ pub struct Options {
     pub absence: Option<Absence>,
     /// Replaces the scenario of the seed.
     pub scenario: Option<Scenario>,
+    /// Gives any seed a vendor's application.
+    pub application: bool,
+    pub procedure: Procedure,
 }
 
 #[derive(Debug)]
@@ -53,6 +61,8 @@ pub struct Report {
     pub violations: Vec<String>,
     pub faults: BTreeMap<&'static str, u64>,
     pub topology: Topology,
+    /// What the changes of a vendor's application have led to, and how often.
+    pub reached: BTreeMap<&'static str, u64>,
     pub completed: Vec<Operation>,
     pub coverage: Coverage,
     /// The time from the end of the faults to convergence.
@@ -86,7 +96,11 @@ fn run_on_this_thread(seed: u64, scratch: &Path, options: Options) -> std::io::R
         .with_writer(std::fs::File::create(folder.path().join("log"))?);
     let is_logged = seed.is_multiple_of(LOGGED_EVERY);
     let guard = is_logged.then(|| tracing::subscriber::set_default(log.finish()));
-    let report = runtime.block_on(run_schedule(seed, folder.path(), &options));
+    let is_drawn = seed.is_multiple_of(APPLICATION_EVERY) && options.scenario.is_none();
+    let report = match options.application || is_drawn {
+        true => runtime.block_on(application::run(seed, folder.path(), &options))?,
+        false => runtime.block_on(run_schedule(seed, folder.path(), &options)),
+    };
     drop(guard);
     // Frees what the tasks of dead processes still hold.
     drop(runtime);
@@ -109,6 +123,7 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
         folder.to_owned(),
         options.keep_trace,
         sites,
+        !fails_over && seed % 5 == 2,
         first.policy,
     );
     world.trace(&first.file());
@@ -182,13 +197,24 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
     {
         world.violated(violation.to_string());
     }
+    operating.abort();
+    report(seed, &world, &coordinators, first.topology, converged_ms)
+}
+
+/// Checks what is on the disks, and ends the coordinators.
+fn report(
+    seed: u64,
+    world: &World,
+    coordinators: &Coordinators,
+    topology: Topology,
+    converged_ms: u64,
+) -> Report {
     for site in &world.sites {
         let active = world.active_site().is_some_and(|it| std::ptr::eq(it, site));
         let contents = site.disk.contents();
         world.lock().checks.disk(&contents, active);
     }
-    check_files(&world, folder);
-    operating.abort();
+    check_files(world, &world.folder);
     let mut coverage = Coverage::default();
     for site in &world.sites {
         coverage.merge(&site.recorder().coverage);
@@ -201,7 +227,8 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
         events: state.trace.events,
         violations: state.checks.violations().to_vec(),
         faults: state.faults.clone(),
-        topology: first.topology,
+        topology,
+        reached: state.application.reached.clone(),
         completed: state.completed.clone(),
         coverage,
         converged_ms,

@@ -31,6 +31,7 @@ impl World {
         folder: PathBuf,
         keep_trace: bool,
         addresses: usize,
+        has_standbys: bool,
         policy: Policy,
     ) -> Arc<Self> {
         let mut random = Random::new(seed);
@@ -49,6 +50,7 @@ impl World {
                 random,
                 trace: Trace::new(keep_trace),
                 checks: Checks::default(),
+                application: Default::default(),
                 sessions: Default::default(),
                 faults: BTreeMap::new(),
                 faults_over: false,
@@ -64,7 +66,7 @@ impl World {
             sites: [Site::new(seed, 0), Site::new(seed, 1)],
             active: watch::Sender::new(Some(0)),
             addresses,
-            has_standbys: addresses == 1 && seed % 5 == 2,
+            has_standbys,
             policy,
             steps: Trigger::default(),
         })

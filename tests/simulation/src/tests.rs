@@ -1,5 +1,7 @@
 //! Runs schedules with the ordinary tests, and proves that the checks detect broken coordinators.
 
+mod application;
+
 use super::absence::Absence;
 use super::broken;
 use super::checks::{Checks, Membership, Voter};
@@ -30,7 +32,7 @@ type Planner = fn(&Facts, &DesiredState, Time) -> Round;
 
 #[test]
 fn schedules_keep_the_invariants() {
-    let sum = run_all(1..=SCHEDULES, 1, false).expect("run");
+    let sum = run_all(1..=SCHEDULES, &Options::default(), 1, false).expect("run");
     assert_eq!(sum.failed, vec![], "of {} schedules", sum.schedules);
     assert_eq!(sum.schedules, SCHEDULES);
     assert!(sum.faults.len() >= 8, "{:?}", sum.faults);
@@ -38,7 +40,7 @@ fn schedules_keep_the_invariants() {
 
 #[test]
 fn the_same_seed_is_the_same_schedule() {
-    for seed in [1, 7, 42] {
+    for seed in [1, 7, 25, 42] {
         let again = || {
             let report = run(seed, &scratch(), Options::default()).expect("run");
             (report.hash, report.events, report.converged_ms)

@@ -1,5 +1,6 @@
 //! Runs the model's steps of an order in virtual time. The agent or the host can die between any two of them.
 
+mod charts;
 mod membership;
 
 use crate::checks::{RunningChange, decided_ms, is_overdue, membership_subject};
@@ -74,9 +75,13 @@ impl Worker {
     ) -> Option<(OrderResult, Option<JoinMaterial>)> {
         let began = self.world.now_ms();
         let _guard = ChangeGuard::new(self, order);
+        let withheld = material
+            .as_ref()
+            .and_then(|material| material.withheld.clone());
         let mut run = Execution::new(&self.name, order, material);
         let limit = Duration::from_secs(order.timeout_seconds.max(1).into());
-        let outcome = match tokio::time::timeout(limit, self.take_steps(order, &mut run)).await {
+        let steps = self.take_steps(order, withheld.unwrap_or_default(), &mut run);
+        let outcome = match tokio::time::timeout(limit, steps).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(Abort::Failed(problem))) => Err(problem),
             Ok(Err(Abort::Refused(problem))) => {
@@ -109,7 +114,12 @@ impl Worker {
         })
     }
 
-    async fn take_steps<'a>(&self, order: &Order, run: &mut Execution<'a>) -> Result<(), Abort> {
+    async fn take_steps<'a>(
+        &self,
+        order: &Order,
+        withheld: Withheld,
+        run: &mut Execution<'a>,
+    ) -> Result<(), Abort> {
         let action = order.action.as_ref();
         let action = action.ok_or_else(|| Problem::new(Code::OrderMalformed, "no action"))?;
         self.work(5, 60).await?;
@@ -125,6 +135,19 @@ impl Worker {
         }
         if let Action::Measure(_) = action {
             self.measure(order).await?;
+        }
+        if let Action::ApplyManifests(addons) = action
+            && addons.put_back.is_none()
+            && !withheld.manifests.is_empty()
+        {
+            let addons = ApplyManifests {
+                manifests: withheld.manifests,
+                ..addons.clone()
+            };
+            return Box::pin(charts::apply(self, &order.id, &addons)).await;
+        }
+        if let Action::InterruptJobs(_) = action {
+            return charts::interrupt_jobs(self).await;
         }
         while let Some(step) = run.next() {
             match step {

@@ -1,0 +1,70 @@
+//! Proves that the checks of a vendor's application detect agents that lack one rule.
+
+use crate::application::Procedure;
+use crate::broken;
+use crate::command::scratch;
+use crate::schedule::{Options, run};
+
+/// A broken agent must be caught within this many seeds.
+const SEEDS: u64 = 60;
+
+/// It tries the seed that has caught the agent before first.
+#[track_caller]
+fn assert_caught(procedure: Procedure, likely_seed: u64, expected: &str) {
+    let options = Options {
+        application: true,
+        procedure,
+        ..Options::default()
+    };
+    let is_caught = [likely_seed].into_iter().chain(1..=SEEDS).any(|seed| {
+        let report = run(seed, &scratch(), options.clone()).expect("run");
+        let seen = report.violations;
+        println!("seed {seed}: wanted {expected:?}, saw {seen:?}");
+        seen.iter().any(|violation| violation.contains(expected))
+    });
+    assert!(is_caught, "no violation says {expected:?}");
+}
+
+fn impatient() -> Procedure {
+    Procedure {
+        awaits_hooks: false,
+        ..Procedure::default()
+    }
+}
+
+#[test]
+fn hooks_that_run_at_once_are_caught() {
+    assert_caught(impatient(), 1, "run at once");
+}
+
+#[test]
+fn a_rollback_beside_a_hook_is_caught() {
+    assert_caught(impatient(), 1, "is put back while the hook");
+}
+
+#[test]
+fn a_deleted_claim_is_caught() {
+    let procedure = Procedure {
+        keeps_data: false,
+        ..Procedure::default()
+    };
+    assert_caught(procedure, 1, "holds data, and is deleted");
+}
+
+#[test]
+fn a_failed_version_that_counts_as_ready_is_caught() {
+    let procedure = Procedure {
+        decide: broken::without_status,
+        ..Procedure::default()
+    };
+    assert_caught(procedure, 1, "is reported as ready, but");
+}
+
+#[test]
+fn a_pending_revision_that_blocks_later_versions_is_caught() {
+    let procedure = Procedure {
+        decide: broken::without_own_revisions,
+        ..Procedure::default()
+    };
+    assert_caught(procedure, 1, "does not install");
+}
