@@ -18,7 +18,9 @@ pub enum Task {
     SetUpPackages,
     ImportImages,
     PullImages,
+    ApplyChart,
     AwaitJob,
+    AwaitPods,
 }
 
 impl Task {
@@ -33,7 +35,9 @@ impl Task {
             Task::SetUpPackages => ("setting up packages", "packages"),
             Task::ImportImages => ("importing images", "images"),
             Task::PullImages => ("pulling images", "images"),
+            Task::ApplyChart => ("applying the charts", ""),
             Task::AwaitJob => ("waiting for a migration or another job", ""),
+            Task::AwaitPods => ("waiting for the components to be ready", "workloads"),
         };
         Activity {
             task: task.to_owned(),
@@ -70,14 +74,22 @@ impl Meter {
                 result = &mut work => return result,
                 () = sleep_until(self.next.unwrap_or_else(Instant::now)) => {}
             }
-            let now = Instant::now();
-            self.next = Some(now + INTERVAL);
-            if let Some(mut activity) = sample() {
-                self.running.take_if(|(task, _)| *task != activity.task);
-                let (_, since) = self.running.get_or_insert((activity.task.clone(), now));
-                activity.seconds = (now - *since).as_secs();
-                context.progress.activity(activity);
-            }
+            self.offer(context, sample());
+        }
+    }
+
+    /// Sends the sample if one is due.
+    pub fn offer(&mut self, context: &Context, sample: Option<Activity>) {
+        let now = Instant::now();
+        if self.next.is_some_and(|next| now < next) {
+            return;
+        }
+        self.next = Some(now + INTERVAL);
+        if let Some(mut activity) = sample {
+            self.running.take_if(|(task, _)| *task != activity.task);
+            let (_, since) = self.running.get_or_insert((activity.task.clone(), now));
+            activity.seconds = (now - *since).as_secs();
+            context.progress.activity(activity);
         }
     }
 }

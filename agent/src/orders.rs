@@ -175,6 +175,7 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
             None => Box::pin(kubeadm::addons::run(context, order)).await,
         },
         Action::InterruptJobs(order) => kubeadm::addons::interrupt_jobs(context, order).await,
+        Action::PreviewCharts(order) => kubeadm::addons::preview(context, order).await,
         Action::ListMissing(order) => kubeadm::put_back::list(context, order).await,
         Action::UploadConfig(order) => kubeadm::upload_config::run(context, order).await,
         Action::SetEtcdServers(_) => control_plane::etcd_servers::run(context).await,

@@ -67,6 +67,7 @@ impl Action {
             Action::ApplyManifests(_) => Properties { kind: APPLY_MANIFESTS, needs_kubernetes: true, cancellable: true, ..UNIT },
             // Not a unit, because the queue is held by the order that waits for these Jobs.
             Action::InterruptJobs(_) => Properties { kind: "interrupt-jobs", needs_kubernetes: true, ..CALL },
+            Action::PreviewCharts(_) => Properties { kind: "preview-charts", needs_kubernetes: true, read_only: true, queued: false, ..UNIT },
             Action::UploadConfig(_) => Properties { kind: "upload-config", needs_kubernetes: true, ..UNIT },
             Action::ConfigureLocalProxy(_) => Properties { kind: "configure-local-proxy", needs_kubernetes: true, ..UNIT },
             Action::SpreadDns(_) => Properties { kind: "spread-dns", needs_kubernetes: true, writes_objects: true, ..CALL },

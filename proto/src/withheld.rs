@@ -3,7 +3,7 @@
 //! The order keeps their digest, by which the coordinator sees whether the cluster file still has the same ones.
 
 use crate::v1::order::Action;
-use crate::v1::{Install, NetworkAccess, Withheld};
+use crate::v1::{ApplyManifests, Install, NetworkAccess, Withheld};
 
 /// The `USER:PASSWORD` of the first URL in the text, and the text without it.
 pub fn split_login(text: &str) -> Option<(&str, String)> {
@@ -50,19 +50,37 @@ impl Action {
         }
     }
 
+    /// The add-ons that this action includes.
+    pub fn addons(&self) -> Option<&ApplyManifests> {
+        match self {
+            Action::ApplyManifests(addons) => Some(addons),
+            Action::PreviewCharts(preview) => preview.addons.as_ref(),
+            _ => None,
+        }
+    }
+
+    fn addons_mut(&mut self) -> Option<&mut ApplyManifests> {
+        match self {
+            Action::ApplyManifests(addons) => Some(addons),
+            Action::PreviewCharts(preview) => preview.addons.as_mut(),
+            _ => None,
+        }
+    }
+
     /// The digest of the parts that the action lacks.
     pub fn withheld(&self) -> Option<&str> {
-        let digest = match self {
-            Action::ApplyManifests(it) => &it.withheld,
-            other => &other.install()?.withheld,
+        let digest = match self.addons() {
+            Some(addons) => &addons.withheld,
+            None => &self.install()?.withheld,
         };
         (!digest.is_empty()).then_some(digest)
     }
 
     /// Removes the parts that may hold a secret, and leaves `digest` in their place.
     pub fn withhold(&mut self, digest: String) {
-        if let Action::ApplyManifests(it) = self {
-            (it.manifests, it.withheld) = (Vec::new(), digest);
+        if let Some(addons) = self.addons_mut() {
+            addons.manifests.clear();
+            addons.withheld = digest;
         } else if let Some(install) = self.install_mut() {
             install.withheld = digest;
             if let Some(containerd) = &mut install.containerd {
@@ -78,9 +96,9 @@ impl Action {
 
     /// Undoes [`Self::withhold`].
     pub fn restore(&mut self, parts: &Withheld) {
-        if let Action::ApplyManifests(it) = self {
-            it.manifests.clone_from(&parts.manifests);
-            it.withheld.clear();
+        if let Some(addons) = self.addons_mut() {
+            addons.manifests.clone_from(&parts.manifests);
+            addons.withheld.clear();
         } else if let Some(install) = self.install_mut() {
             install.withheld.clear();
             if let Some(containerd) = &mut install.containerd {

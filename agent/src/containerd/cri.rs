@@ -83,8 +83,17 @@ impl Cri {
     }
 
     pub async fn has(&mut self, name: &str, within: Duration) -> Result<bool, String> {
+        Ok(self.image_id(name, within).await?.is_some())
+    }
+
+    /// The digest of the image's configuration, which all its names share. `None` if the node lacks the image.
+    pub async fn image_id(
+        &mut self,
+        name: &str,
+        within: Duration,
+    ) -> Result<Option<String>, String> {
         let status: WithImage = self.call(IMAGE_STATUS, with_image(name), within).await?;
-        Ok(status.image.is_some())
+        Ok(status.image.map(|image| image.name))
     }
 
     pub(super) async fn containers(&mut self, within: Duration) -> Result<Vec<Container>, String> {

@@ -69,6 +69,7 @@ lenient_structs! {
         topology_spread_constraints: Vec<Verbatim<SpreadConstraint>>,
     }
     struct Container {
+        name: String,
         image: Option<String>,
         command: Vec<String>,
         args: Vec<String>,
@@ -111,7 +112,15 @@ lenient_structs! {
         init_container_statuses: Vec<ContainerStatus>,
         container_statuses: Vec<ContainerStatus>,
     }
-    struct ContainerStatus { name: String, ready: bool, restart_count: u64, state: ContainerState, last_state: ContainerState }
+    struct ContainerStatus {
+        name: String,
+        ready: bool,
+        restart_count: u64,
+        state: ContainerState,
+        last_state: ContainerState,
+        #[serde(rename = "imageID")]
+        image_id: String,
+    }
     struct ContainerState { waiting: Option<Waiting>, running: Option<Running>, terminated: Option<Terminated> }
     struct Waiting { reason: String, message: String }
     struct Running { started_at: Option<Timestamp> }

@@ -51,7 +51,7 @@ macro_rules! tests {
 }
 
 tests! {
-    read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot | Discover | Collect | SurveyNetwork | ProbeNetwork | VerifySnapshot | ListMissing | SurveyKeys | ExportKeys => ReadOnly,
+    read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot | Discover | Collect | SurveyNetwork | ProbeNetwork | VerifySnapshot | ListMissing | PreviewCharts | SurveyKeys | ExportKeys => ReadOnly,
     trial: StartTrial | EndTrial => Test(super::pod_network::tests::a_repeated_trial_quotes_each_node_and_removes_only_its_own),
     adopt: Adopt => Test(super::kubeadm::adoption::tests::adopting_twice_records_the_same_markers),
     drills_and_transfers: Measure | ReplacePod | ReceiveSnapshot => NeverRestarted,

@@ -116,6 +116,8 @@ pub fn render(failure: &Failure, verbose: bool, style: &Style) -> String {
 
 /// Formats a problem without a prefix, indenting every line but the first.
 pub fn problem_lines(problem: &Problem, indent: &str, style: &Style) -> String {
+    /// The later lines of a cause may be aligned already, for the plain form of a problem.
+    const CONTINUATION: &str = "         ";
     let mut out = String::new();
     for (at, line) in problem.what.lines().map(clean).enumerate() {
         out += &format!("{}{line}\n", if at == 0 { "" } else { indent });
@@ -127,6 +129,7 @@ pub fn problem_lines(problem: &Problem, indent: &str, style: &Style) -> String {
     ] {
         for (at, line) in text.lines().map(clean).enumerate() {
             let label = if at == 0 { label } else { "       " };
+            let line = line.strip_prefix(CONTINUATION).unwrap_or(&line);
             out += &format!("{indent}{}{line}\n", style.paint(Tone::Dim, label));
         }
     }

@@ -2,8 +2,9 @@
 //!
 //! What runs is a [`Deployment`], which is stored with the cluster's desired state by the same apply. The `record` has only the draft and
 //! the `change` in progress. `draft` takes files, settings and licences, `plan` admits a change, `steps` requests its operations as the
-//! planner decides, `stop` ends it early, `status` describes it all, and `failures` decides who sees why a change has failed.
+//! planner decides, `stop` ends it early, `status` and `activity` describe it all, and `failures` decides who sees why a change has failed.
 
+mod activity;
 pub mod change;
 mod cluster_file;
 mod describe;

@@ -4,7 +4,8 @@ use crate::form::{self, Form};
 use crate::licence::{self, Licence};
 use data_encoding::BASE64;
 use quorate_proto::v1::{
-    ApplicationChart, ApplicationForm, ApplicationRelease, Code, Problem, SettingProblem,
+    ApplicationChart, ApplicationForm, ApplicationRelease, ArtifactRef, Code, Problem,
+    SettingProblem,
 };
 use quorate_spec::addons::secrets_path;
 use quorate_spec::file::Addon;
@@ -24,6 +25,9 @@ pub struct Deployment {
     /// The text of its file.
     pub licence: Option<String>,
     pub is_highly_available: bool,
+    /// The last version that has brought another image under a tag of the one before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub images_replaced_in: Option<String>,
 }
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -60,7 +64,12 @@ impl Deployment {
                 self.secrets_of(&chart.name).join("\n"),
             );
             let mut documents = self.vendor_values(chart);
-            documents.push(yaml(&self.values(chart)?));
+            let mut values = yaml(&self.values(chart)?);
+            // The comment makes even an unchanged chart a new revision, whose hooks run and whose pods get the new image.
+            if let Some(version) = &self.images_replaced_in {
+                values += &format!("\n# images of {}\n", json!(version));
+            }
+            documents.push(values);
             // With it in their names, an earlier export cannot name only some of the files and so drop the settings.
             let count = documents.len();
             let mut add = |file: &str, content: String| {
@@ -87,6 +96,20 @@ impl Deployment {
         }
         attachments.insert(APPLICATION.to_owned(), json!(rest).to_string());
         Ok(addons)
+    }
+
+    /// What [`Self::images_replaced_in`] becomes in an update to this release.
+    pub fn images_replaced_after(&self, update: &ApplicationRelease) -> Option<String> {
+        match replaced_archives(&self.release.artifacts, &update.artifacts).is_empty() {
+            true => self.images_replaced_in.clone(),
+            false => Some(update.version.clone()),
+        }
+    }
+
+    /// What people call each chart, by release.
+    pub fn chart_titles(&self) -> BTreeMap<String, String> {
+        let all = self.release.charts.iter();
+        charts::titles(all.filter_map(|chart| Some((chart.name.as_str(), chart.chart.as_ref()?))))
     }
 
     /// This application on the cluster of another release. Kubernetes and its add-ons never go back with the charts.
@@ -250,6 +273,18 @@ impl Deployment {
             .map(|value| value.as_str().map_or(value.to_string(), str::to_owned))
             .collect()
     }
+}
+
+/// The `old` archives that have a tag for which the `new` ones bring another archive.
+pub fn replaced_archives<'a>(old: &'a [ArtifactRef], new: &[ArtifactRef]) -> Vec<&'a ArtifactRef> {
+    let is_added = |archive: &&ArtifactRef| old.iter().all(|known| known.digest != archive.digest);
+    let tags = BTreeSet::from_iter(
+        new.iter()
+            .filter(is_added)
+            .flat_map(|archive| &archive.images),
+    );
+    let is_replaced = |archive: &&ArtifactRef| archive.images.iter().any(|tag| tags.contains(tag));
+    old.iter().filter(is_replaced).collect()
 }
 
 fn path(chart: &str, file: &str) -> String {

@@ -6,6 +6,7 @@ use quorate_proto::limits::MAX_MESSAGE_BYTES;
 use quorate_proto::v1::Chart;
 use serde_json::Value;
 use serde_saphyr::{DuplicateKeyPolicy, NonFiniteFloatPolicy};
+use std::collections::BTreeMap;
 use std::io::Read;
 
 /// Far more than a chart unpacks to. An image archive is not read to its end.
@@ -64,6 +65,32 @@ pub fn texts(archive: &str) -> Vec<(String, String)> {
         Some((path, std::io::read_to_string(entry).ok()?))
     });
     texts.collect()
+}
+
+/// What people call each chart, by release: its own name, unless another of these releases has that too.
+pub fn titles<'a>(
+    releases: impl IntoIterator<Item = (&'a str, &'a Chart)>,
+) -> BTreeMap<String, String> {
+    let own_name = |chart: &Chart| {
+        let archive = BASE64.decode(chart.archive.as_bytes()).ok()?;
+        yaml(&archive, "Chart.yaml")?["name"]
+            .as_str()
+            .map(str::to_owned)
+    };
+    let releases = releases.into_iter();
+    let named = Vec::from_iter(releases.map(|(release, chart)| (release, own_name(chart))));
+    let title = |(release, name): &(&str, Option<String>)| {
+        let is_unique = |name: &&String| {
+            let mut others = named.iter().filter(|(other, _)| other != release);
+            others.all(|(other, other_name)| other != name && other_name.as_ref() != Some(name))
+        };
+        let title = name
+            .as_ref()
+            .filter(is_unique)
+            .map_or(*release, String::as_str);
+        ((*release).to_owned(), title.to_owned())
+    };
+    named.iter().map(title).collect()
 }
 
 /// The values in effect for the chart, and for each of its enabled subcharts with the key that holds them.

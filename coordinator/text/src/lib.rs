@@ -1,6 +1,7 @@
 //! Pure text formatting: escaping, units, tables, JSON, YAML, kubeconfigs and lists of causes.
 
 pub mod activity;
+pub mod availability;
 pub mod causes;
 pub mod ceph;
 pub mod escape;

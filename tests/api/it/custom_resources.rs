@@ -1,6 +1,6 @@
 //! Charts with CRDs, and with resources for an operator.
 
-use crate::support::client::{CLAIMS, DEFINITIONS, DEPLOYMENTS, Resource, STATEFUL_SETS};
+use crate::support::client::{CLAIMS, DEFINITIONS, DEPLOYMENTS, PODS, Resource, STATEFUL_SETS};
 use crate::support::cluster::Cluster;
 use crate::support::helm::{Chart, EACH_HELM, Release};
 use crate::support::kubelet::{self, Behavior};
@@ -131,15 +131,47 @@ fn an_operators_workloads_are_awaited_and_a_resource_with_data_outlives_its_char
     let memory = owned_by(&cache, deployment("cache", Behavior::Serves));
     release.objects(DEPLOYMENTS).create(&memory)?;
     let pod = release.await_pod("db", &[])?;
+    let mut replica = object("v1", "Pod", "replica");
+    replica["metadata"]["labels"] = json!({"app": "replica"});
+    replica["spec"] = json!({"containers": [{"name": "db", "image": Behavior::Waits.image()}]});
+    release.objects(PODS).create(&owned_by(&stored, replica))?;
+    let replica = release.await_pod("replica", &[])?;
     std::thread::sleep(std::time::Duration::from_secs(12));
     assert!(!installation.has_ended()?);
     kubelet::play(&cluster.api, &pod, Behavior::Serves)?;
+    std::thread::sleep(std::time::Duration::from_secs(12));
+    assert!(!installation.has_ended()?);
+    kubelet::play(&cluster.api, &replica, Behavior::Serves)?;
     installation.finish()??;
 
     let mut without = Chart::of(&[config_map("settings", "")]);
     without.addon.keep_data = true;
+    let fates = [("cache", false), ("stored", true)]
+        .map(|(name, kept)| (format!("Database {}/{name}", release.namespace), kept));
+    assert_eq!(release.preview(&without)?, fates);
     release.apply(&without)?;
     assert!(databases.has("stored")? && release.objects(CLAIMS).has("data-db-0")?);
     assert!(!databases.has("cache")?);
+    Ok(())
+}
+
+#[test]
+fn a_preview_names_what_an_upgrade_deletes_even_before_its_crds_exist() -> Result<()> {
+    let cluster = Cluster::start()?;
+    for helm in EACH_HELM {
+        let release = Release::new(&cluster, helm)?;
+        let settings = config_map("settings", "");
+        let old = Chart::of(&[settings.clone(), config_map("dropped", "")]);
+        assert_eq!(release.preview(&old)?, []);
+        release.apply(&old)?;
+
+        let crd = serde_saphyr::to_string(&definition("Page", &["text"]))?;
+        let new = Chart::of(&[settings, object("example.com/v1", "Page", "home")])
+            .with_file("crds/page.yaml", &crd);
+        let deleted = (format!("ConfigMap {}/dropped", release.namespace), false);
+        assert_eq!(release.preview(&new)?, [deleted]);
+        assert_eq!(release.history()?, ["1 deployed"]);
+        assert!(fields(&cluster, "Page").is_err());
+    }
     Ok(())
 }

@@ -25,14 +25,16 @@ print('+ mysql -p' + password, flush=True)
 print('postgres://database/?key=' + urllib.parse.quote(password), flush=True)
 print('.' * 400 + password + '.' * 290, flush=True)
 ";
+/// What only the page of [`Release::Retagged`] has.
+pub const RETAGGED: &str = "Rebuilt.";
 /// A file in the chart's directory that its `.helmignore` names.
 pub const IGNORED: &str = "values-prod.yaml";
-/// It also makes the keys and the licences. Every later version has a newer quorate.
+/// It also makes the keys and the licences. Every later minor version has a newer quorate.
 const BUILD: &str = r#"export HOME=/root PATH=$PWD/coordinator/usr/bin:$PATH
 for name in agent coordinator; do
     dpkg-deb --raw-extract artifacts/$name.deb $name
     sed -i 's/^Version: .*/Version: 9.0.0/' $name/DEBIAN/control
-    [ $version = 1.0.0 ] || dpkg-deb -Znone --build $name artifacts/$name.deb
+    [ ${version%.*} = 1.0 ] || dpkg-deb -Znone --build $name artifacts/$name.deb
 done
 for key in stranger vendor; do
     [ -e ../$key.key ] || quorate installer key -o ../$key.key
@@ -40,7 +42,8 @@ for key in stranger vendor; do
     $licence --customer 'Smith & <Sons>' >../$key.licence
 done
 $licence --customer 'Smith & <Sons>' --expires 2020-01-01 >../vendor.expired
-sed -i "s/1\.0\.0/$version/; s/The first release/Version $version is <b>faster/" installer.yaml chart/Chart.yaml
+sed -i "s/1\.0\.0/$version/; s/The first release/Version $version is <b>faster/" installer.yaml
+sed -i "s/1\.0\.0/$tag/" chart/Chart.yaml
 quorate installer build -f installer.yaml --key ../vendor.key -o ../vendor-$version.run --offline artifacts 2>&1
 rm -r artifacts agent coordinator"#;
 /// The crashing version adds it, and the rollback must keep it.
@@ -66,6 +69,10 @@ pub enum Release {
     First,
     /// The first version with Helm 4, and with a hook that runs the setting `migration` as a script.
     Migrating,
+    /// The same chart, with another web program under the same tag.
+    Retagged,
+    /// Likewise, but the program crashes.
+    RetaggedCrashing,
     Update,
     Crashing,
     /// The API server rejects its last object, so Helm fails half-way.
@@ -78,6 +85,8 @@ pub enum Release {
 pub fn installer(lab: &Lab, release: Release) -> Result<String> {
     let version = match release {
         Release::First | Release::Migrating => "1.0.0",
+        Release::Retagged => "1.0.1",
+        Release::RetaggedCrashing => "1.0.2",
         Release::Update => "1.1.0",
         Release::Crashing => "1.2.0",
         Release::Rejected => "1.3.0",
@@ -183,7 +192,9 @@ fn build(lab: &Lab, release: Release, version: &str) -> Result<()> {
             fs::write(&file, edit(&fs::read_to_string(&file)?, old, new)?)?;
         }
     }
-    let helm = if release == Release::Migrating {
+    let is_retagged = [Release::Retagged, Release::RetaggedCrashing].contains(&release);
+    let tag = if is_retagged { "1.0.0" } else { version };
+    let helm = if release == Release::Migrating || is_retagged {
         let hook = HOOK.replace("IMAGE", kit::BUSYBOX);
         fs::write(outside.join("chart/templates/hook.yaml"), hook)?;
         kit::helm("4.2")?
@@ -198,16 +209,25 @@ fn build(lab: &Lab, release: Release, version: &str) -> Result<()> {
         program.insert_str(0, &format!("{LEAK}raise SystemExit('{CRASH}')\n"));
         fs::write(outside.join("chart/templates/claim.yaml"), CLAIM)?;
     }
+    if release == Release::Retagged {
+        program = edit(&program, "<footer>", &format!("<footer>{RETAGGED}"))?;
+    }
+    if release == Release::RetaggedCrashing {
+        program.insert_str(0, &format!("raise SystemExit('{CRASH}')\n"));
+    }
     if release == Release::Rejected {
         fs::write(
             outside.join("chart/templates/job.yaml"),
             "apiVersion: batch/v1\nkind: Job\nmetadata: {name: incomplete-job}\n",
         )?;
     }
-    kit::notes::pack(version, &program, &artifacts)?;
+    kit::notes::pack(tag, &program, &artifacts)?;
     println!(
         "{}",
-        sh(&host, &format!("cd {inside}; version={version}; {BUILD}"))?
+        sh(
+            &host,
+            &format!("cd {inside}; version={version}; tag={tag}; {BUILD}")
+        )?
     );
     Ok(())
 }

@@ -92,7 +92,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
     match action {
         // Any node
         Action::Preflight(it) => steps![Work(100, 800), Mark(|m| &mut m.preflight, &it.digest)],
-        Action::SurveyNetwork(_) | Action::EndTrial(_) | Action::InterruptJobs(_) => api(Vec::new()),
+        Action::SurveyNetwork(_) | Action::EndTrial(_) | Action::InterruptJobs(_) | Action::PreviewCharts(_) => api(Vec::new()),
         Action::StartTrial(trial) => api(steps![StartPods(&trial.nodes)]),
         Action::ProbeNetwork(_) => steps![Work(1, 50), ProbeFromPod],
         Action::TryPorts(_) | Action::Collect(_) => steps![Work(1, 50)],

@@ -1,8 +1,9 @@
 //! The state of the cluster's components as findings. A fatal finding means that the component is down.
 
+use super::addons::recorded_addons;
 use super::dns::{self, Resolution};
 use super::pod::{PodHealth, State};
-use super::workload::{self, Controller, Rollout, Workload, explain, last_lines, read_pods};
+use super::workload::{Controller, Rollout, Workload, explain, last_lines, read_pods};
 use crate::kube::api::{Api, cached};
 use crate::kube::objects::nodes::NODES;
 use crate::kube::types::Node;
@@ -40,7 +41,7 @@ pub async fn check_cluster_and_addons(
         ),
     ];
     let mut each = Vec::new();
-    if let Some(addons) = workload::recorded_addons(api).await? {
+    if let Some(addons) = recorded_addons(api).await? {
         let mut worst = ok(format!(
             "{0} of {0} workloads available",
             addons.iter().flat_map(|it| &it.workloads).count()
@@ -239,8 +240,8 @@ fn finding(name: CheckName, (severity, problem): Verdict) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kube::health::addons::{Addon, record_addons};
     use crate::kube::health::fixtures::{ago, crashing, pod, put_workload, running, waiting};
-    use crate::kube::health::workload::record_addons;
     use crate::kube::testing::FakeApi;
     use jiff::Timestamp;
     use serde_json::json;
@@ -299,7 +300,7 @@ mod tests {
         let api = FakeApi::start().await;
         let web = Workload::system(Controller::Deployment, "web");
         put_workload(&api, &web, &[crashing(3)]);
-        let chart = workload::Addon {
+        let chart = Addon {
             has_values: true,
             workloads: vec![web],
             ..Default::default()
@@ -317,7 +318,7 @@ mod tests {
     async fn addons_kube_proxy_and_controllers_are_reported_when_they_are_down() {
         let api = FakeApi::start().await;
         let addon = Workload::system(Controller::DaemonSet, "cni");
-        let applied = workload::Addon {
+        let applied = Addon {
             name: "cni".to_owned(),
             applied: true,
             workloads: vec![addon.clone()],

@@ -4,21 +4,15 @@ use super::pod::{FailureKind, PodFailure, PodHealth, State, failure_in_events};
 use super::quote_output;
 use crate::json::lenient_structs;
 use crate::kube::api::{Api, cached, percent_encode};
-use crate::kube::types::{
-    ConditionType, ConfigMap, Event, Operator, Pod, Selector, WorkloadObject,
-};
+use crate::kube::types::{ConditionType, Event, Operator, Pod, Selector, WorkloadObject};
 use jiff::Timestamp;
 use quorate_proto::mask::{CUT, Secrets};
 use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use serde_json::Value;
 use std::fmt;
 use std::time::Duration;
 
-const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
-/// The ConfigMap that lists the add-ons' workloads, so that every control plane can report on them.
-const ADDONS: &str = "quorate-addons";
 /// Events are read for at most this many pods of a workload. The others usually fail for the same reason.
 const PODS_EXPLAINED: usize = 3;
 /// A log comes from the pod's kubelet, which may be unreachable.
@@ -347,89 +341,10 @@ pub fn explain(
         .next(next)
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Addon {
-    pub name: String,
-    /// The API server has accepted all of it.
-    pub applied: bool,
-    pub workloads: Vec<Workload>,
-    /// The API paths of its lasting objects by name, once it has rolled out.
-    #[serde(default)]
-    pub objects: BTreeMap<String, String>,
-    /// The manifest's digest or the release's revision, once that has rolled out.
-    #[serde(default)]
-    pub rolled_out: Option<String>,
-    /// What `rolled_out` was when all add-ons last became ready. Returning to it is a rollback.
-    #[serde(default)]
-    pub last_good: Option<String>,
-    /// Its pods may log a chart's values, which only the order that brings them can censor.
-    #[serde(default)]
-    pub has_values: bool,
-    /// What Helm was last told to do with a chart, until that has rolled out or is rolled back.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub attempt: Option<Attempt>,
-    /// Of the release, once there has been an attempt.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub namespace: Option<String>,
-}
-
-impl Addon {
-    pub fn last_good_revision(&self) -> Option<u64> {
-        self.last_good.as_ref()?.parse().ok()
-    }
-
-    /// The attempt, unless Helm has refused it at once, so that the release's `newest` revision is still one that has rolled out.
-    pub fn attempt_at(&self, newest: u64) -> Option<Attempt> {
-        let newest = Some(newest.to_string());
-        self.attempt
-            .filter(|_| self.rolled_out != newest && self.last_good != newest)
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Attempt {
-    Installation,
-    Upgrade,
-}
-
-/// Records in the cluster which workloads the add-ons have.
-pub async fn record_addons(api: &mut Api, addons: &[Addon]) -> Result<(), Problem> {
-    let path = format!("{CONFIG_MAPS}/{ADDONS}");
-    // Older agents read only the first key.
-    let workloads = Vec::from_iter(addons.iter().flat_map(|it| &it.workloads));
-    let data =
-        json!({"workloads": json!(workloads).to_string(), "addons": json!(addons).to_string()});
-    let object = json!({"metadata": {"name": ADDONS}, "data": data});
-    let written = match api.exists(&path).await? {
-        true => api.merge(&path, &object).await?,
-        false => api.create(CONFIG_MAPS, &object).await?,
-    };
-    let conflict =
-        || Problem::new(Code::ApiRefused, "the ConfigMap was modified concurrently").at(&path);
-    written.map(drop).ok_or_else(conflict)
-}
-
-/// `None` if no add-ons have been applied, or an older agent has applied them.
-pub async fn recorded_addons(api: &mut Api) -> Result<Option<Vec<Addon>>, Problem> {
-    let object: ConfigMap = api.get_or_empty(&format!("{CONFIG_MAPS}/{ADDONS}")).await?;
-    let Ok(workloads) = serde_json::from_str::<Vec<Workload>>(object.data.text("workloads")) else {
-        return Ok(None);
-    };
-    let addons = serde_json::from_str::<Vec<Addon>>(object.data.text("addons")).ok();
-    // An older agent has written the first key alone.
-    let addons = addons.filter(|it| it.iter().flat_map(|it| &it.workloads).eq(&workloads));
-    Ok(Some(addons.unwrap_or_else(|| {
-        vec![Addon {
-            applied: true,
-            workloads,
-            ..Addon::default()
-        }]
-    })))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn a_rollout_is_complete_when_the_controller_has_nothing_left_to_do() {

@@ -9,19 +9,23 @@ mod jobs;
 mod objects;
 mod owners;
 mod pod_security;
+mod preview;
 mod put_back;
+mod replaced_images;
 pub mod rollouts;
 mod waiter;
 
 pub use helm::{POST_RENDER, decide, post_render};
+pub use preview::preview;
 pub use put_back::put_back;
 
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::host::logs::known_secrets;
 use crate::kube::api::Api;
+use crate::kube::health::addons::{Addon, Attempt, record_addons, recorded_addons};
 use crate::kube::health::quote_output;
-use crate::kube::health::workload::{self, Addon, Attempt, Workload};
+use crate::kube::health::workload::Workload;
 use crate::kube::kubectl::kubectl;
 use crate::kubeadm::{crash_loop, flannel, ownership};
 use crate::state::markers;
@@ -74,9 +78,7 @@ pub async fn run(context: &Context, action: &ApplyManifests) -> Done {
 pub async fn interrupt_jobs(context: &Context, action: &InterruptJobs) -> Done {
     ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
-    let records = workload::recorded_addons(&mut api)
-        .await?
-        .unwrap_or_default();
+    let records = recorded_addons(&mut api).await?.unwrap_or_default();
     let named = action
         .releases
         .iter()
@@ -125,9 +127,7 @@ async fn await_earlier_attempts(
 /// Applies one stage after the other. A stage ends with an add-on that is waited for.
 async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Problem> {
     let mut api = Api::new(&context.paths)?;
-    let earlier = workload::recorded_addons(&mut api)
-        .await?
-        .unwrap_or_default();
+    let earlier = recorded_addons(&mut api).await?.unwrap_or_default();
     Box::pin(await_earlier_attempts(context, &mut api, action, &earlier)).await?;
     // An add-on keeps its record until its stage begins.
     let record = |manifest: &Manifest| {
@@ -189,7 +189,7 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
             record.has_values |= manifest.chart.iter().any(|chart| !chart.values.is_empty());
             contents.push((all, version));
         }
-        workload::record_addons(&mut api, &records).await?;
+        record_addons(&mut api, &records).await?;
         let is_last = done == records.len();
         let awaited = changed.iter().cloned();
         let awaited = match is_last {
@@ -217,7 +217,7 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
         for record in records.iter_mut().filter(|_| done == manifests.len()) {
             record.last_good.clone_from(&record.rolled_out);
         }
-        workload::record_addons(&mut api, &records).await?;
+        record_addons(&mut api, &records).await?;
     }
     Ok(())
 }
@@ -233,7 +233,7 @@ async fn change_release(
     let decision = release.prepare(api, record).await?;
     record.attempt = match decision {
         Decision::Install | Decision::Reinstall => {
-            // The revisions are counted anew.
+            // The revisions are counted from 1 again.
             record.rolled_out = None;
             record.last_good = None;
             Some(Attempt::Installation)
@@ -246,7 +246,7 @@ async fn change_release(
         }
     };
     record.namespace = Some(release.revisions.namespace.to_owned());
-    workload::record_addons(api, records).await?;
+    record_addons(api, records).await?;
     release.change(api, decision).await
 }
 

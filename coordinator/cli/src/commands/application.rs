@@ -1,5 +1,7 @@
 //! `quorate application`, which does what the application's pages in the console do.
 
+mod narration;
+
 use super::{Session, change, explain_version};
 use crate::args::{AnswerArgs, ApplicationCommand, DeployArgs, ProgressMode, WatchArgs};
 use crate::attachments::MAX_FILE_BYTES;
@@ -10,8 +12,10 @@ use crate::output::show;
 use crate::render::Show;
 use crate::watch::{self, Watcher};
 use crate::{confirm, files};
+use narration::Narration;
 use quorate_proto::v1::*;
 use quorate_spec::charts;
+use quorate_system::clock;
 use quorate_text::{clean, clean_lines};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -208,7 +212,13 @@ impl<'a> Application<'a> {
             return Ok(None);
         }
         let mut settings = BTreeMap::<String, Value>::new();
-        let forms = self.status().await?.forms;
+        let ApplicationStatus {
+            forms, chart_names, ..
+        } = self.status().await?;
+        let release_of = |title: &String| {
+            let mut names = chart_names.iter();
+            names.find_map(|(release, name)| (name == title).then_some(release))
+        };
         let asking = Vec::from_iter(
             forms
                 .iter()
@@ -221,14 +231,15 @@ impl<'a> Application<'a> {
                     let flags = Vec::from_iter(
                         forms
                             .iter()
-                            .map(|form| format!("--values {}=FILE", form.chart)),
+                            .map(|form| chart_names.get(&form.chart).unwrap_or(&form.chart))
+                            .map(|title| format!("--values {title}=FILE")),
                     );
                     return Err(Failure::usage(
                         "the application has several charts",
                         &flags.join(" or "),
                     ));
                 }
-                _ => chart,
+                _ => release_of(chart).unwrap_or(chart),
             };
             charts::merge(settings.entry(chart.clone()).or_default(), values);
         }
@@ -255,6 +266,7 @@ impl<'a> Application<'a> {
         }
         let started = self.start(answers, request, args).await;
         if matches!(started, Ok(true)) {
+            self.api.streams.note("The change continues if you close this terminal. To stop it: quorate application stop");
             self.follow(&args.watch).await?;
         } else if !self.before.version.is_empty()
             && self
@@ -350,13 +362,19 @@ impl<'a> Application<'a> {
 
     async fn show_steps(&self, progress: ProgressMode) -> Outcome<()> {
         let streams = self.api.streams;
-        let (mut shown, mut heard) = (BTreeSet::new(), Instant::now());
+        let shows_operations = progress == ProgressMode::Json || streams.verbose;
+        let mut narration = Narration::default();
+        let mut watched = BTreeSet::new();
+        let mut heard = Instant::now();
         loop {
             sleep(POLL).await;
             let status = match self.status().await {
                 Err(_) if heard.elapsed() < MAX_SILENCE => continue,
                 status => status?,
             };
+            for line in narration.lines(&status.steps, clock::unix_ms()) {
+                streams.note(clean(&line));
+            }
             if !status.busy {
                 let Some(problem) = status.failure else {
                     return Ok(());
@@ -377,10 +395,10 @@ impl<'a> Application<'a> {
                 .into_iter()
                 .filter(|step| step.state.parse() == Ok(StepState::Running))
             {
-                if shown.insert(step.description.clone()) {
-                    streams.note(clean(&step.description));
-                }
-                if !step.operation.is_empty() && shown.insert(step.operation.clone()) {
+                if shows_operations
+                    && !step.operation.is_empty()
+                    && watched.insert(step.operation.clone())
+                {
                     let args = WatchArgs {
                         timeout: None,
                         progress,

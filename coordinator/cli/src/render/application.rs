@@ -3,6 +3,7 @@
 use super::plan::Outline;
 use super::{Show, check, count};
 use crate::failure::problem_lines;
+use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{ApplicationStatus, ApplicationStep, DeployApplicationResponse, Severity};
 use quorate_system::clock;
 use quorate_text::units::{ms, rfc3339, took};
@@ -39,7 +40,7 @@ impl Show for ApplicationStatus {
             .steps
             .iter()
             .filter(|_| self.busy || self.failure.is_some());
-        let text = clean_lines(rows.chain(steps.map(step_line)));
+        let text = clean_lines(rows.chain(steps.flat_map(step_lines)));
         let problems = self
             .workloads
             .iter()
@@ -51,6 +52,13 @@ impl Show for ApplicationStatus {
     fn names(&self) -> Vec<String> {
         vec![self.name.clone()]
     }
+}
+
+fn step_lines(step: &ApplicationStep) -> Vec<String> {
+    let warnings = step.warnings.iter().map(|text| format!("{WARNING}{text}"));
+    let details = step.activities.iter().cloned().chain(warnings);
+    let details = details.map(|detail| format!("{:12}{detail}", ""));
+    [step_line(step)].into_iter().chain(details).collect()
 }
 
 fn step_line(step: &ApplicationStep) -> String {

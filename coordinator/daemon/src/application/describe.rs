@@ -1,11 +1,20 @@
 //! Says how two deployments differ (pure).
 
 use quorate_installer::deployment::{Deployment, leaves};
+use quorate_proto::v1::ApplicationRelease;
 use std::collections::BTreeSet;
+
+pub fn title(release: &ApplicationRelease) -> &str {
+    match release.title.is_empty() {
+        true => &release.name,
+        false => &release.title,
+    }
+}
 
 /// It names settings without their values.
 pub fn changes(old: Option<&Deployment>, new: &Deployment) -> Vec<String> {
-    let (name, version) = (&new.release.name, &new.release.version);
+    let name = title(&new.release);
+    let version = &new.release.version;
     let Some(old) = old else {
         return vec![format!(
             "Kubernetes and {name} {version} will be installed."
@@ -17,14 +26,14 @@ pub fn changes(old: Option<&Deployment>, new: &Deployment) -> Vec<String> {
             old.release.version
         )
     }));
-    for chart in &old.release.charts {
-        if new.chart(&chart.name).is_none() {
-            lines.push(format!("The new version lacks the chart {}. It keeps running, and no other chart gets its data or settings.", chart.name));
+    for (release, title) in old.chart_titles() {
+        if new.chart(&release).is_none() {
+            lines.push(format!("The new version lacks the chart {title}. It keeps running, and no other chart gets its data or settings."));
         }
     }
-    for chart in &new.release.charts {
+    for (release, title) in new.chart_titles() {
         let [before, after] =
-            [old, new].map(|deployment| leaves(&deployment.settings_of(&chart.name), ""));
+            [old, new].map(|deployment| leaves(&deployment.settings_of(&release), ""));
         let paths = BTreeSet::from_iter(
             before
                 .keys()
@@ -34,7 +43,7 @@ pub fn changes(old: Option<&Deployment>, new: &Deployment) -> Vec<String> {
         lines.extend(
             paths
                 .iter()
-                .map(|path| format!("The setting {path} of {} changes.", chart.name)),
+                .map(|path| format!("The setting {path} of {title} changes.")),
         );
     }
     lines.extend((old.licence != new.licence).then(|| "The licence is replaced.".to_owned()));

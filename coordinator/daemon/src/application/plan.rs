@@ -4,6 +4,7 @@ use super::change::{Balancer, Change};
 use super::describe::changes;
 use super::record::{State, draft_key};
 use super::{Application, draft, refused};
+use quorate_installer::deployment::Deployment;
 use quorate_planner::application::{self as planner, Progress, Step, Update};
 use quorate_proto::coordinators::{PACKAGE, is_older};
 use quorate_proto::v1::*;
@@ -62,7 +63,7 @@ impl Application {
         }
         let problems = draft::answer(state, request.answers.clone().unwrap_or_default())?;
         if !problems.is_empty() {
-            plan.refusals.extend(problems.into_iter().map(invalid));
+            plan.refusals.extend(invalid(&state.drafted()?, problems));
             return Ok(());
         }
         let (cluster, has_failed) = (
@@ -165,7 +166,7 @@ impl Application {
         }));
         for chart in &release.charts {
             plan.refusals
-                .extend(target.problems(chart)?.into_iter().map(invalid));
+                .extend(invalid(&target, target.problems(chart)?));
         }
         plan.nothing_to_do = old == Some(&target) && state.applied.as_ref() == old;
         plan.changes = changes(old, &target);
@@ -225,9 +226,13 @@ impl Application {
     }
 }
 
-fn invalid(setting: SettingProblem) -> Problem {
+fn invalid(deployment: &Deployment, settings: Vec<SettingProblem>) -> Vec<Problem> {
     let next = "correct it in the console, or with --values FILE, in which null removes a setting for good";
-    refused(format!("the setting {} is invalid", setting.path), next)
-        .because(setting.message)
-        .at(setting.chart)
+    let titles = deployment.chart_titles();
+    let problem = |setting: SettingProblem| {
+        refused(format!("the setting {} is invalid", setting.path), next)
+            .because(setting.message)
+            .at(titles.get(&setting.chart).unwrap_or(&setting.chart))
+    };
+    settings.into_iter().map(problem).collect()
 }

@@ -126,7 +126,12 @@ impl State {
     /// The applied deployment with the draft.
     pub fn drafted(&self) -> Result<Deployment, Problem> {
         let mut drafted = self.applied.clone().unwrap_or_default();
-        drafted.release = self.draft.release.clone().unwrap_or(drafted.release);
+        if let Some(release) = &self.draft.release {
+            let installed = self.installed.as_ref();
+            drafted.release = release.clone();
+            drafted.images_replaced_in =
+                installed.and_then(|old| old.images_replaced_after(release));
+        }
         if let Some(ahead) = self.cluster_ahead_of_draft() {
             drafted = drafted.on(ahead);
         }

@@ -1,8 +1,8 @@
 //! Describes the application.
 
-use super::Application;
 use super::failures::{self, is_admin};
 use super::record::State;
+use super::{Application, activity, describe};
 use quorate_engine::observe::components;
 use quorate_installer::deployment::Deployment;
 use quorate_planner::application::{Outcome, Progress, State as ChangeState, Step};
@@ -53,18 +53,16 @@ impl Application {
         };
         let held = self.held_artifacts().unwrap_or_default();
         let is_held = |artifact: &ArtifactRef| held.contains(&artifact.digest);
+        let mut chart_names = drafted.chart_titles();
+        chart_names.retain(|release, title| release != title);
         Ok(ApplicationStatus {
+            chart_names,
             held_release: match release.artifacts.iter().all(is_held) {
                 true => quorate_installer::release_digest(release),
                 false => String::new(),
             },
             name: release.name.clone(),
-            title: if release.title.is_empty() {
-                &release.name
-            } else {
-                &release.title
-            }
-            .clone(),
+            title: describe::title(release).to_owned(),
             icon: release.icon.clone(),
             link: installed
                 .map(|old| old.release.link.replace("{host}", &host))
@@ -121,10 +119,14 @@ impl Application {
     ) -> Result<ApplicationStep, Problem> {
         let record = self.operation(operation)?;
         let info = record.map(|record| record.info()).unwrap_or_default();
+        let events = &self.engine.shared.operation_events;
+        let operation = operation.unwrap_or_default();
         Ok(ApplicationStep {
+            activities: activity::lines(&events.nodes(operation)),
+            warnings: events.warnings(operation),
             description: step.description().to_owned(),
             state: state.to_string(),
-            operation: operation.unwrap_or_default().to_owned(),
+            operation: operation.to_owned(),
             started_unix_ms: info.started_unix_ms,
             finished_unix_ms: info.finished_unix_ms,
         })

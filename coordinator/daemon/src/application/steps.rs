@@ -4,7 +4,7 @@ use super::change::{Balancer, Change, Goal};
 use super::plan::quorate_version;
 use super::record::{State, change_key, draft_key, ready_key};
 use super::{Application, refused};
-use quorate_installer::deployment::Deployment;
+use quorate_installer::deployment::{Deployment, replaced_archives};
 use quorate_planner::application::{
     self as planner, Applied, Attempt, Cause, Decision, Facts, Failure, Outcome, Recovery, Refusal,
     Step,
@@ -176,14 +176,8 @@ impl Application {
             }
             Step::RestoreImages => {
                 let old = artifacts_of(state.installed.clone());
-                for artifact in &old {
-                    let hides = |new: &ArtifactRef| {
-                        !old.contains(new)
-                            && new.images.iter().any(|tag| artifact.images.contains(tag))
-                    };
-                    if release.artifacts.iter().any(hides) {
-                        self.add_artifact(who, artifact, &self.staged, 0).await?;
-                    }
+                for artifact in replaced_archives(&old, &release.artifacts) {
+                    self.add_artifact(who, artifact, &self.staged, 0).await?;
                 }
                 Ok(String::new())
             }

@@ -7,3 +7,4 @@ pub mod draft;
 pub mod machines;
 pub mod overview;
 pub mod review;
+mod sections;

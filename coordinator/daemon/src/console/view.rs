@@ -247,6 +247,7 @@ pub trait ApplicationView {
     fn web_link(&self) -> Option<&str>;
     fn is_installed(&self) -> bool;
     fn takes_licence(&self) -> bool;
+    fn chart_title<'a>(&'a self, release: &'a str) -> &'a str;
 }
 
 impl ApplicationView for ApplicationStatus {
@@ -263,6 +264,12 @@ impl ApplicationView for ApplicationStatus {
 
     fn is_installed(&self) -> bool {
         !self.version.is_empty()
+    }
+
+    fn chart_title<'a>(&'a self, release: &'a str) -> &'a str {
+        self.chart_names
+            .get(release)
+            .map_or(release, String::as_str)
     }
 
     fn takes_licence(&self) -> bool {

@@ -173,6 +173,12 @@ pub fn assess(
             .map(|it| availability::fault_reason(it, desired)),
     );
     let around = availability::surroundings(shared, &record.spec, desired, &agents);
+    let mut survives = availability::live(&facts, desired, &around);
+    if desired.control_planes().count() == 1
+        && quorate_state::disclosure::has_application(&shared.store, &record.name)
+    {
+        availability::advise_customer(&mut survives);
+    }
     let no_endpoint = faults.contains(&Fault::NoHolder)
         && layout::host(desired, &around.resolved) == Host::VirtualIp;
     let outage = outage.or(no_endpoint.then_some(Health::Unavailable));
@@ -213,7 +219,7 @@ pub fn assess(
         nodes,
         etcd: Some(etcd),
         load_balancers,
-        availability: Some(availability::live(&facts, desired, &around)),
+        availability: Some(survives),
         virtual_ip: desired.virtual_ip.clone().unwrap_or_default(),
         certificates: certificates(shared, &agents),
         operation: record.operation.clone().unwrap_or_default(),

@@ -5,12 +5,13 @@ use quorate_planner::model::{NodeName, Phase};
 use quorate_planner::progress::Progress;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::{Activity, NodeProgress, OperationEvent, OperationInfo, Problem};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use tokio::sync::{broadcast, mpsc, watch};
 
 /// How many log lines a watcher may lag before it skips some.
 const LINES: usize = 1_024;
+const WARNINGS: usize = 50;
 
 pub type Nodes = BTreeMap<NodeName, Progress>;
 
@@ -42,7 +43,11 @@ pub struct Line {
 
 /// The channels of the running operations, by operation ID.
 #[derive(Default)]
-pub struct OperationEvents(Mutex<BTreeMap<String, Channel>>);
+pub struct OperationEvents {
+    channels: Mutex<BTreeMap<String, Channel>>,
+    /// The latest ones, each with its operation's ID. They outlast the operation.
+    warnings: Mutex<VecDeque<(String, String)>>,
+}
 
 struct Channel {
     state: watch::Sender<State>,
@@ -70,7 +75,7 @@ impl Channel {
 
 impl OperationEvents {
     pub fn watch(&self, operation: &str, all_nodes: bool) -> Watch {
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.channels);
         let channel = all.entry(operation.to_owned()).or_insert_with(Channel::new);
         Watch {
             state: channel.state.subscribe(),
@@ -85,7 +90,7 @@ impl OperationEvents {
     }
 
     pub fn state_with(&self, operation: &OperationInfo, nodes: Arc<Nodes>, activities: Activities) {
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.channels);
         let channel = all.entry(operation.id.clone()).or_insert_with(Channel::new);
         channel.state.send_replace(State {
             operation: Some(operation.clone()),
@@ -95,7 +100,7 @@ impl OperationEvents {
     }
 
     pub fn line(&self, operation: &str, node: &str, text: String) {
-        if let Some(channel) = lock(&self.0).get(operation) {
+        if let Some(channel) = lock(&self.channels).get(operation) {
             // Sending fails only if there is no watcher.
             let _ = channel.lines.send(Line {
                 node: node.to_owned(),
@@ -104,13 +109,44 @@ impl OperationEvents {
         }
     }
 
+    /// Keeps a warning for those who poll instead of watching.
+    pub fn remember_warning(&self, operation: &str, text: &str) {
+        let mut warnings = lock(&self.warnings);
+        let warning = (operation.to_owned(), text.to_owned());
+        if !warnings.contains(&warning) {
+            warnings.push_back(warning);
+        }
+        if warnings.len() > WARNINGS {
+            warnings.pop_front();
+        }
+    }
+
+    pub fn warnings(&self, operation: &str) -> Vec<String> {
+        let warnings = lock(&self.warnings);
+        let own = warnings.iter().filter(|(id, _)| id == operation);
+        own.map(|(_, text)| text.clone()).collect()
+    }
+
+    /// What each node is doing. Empty unless the operation runs.
+    pub fn nodes(&self, operation: &str) -> Vec<NodeProgress> {
+        let channels = lock(&self.channels);
+        let state = channels
+            .get(operation)
+            .map(|channel| channel.state.borrow().clone());
+        let state = state.unwrap_or_default();
+        let names = state.nodes.keys();
+        names
+            .filter_map(|name| Some(wire(name, state.of(name)?)))
+            .collect()
+    }
+
     /// Closes the operation's channel. Each stream ends after its remaining events.
     pub fn end(&self, operation: &str) {
-        lock(&self.0).remove(operation);
+        lock(&self.channels).remove(operation);
     }
 
     pub fn count(&self) -> usize {
-        let all = lock(&self.0);
+        let all = lock(&self.channels);
         all.values().map(|it| it.state.receiver_count()).sum()
     }
 }

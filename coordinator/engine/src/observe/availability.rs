@@ -67,6 +67,13 @@ pub fn live(facts: &Facts, desired: &DesiredState, around: &Surroundings) -> Ava
     )
 }
 
+/// One change of a vendor's application cures all that a single control plane lacks, and its customer has no cluster file.
+pub fn advise_customer(availability: &mut Availability) {
+    for problem in &mut availability.single_points_of_failure {
+        problem.next = "add two machines in the console, which then sets up high availability: quorate console".to_owned();
+    }
+}
+
 /// Completes the phrase "waits for".
 pub fn fault_reason(fault: &Fault, desired: &DesiredState) -> String {
     let address = desired.virtual_ip.as_deref().unwrap_or_default();

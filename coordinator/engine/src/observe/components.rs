@@ -107,13 +107,19 @@ pub fn addons(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<Fi
 
 /// One line for each component that is down, with the reason. It completes the phrase "waits for".
 pub fn down(lines: &[CheckLine]) -> Vec<String> {
-    let reason = |line: &CheckLine| {
+    let line = |(name, what)| format!("{name} to recover: {what}");
+    troubles(lines).map(line).collect()
+}
+
+/// The name of each component that is down, and what is wrong with it.
+pub fn troubles(lines: &[CheckLine]) -> impl Iterator<Item = (&str, String)> {
+    lines.iter().filter_map(|line| {
         let finding = line
             .finding
             .as_ref()
-            .filter(|it| it.severity() == Severity::Fatal)?;
+            .filter(|finding| finding.severity() == Severity::Fatal)?;
         let problem = finding.problem.clone().unwrap_or_default();
-        let mut text = format!("{} to recover: {}", finding.name, problem.what);
+        let mut text = problem.what;
         if !problem.r#where.is_empty() {
             text += &format!(" on {}", problem.r#where);
         }
@@ -122,7 +128,6 @@ pub fn down(lines: &[CheckLine]) -> Vec<String> {
         if !cause.is_empty() {
             text += &format!(" ({})", cause[cause.len().saturating_sub(2)..].join("; "));
         }
-        Some(text)
-    };
-    lines.iter().filter_map(reason).collect()
+        Some((finding.name.as_str(), text))
+    })
 }

@@ -6,6 +6,7 @@ pub mod advance;
 mod architectures;
 mod changes;
 pub mod describe;
+mod dropped;
 mod etcd;
 pub mod installer;
 mod resolve;

@@ -10,8 +10,10 @@ use crate::operations;
 use crate::shared::Shared;
 use crate::shared::inbox::{Fetched, LoopEvent};
 use quorate_planner::controllers::dead;
+use quorate_planner::model::StepKind;
 use quorate_planner::model::Time;
 use quorate_proto::limits::{ACTIVE_REPORT_MS, IDLE_REPORT_MS};
+use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{OrderProgress, Problem};
 use quorate_state::ClusterRecord;
 use quorate_system::instruments::INSTRUMENTS;
@@ -262,9 +264,14 @@ async fn order_progressed(
         written = cx.commit(view.update(&record)).await;
     }
     if let Some(operation) = &view.operation {
-        cx.shared
-            .operation_events
-            .line(&operation.id, node, progress.line);
+        let events = &cx.shared.operation_events;
+        // A review has shown the findings of the preflight checks.
+        if order.is_some_and(|order| order.step != StepKind::Preflight)
+            && let Some(warning) = progress.line.strip_prefix(WARNING)
+        {
+            events.remember_warning(&operation.id, warning);
+        }
+        events.line(&operation.id, node, progress.line);
     }
     written
 }

@@ -96,6 +96,22 @@ impl<'a> Release<'a> {
 
     /// The order that makes this chart the cluster's only add-on.
     pub fn order(&self, chart: &Chart) -> Result<Action> {
+        self.addons(chart).map(Action::ApplyManifests)
+    }
+
+    /// The objects that an upgrade to this chart would drop, each with whether it is kept.
+    pub fn preview(&self, chart: &Chart) -> Result<Vec<(String, bool)>> {
+        let addons = Some(self.addons(chart)?);
+        let order = Action::PreviewCharts(v1::PreviewCharts { addons });
+        let previews = self.cluster.agent.run(order)?.previews;
+        anyhow::ensure!(previews.iter().all(|preview| preview.rendered));
+        let dropped = previews.into_iter().flat_map(|preview| preview.dropped);
+        let mut fates = Vec::from_iter(dropped.map(|object| (object.name, object.kept)));
+        fates.sort();
+        Ok(fates)
+    }
+
+    fn addons(&self, chart: &Chart) -> Result<v1::ApplyManifests> {
         let addon = Manifest {
             name: "app".to_owned(),
             chart: Some(v1::Chart {
@@ -111,7 +127,7 @@ impl<'a> Release<'a> {
         if chart.addon.timeout_seconds > 0 {
             order.wait_seconds = chart.addon.timeout_seconds;
         }
-        Ok(Action::ApplyManifests(order))
+        Ok(order)
     }
 
     /// Runs [`Self::order`], which must succeed.

@@ -1,9 +1,10 @@
 //! The example application with a migration hook and Helm 4. The migration fails, hangs, and is cut off by a power cut.
+//! Then its image is replaced under the same tag.
 
 use super::{Customer, HEADING};
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON, sh};
-use crate::support::vendor::{PASSWORD, Release};
+use crate::support::vendor::{CRASH, PASSWORD, RETAGGED, Release};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Lab, Output, eventually};
 use quorate_tests::product::Fleet;
@@ -19,7 +20,11 @@ const NOTE: &str = "before-the-migrations";
 pub fn no_migration_is_interrupted_unasked() -> Steps<Customer> {
     Steps::on(|| Customer::on(Fleet::of_hosts(Lab::open()?, &["n1"])?))
         .prepare(steps![corrects_a_failed_installation])
-        .each(steps![stops_and_interrupts, loses_power_in_a_hook])
+        .each(steps![
+            stops_and_interrupts,
+            loses_power_in_a_hook,
+            runs_a_replaced_image
+        ])
 }
 
 /// Runs the file with this script as its migration.
@@ -91,6 +96,7 @@ fn stops_and_interrupts(customer: &Customer) -> Result<()> {
     let browser = Browser::start(&customer.fleet.lab)?;
     browser.open(&sh(&customer.machine, "quorate console")?)?;
     browser.shows("#stop", "once any migration has ended", SOON)?;
+    browser.shows("#steps", "waiting for a migration", SOON)?;
     browser.screenshot("installer-migrating")?;
     browser.click("Stop the change")?;
     browser.shows("#state", "rolling back", SOON)?;
@@ -131,4 +137,18 @@ fn loses_power_in_a_hook(customer: &Customer) -> Result<()> {
         "the settings were not applied"
     );
     customer.sees("1.0.0", &[NOTE])
+}
+
+fn runs_a_replaced_image(customer: &Customer) -> Result<()> {
+    let file = "/root/settings.yaml";
+    customer
+        .machine
+        .write(file, "migration: null".to_owned(), 0o600)?;
+    let flags = format!("--values {file} --yes");
+    ensure_says(&customer.runs(Release::Retagged, &flags)?, 0, &["is ready"])?;
+    customer.sees(RETAGGED, &[NOTE])?;
+
+    let failed = customer.runs(Release::RetaggedCrashing, "--yes")?;
+    ensure_says(&failed, 1, &[CRASH, "1.0.1 is running"])?;
+    customer.sees(RETAGGED, &[NOTE])
 }

@@ -3,14 +3,18 @@
 use super::helm::Revisions;
 use super::jobs::{Job, Outlook, Watch};
 use super::owners::{self, Owners};
+use super::replaced_images::ReplacedImages;
 use super::rollouts::{self, WorkloadStatus};
 use super::{claims, objects};
 use crate::context::Context;
 use crate::kube::api::{Api, cached};
 use crate::kube::health::pod::{PodHealth, State};
-use crate::kube::health::workload::{Controller, Rollout, Workload};
-use crate::kube::types::{Metadata, Object};
+use crate::kube::health::workload::{
+    Controller, Rollout, Workload, explain, last_lines, read_pods,
+};
+use crate::kube::types::{Metadata, Object, Pod, RestartPolicy};
 use jiff::Timestamp;
+use quorate_proto::mask::Secrets;
 use quorate_proto::v1::{Code, Problem};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -92,6 +96,7 @@ pub struct Changed<'a> {
     addons: Vec<ChangedAddon>,
     watch: Watch<'a>,
     owners: Owners,
+    images: ReplacedImages<'a>,
     /// The workloads whose crashes were excused, and that have not been restarted since.
     excused: Vec<Workload>,
     restarted: Vec<Workload>,
@@ -108,6 +113,7 @@ impl<'a> Changed<'a> {
             addons,
             watch: Watch::new(context, timeout)?,
             owners: Owners::default(),
+            images: ReplacedImages::new(context),
             excused: Vec::new(),
             restarted: Vec::new(),
             unservable_since: None,
@@ -144,6 +150,69 @@ impl<'a> Changed<'a> {
             }
         }
         Ok(found)
+    }
+
+    /// The first pod that is not ready among those that an operator has created itself for the custom resources.
+    pub async fn unready_operator_pod(
+        &mut self,
+        api: &mut Api,
+        secrets: &Secrets,
+    ) -> Result<Option<Problem>, Problem> {
+        if self.addons.iter().all(|addon| addon.custom.is_empty()) {
+            return Ok(None);
+        }
+        let is_operators = |pod: &Pod| {
+            let mut owners = pod.metadata.owner_references.iter();
+            owners.any(|owner| owners::is_custom_group(&owner.api_version))
+        };
+        let mut pods: Vec<Pod> = api.list(&cached("/api/v1/pods")).await?;
+        pods.retain(|pod| is_operators(pod) && pod.spec.restart_policy == RestartPolicy::Always);
+        for pod in pods {
+            let owners = self.owners.of(api, &pod.metadata).await?;
+            let is_of_change = |addon: &ChangedAddon| {
+                !addon.custom.is_disjoint(&owners)
+                    && pod.metadata.creation_timestamp >= addon.changed_at
+            };
+            if !self.addons.iter().any(is_of_change) {
+                continue;
+            }
+            let health = read_pods(api, &[pod]).await?.pop();
+            let Some(pod) = health.filter(|pod| pod.state != State::Ready) else {
+                continue;
+            };
+            let what = format!("pod {}/{} is not ready", pod.namespace, pod.name);
+            return Ok(Some(match pod.failure() {
+                Some(failure) => explain(
+                    &pod,
+                    failure,
+                    &last_lines(api, &pod, failure).await,
+                    secrets,
+                ),
+                None => Problem::new(Code::RolloutIncomplete, what),
+            }));
+        }
+        Ok(None)
+    }
+
+    /// Restarts the first workload that runs an image which its tag no longer names, and says so.
+    pub async fn restart_outdated(
+        &mut self,
+        api: &mut Api,
+        seen: &WorkloadStatus,
+    ) -> Result<Option<Problem>, Problem> {
+        for (workload, rollout) in seen {
+            let mut addons = self.addons.iter();
+            if addons.any(|addon| addon.workloads.contains(workload))
+                && self
+                    .images
+                    .restart_if_outdated(api, workload, rollout)
+                    .await?
+            {
+                let what = format!("{workload} is being restarted");
+                return Ok(Some(Problem::new(Code::RolloutIncomplete, what)));
+            }
+        }
+        Ok(None)
     }
 
     /// What is left once the known workloads have been ready for this long.

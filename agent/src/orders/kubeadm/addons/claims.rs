@@ -56,7 +56,7 @@ fn can_be_served(claim: &Claim, classes: &[StorageClass], volumes: &[PersistentV
         .map(|class| class.metadata.name.as_str())
         .or(claim.class());
     let fits = |volume: &PersistentVolume| match &volume.spec.claim_ref {
-        nobody if nobody.name.is_empty() => {
+        unclaimed if unclaimed.name.is_empty() => {
             volume.spec.storage_class_name == name.unwrap_or_default()
         }
         owner => owner.qualified_name() == claim.metadata.qualified_name(),
@@ -82,23 +82,32 @@ impl Claim {
         format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}")
     }
 
-    /// Whether an object of a chart is this claim, or a StatefulSet that creates it.
-    pub fn comes_from(&self, object: &Value) -> bool {
-        let name = object["metadata"]["name"].as_str().unwrap_or_default();
-        let creates = |template: &Value| {
-            let prefix = format!(
-                "{}-{name}-",
-                template["metadata"]["name"].as_str().unwrap_or_default()
-            );
-            let ordinal = self.metadata.name.strip_prefix(&prefix);
-            ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
+    /// Whether an object of a chart has made this claim, and now asks for another class.
+    pub fn is_corrected_by(&self, object: &Value) -> bool {
+        let Metadata {
+            namespace,
+            name,
+            labels,
+            annotations,
+            ..
+        } = &self.metadata;
+        let wanted = Claim::from(object.clone());
+        let is_helms = annotations.get(objects::RELEASE_NAME).is_some();
+        let is_this = object["kind"] == KIND && wanted.metadata.name == *name && is_helms;
+        // A StatefulSet copies its selector to the claims that it creates.
+        let selector = object["spec"]["selector"]["matchLabels"].as_object();
+        let mut selector = selector.into_iter().flatten();
+        let is_selected = selector.all(|(key, value)| value == labels.text(key));
+        let creates = |template: &Claim| {
+            let prefix = format!("{}-{}-", template.metadata.name, wanted.metadata.name);
+            let ordinal = name.strip_prefix(&prefix);
+            is_selected && ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
         };
-        let is_this = object["kind"] == KIND && name == self.metadata.name;
-        objects::namespace(object) == Some(self.metadata.namespace.as_str())
-            && (is_this
-                || array(&object["spec"]["volumeClaimTemplates"])
-                    .iter()
-                    .any(creates))
+        let templates = array(&object["spec"]["volumeClaimTemplates"]).iter();
+        let template = templates.cloned().map(Claim::from).find(creates);
+        let source = if is_this { Some(wanted) } else { template };
+        objects::namespace(object) == Some(namespace.as_str())
+            && source.is_some_and(|source| source.class() != self.class())
     }
 
     /// Does nothing if the claim has changed since it was read, as by getting a volume.
@@ -129,6 +138,35 @@ impl Claim {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_claim_that_the_chart_has_made_and_corrects_is_replaced() {
+        let claim = |name: &str, class: &str, marks: Value| {
+            let mut metadata = marks;
+            metadata["name"] = json!(name);
+            metadata["namespace"] = json!("app");
+            json!({"kind": KIND, "metadata": metadata, "spec": {"storageClassName": class}})
+        };
+        let of_helm = || json!({"annotations": {objects::RELEASE_NAME: "app"}});
+        let of_set = || json!({"labels": {"app": "db"}});
+        let files = claim("files", "disks", json!({}));
+        let set = json!({
+            "kind": "StatefulSet",
+            "metadata": {"name": "db", "namespace": "app"},
+            "spec": {"selector": {"matchLabels": {"app": "db"}}, "volumeClaimTemplates": [claim("data", "disks", json!({}))]},
+        });
+        for (live, object, expected) in [
+            (claim("files", "gp2", of_helm()), &files, true),
+            (claim("files", "gp2", json!({})), &files, false),
+            (claim("files", "disks", of_helm()), &files, false),
+            (claim("data-db-0", "gp2", of_set()), &set, true),
+            (claim("data-db-0", "gp2", json!({})), &set, false),
+            (claim("data-db-0", "disks", of_set()), &set, false),
+        ] {
+            let is_corrected = Claim::from(live.clone()).is_corrected_by(object);
+            assert_eq!(is_corrected, expected, "{live}");
+        }
+    }
 
     #[test]
     fn a_claim_needs_a_class_that_provisions_or_a_free_volume() {

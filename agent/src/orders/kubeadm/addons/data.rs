@@ -8,7 +8,7 @@ use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-pub const RESOURCE_POLICY: &str = "helm.sh/resource-policy";
+const RESOURCE_POLICY: &str = "helm.sh/resource-policy";
 const STORAGE: [&str; 4] = [
     claims::KIND,
     "PersistentVolume",
@@ -19,6 +19,11 @@ const STORAGE: [&str; 4] = [
 /// Whether data is deleted with any object of this kind.
 pub fn is_storage(object: &Value) -> bool {
     STORAGE.iter().any(|kind| object["kind"] == *kind)
+}
+
+/// Whether Helm is told not to delete the object.
+pub fn is_kept(live: &Value) -> bool {
+    live["metadata"]["annotations"][RESOURCE_POLICY] == "keep"
 }
 
 /// A Secret may have the only password of a volume that stays.

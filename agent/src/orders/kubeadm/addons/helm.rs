@@ -4,6 +4,7 @@
 //! go, as do the objects that hinder a `reinstall`. `crds` are applied first, `one_way` adjusts the objects that cannot go back, and
 //! `supervise` follows the hooks while the `program` runs.
 
+mod archive;
 mod crds;
 pub mod decide;
 mod leftovers;
@@ -23,7 +24,8 @@ use crate::context::{Context, malformed};
 use crate::host::files;
 use crate::host::tool::Output;
 use crate::kube::api::Api;
-use crate::kube::health::workload::{Addon, Attempt, Workload};
+use crate::kube::health::addons::{Addon, Attempt};
+use crate::kube::health::workload::Workload;
 use crate::kubeadm::flannel;
 use jiff::Timestamp;
 use one_way::Override;
@@ -46,6 +48,8 @@ pub struct Release<'a> {
     action: &'a ApplyManifests,
     chart: &'a Chart,
     pub revisions: Revisions<'a>,
+    /// What people call the chart.
+    title: String,
     digest: String,
 }
 
@@ -74,6 +78,7 @@ impl<'a> Release<'a> {
                 release: name,
                 namespace: &chart.namespace,
             },
+            title: archive::title(action, name, chart),
             digest,
         }
     }
@@ -146,7 +151,7 @@ impl<'a> Release<'a> {
         let program = Program::fetch(self.context, self.action, self.chart).await?;
         let history = self.revisions.list(api).await?;
         if self.chart.keep_data {
-            let installed = self.installed_objects(api, &history).await?;
+            let installed = self.installed_objects(api).await?;
             let holders = data::holders(api, &installed).await?;
             data::keep(api, holders).await?;
         }
@@ -154,8 +159,12 @@ impl<'a> Release<'a> {
             return self.roll_back(api, &program, to, failed).await;
         }
         let definitions = self.definitions(api, Some(&program)).await?;
-        crds::apply(self.context, api, self.revisions.release, &definitions).await?;
         let last = self.revisions.newest_content(api).await?;
+        let owner = crds::Owner {
+            release: self.revisions.release,
+            installed: last.first_deployed,
+        };
+        crds::apply(self.context, api, owner, &definitions).await?;
         let failed_jobs = leftovers::failed_jobs(api, &last).await?;
         let is_pending = history
             .last()
@@ -216,11 +225,8 @@ impl<'a> Release<'a> {
     }
 
     /// An upgrade deletes what the last deployed revision has and the new one lacks, and a rollback what a later one has.
-    async fn installed_objects(
-        &self,
-        api: &mut Api,
-        history: &[Revision],
-    ) -> Result<Vec<Value>, Problem> {
+    pub async fn installed_objects(&self, api: &mut Api) -> Result<Vec<Value>, Problem> {
+        let history = self.revisions.list(api).await?;
         let is_deployed = |revision: &Revision| revision.status == Status::Deployed;
         let from = history.iter().rposition(is_deployed).unwrap_or(0);
         let mut all = Vec::new();
@@ -229,6 +235,27 @@ impl<'a> Release<'a> {
             all.extend(content.unwrap_or_default().objects);
         }
         Ok(all)
+    }
+
+    /// The objects that an upgrade would leave the release with. `None` if Helm cannot render the chart.
+    pub async fn next_objects(
+        &self,
+        api: &mut Api,
+        installed: &[Value],
+    ) -> Result<Option<Vec<Value>>, Problem> {
+        let program = Program::fetch_for_preview(self.context, self.action, self.chart).await?;
+        if let Ok(next) = self.dry_run(&program, Command::Upgrade).await {
+            return Ok(Some(next.objects));
+        }
+        // A dry run refuses a kind whose CRD the upgrade has yet to apply, and a release with a pending revision.
+        let template = program
+            .template(api, &[self.revisions.release, &program.archive])
+            .await?
+            .arg("--no-hooks")
+            .args(installed.iter().flat_map(program::api_version_flags));
+        let output = template.run().await?;
+        let objects = objects::read_in(&output.stdout, self.revisions.namespace);
+        Ok(output.success().then_some(objects))
     }
 
     async fn roll_back(
@@ -302,7 +329,7 @@ impl<'a> Release<'a> {
         }
         self.helm(program, command, flags, number).await?;
         self.context
-            .say(format!("installed the chart {}", self.revisions.release));
+            .say(format!("installed the chart {}", self.title));
         Ok(())
     }
 
@@ -377,11 +404,11 @@ impl<'a> Release<'a> {
             if !lacks_remote_schema(&ended.output.stderr)
                 || flags.iter().any(|flag| flag == SKIP_SCHEMA)
             {
-                let what = format!("helm cannot install the chart {release}");
+                let what = format!("helm cannot install the chart {}", self.title);
                 let own = || program::failure(self.context, what, &ended.output);
                 return Err(ended.failed_hook.unwrap_or_else(own));
             }
-            self.context.say(format!("the schema of the chart {release} refers to a URL that cannot be loaded, so Helm 3.16 or later skips it"));
+            self.context.say(format!("the schema of the chart {} refers to a URL that cannot be loaded, so Helm 3.16 or later skips it", self.title));
             flags.push(SKIP_SCHEMA.to_owned());
         }
     }
@@ -392,7 +419,7 @@ impl<'a> Release<'a> {
         api: &mut Api,
         program: Option<&Program>,
     ) -> Result<Vec<Value>, Problem> {
-        let Some(chart) = crds::chart_of_definitions(&program::archive(self.chart)?)? else {
+        let Some(chart) = crds::chart_of_definitions(&archive::decode(self.chart)?)? else {
             return Ok(Vec::new());
         };
         match program {

@@ -57,7 +57,10 @@ impl Owners {
 
 /// Whether an operator, and not Kubernetes, acts on the object.
 pub fn is_custom(object: &Value) -> bool {
-    let version = object["apiVersion"].as_str().unwrap_or_default();
-    let group = version.split_once('/').map_or("", |(group, _)| group);
+    is_custom_group(object["apiVersion"].as_str().unwrap_or_default())
+}
+
+pub fn is_custom_group(api_version: &str) -> bool {
+    let group = api_version.split_once('/').map_or("", |(group, _)| group);
     group.contains('.') && !group.ends_with(".k8s.io")
 }

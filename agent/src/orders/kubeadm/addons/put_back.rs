@@ -4,7 +4,8 @@ use super::helm::{Decision, Release};
 use super::{objects, objects_in, parse, pinned, pod_security, roll_out};
 use crate::context::Context;
 use crate::kube::api::Api;
-use crate::kube::health::workload::{self, Workload};
+use crate::kube::health::addons::recorded_addons;
+use crate::kube::health::workload::Workload;
 use crate::kube::inventory;
 use crate::kube::types::Object;
 use crate::kubeadm::flannel;
@@ -18,9 +19,7 @@ pub async fn put_back(
     names: &[String],
 ) -> Result<(), Problem> {
     let mut api = Api::new(&context.paths)?;
-    let mut records = workload::recorded_addons(&mut api)
-        .await?
-        .unwrap_or_default();
+    let mut records = recorded_addons(&mut api).await?.unwrap_or_default();
     let mut workloads = vec![Workload::kube_proxy(), Workload::coredns()];
     workloads.extend(records.iter().flat_map(|record| record.workloads.clone()));
     let mut lost = Vec::from_iter(

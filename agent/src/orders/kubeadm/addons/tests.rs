@@ -5,6 +5,7 @@ use super::*;
 use crate::host::tool::Output;
 use crate::kube::health::dns;
 use crate::kube::health::fixtures::{crashing, put_workload, running, waiting};
+use crate::kube::health::workload::Controller;
 use crate::kube::testing::FakeApi;
 use crate::orders::testing::{context_at, recording_at, with_programs};
 use serde_json::json;
@@ -207,7 +208,7 @@ fn only_a_lasting_taint_means_that_no_node_can_run_coredns() {
 #[tokio::test]
 async fn an_unchanged_addon_that_is_unwell_holds_no_later_one_back() {
     let api = FakeApi::start().await;
-    let cni = Workload::system(workload::Controller::DaemonSet, "cni");
+    let cni = Workload::system(Controller::DaemonSet, "cni");
     let first = "{kind: DaemonSet, metadata: {name: cni, namespace: kube-system}} # wait";
     let changed = format!("{first} # wait");
     for (yaml, container, applied) in [

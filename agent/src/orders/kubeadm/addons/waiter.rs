@@ -3,6 +3,7 @@
 use super::changed::Changed;
 use super::pod_security;
 use super::rollouts::{self, Failures, WorkloadStatus};
+use crate::activity::{Meter, Task};
 use crate::context::Context;
 use crate::host::logs::known_secrets;
 use crate::kube::api::{Api, cached};
@@ -37,6 +38,7 @@ pub struct AddonWaiter<'a> {
     pub changed: Changed<'a>,
     failures: Failures,
     secrets: Secrets,
+    meter: Meter,
     /// When the add-ons' workloads finished rolling out.
     pub rolled_out: Option<Instant>,
     /// When a DNS pod started to answer on its pod IP but not on the Service IP.
@@ -69,6 +71,7 @@ impl<'a> AddonWaiter<'a> {
             changed,
             failures: Failures::default(),
             secrets: known_secrets(context.material.as_deref()),
+            meter: Meter::default(),
             rolled_out: None,
             pod_responds_since: None,
             dns_failing_since: None,
@@ -135,6 +138,11 @@ impl<'a> AddonWaiter<'a> {
             self.rolled_out = None;
             return Ok(pending_job);
         }
+        self.report_readiness(&seen);
+        if let Some(restart) = self.changed.restart_outdated(&mut self.api, &seen).await? {
+            self.rolled_out = None;
+            return Ok(Some(restart));
+        }
         for (workload, rollout) in &seen {
             // kube-proxy on a node that is down must not keep an add-on from being changed, so it is waited for only while it crashes.
             let awaited = self.addons.contains(workload)
@@ -163,6 +171,15 @@ impl<'a> AddonWaiter<'a> {
                         .await,
                 ));
             }
+        }
+        if lost.is_empty()
+            && let Some(problem) = self
+                .changed
+                .unready_operator_pod(&mut self.api, &self.secrets)
+                .await?
+        {
+            self.rolled_out = None;
+            return Ok(Some(problem));
         }
         let rolled_out = self.rolled_out.get_or_insert_with(Instant::now);
         if let Some(problem) = self.changed.awaited_operator(rolled_out.elapsed()) {
@@ -197,6 +214,18 @@ impl<'a> AddonWaiter<'a> {
             true => self.network().await,
             false => self.dns_pods(&seen, &nodes, nodes_missing, problem).await,
         }
+    }
+
+    fn report_readiness(&mut self, seen: &WorkloadStatus) {
+        let own = seen
+            .iter()
+            .filter(|(workload, _)| self.addons.contains(workload));
+        let (ready, unready): (Vec<_>, Vec<_>) =
+            own.partition(|(_, rollout)| rollout.is_complete());
+        let total = ready.len() + unready.len();
+        let name = unready.first().map_or("", |(workload, _)| &workload.name);
+        let activity = Task::AwaitPods.at(ready.len() as u64, total as u64, name);
+        self.meter.offer(self.context, Some(activity));
     }
 
     /// Adds the last lines of a CoreDNS pod that runs but is not ready. They say what it waits for.

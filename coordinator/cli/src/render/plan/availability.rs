@@ -2,12 +2,13 @@
 
 use crate::render::{section, short_list};
 use quorate_proto::v1::{Availability, Loss};
+use quorate_text::availability::single_points;
 use quorate_text::{Cell, Style, Table, Tone, group_by, one_line};
 
 /// Appends the section at `indent`, with `note` after its title.
 pub fn append(out: &mut String, indent: &str, note: &str, of: &Availability, style: &Style) {
     let mut body = losses(of, style);
-    for problem in &of.single_points_of_failure {
+    for problem in single_points(of) {
         let symbol = style.symbol(Tone::Warn);
         let (what, next) = (one_line(&problem.what), one_line(&problem.next));
         body.push_str(&format!(

@@ -2,6 +2,7 @@
 //!
 //! The script posts these forms and shows a failure in place, so no answer repeats what was typed.
 
+use super::sections::{self, Entry, Section};
 use crate::console::page::{Page, PageError, Shown};
 use crate::console::session::{Session, answer};
 use crate::console::view::*;
@@ -221,25 +222,23 @@ fn inputs(app: &ApplicationStatus) -> Result<Vec<Input>, Problem> {
 #[derive(Template)]
 #[template(path = "application/settings.html")]
 struct Settings {
-    groups: Vec<(String, Vec<Input>)>,
+    sections: Vec<Section<Input>>,
     app: ApplicationStatus,
     session: Session,
 }
 
 pub async fn settings(session: Session) -> Shown {
     let app = session.application().await?;
-    let all = inputs(&app)?;
-    let several = all.iter().any(|input| input.chart != all[0].chart);
-    let groups = quorate_text::group_by(all, |input| match (several, input.field.group.as_str()) {
-        (false, "") => "General".to_owned(),
-        (false, group) => group.to_owned(),
-        (true, "") => input.chart.clone(),
-        (true, group) => format!("{} / {group}", input.chart),
-    });
+    let entry = |input: Input| Entry {
+        chart: app.chart_title(&input.chart).to_owned(),
+        field: input.field.clone(),
+        input,
+    };
+    let sections = sections::arrange(inputs(&app)?.into_iter().map(entry).collect());
     Page::new(
         "Settings",
         &Settings {
-            groups,
+            sections,
             app,
             session,
         },

@@ -102,6 +102,7 @@ function send(form, button) {
     const notes = [...(request.response?.querySelectorAll("main .note") ?? [])];
     if (!notes.length) notes.push(Object.assign(document.createElement("p"), { className: "note bad", textContent: "The coordinator did not answer. Try again." }));
     for (const note of notes) (document.getElementById(note.dataset.field)?.parentNode ?? alert).append(note);
+    for (const folded of form.querySelectorAll("details:has(.note.bad)")) folded.open = true;
     const first = form.querySelector(".note.bad");
     first.scrollIntoView({ block: "center" });
     document.getElementById(first.dataset.field)?.focus();

@@ -1,6 +1,7 @@
 //! The output of `quorate plan`: the predicted steps, their effect on the quorum, and what the cluster will survive.
 
 use super::architectures;
+use super::dropped::Dropped;
 use super::resolve::evaluate;
 use crate::observe::{Observation, availability, components, versions};
 use crate::operations::admission::Admission;
@@ -30,6 +31,7 @@ pub async fn plan(
         }
     };
     let deleted = proposal.deleted(admission).await?;
+    let dropped = Dropped::find(admission, &proposal).await;
     let record = &proposal.record;
     let Observation { desired, facts, .. } = &proposal.observation;
     let now = proposal.observation.now;
@@ -42,11 +44,8 @@ pub async fn plan(
     let lines = components::lines(record, &agents, now);
     let pending_settings = pending_settings::of(record, facts, &lines);
     warnings.extend(pending_settings.iter().map(|it| it.message.clone()));
-    let down = components::down(&lines);
-    warnings.extend(
-        down.iter()
-            .map(|it| format!("the cluster is waiting for {it}")),
-    );
+    let troubles = components::troubles(&lines);
+    warnings.extend(troubles.map(|(_, what)| format!("the cluster is not healthy: {what}")));
     let new_platform = |node: &SpecNode| {
         let name = &node.config.name;
         let known = desired.node(&NodeName(name.clone()))?;
@@ -68,6 +67,7 @@ pub async fn plan(
     }
     let stages = Vec::from_iter(deleted.stage().into_iter().chain(stages));
     warnings.extend(deleted.warning);
+    warnings.extend(dropped.warnings);
     let no_work = deleted.objects.is_empty()
         && proposal.unchanged
         && outcome == Outcome::Settled
@@ -76,7 +76,7 @@ pub async fn plan(
         cluster: record.name.clone(),
         revision: shared.cluster(&record.name)?.map_or(0, |r| r.revision),
         stages,
-        changes: proposal.changes.clone(),
+        changes: [proposal.changes.clone(), dropped.changes].concat(),
         warnings,
         refusals: proposal.refusals.clone(),
         quorum,

@@ -12,6 +12,7 @@ use crate::orders::kubeadm::addons::{POLL, objects};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
+use jiff::Timestamp;
 use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 use std::io::{self, Read};
@@ -22,6 +23,10 @@ const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitio
 /// Deeper than the subcharts of any real chart.
 const MAX_DEPTH: usize = 10;
 const ESTABLISHED_WITHIN: Duration = Duration::from_secs(60);
+/// How long before a release's first revision Helm creates its definitions.
+const CREATED_WITHIN: Duration = Duration::from_secs(120);
+/// Writing it makes quorate one of the managers of a definition that Helm has created.
+const UPDATED_MARK: &str = "quorate.dev/updated";
 /// An API server uses a new schema shortly after it has stored it, and no status says when.
 const SCHEMA_DELAY: Duration = Duration::from_secs(1);
 
@@ -76,12 +81,7 @@ pub async fn render(
     chart_of_definitions: &[u8],
 ) -> Result<Vec<Value>, Problem> {
     let chart = program.write("crds.tgz", chart_of_definitions)?;
-    let server: Value = api.get_or_empty("/version").await?;
-    let version = server["gitVersion"].as_str().unwrap_or_default();
-    let helm = program
-        .tool(&["template", "--include-crds", &chart])
-        .arg(format!("--kube-version={version}"))
-        .args(program.values.clone());
+    let helm = program.template(api, &["--include-crds", &chart]).await?;
     Ok(objects::read(&helm.ok().await?.stdout))
 }
 
@@ -89,11 +89,11 @@ pub async fn render(
 pub async fn apply(
     context: &Context,
     api: &mut Api,
-    release: &str,
+    owner: Owner<'_>,
     rendered: &[Value],
 ) -> Result<(), Problem> {
-    let manager = format!("quorate-{release}");
-    let query = format!("?fieldManager={}", percent_encode(&manager));
+    let release = owner.release;
+    let query = format!("?fieldManager={}", percent_encode(&owner.manager()));
     let is_definition = |object: &&Value| object["kind"] == KIND;
     let mut changed = Vec::new();
     for wanted in rendered.iter().filter(is_definition) {
@@ -104,7 +104,7 @@ pub async fn apply(
                 let created = api.create(&format!("{DEFINITIONS}{query}"), wanted).await;
                 created.map_err(|problem| refused(name, problem))?;
             }
-            Some(live) if is_managed_by_another(&live, release, &manager) => {
+            Some(live) if !owner.manages(&live) => {
                 if lacks(&live, wanted) {
                     context.warn(format!(
                         "the CRD {name} lacks fields or versions that the chart {release} has, and stays as it is because something else manages it"
@@ -147,17 +147,40 @@ fn refused(name: &str, answer: Problem) -> Problem {
     }
 }
 
-/// Several charts bring the same definitions, such as those of the Gateway API, and some people apply them by hand.
-fn is_managed_by_another(live: &Value, release: &str, own_manager: &str) -> bool {
-    let annotations = Object::from(live.clone()).metadata.annotations;
-    let owner = annotations.get(objects::RELEASE_NAME);
-    let writes_versions = |entry: &&Value| entry["fieldsV1"]["f:spec"].get("f:versions").is_some();
-    let entries = array(&live["metadata"]["managedFields"]).iter();
-    let mut managers = entries
-        .filter(writes_versions)
-        .map(|entry| &entry["manager"]);
-    owner.is_some_and(|owner| owner != release)
-        || managers.any(|manager| manager != "helm" && manager != own_manager)
+/// The release that brings the definitions.
+#[derive(Clone, Copy)]
+pub struct Owner<'a> {
+    pub release: &'a str,
+    /// When Helm first installed it.
+    pub installed: Option<Timestamp>,
+}
+
+impl Owner<'_> {
+    fn manager(self) -> String {
+        format!("quorate-{}", self.release)
+    }
+
+    /// Several charts bring the same definitions, such as those of the Gateway API, and some people apply them by hand.
+    fn manages(self, live: &Value) -> bool {
+        let metadata = Object::from(live.clone()).metadata;
+        let own_manager = self.manager();
+        let entries = array(&live["metadata"]["managedFields"]);
+        let has_written = entries.iter().any(|entry| entry["manager"] == own_manager);
+        // Helm does not mark the definitions that it creates, so only their age tells which release they came with.
+        let times = metadata.creation_timestamp.zip(self.installed);
+        let came_with_release = times.is_some_and(|(created, installed)| {
+            installed.duration_since(created).unsigned_abs() < CREATED_WITHIN
+        });
+        let is_own = |entry: &Value| {
+            entry["manager"] == own_manager
+                || (entry["manager"] == "helm" && (has_written || came_with_release))
+        };
+        let writes_versions =
+            |entry: &&Value| entry["fieldsV1"]["f:spec"].get("f:versions").is_some();
+        let release = metadata.annotations.get(objects::RELEASE_NAME);
+        release.is_none_or(|release| release == self.release)
+            && entries.iter().filter(writes_versions).all(is_own)
+    }
 }
 
 fn update(live: &Value, wanted: &Value) -> Value {
@@ -168,6 +191,7 @@ fn update(live: &Value, wanted: &Value) -> Value {
             patch["metadata"][field] = wanted["metadata"][field].clone();
         }
     }
+    patch["metadata"]["annotations"][UPDATED_MARK] = json!("true");
     // A controller has replaced the chart's placeholder.
     const CA: &str = "/spec/conversion/webhook/clientConfig/caBundle";
     if let Some((placeholder, ca)) = patch.pointer_mut(CA).zip(live.pointer(CA)) {
@@ -240,4 +264,29 @@ async fn await_established(api: &mut Api, path: &str) -> Result<(), Problem> {
             .at(path)
             .next("its conditions say why: kubectl describe crd"),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_definition_that_helm_has_created_belongs_to_the_release_that_it_came_with() {
+        let versions = json!({"f:spec": {"f:versions": {}}});
+        let live = json!({"metadata": {
+            "creationTimestamp": "2026-01-01T00:00:00Z",
+            "managedFields": [{"manager": "helm", "fieldsV1": versions}],
+        }});
+        for (installed, expected) in [
+            (Some("2026-01-01T00:00:03.5+00:00"), true),
+            (Some("2026-03-01T00:00:00Z"), false),
+            (None, false),
+        ] {
+            let owner = Owner {
+                release: "app",
+                installed: installed.map(|time| time.parse().unwrap()),
+            };
+            assert_eq!(owner.manages(&live), expected, "{installed:?}");
+        }
+    }
 }

@@ -53,10 +53,14 @@ pub async fn delete_all(api: &mut Api, objects: Vec<&Value>) -> Result<(), Probl
     Ok(())
 }
 
-/// Deletes the claims of `next` that exist and that nothing can serve, because a claim's class cannot be corrected.
+/// Deletes the claims that nothing can serve and to which `next` gives another class, because a claim's class cannot be corrected.
 pub async fn delete_unservable_claims(api: &mut Api, next: &Content) -> Result<(), Problem> {
     for claim in claims::unservable(api).await? {
-        if next.objects.iter().any(|object| claim.comes_from(object)) {
+        if next
+            .objects
+            .iter()
+            .any(|object| claim.is_corrected_by(object))
+        {
             claim.delete(api).await?;
             await_gone(api, &claim.path(), &claim.metadata.uid).await?;
         }
@@ -72,8 +76,7 @@ pub async fn delete(api: &mut Api, object: &Value, dependents: Dependents) -> Re
     let live: Value = api.get_or_empty(&place.path).await?;
     let annotations = &live["metadata"]["annotations"];
     let marks = [hooks::EVENTS, objects::RELEASE_NAME];
-    let is_kept =
-        annotations[data::RESOURCE_POLICY] == "keep" && matches!(dependents, Dependents::Delete);
+    let is_kept = data::is_kept(&live) && matches!(dependents, Dependents::Delete);
     if is_kept || marks.iter().all(|mark| annotations[mark].is_null()) {
         return Ok(());
     }

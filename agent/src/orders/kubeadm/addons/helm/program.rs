@@ -1,19 +1,18 @@
 //! The helm binary from the artifacts, set up for one chart and this node's API server.
 
+use super::archive;
 use super::revisions::MAX_UNPACKED_BYTES;
-use crate::context::{Context, malformed};
+use crate::context::Context;
 use crate::host::files;
 use crate::host::logs::known_secrets;
 use crate::host::tool::{Output, Tool};
-use crate::kube::api::local_endpoint;
+use crate::kube::api::{Api, local_endpoint};
 use crate::kube::health::{blames_dependency, quote_output};
 use crate::net::http::authority;
 use crate::orders::install::binaries;
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use quorate_proto::helm::Helm;
 use quorate_proto::v1::{ApplyManifests, Chart, Code, Problem};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::path::PathBuf;
 
 /// The agent's command that Helm runs as a post-renderer.
@@ -33,13 +32,27 @@ pub struct Program {
     cluster: [String; 3],
 }
 
-pub fn archive(chart: &Chart) -> Result<Vec<u8>, Problem> {
-    let decoded = BASE64_STANDARD.decode(&chart.archive);
-    decoded.map_err(|_| malformed("the chart is not in base64"))
-}
-
 impl Program {
     pub async fn fetch(
+        context: &Context,
+        action: &ApplyManifests,
+        chart: &Chart,
+    ) -> Result<Self, Problem> {
+        Self::fetch_into("helm", context, action, chart).await
+    }
+
+    /// A preview runs beside other orders, so it has its own files.
+    pub async fn fetch_for_preview(
+        context: &Context,
+        action: &ApplyManifests,
+        chart: &Chart,
+    ) -> Result<Self, Problem> {
+        let order = files::sha256(context.order.id.as_bytes()).unwrap_or_default();
+        Self::fetch_into(&format!("helm-{order}"), context, action, chart).await
+    }
+
+    async fn fetch_into(
+        folder: &str,
         context: &Context,
         action: &ApplyManifests,
         chart: &Chart,
@@ -58,7 +71,7 @@ impl Program {
             archive: String::new(),
             values: Vec::new(),
             path: helm.display().to_string(),
-            home: context.paths.runtime().join("helm"),
+            home: context.paths.runtime().join(folder),
             cluster: [
                 format!("--namespace={}", chart.namespace),
                 format!("--kubeconfig={}", kubeconfig.display()),
@@ -67,7 +80,7 @@ impl Program {
         };
         files::remove_tree(&program.home)?;
         program.version = Helm::of(&program.tool(&["version", "--short"]).ok().await?.stdout)?;
-        program.archive = program.write("chart.tgz", &archive(chart)?)?;
+        program.archive = program.write("chart.tgz", &archive::decode(chart)?)?;
         for (at, values) in chart.values.iter().enumerate() {
             let file = program.write(&format!("values-{at}.yaml"), values.as_bytes())?;
             program.values.push(format!("--values={file}"));
@@ -90,6 +103,16 @@ impl Program {
             .env("HELM_PLUGINS", &plugins.display().to_string())
             .args(words.iter().copied())
             .args(self.cluster.clone())
+    }
+
+    /// Renders a chart with the values, for the cluster's version of Kubernetes and without its objects.
+    pub async fn template<'a>(&self, api: &mut Api, words: &[&str]) -> Result<Tool<'a>, Problem> {
+        let server: Value = api.get_or_empty("/version").await?;
+        let version = server["gitVersion"].as_str().unwrap_or_default();
+        Ok(self
+            .tool(&[&["template"], words].concat())
+            .arg(format!("--kube-version={version}"))
+            .args(self.values.clone()))
     }
 
     /// The flags that pass the rendered objects through the agent's [`POST_RENDER`] command, with this argument.
@@ -126,6 +149,16 @@ impl Drop for Program {
             tracing::warn!(%problem, "cannot delete Helm's files");
         }
     }
+}
+
+/// The flags that tell [`Program::template`] that the cluster serves the object's kind.
+pub fn api_version_flags(object: &Value) -> [String; 2] {
+    let version = object["apiVersion"].as_str().unwrap_or_default();
+    let kind = object["kind"].as_str().unwrap_or_default();
+    [
+        format!("--api-versions={version}"),
+        format!("--api-versions={version}/{kind}"),
+    ]
 }
 
 /// Why Helm has failed, where no hook is the cause.

@@ -81,6 +81,14 @@ pub fn labels_flag(digest: &str, number: u64) -> String {
 pub struct Rendered {
     manifest: String,
     hooks: Option<Vec<RenderedHook>>,
+    info: Info,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Info {
+    #[serde(deserialize_with = "crate::json::or_default")]
+    first_deployed: Option<Timestamp>,
 }
 
 #[derive(Default, Deserialize)]
@@ -113,6 +121,8 @@ pub struct Content {
     pub hooks: Vec<Value>,
     /// The hook at which Helm has stopped.
     pub unfinished_hook: Option<Value>,
+    /// When the release was installed.
+    pub first_deployed: Option<Timestamp>,
 }
 
 impl Content {
@@ -120,6 +130,7 @@ impl Content {
         let mut content = Content {
             objects: objects::read_in(&rendered.manifest, namespace),
             manifest: rendered.manifest,
+            first_deployed: rendered.info.first_deployed,
             ..Content::default()
         };
         for hook in rendered.hooks.into_iter().flatten() {

@@ -3,11 +3,13 @@
 //! At its own timeout Helm would delete a running hook, or leave it to run beside the next attempt. So it gets one that never passes.
 
 use super::Release;
+use crate::activity::{Meter, Task};
 use crate::context::Context;
 use crate::host::tool::{Output, Tool};
 use crate::kube::api::Api;
-use crate::orders::kubeadm::addons::POLL;
+use crate::kube::health::workload::Workload;
 use crate::orders::kubeadm::addons::jobs::{Job, Outlook, Watch};
+use crate::orders::kubeadm::addons::{POLL, rollouts};
 use quorate_proto::v1::{Code, Problem};
 use std::time::{Duration, Instant};
 
@@ -53,20 +55,24 @@ pub async fn run(release: &Release<'_>, helm: Tool<'_>, number: u64) -> Result<E
 
 /// Returns only if Helm must be given up.
 async fn follow_hooks(release: &Release<'_>, watch: &mut Watch<'_>, number: u64) -> Problem {
-    let patience = release.timeout() + APPLY_MARGIN;
-    let mut end = Instant::now() + patience;
-    let mut hooks: Option<Vec<Job>> = None;
+    let limit = release.timeout() + APPLY_MARGIN;
+    let mut end = Instant::now() + limit;
+    let mut revision: Option<Stored> = None;
     let mut announced = Vec::new();
+    let mut meter = Meter::default();
+    let mut has_warned = false;
     while Instant::now() < end {
         tokio::time::sleep(POLL).await;
-        if hooks.is_none() {
-            hooks = hooks_of(release, number).await;
+        if revision.is_none() {
+            revision = stored(release, number).await;
         }
-        for hook in hooks.iter().flatten() {
+        let mut awaited = None;
+        for hook in revision.iter().flat_map(|revision| &revision.hooks) {
             match watch.look(hook).await {
                 Ok(Outlook::Over | Outlook::Failed) => {}
                 Ok(Outlook::Pending) => {
-                    end = Instant::now() + patience;
+                    end = Instant::now() + limit;
+                    awaited = Some(hook);
                     if !announced.contains(hook) {
                         release
                             .context
@@ -82,18 +88,55 @@ async fn follow_hooks(release: &Release<'_>, watch: &mut Watch<'_>, number: u64)
                 Err(problem) => return problem,
             }
         }
+        match awaited.zip(revision.as_ref()) {
+            Some((hook, revision)) if !has_warned => {
+                has_warned = warn_of_failing_data(release, hook, &revision.workloads).await;
+            }
+            Some(_) => {}
+            None => {
+                let applying = Task::ApplyChart.at(0, 0, &release.title);
+                meter.offer(release.context, Some(applying));
+            }
+        }
     }
     let what = format!(
         "helm has not finished with the chart {} after {} s",
-        release.revisions.release,
-        patience.as_secs()
+        release.title,
+        limit.as_secs()
     );
     Problem::new(Code::ApiUnavailable, what).next("quorate check")
 }
 
+/// The parts of the revision that Helm is working on.
+struct Stored {
+    hooks: Vec<Job>,
+    workloads: Vec<Workload>,
+}
+
 /// `None` until Helm has stored the revision.
-async fn hooks_of(release: &Release<'_>, number: u64) -> Option<Vec<Job>> {
+async fn stored(release: &Release<'_>, number: u64) -> Option<Stored> {
     let mut api = Api::new(&release.context.paths).ok()?;
     let content = release.revisions.content(&mut api, number).await.ok()??;
-    Some(Job::all_of(&content.hooks))
+    Some(Stored {
+        hooks: Job::all_of(&content.hooks),
+        workloads: Workload::all_of(&content.objects),
+    })
+}
+
+/// A hook that waits for a database runs until a person ends it, who must learn why. Returns whether there was a warning.
+async fn warn_of_failing_data(release: &Release<'_>, hook: &Job, workloads: &[Workload]) -> bool {
+    let Ok(mut api) = Api::new(&release.context.paths) else {
+        return false;
+    };
+    let seen = rollouts::read_workloads(&mut api, workloads).await;
+    let seen = seen.unwrap_or_default();
+    let mut pods = seen.iter().flat_map(|(_, rollout)| &rollout.pods);
+    let Some(pod) = pods.find(|pod| !pod.claims.is_empty() && pod.is_between_attempts()) else {
+        return false;
+    };
+    release.context.warn(format!(
+        "{hook} may be waiting for pod {}/{}, which has data and keeps failing",
+        pod.namespace, pod.name
+    ));
+    true
 }

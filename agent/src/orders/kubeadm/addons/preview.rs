@@ -1,0 +1,68 @@
+//! Says what an upgrade of each chart would delete, and changes nothing.
+
+use super::data;
+use super::helm::Release;
+use super::objects::{self, Locator};
+use crate::context::{Context, Done, Outcome, malformed};
+use crate::kube::api::Api;
+use crate::kubeadm::ownership;
+use quorate_proto::v1::{Chart, ChartPreview, DroppedObject, PreviewCharts, Problem};
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+pub async fn preview(context: &Context, action: &PreviewCharts) -> Done {
+    ownership::require(context)?;
+    let addons = action.addons.as_ref();
+    let addons = addons.ok_or_else(|| malformed("the order has no add-ons"))?;
+    let mut api = Api::new(&context.paths)?;
+    let mut previews = Vec::new();
+    for manifest in &addons.manifests {
+        let Some(chart) = &manifest.chart else {
+            continue;
+        };
+        let release = Release::new(context, addons, &manifest.name, chart);
+        let installed = release.installed_objects(&mut api).await?;
+        if installed.is_empty() {
+            continue;
+        }
+        let next = Box::pin(release.next_objects(&mut api, &installed)).await?;
+        previews.push(ChartPreview {
+            release: manifest.name.clone(),
+            rendered: next.is_some(),
+            dropped: match next {
+                Some(next) => dropped(&mut api, chart, installed, &next).await?,
+                None => Vec::new(),
+            },
+        });
+    }
+    Ok(Outcome::with(|result| result.previews = previews))
+}
+
+/// Those of the `installed` objects that exist and that `next` lacks.
+async fn dropped(
+    api: &mut Api,
+    chart: &Chart,
+    mut installed: Vec<Value>,
+    next: &[Value],
+) -> Result<Vec<DroppedObject>, Problem> {
+    let mut seen = BTreeSet::from_iter(next.iter().map(objects::names));
+    installed.retain(|object| seen.insert(objects::names(object)));
+    let holders = data::holders(api, &installed).await?;
+    let mut locator = Locator::default();
+    let mut dropped = Vec::new();
+    for object in &installed {
+        let Some(place) = locator.locate(api, object).await? else {
+            continue;
+        };
+        let Some(live) = api.get::<Value>(&place.path).await? else {
+            continue;
+        };
+        let holds_data = holders.contains(&object);
+        dropped.push(DroppedObject {
+            name: place.name,
+            holds_data,
+            kept: data::is_kept(&live) || (holds_data && chart.keep_data),
+        });
+    }
+    Ok(dropped)
+}

@@ -1,0 +1,18 @@
+//! The single points of failure, as people read them.
+
+use quorate_proto::v1::{Availability, Problem};
+
+/// Those of a cluster's only machine become one, if one step cures them all.
+pub fn single_points(of: &Availability) -> Vec<Problem> {
+    let all = &of.single_points_of_failure;
+    let has_one_machine = of.losses.len() == 1 && of.other_machines == 0;
+    match &all[..] {
+        [first, _, ..] if has_one_machine && all.iter().all(|other| other.next == first.next) => {
+            vec![Problem {
+                what: format!("the loss of {} takes down everything", first.r#where),
+                ..first.clone()
+            }]
+        }
+        _ => all.clone(),
+    }
+}
