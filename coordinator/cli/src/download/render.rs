@@ -5,7 +5,7 @@ use super::{builtin_apis, tool};
 use data_encoding::BASE64;
 use quorate_proto::releases::Minor;
 use quorate_proto::v1::{Chart, Manifest, Problem};
-use quorate_spec::charts;
+use quorate_spec::{charts, images};
 use serde_json::{Value, json};
 use std::path::Path;
 use tokio::process::Command;
@@ -16,6 +16,8 @@ pub struct Rendered {
     pub documents: Vec<Document>,
     /// One for each document that cannot be read.
     pub warnings: Vec<String>,
+    /// A chart may have objects only in an upgrade, such as a migration.
+    pub images_of_upgrade: Vec<String>,
 }
 
 pub struct Document {
@@ -36,17 +38,28 @@ pub async fn addons(
     let mut apis = Vec::from_iter(served.map(|api| format!("{}/{}", api.version, api.kind)));
     let mut all = Vec::new();
     for addon in addons {
-        let yaml = match &addon.chart {
-            None => addon.yaml.clone(),
+        let command = || {
+            let mut command = Command::new(helm);
+            command.args(["template", "--skip-tests", "--include-crds"]);
+            command.args(["--kube-version", kubernetes]);
+            command.args(apis.iter().map(|api| format!("--api-versions={api}")));
+            command
+        };
+        let rendered = match &addon.chart {
+            None => Rendered::read(addon.clone(), &addon.yaml),
             Some(chart) => {
-                let mut command = Command::new(helm);
-                command.args(["template", "--skip-tests", "--include-crds"]);
-                command.args(["--kube-version", kubernetes]);
-                command.args(apis.iter().map(|api| format!("--api-versions={api}")));
-                template(cache, command, &addon.name, chart).await?
+                let installation = template(cache, command(), &addon.name, chart).await?;
+                let mut upgrade = command();
+                upgrade.arg("--is-upgrade");
+                // It fails for a chart that looks its passwords up in the cluster.
+                let upgrade = template(cache, upgrade, &addon.name, chart).await;
+                let upgrade = Rendered::read(addon.clone(), &upgrade.unwrap_or_default());
+                Rendered {
+                    images_of_upgrade: images::of(&Vec::from_iter(upgrade.manifests())),
+                    ..Rendered::read(addon.clone(), &installation)
+                }
             }
         };
-        let rendered = Rendered::read(addon.clone(), &yaml);
         let objects = rendered
             .documents
             .iter()
@@ -109,6 +122,7 @@ impl Rendered {
             addon,
             documents,
             warnings,
+            images_of_upgrade: Vec::new(),
         }
     }
 
@@ -161,7 +175,7 @@ mod tests {
             "docker.io/library/last:latest",
             "docker.io/library/new:latest",
         ];
-        assert_eq!(quorate_spec::images::of(&documents), expected);
+        assert_eq!(images::of(&documents), expected);
         assert_eq!(warnings.len(), 1);
         assert!(warnings[0].contains("app/templates/b.yaml") && !warnings[0].contains("SECRET"));
     }

@@ -1,7 +1,8 @@
 //! The status of a vendor's application, and the plan for a change of it.
 
 use super::plan::Outline;
-use super::{Show, check, count};
+use super::status::addons;
+use super::{Show, check, count, section};
 use crate::failure::problem_lines;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{ApplicationStatus, ApplicationStep, DeployApplicationResponse, Severity};
@@ -40,13 +41,28 @@ impl Show for ApplicationStatus {
             .steps
             .iter()
             .filter(|_| self.busy || self.failure.is_some());
-        let text = clean_lines(rows.chain(steps.flat_map(step_lines)));
-        let problems = self
-            .workloads
-            .iter()
-            .flat_map(|finding| &finding.problem)
-            .chain(&self.failure);
-        text + &String::from_iter(problems.map(|problem| problem_lines(problem, "  ", style)))
+        let mut text = clean_lines(rows.chain(steps.flat_map(step_lines)));
+        let mut components = self.workloads.clone();
+        for component in &mut components {
+            if let Some(title) = self.chart_names.get(&component.name) {
+                component.name.clone_from(title);
+            }
+        }
+        section(
+            &mut text,
+            "",
+            "Components",
+            "",
+            &addons::table(&components, style),
+            style,
+        );
+        if let Some(failure) = &self.failure {
+            text += &format!(
+                "\nThe last change has failed: {}",
+                problem_lines(failure, "  ", style)
+            );
+        }
+        text
     }
 
     fn names(&self) -> Vec<String> {

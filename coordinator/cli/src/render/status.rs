@@ -1,6 +1,6 @@
 //! `quorate status`: each cluster's health, failure tolerance and pending work.
 
-mod addons;
+pub(super) mod addons;
 mod ceph;
 mod nodes;
 

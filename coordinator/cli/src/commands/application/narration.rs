@@ -46,6 +46,8 @@ impl Narration {
                 }
             };
             if step.started_unix_ms != 0 {
+                // The first second is not counted in milliseconds.
+                let now_ms = now_ms.max(step.started_unix_ms + 1_000);
                 let took = took(step.started_unix_ms, step.finished_unix_ms, now_ms);
                 lines.extend(news.iter().map(|news| format!("  {took:>6}  {news}")));
             }

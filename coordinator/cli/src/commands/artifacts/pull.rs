@@ -315,7 +315,13 @@ pub fn add_images(streams: &Streams, spec: &mut Spec, rendered: &[Rendered]) {
     for warning in warnings {
         streams.warn(&warning);
     }
-    spec.images.extend(quorate_spec::images::of(&manifests));
+    let mut images = BTreeSet::from_iter(quorate_spec::images::of(&manifests));
+    images.extend(
+        rendered
+            .iter()
+            .flat_map(|addon| addon.images_of_upgrade.clone()),
+    );
+    spec.images.extend(images);
 }
 
 #[cfg(test)]

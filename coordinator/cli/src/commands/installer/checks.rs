@@ -22,6 +22,7 @@ pub use retagged::{ImageIds, check as of_tags};
 
 use crate::download::render::Rendered;
 use installation::{Addon, Installation};
+use quorate_proto::releases::{self, Date};
 use quorate_proto::v1::ApplicationRelease;
 use quorate_spec::charts;
 use std::collections::BTreeSet;
@@ -31,6 +32,18 @@ use update::Update;
 enum Size {
     OneMachine,
     HighlyAvailable,
+}
+
+/// Customers are warned of this too, and only the vendor can mend it.
+pub fn of_support(cluster: &Cluster, today: Date) -> Option<Finding> {
+    let minor = cluster.kubernetes;
+    releases::support_has_ended(minor, today).then(|| {
+        Finding::of_whole(
+            "cluster file, version".to_owned(),
+            format!("Kubernetes {minor} gets no more security fixes"),
+            "raise the version; an update can raise it by one minor version",
+        )
+    })
 }
 
 /// A chart with `haValues` is twice among the `rendered` add-ons: first without them, and then with them.

@@ -8,8 +8,10 @@ use crate::download::cache::Cache;
 use crate::download::render::{self, Rendered};
 use crate::failure::problem_lines;
 use crate::streams::Streams;
+use quorate_proto::releases::Date;
 use quorate_proto::v1::{ApplicationRelease, Problem};
 use quorate_spec::Spec;
+use quorate_system::clock;
 use quorate_text::one_line;
 use std::path::Path;
 
@@ -82,6 +84,10 @@ impl Review<'_> {
         packed: &[LocalArtifact],
     ) -> Result<(), Problem> {
         let mut findings = checks::of_installation(release, &renderings.next, &self.cluster);
+        findings.extend(checks::of_support(
+            &self.cluster,
+            Date::at(clock::unix().unsigned_abs()),
+        ));
         if let Some(previous) = &self.previous {
             findings.extend(previous.check_version(release));
             findings.extend(renderings.of_update);

@@ -11,7 +11,7 @@ use quorate_planner::safety::availability::layout;
 use quorate_planner::safety::quorum;
 use quorate_planner::{health, predict, round};
 use quorate_proto::v1::{PlanRequest, PlanResponse, Problem, Severity, ZoneEffect};
-use quorate_spec::{Spec, SpecNode, apt};
+use quorate_spec::{APPLICATION, Spec, SpecNode, apt};
 use quorate_state::pending_settings;
 use quorate_system::clock;
 use std::collections::BTreeMap;
@@ -38,7 +38,12 @@ pub async fn plan(
     let mut warnings = warnings(&record.spec, desired, facts);
     warnings.extend_from_slice(&proposal.warnings);
     let ended = versions::support_ended(&record.spec, now);
-    warnings.extend(ended.map(|it| format!("{}; {}", it.what, it.next)));
+    warnings.extend(ended.map(
+        |problem| match request.attachments.contains_key(APPLICATION) {
+            true => format!("{}; ask the vendor for an update", problem.what),
+            false => format!("{}; {}", problem.what, problem.next),
+        },
+    ));
     let agents = shared.agents_of(record);
     let around = availability::surroundings(shared, &record.spec, desired, &agents);
     let lines = components::lines(record, &agents, now);

@@ -129,8 +129,10 @@ pub fn evaluate(
         .collect();
     refusals.extend(ineligible_nodes(shared, admission.caller, &spec));
     let holders = KeyHolders::load(&shared.store)?;
+    // Its customer has no other choice of machines.
+    let is_application = request.attachments.contains_key(quorate_spec::APPLICATION);
     for name in spec.nodes.iter().map(|node| &node.config.name) {
-        if shared.cluster_of(name).is_none() && holders.contains(name)? {
+        if !is_application && shared.cluster_of(name).is_none() && holders.contains(name)? {
             warnings.push(format!("{name} is a coordinator's machine: as a node, it lets operators and privileged pods read the key of the coordinator's CA"));
         }
     }
