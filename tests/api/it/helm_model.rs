@@ -90,7 +90,7 @@ fn compare(
 /// Helm 3 cannot roll back to the claim that the failed revision has dropped, and Helm 4 can.
 fn failed_upgrades() -> Vec<Move> {
     let migrate = hook("migrate", &[PreInstall, PreUpgrade], &[]);
-    let first = chart("1", &["settings", "data"], &[migrate.clone()]);
+    let first = chart("1", &["settings", "data"], &[migrate]);
     let convert = hook("convert", &[PreUpgrade], &[HookSucceeded]);
     let check = hook("check", &[PreUpgrade], &[HookSucceeded]);
     let reindex = hook("reindex", &[PostUpgrade], &[HookFailed]);

@@ -1,4 +1,4 @@
-//! A customer who deploys each version of the vendor's application. They stop some changes, and repeat or discard some that have failed.
+//! A customer who deploys each version of the vendor's application. They stop some changes, and repeat or discard failed ones.
 
 use super::application::vendor::{Flaw, HANGS_MS, Vendor};
 use super::coordinator::Coordinators;

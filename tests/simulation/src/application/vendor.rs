@@ -50,14 +50,14 @@ pub struct Version {
 pub struct Vendor {
     random: Random,
     published: u32,
-    delete_policies: &'static [DeletePolicy],
+    delete_policies: Vec<DeletePolicy>,
     names_hooks_by_version: bool,
 }
 
 impl Vendor {
     pub fn new(mut random: Random) -> Self {
         Vendor {
-            delete_policies: *random.pick(&DELETE_POLICIES),
+            delete_policies: random.pick(&DELETE_POLICIES).to_vec(),
             names_hooks_by_version: random.chance(300),
             published: 0,
             random,
@@ -130,7 +130,7 @@ impl Vendor {
                 false => name.to_owned(),
             },
             events: events.to_vec(),
-            delete_policies: self.delete_policies.to_vec(),
+            delete_policies: self.delete_policies.clone(),
             lasts_ms: self.random.between(500, longest_ms),
             fails: false,
         }

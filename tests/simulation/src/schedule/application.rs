@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// No faults and no hooks keep the customer busy for this long.
+/// All changes of a schedule together take far less time.
 const ENDS_WITHIN: Duration = Duration::from_secs(3_600);
 /// After the faults, this is enough for every agent to reconnect.
 const CALMS_DOWN: Duration = Duration::from_secs(40);

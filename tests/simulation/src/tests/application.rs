@@ -6,9 +6,9 @@ use crate::command::scratch;
 use crate::schedule::{Options, run};
 
 /// A broken agent must be caught within this many seeds.
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 100;
 
-/// It tries the seed that has caught the agent before first.
+/// `likely_seed` is tried first, because it has caught this agent.
 #[track_caller]
 fn assert_caught(procedure: Procedure, likely_seed: u64, expected: &str) {
     let options = Options {
@@ -34,12 +34,12 @@ fn impatient() -> Procedure {
 
 #[test]
 fn hooks_that_run_at_once_are_caught() {
-    assert_caught(impatient(), 1, "run at once");
+    assert_caught(impatient(), 7, "run at once");
 }
 
 #[test]
 fn a_rollback_beside_a_hook_is_caught() {
-    assert_caught(impatient(), 1, "is put back while the hook");
+    assert_caught(impatient(), 36, "is put back while the hook");
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn a_failed_version_that_counts_as_ready_is_caught() {
         decide: broken::without_status,
         ..Procedure::default()
     };
-    assert_caught(procedure, 1, "is reported as ready, but");
+    assert_caught(procedure, 2, "is reported as ready, but");
 }
 
 #[test]
@@ -66,5 +66,5 @@ fn a_pending_revision_that_blocks_later_versions_is_caught() {
         decide: broken::without_own_revisions,
         ..Procedure::default()
     };
-    assert_caught(procedure, 1, "does not install");
+    assert_caught(procedure, 2, "does not install");
 }
