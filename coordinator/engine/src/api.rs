@@ -136,7 +136,7 @@ impl Engine {
     }
 
     pub async fn plan(&self, caller: &str, request: PlanRequest) -> Result<PlanResponse, Problem> {
-        self.plan_with(caller, request, &[]).await
+        self.plan_with(caller, request, &[], false).await
     }
 
     /// A new version's programs may be among the `staged` artifacts, which the caller adds before it applies the file.
@@ -145,9 +145,11 @@ impl Engine {
         caller: &str,
         request: PlanRequest,
         staged: &[ArtifactRef],
+        is_reviewed: bool,
     ) -> Result<PlanResponse, Problem> {
         let mut admission = self.admission(caller);
         admission.staged = staged;
+        admission.is_reviewed = is_reviewed;
         let request = apply::installer::with_files(&admission, request)?;
         apply::describe::plan(&admission, &request).await
     }

@@ -71,5 +71,6 @@ pub fn admission<'a>(shared: &'a Arc<Shared>, caller: &'a str, notify: Notify) -
         current,
         notify,
         staged: &[],
+        is_reviewed: false,
     }
 }

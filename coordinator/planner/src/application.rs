@@ -48,6 +48,8 @@ pub struct Update {
     /// Otherwise it repeats an installation that has failed.
     pub is_installed: bool,
     pub has_file: bool,
+    /// It returns to the installed version from one that has failed and stayed.
+    pub abandons_version: bool,
     pub upgrades_quorate: bool,
     pub changes_cluster: bool,
     pub is_ready: bool,
@@ -56,6 +58,7 @@ pub struct Update {
 pub fn update(update: Update) -> Vec<Step> {
     let steps = [
         update.has_file.then_some(Step::AddArtifacts),
+        update.abandons_version.then_some(Step::RestoreImages),
         update.upgrades_quorate.then_some(Step::UpgradeQuorate),
         // That apply would wait for the broken application, which the new version may cure. The last one changes the cluster too.
         (update.changes_cluster && update.is_ready).then_some(Step::UpdateCluster),

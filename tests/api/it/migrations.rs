@@ -227,3 +227,15 @@ fn a_database_is_not_put_back_under_the_migration_of_a_chart_that_only_the_new_v
     assert_eq!(database.setting()?, "old");
     Ok(())
 }
+
+#[test]
+fn a_hook_runs_although_an_earlier_version_has_left_its_job_under_another_policy() -> Result<()> {
+    let cluster = Cluster::start()?;
+    let release = Release::new(&cluster, Helm::V4)?;
+    let events = "pre-install,pre-upgrade";
+    for policy in ["before-hook-creation", "hook-succeeded"] {
+        release.apply(&new_with(migration(events, Behavior::Completes, policy)))?;
+    }
+    assert_eq!(release.history()?, ["1 superseded", "2 deployed"]);
+    Ok(())
+}

@@ -304,6 +304,7 @@ impl<'a> Application<'a> {
         let streams = self.api.streams;
         request.answers = self.request(answers).await?;
         (request.dry_run, request.ignore_requirements) = (true, args.ignore_requirements);
+        streams.note("Checking what would change.");
         let plan = self
             .api
             .long(Client::deploy_application, request.clone())

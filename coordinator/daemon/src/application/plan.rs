@@ -107,7 +107,11 @@ impl Application {
             file => {
                 let is_staged = state.change.progress.includes(Step::AddArtifacts);
                 let staged: &[ArtifactRef] = if is_staged { &release.artifacts } else { &[] };
-                let planned = self.engine.plan_with(who, file?, staged).await?;
+                let is_reviewed = request.expected_revision != 0;
+                let planned = self
+                    .engine
+                    .plan_with(who, file?, staged, is_reviewed)
+                    .await?;
                 plan.changes.extend(planned.changes);
                 plan.warnings.extend(planned.warnings);
                 plan.refusals.extend(planned.refusals);
@@ -217,6 +221,7 @@ impl Application {
         let steps = planner::update(Update {
             is_installed: old.is_some(),
             has_file: is_new && state.draft.release.is_some(),
+            abandons_version: !is_new && applied.release.version != release.version,
             upgrades_quorate: quorate.is_some(),
             changes_cluster: applied.clone().on(release) != *applied,
             is_ready,

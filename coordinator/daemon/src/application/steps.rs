@@ -166,19 +166,20 @@ impl Application {
     async fn start(&self, step: Step, state: &State) -> Result<String, Problem> {
         let (change, release) = (&state.change, state.target()?.release);
         let who = &change.ordered_by;
+        let installed = artifacts_of(state.installed.clone());
         match step {
             Step::AddArtifacts => {
                 for (artifact, offset) in release.artifacts.iter().zip(&state.draft.offsets) {
                     self.add_artifact(who, artifact, &self.staged, *offset)
                         .await?;
                 }
+                // A pod that restarts before the charts change must not get the new code.
+                self.prefer(who, &installed, &release.artifacts).await?;
                 files::remove(&self.staged).map(|()| String::new())
             }
             Step::RestoreImages => {
-                let old = artifacts_of(state.installed.clone());
-                for artifact in replaced_archives(&old, &release.artifacts) {
-                    self.add_artifact(who, artifact, &self.staged, 0).await?;
-                }
+                let failed = [release.artifacts, artifacts_of(state.applied.clone())].concat();
+                self.prefer(who, &installed, &failed).await?;
                 Ok(String::new())
             }
             Step::UpgradeQuorate => {
@@ -212,6 +213,9 @@ impl Application {
                 if step != Step::RollBack {
                     self.leader.await_copies().await?;
                 }
+                if step == Step::UpdateApplication && change.progress.includes(Step::AddArtifacts) {
+                    self.prefer(who, &release.artifacts, &installed).await?;
+                }
                 let request = ApplyRequest {
                     plan: Some(state.request(step)?),
                     expected_revision: state.cluster.as_ref().map_or(0, |cluster| cluster.revision),
@@ -219,6 +223,22 @@ impl Application {
                 Ok(self.engine.apply(who, request).await?.operation)
             }
         }
+    }
+
+    /// Lets the `wanted` archives win where the `others` have the same tags. A restored coordinator may lack some.
+    async fn prefer(
+        &self,
+        who: &str,
+        wanted: &[ArtifactRef],
+        others: &[ArtifactRef],
+    ) -> Result<(), Problem> {
+        let held = self.held_artifacts()?;
+        for archive in replaced_archives(wanted, others) {
+            if held.contains(&archive.digest) {
+                self.add_artifact(who, archive, &self.staged, 0).await?;
+            }
+        }
+        Ok(())
     }
 
     /// An apply blames a failed chart on the node that ran Helm, and its advice is for the author of a cluster file.

@@ -411,3 +411,26 @@ async fn another_image_under_the_same_tag_changes_even_an_unchanged_chart() {
     assert_eq!(count_orders(&site.world, "preview-charts"), 1);
     assert!(!site.app.show(WHO).unwrap().has_draft);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_images_of_a_failed_version_that_has_stayed_go_with_its_discarded_draft() {
+    let site = Site::installed(0).await;
+    let request = on_any_machine("10.0.0.100");
+    assert_eq!(site.deploy(request).await.failure, None);
+    site.stage(file(1, "2.0.0-broken", "v1.33.4"))
+        .await
+        .unwrap();
+    assert_eq!(site.refusals(on_any_machine("")).await, "");
+    power_off(&site.world, &["n3"]).await;
+    let failure = site.ended().await.failure.unwrap();
+    assert_contains(&failure.next, "--discard");
+    assert_eq!(site.newest_artifact(), "2.0.0-broken");
+
+    let discard = ConfigureApplicationRequest {
+        discard: true,
+        ..Default::default()
+    };
+    site.app.configure(WHO, discard).await.unwrap();
+    assert_eq!(site.deploy(on_any_machine("")).await.failure, None);
+    assert_eq!(site.newest_artifact(), "1.0.0");
+}

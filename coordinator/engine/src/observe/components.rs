@@ -7,7 +7,7 @@ use crate::agents::AgentStates;
 use quorate_planner::model::Time;
 use quorate_proto::mask::Secrets;
 use quorate_proto::v1::{
-    Category, CheckLine, CheckName, Finding, Inventory, Manifest, MissingObject, Severity,
+    Category, CheckLine, CheckName, Finding, Inventory, Manifest, MissingObject, Problem, Severity,
 };
 use quorate_state::ClusterRecord;
 use quorate_state::disclosure::mask_finding;
@@ -107,19 +107,8 @@ pub fn addons(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<Fi
 
 /// One line for each component that is down, with the reason. It completes the phrase "waits for".
 pub fn down(lines: &[CheckLine]) -> Vec<String> {
-    let line = |(name, what)| format!("{name} to recover: {what}");
-    troubles(lines).map(line).collect()
-}
-
-/// The name of each component that is down, and what is wrong with it.
-pub fn troubles(lines: &[CheckLine]) -> impl Iterator<Item = (&str, String)> {
-    lines.iter().filter_map(|line| {
-        let finding = line
-            .finding
-            .as_ref()
-            .filter(|finding| finding.severity() == Severity::Fatal)?;
-        let problem = finding.problem.clone().unwrap_or_default();
-        let mut text = problem.what;
+    let reason = |(name, problem): (&str, Problem)| {
+        let mut text = format!("{name} to recover: {}", problem.what);
         if !problem.r#where.is_empty() {
             text += &format!(" on {}", problem.r#where);
         }
@@ -128,6 +117,19 @@ pub fn troubles(lines: &[CheckLine]) -> impl Iterator<Item = (&str, String)> {
         if !cause.is_empty() {
             text += &format!(" ({})", cause[cause.len().saturating_sub(2)..].join("; "));
         }
-        Some((finding.name.as_str(), text))
+        text
+    };
+    troubles(lines).map(reason).collect()
+}
+
+/// The name of each component that is down, and what is wrong with it.
+pub fn troubles(lines: &[CheckLine]) -> impl Iterator<Item = (&str, Problem)> {
+    let findings = lines.iter().flat_map(|line| &line.finding);
+    let fatal = findings.filter(|finding| finding.severity() == Severity::Fatal);
+    fatal.map(|finding| {
+        (
+            finding.name.as_str(),
+            finding.problem.clone().unwrap_or_default(),
+        )
     })
 }

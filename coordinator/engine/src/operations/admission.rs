@@ -28,6 +28,8 @@ pub struct Admission<'a> {
     pub notify: Notify,
     /// The artifacts that will be added between a plan and its apply.
     pub staged: &'a [ArtifactRef],
+    /// The caller has seen this plan, so it need not say again what is slow to find out.
+    pub is_reviewed: bool,
 }
 
 impl Admission<'_> {

@@ -169,12 +169,19 @@ impl<'a> Changed<'a> {
         pods.retain(|pod| is_operators(pod) && pod.spec.restart_policy == RestartPolicy::Always);
         for pod in pods {
             let owners = self.owners.of(api, &pod.metadata).await?;
+            // An operator may stop the old pod long before it creates the new one.
+            let deleted = pod.metadata.deletion_timestamp.as_ref();
+            let deleted = deleted.and_then(|time| time.parse().ok());
+            let touched = pod.metadata.creation_timestamp.max(deleted);
             let is_of_change = |addon: &ChangedAddon| {
-                !addon.custom.is_disjoint(&owners)
-                    && pod.metadata.creation_timestamp >= addon.changed_at
+                !addon.custom.is_disjoint(&owners) && touched >= addon.changed_at
             };
             if !self.addons.iter().any(is_of_change) {
                 continue;
+            }
+            if pod.metadata.is_terminating() {
+                let what = format!("pod {} is stopping", pod.metadata.qualified_name());
+                return Ok(Some(Problem::new(Code::RolloutIncomplete, what)));
             }
             let health = read_pods(api, &[pod]).await?.pop();
             let Some(pod) = health.filter(|pod| pod.state != State::Ready) else {
@@ -199,13 +206,14 @@ impl<'a> Changed<'a> {
         &mut self,
         api: &mut Api,
         seen: &WorkloadStatus,
+        lost: &[&str],
     ) -> Result<Option<Problem>, Problem> {
         for (workload, rollout) in seen {
             let mut addons = self.addons.iter();
             if addons.any(|addon| addon.workloads.contains(workload))
                 && self
                     .images
-                    .restart_if_outdated(api, workload, rollout)
+                    .restart_if_outdated(api, workload, rollout, lost)
                     .await?
             {
                 let what = format!("{workload} is being restarted");

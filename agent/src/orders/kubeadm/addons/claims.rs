@@ -82,8 +82,8 @@ impl Claim {
         format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}")
     }
 
-    /// Whether an object of a chart has made this claim, and now asks for another class.
-    pub fn is_corrected_by(&self, object: &Value) -> bool {
+    /// Whether an object of a chart has made this claim. One of the same name that a person has made does not count.
+    pub fn comes_from(&self, object: &Value) -> bool {
         let Metadata {
             namespace,
             name,
@@ -97,17 +97,18 @@ impl Claim {
         // A StatefulSet copies its selector to the claims that it creates.
         let selector = object["spec"]["selector"]["matchLabels"].as_object();
         let mut selector = selector.into_iter().flatten();
-        let is_selected = selector.all(|(key, value)| value == labels.text(key));
+        let is_selected = selector.any(|(key, value)| value == labels.text(key));
         let creates = |template: &Claim| {
             let prefix = format!("{}-{}-", template.metadata.name, wanted.metadata.name);
             let ordinal = name.strip_prefix(&prefix);
             is_selected && ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
         };
         let templates = array(&object["spec"]["volumeClaimTemplates"]).iter();
-        let template = templates.cloned().map(Claim::from).find(creates);
-        let source = if is_this { Some(wanted) } else { template };
-        objects::namespace(object) == Some(namespace.as_str())
-            && source.is_some_and(|source| source.class() != self.class())
+        let is_created = templates
+            .cloned()
+            .map(Claim::from)
+            .any(|template| creates(&template));
+        objects::namespace(object) == Some(namespace.as_str()) && (is_this || is_created)
     }
 
     /// Does nothing if the claim has changed since it was read, as by getting a volume.
@@ -140,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_claim_that_the_chart_has_made_and_corrects_is_replaced() {
+    fn only_a_claim_that_the_chart_has_made_is_replaced() {
         let claim = |name: &str, class: &str, marks: Value| {
             let mut metadata = marks;
             metadata["name"] = json!(name);
@@ -158,13 +159,12 @@ mod tests {
         for (live, object, expected) in [
             (claim("files", "gp2", of_helm()), &files, true),
             (claim("files", "gp2", json!({})), &files, false),
-            (claim("files", "disks", of_helm()), &files, false),
             (claim("data-db-0", "gp2", of_set()), &set, true),
             (claim("data-db-0", "gp2", json!({})), &set, false),
-            (claim("data-db-0", "disks", of_set()), &set, false),
+            (claim("data-db-old", "gp2", of_set()), &set, false),
         ] {
-            let is_corrected = Claim::from(live.clone()).is_corrected_by(object);
-            assert_eq!(is_corrected, expected, "{live}");
+            let is_own = Claim::from(live.clone()).comes_from(object);
+            assert_eq!(is_own, expected, "{live}");
         }
     }
 

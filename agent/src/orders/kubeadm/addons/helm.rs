@@ -248,14 +248,23 @@ impl<'a> Release<'a> {
             return Ok(Some(next.objects));
         }
         // A dry run refuses a kind whose CRD the upgrade has yet to apply, and a release with a pending revision.
-        let template = program
-            .template(api, &[self.revisions.release, &program.archive])
-            .await?
-            .arg("--no-hooks")
-            .args(installed.iter().flat_map(program::api_version_flags));
-        let output = template.run().await?;
-        let objects = objects::read_in(&output.stdout, self.revisions.namespace);
-        Ok(output.success().then_some(objects))
+        // As an upgrade, a chart fails if it looks its passwords up in the cluster.
+        for as_upgrade in [Some("--is-upgrade"), None] {
+            let template = program
+                .template(api, &[self.revisions.release, &program.archive])
+                .await?
+                .arg("--no-hooks")
+                .args(as_upgrade)
+                .args(installed.iter().flat_map(program::api_version_flags));
+            let output = template.run().await?;
+            if output.success() {
+                return Ok(Some(objects::read_in(
+                    &output.stdout,
+                    self.revisions.namespace,
+                )));
+            }
+        }
+        Ok(None)
     }
 
     async fn roll_back(
@@ -342,10 +351,12 @@ impl<'a> Release<'a> {
     ) -> Result<Vec<Override>, Problem> {
         let finishes_rollback = command == Command::UpgradeWithoutHooks;
         let is_near = |claim: &claims::Claim| claim.metadata.namespace == self.revisions.namespace;
-        if !finishes_rollback && !claims::all(api).await?.iter().any(is_near) {
+        let has_hooks = !self.revisions.newest_content(api).await?.hooks.is_empty();
+        if !finishes_rollback && !has_hooks && !claims::all(api).await?.iter().any(is_near) {
             return Ok(Vec::new());
         }
         let next = self.dry_run(program, command).await?;
+        leftovers::delete_ended_namesakes(api, &next).await?;
         leftovers::delete_unservable_claims(api, &next).await?;
         let mut overrides = one_way::grown_claims(api, &next.objects).await?;
         for Override { object, .. } in &overrides {
@@ -443,6 +454,9 @@ impl<'a> Release<'a> {
             "annotations": {objects::RELEASE_NAME: release, "meta.helm.sh/release-namespace": namespace},
         }});
         let mut all = self.definitions(api, None).await?;
+        for definition in all.iter_mut().filter(|object| object["kind"] == crds::KIND) {
+            crds::mark(definition, release);
+        }
         for mut object in objects::read_in(&manifest, namespace) {
             crate::kubeadm::documents::merge(&mut object, &marks);
             all.push(object);

@@ -139,7 +139,11 @@ impl<'a> AddonWaiter<'a> {
             return Ok(pending_job);
         }
         self.report_readiness(&seen);
-        if let Some(restart) = self.changed.restart_outdated(&mut self.api, &seen).await? {
+        if let Some(restart) = self
+            .changed
+            .restart_outdated(&mut self.api, &seen, &lost)
+            .await?
+        {
             self.rolled_out = None;
             return Ok(Some(restart));
         }

@@ -50,7 +50,9 @@ pub async fn plan(
     let pending_settings = pending_settings::of(record, facts, &lines);
     warnings.extend(pending_settings.iter().map(|it| it.message.clone()));
     let troubles = components::troubles(&lines);
-    warnings.extend(troubles.map(|(_, what)| format!("the cluster is not healthy: {what}")));
+    warnings.extend(
+        troubles.map(|(_, problem)| format!("the cluster is not healthy: {}", problem.what)),
+    );
     let new_platform = |node: &SpecNode| {
         let name = &node.config.name;
         let known = desired.node(&NodeName(name.clone()))?;

@@ -18,7 +18,8 @@ use quorate_proto::v1::{
 use quorate_spec::charts;
 use quorate_state::{ClusterRecord, desired};
 
-const SECONDS_PER_CHART: u32 = 30;
+/// Half of what the command line waits for a plan.
+const TIMEOUT_SECONDS: u32 = 90;
 /// An order that is not stored needs no digest of what it lacks.
 const WITHHELD: &str = "preview";
 
@@ -32,7 +33,8 @@ impl Dropped {
     pub async fn find(admission: &Admission<'_>, proposal: &Proposal) -> Self {
         let mut dropped = Dropped::default();
         // Which charts differ would confirm a viewer's guess.
-        let is_asked = !proposal.restores
+        let is_asked = !admission.is_reviewed
+            && !proposal.restores
             && proposal.refusals.is_empty()
             && !viewers::is_viewer(admission.caller);
         let Some(stored) = proposal.base.as_ref().filter(|_| is_asked) else {
@@ -120,8 +122,7 @@ async fn preview(
             ..ApplyManifests::default()
         }),
     });
-    let seconds = SECONDS_PER_CHART * (manifests.len() as u32 + 1);
-    let order = orders::standalone(shared, record, via, seconds, action);
+    let order = orders::standalone(shared, record, via, TIMEOUT_SECONDS, action);
     let material = JoinMaterial {
         withheld: Some(Withheld {
             manifests,

@@ -25,8 +25,10 @@ const MAX_DEPTH: usize = 10;
 const ESTABLISHED_WITHIN: Duration = Duration::from_secs(60);
 /// How long before a release's first revision Helm creates its definitions.
 const CREATED_WITHIN: Duration = Duration::from_secs(120);
-/// Writing it makes quorate one of the managers of a definition that Helm has created.
-const UPDATED_MARK: &str = "quorate.dev/updated";
+/// The release for which quorate has updated a definition or put it back.
+const RELEASE_MARK: &str = "quorate.dev/release";
+/// Helm creates a definition as one of these managers, and a repair as the other.
+const SHARED_MANAGERS: [&str; 2] = ["helm", "quorate"];
 /// An API server uses a new schema shortly after it has stored it, and no status says when.
 const SCHEMA_DELAY: Duration = Duration::from_secs(1);
 
@@ -115,7 +117,8 @@ pub async fn apply(
             // It has come from a later version of this chart or of another.
             Some(live) if lacks(wanted, &live) && !lacks(&live, wanted) => continue,
             Some(live) => {
-                let patch = update(&live, wanted);
+                let mut patch = update(&live, wanted);
+                mark(&mut patch, release);
                 let patched = api.merge(&format!("{path}{query}"), &patch).await;
                 let patched = patched.map_err(|problem| refused(name, problem))?;
                 if patched.is_some_and(|new| new["spec"] == live["spec"]) {
@@ -165,15 +168,17 @@ impl Owner<'_> {
         let metadata = Object::from(live.clone()).metadata;
         let own_manager = self.manager();
         let entries = array(&live["metadata"]["managedFields"]);
-        let has_written = entries.iter().any(|entry| entry["manager"] == own_manager);
+        let is_marked = metadata.annotations.text(RELEASE_MARK) == self.release;
         // Helm does not mark the definitions that it creates, so only their age tells which release they came with.
         let times = metadata.creation_timestamp.zip(self.installed);
         let came_with_release = times.is_some_and(|(created, installed)| {
             installed.duration_since(created).unsigned_abs() < CREATED_WITHIN
         });
         let is_own = |entry: &Value| {
-            entry["manager"] == own_manager
-                || (entry["manager"] == "helm" && (has_written || came_with_release))
+            let manager = entry["manager"].as_str().unwrap_or_default();
+            manager == own_manager
+                || (is_marked && SHARED_MANAGERS.contains(&manager))
+                || (came_with_release && manager == "helm")
         };
         let writes_versions =
             |entry: &&Value| entry["fieldsV1"]["f:spec"].get("f:versions").is_some();
@@ -181,6 +186,10 @@ impl Owner<'_> {
         release.is_none_or(|release| release == self.release)
             && entries.iter().filter(writes_versions).all(is_own)
     }
+}
+
+pub fn mark(definition: &mut Value, release: &str) {
+    definition["metadata"]["annotations"][RELEASE_MARK] = json!(release);
 }
 
 fn update(live: &Value, wanted: &Value) -> Value {
@@ -191,7 +200,6 @@ fn update(live: &Value, wanted: &Value) -> Value {
             patch["metadata"][field] = wanted["metadata"][field].clone();
         }
     }
-    patch["metadata"]["annotations"][UPDATED_MARK] = json!("true");
     // A controller has replaced the chart's placeholder.
     const CA: &str = "/spec/conversion/webhook/clientConfig/caBundle";
     if let Some((placeholder, ca)) = patch.pointer_mut(CA).zip(live.pointer(CA)) {
@@ -288,5 +296,19 @@ mod tests {
             };
             assert_eq!(owner.manages(&live), expected, "{installed:?}");
         }
+    }
+
+    #[test]
+    fn a_definition_that_a_repair_has_put_back_still_belongs_to_its_release() {
+        let fields = json!({"f:spec": {"f:versions": {}}});
+        let mut live =
+            json!({"metadata": {"managedFields": [{"manager": "quorate", "fieldsV1": fields}]}});
+        let owner = Owner {
+            release: "app",
+            installed: None,
+        };
+        assert!(!owner.manages(&live));
+        mark(&mut live, "app");
+        assert!(owner.manages(&live));
     }
 }

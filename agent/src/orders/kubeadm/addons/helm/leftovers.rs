@@ -30,6 +30,18 @@ pub async fn delete_hooks(api: &mut Api, content: &Content) -> Result<(), Proble
     Ok(())
 }
 
+/// Deletes the ended Jobs whose names the hooks of `next` need. An earlier version may have left them under another policy.
+pub async fn delete_ended_namesakes(api: &mut Api, next: &Content) -> Result<(), Problem> {
+    for hook in next.hooks.iter().filter(|hook| !hooks::is_replaced(hook)) {
+        if let Some(job) = Job::from_object(hook)
+            && [Phase::Done, Phase::Failed].contains(&job.observe(api).await?.phase)
+        {
+            delete(api, hook, Dependents::Delete).await?;
+        }
+    }
+    Ok(())
+}
+
 /// The ordinary Jobs that have failed. Helm creates one again only once it is deleted.
 pub async fn failed_jobs<'a>(
     api: &mut Api,
@@ -53,14 +65,10 @@ pub async fn delete_all(api: &mut Api, objects: Vec<&Value>) -> Result<(), Probl
     Ok(())
 }
 
-/// Deletes the claims that nothing can serve and to which `next` gives another class, because a claim's class cannot be corrected.
+/// Deletes the claims of `next` that exist and that nothing can serve, because a claim cannot be corrected.
 pub async fn delete_unservable_claims(api: &mut Api, next: &Content) -> Result<(), Problem> {
     for claim in claims::unservable(api).await? {
-        if next
-            .objects
-            .iter()
-            .any(|object| claim.is_corrected_by(object))
-        {
+        if next.objects.iter().any(|object| claim.comes_from(object)) {
             claim.delete(api).await?;
             await_gone(api, &claim.path(), &claim.metadata.uid).await?;
         }

@@ -11,7 +11,7 @@ use crate::kube::health::{blames_dependency, quote_output};
 use crate::net::http::authority;
 use crate::orders::install::binaries;
 use quorate_proto::helm::Helm;
-use quorate_proto::v1::{ApplyManifests, Chart, Code, Problem};
+use quorate_proto::v1::{ApplyManifests, ArtifactRef, Chart, Code, Problem};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -61,9 +61,7 @@ impl Program {
             Problem::new(Code::ManifestsRefused, "the artifacts have no helm binary")
                 .next("quorate artifacts pull -f FILE")
         })?;
-        // /run does not allow programs to be executed.
-        let helm = context.paths.state().join("helm");
-        binaries::copy(&context.artifacts.fetch(artifact).await?, &helm)?;
+        let helm = install(context, artifact).await?;
         let (host, port) = local_endpoint(&context.paths)?;
         let kubeconfig = context.paths.kubernetes("admin.conf");
         let mut program = Program {
@@ -149,6 +147,19 @@ impl Drop for Program {
             tracing::warn!(%problem, "cannot delete Helm's files");
         }
     }
+}
+
+/// Copies the binary once for each artifact. /run does not allow programs to be executed.
+async fn install(context: &Context, artifact: &ArtifactRef) -> Result<PathBuf, Problem> {
+    let helm = context.paths.state().join("helm");
+    let origin_file = files::with_suffix(&helm, ".origin");
+    let origin = format!("{} {}", artifact.name, artifact.digest);
+    if !helm.exists() || files::text_or_empty(&origin_file) != origin {
+        files::remove(&origin_file)?;
+        binaries::copy(&context.artifacts.fetch(artifact).await?, &helm)?;
+        files::write_atomic(&origin_file, origin.as_bytes(), 0o644)?;
+    }
+    Ok(helm)
 }
 
 /// The flags that tell [`Program::template`] that the cluster serves the object's kind.
