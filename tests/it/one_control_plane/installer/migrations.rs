@@ -141,9 +141,7 @@ fn loses_power_in_a_hook(customer: &Customer) -> Result<()> {
 
 fn runs_a_replaced_image(customer: &Customer) -> Result<()> {
     let file = "/root/settings.yaml";
-    customer
-        .machine
-        .write(file, "migration: null".to_owned(), 0o600)?;
+    customer.machine.write(file, "migration: null", 0o600)?;
     let flags = format!("--values {file} --yes");
     ensure_says(&customer.runs(Release::Retagged, &flags)?, 0, &["is ready"])?;
     customer.sees(RETAGGED, &[NOTE])?;
