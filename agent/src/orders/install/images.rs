@@ -35,6 +35,9 @@ const REMOVE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The kubelet's garbage collection skips images with this label, from containerd 1.6.22 and 1.7.3.
 const PINNED: &str = "io.cri-containerd.pinned=pinned";
 const UNPINNED: &str = "io.cri-containerd.pinned=";
+/// containerd lists an image under its ID only when it meets a tag without this label, and an import keeps the labels of a tag.
+/// Without that entry, nothing would know the image of a running container once the tag has moved again.
+const UNSEEN: &str = "io.cri-containerd.image=";
 /// An import needs room for the download, containerd's copy and the unpacked layers.
 const BYTES_PER_ARCHIVE_BYTE: u64 = 5;
 
@@ -231,6 +234,10 @@ pub async fn ensure_imported(
                 "{tag} is now {digest}; running containers keep the old image until they restart"
             ));
             replaced.push(tag.as_str());
+            // A pushed image must go once its tag has moved on, to make room for the next push.
+            if !pushed {
+                ctr(&["images", "label", tag, UNSEEN]).ok().await?;
+            }
         }
         ctr(&["images", "label", tag, PINNED]).ok().await?;
         imports.insert(tag.clone(), Imported::new(archive, &digest, pushed));
