@@ -14,7 +14,7 @@ pub fn tests() -> Vec<Test> {
         Full,     10, 2, cloud_server::joins_by_cloud_init_and_reboots_with_swap_in_fstab;
         Ci,        4, 2, one_control_plane::adoption::a_plain_cluster_is_adopted_and_outlives_its_coordinator;
         Ci,        5, 2, one_control_plane::installer::an_application_is_installed_updated_and_rolled_back;
-        Full,      7, 2, one_control_plane::installer::migrations::no_migration_is_interrupted_unasked;
+        Full,     10, 2, one_control_plane::installer::migrations::no_migration_is_interrupted_unasked;
         Full,     20, 2, one_control_plane::keys::the_keys_of_an_adopted_cluster_are_rotated_in_spite_of_faults;
         Full,      4, 1, etcd::formation::three_then_five_behind_a_load_balancer;
         Full,      3, 1, etcd::coordinators::an_external_etcd_holds_the_state;

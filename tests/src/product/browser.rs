@@ -144,10 +144,10 @@ impl Browser {
             let mut files = std::fs::read_dir(self.folder.path().join("downloads"))?
                 .flatten()
                 .map(|it| it.path());
-            Ok(files
-                .find(|it| it.to_string_lossy().ends_with(suffix))
-                .map(std::fs::read)
-                .transpose()?)
+            let file = files.find(|path| path.to_string_lossy().ends_with(suffix));
+            let content = file.map(std::fs::read).transpose()?;
+            // An empty file may stand under the name until Chromium renames the finished one to it.
+            Ok(content.filter(|content| !content.is_empty()))
         })
     }
 
