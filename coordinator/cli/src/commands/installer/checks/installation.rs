@@ -22,7 +22,7 @@ pub enum Origin {
     Manifest,
     /// Helm updates and deletes it with its release.
     Template,
-    /// Helm creates it anew for each of its events.
+    /// Helm creates it again for each of its events.
     Hook,
     /// A definition in a chart's `crds` directory.
     CrdsDirectory,
