@@ -1,6 +1,7 @@
 //! A small client for the Kubernetes API server of this node, and the objects and kubeconfig files that the agent reads and changes.
 
 pub mod api;
+pub mod claims;
 pub mod endpoint;
 pub mod evictions;
 pub mod health;

@@ -212,6 +212,20 @@ impl Api {
         Err(Problem::new(Code::ApiRefused, "the list cannot be read to its end").at(path))
     }
 
+    /// Like [`Api::list`], where an empty list has consequences: it never reads a cache, and any answer but a whole list is an error.
+    pub async fn list_strictly<T: From<Value>>(&mut self, path: &str) -> Result<Vec<T>, Problem> {
+        #[derive(serde::Deserialize)]
+        #[serde(from = "Value", bound = "T: From<Value>")]
+        struct Item<T>(T);
+        impl<T: From<Value>> From<Value> for Item<T> {
+            fn from(json: Value) -> Self {
+                Item(json.into())
+            }
+        }
+        let items: Vec<Item<T>> = self.skim(path).await?;
+        Ok(items.into_iter().map(|item| item.0).collect())
+    }
+
     /// The items of one response, and the token for the next page, which is empty after the last one.
     pub async fn page<T: From<Value>>(&mut self, path: &str) -> Result<(Vec<T>, String), Problem> {
         let mut page: Value = self.get_or_empty(path).await?;
@@ -329,6 +343,18 @@ impl Api {
     ) -> Result<bool, Problem> {
         let answer = self.send(Method::DELETE, path, options).await?;
         Ok(object_unless(&[404, 409], path, answer)?.is_some())
+    }
+
+    /// Returns false if the object is gone, or has changed since it was read.
+    pub async fn delete_unless_changed(
+        &mut self,
+        path: &str,
+        read: &Metadata,
+    ) -> Result<bool, Problem> {
+        let unchanged =
+            serde_json::json!({"uid": read.uid, "resourceVersion": read.resource_version});
+        self.delete_with_options(path, &serde_json::json!({"preconditions": unchanged}))
+            .await
     }
 
     async fn send(

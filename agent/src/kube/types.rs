@@ -3,7 +3,7 @@
 
 use crate::json::{StringMap, Verbatim, lenient_structs};
 use jiff::Timestamp;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 lenient_structs! {
@@ -132,13 +132,28 @@ lenient_structs! {
         finished_at: Option<Timestamp>,
     }
     struct Event { r#type: String, reason: String, message: String, last_timestamp: Option<Timestamp> }
-    struct VolumeClaim { spec: VolumeClaimSpec }
-    struct VolumeClaimSpec { volume_name: String, storage_class_name: Option<String> }
-    struct PersistentVolume { metadata: Metadata, spec: PersistentVolumeSpec }
+    struct VolumeClaim { metadata: Metadata, spec: VolumeClaimSpec, status: StorageStatus }
+    struct VolumeClaimSpec {
+        volume_name: String,
+        storage_class_name: Option<String>,
+        access_modes: Vec<String>,
+        volume_mode: VolumeMode,
+        resources: Resources,
+        selector: Option<Value>,
+        data_source: Option<Value>,
+        data_source_ref: Option<Value>,
+    }
+    struct Resources { requests: StringMap }
+    struct StorageStatus { phase: StoragePhase }
+    struct StorageClass { metadata: Metadata, provisioner: String, reclaim_policy: ReclaimPolicy, volume_binding_mode: String }
+    struct PersistentVolume { metadata: Metadata, spec: PersistentVolumeSpec, status: StorageStatus }
     struct PersistentVolumeSpec {
         claim_ref: Metadata,
         storage_class_name: String,
         access_modes: Vec<String>,
+        capacity: StringMap,
+        volume_mode: VolumeMode,
+        persistent_volume_reclaim_policy: ReclaimPolicy,
         host_path: Option<HostPath>,
         local: Option<HostPath>,
         node_affinity: VolumeAffinity,
@@ -259,6 +274,32 @@ pub enum Phase {
     Failed,
     #[default]
     Unfinished,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+pub enum VolumeMode {
+    #[default]
+    Filesystem,
+    Block,
+}
+
+/// The deprecated policy Recycle counts as Retain.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+pub enum ReclaimPolicy {
+    Delete,
+    #[default]
+    Retain,
+}
+
+/// Of a claim or a volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+pub enum StoragePhase {
+    Bound,
+    /// A volume fails if nothing can apply its policy after its release.
+    #[serde(alias = "Failed")]
+    Released,
+    #[default]
+    Other,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -405,15 +446,24 @@ impl PersistentVolume {
         self.is_pinned() || self.spec.host_path.is_some() || self.spec.local.is_some()
     }
 
-    /// Whether its pods can run on one node only. CSI drivers for local disks say so with a topology key of their own.
+    /// Whether its pods can run on one node only.
     pub fn is_pinned(&self) -> bool {
-        let names_node = |it: &Requirement| {
+        self.node_label().is_some()
+    }
+
+    /// The key and the value of the label that names its only node. CSI drivers for local disks have a topology key of their own.
+    pub fn node_label(&self) -> Option<(&str, &str)> {
+        let names_node = |it: &&Requirement| {
             let key = it.key.rsplit('/').next().unwrap_or_default();
             ["hostname", "node", "nodename", "nodeid"].contains(&key)
                 && it.operator == Operator::In
                 && it.values.len() == 1
         };
-        matches!(&self.spec.node_affinity.required.node_selector_terms[..], [only] if only.match_expressions.iter().any(names_node))
+        let [only] = &self.spec.node_affinity.required.node_selector_terms[..] else {
+            return None;
+        };
+        let label = only.match_expressions.iter().find(names_node)?;
+        Some((&label.key, label.values.first()?))
     }
 
     pub fn is_shared(&self) -> bool {

@@ -6,7 +6,7 @@ use crate::kube::api::Api;
 use crate::kube::health::{fragile, nodes};
 use crate::paths::Paths;
 use quorate_proto::v1::{
-    CheckName, Code, Finding, FragileWorkloads, KubeNode, KubeView, Markers, Problem,
+    CheckName, Claim, ClaimPhase, Code, Finding, KubeNode, KubeView, Markers, Problem, StorageView,
 };
 use std::time::Duration;
 use tokio::time::Instant;
@@ -18,6 +18,10 @@ const REST_PER_OBJECT: Duration = Duration::from_millis(300);
 const MAX_REST_WHILE_STUCK: Duration = Duration::from_secs(30);
 /// A single failure is routine while an API server restarts.
 const FAILURES_TOLERATED: u32 = 1;
+/// A pod gets its node a few seconds after its claim is bound.
+const USERS_FOLLOW_WITHIN: Duration = Duration::from_secs(4);
+/// How many times shorter the rest is after claims have changed.
+const HASTE: u32 = 10;
 
 type Reading<T> = Result<(T, usize), Problem>;
 
@@ -28,6 +32,7 @@ struct Listing<T> {
     problem: Option<Problem>,
     task: Option<AbortOnDropHandle<Reading<T>>>,
     due: Option<Instant>,
+    rest: Duration,
 }
 
 impl<T: Send + 'static> Listing<T> {
@@ -49,6 +54,7 @@ impl<T: Send + 'static> Listing<T> {
                 }
             }
             self.due = Some(Instant::now() + rest);
+            self.rest = rest;
         }
         if self.task.is_none() && self.due.is_none_or(|due| due <= Instant::now()) {
             self.task = Some(AbortOnDropHandle::new(tokio::spawn(read)));
@@ -61,11 +67,13 @@ pub struct Listings {
     nodes: Vec<KubeNode>,
     pressures: Listing<Vec<Finding>>,
     stuck_pods: Listing<Vec<Finding>>,
-    fragile: Listing<Vec<FragileWorkloads>>,
+    fragile: Listing<fragile::Workloads>,
+    /// The claims that were bound when their users were last due.
+    bound: Vec<Claim>,
 }
 
 impl Listings {
-    /// Fills in the view of a control plane that has joined, and the fragile workloads if it reports on storage.
+    /// Fills in the view of a control plane that has joined, and the fragile workloads and the users of claims if it reports on storage.
     pub async fn fill(&mut self, paths: &Paths, markers: &Markers, view: Option<&mut KubeView>) {
         let Some(view) = view.filter(|view| view.nodes_known && !markers.finished.is_empty())
         else {
@@ -91,12 +99,9 @@ impl Listings {
                 .due
                 .min(Some(Instant::now() + MAX_REST_WHILE_STUCK));
         }
-        if let Some(storage) = &mut view.storage {
-            let (own, nodes) = (paths.clone(), self.nodes.clone());
-            self.fragile
-                .advance(async move { fragile::read(&mut Api::new(&own)?, &nodes).await })
-                .await;
-            storage.fragile.clone_from(&self.fragile.last);
+        match &mut view.storage {
+            Some(storage) => self.fill_storage(paths, storage).await,
+            None => self.fragile = Listing::default(),
         }
         match self
             .pressures
@@ -118,6 +123,34 @@ impl Listings {
                 view.own_components
                     .push(warning(CheckName::Components, problem));
             }
+        }
+    }
+
+    async fn fill_storage(&mut self, paths: &Paths, storage: &mut StorageView) {
+        let (own, nodes) = (paths.clone(), self.nodes.clone());
+        self.fragile
+            .advance(async move { fragile::read(&mut Api::new(&own)?, &nodes).await })
+            .await;
+        storage.fragile.clone_from(&self.fragile.last.fragile);
+        if self.fragile.problem.is_none() {
+            storage.users.clone_from(&self.fragile.last.users);
+        }
+        // A reading that is under way may have missed the change.
+        let Some(listing) = storage
+            .claims
+            .as_ref()
+            .filter(|_| self.fragile.task.is_none())
+        else {
+            return;
+        };
+        let bound = listing
+            .claims
+            .iter()
+            .filter(|claim| claim.phase() == ClaimPhase::Bound);
+        if !bound.clone().eq(&self.bound) {
+            self.bound = bound.cloned().collect();
+            let soon = Instant::now() + USERS_FOLLOW_WITHIN.max(self.fragile.rest / HASTE);
+            self.fragile.due = self.fragile.due.min(Some(soon));
         }
     }
 }

@@ -1,5 +1,7 @@
-//! Ceph, on the one control plane that the coordinator asks. It takes seconds to read, so that happens in the
+//! Ceph and the volume claims, on the one control plane that the coordinator asks. Ceph takes seconds to read, so that happens in the
 //! background, and a report carries the last result.
+
+mod claims;
 
 use crate::ceph::state::State;
 use crate::ceph::toolbox::Rook;
@@ -19,9 +21,10 @@ const INTERVAL_WHILE_CHANGING: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub struct StorageCache {
     watch: StorageWatch,
-    last: Option<StorageView>,
-    task: Option<AbortOnDropHandle<StorageView>>,
+    last: Option<CephView>,
+    task: Option<AbortOnDropHandle<Option<CephView>>>,
     due: Option<Instant>,
+    claims: claims::ClaimCache,
 }
 
 impl StorageCache {
@@ -42,24 +45,24 @@ impl StorageCache {
             };
         }
         if let Some(task) = self.task.take_if(|it| it.is_finished()) {
-            self.last = task.await.ok();
+            self.last = task.await.ok().flatten();
             self.due = Some(Instant::now() + self.interval(&view.nodes));
         }
         if self.task.is_none() && self.due.is_none_or(|it| it <= Instant::now()) {
             let reading = read(paths.clone(), watch.clone());
             self.task = Some(AbortOnDropHandle::new(tokio::spawn(reading)));
         }
-        view.storage.clone_from(&self.last);
+        view.storage = Some(StorageView {
+            ceph: self.last.clone(),
+            claims: self.claims.current(paths, &view.nodes).await,
+            ..StorageView::default()
+        });
     }
 
-    /// After an order that may have tidied Ceph.
+    /// After an order that may have changed claims or tidied Ceph.
     pub fn invalidate(&mut self) {
-        if let Some(ceph) = self
-            .last
-            .as_mut()
-            .and_then(|it| it.ceph.as_mut())
-            .filter(|it| it.untidy)
-        {
+        self.claims.invalidate();
+        if let Some(ceph) = self.last.as_mut().filter(|it| it.untidy) {
             (ceph.untidy, self.task, self.due) = (false, None, None);
         }
     }
@@ -71,7 +74,7 @@ impl StorageCache {
                 && ceph.clean_placement_groups == ceph.placement_groups
                 && osds.all(|it| !it.noout)
         };
-        let ceph = self.last.as_ref().and_then(|it| it.ceph.as_ref());
+        let ceph = self.last.as_ref();
         match ceph.is_none_or(|it| is_calm(it) && nodes.iter().all(|it| it.ready)) {
             true => INTERVAL_WHILE_CALM,
             false => INTERVAL_WHILE_CHANGING,
@@ -79,14 +82,10 @@ impl StorageCache {
     }
 }
 
-async fn read(paths: Paths, watch: StorageWatch) -> StorageView {
-    let ceph = match watch.rook_namespace.as_str() {
+async fn read(paths: Paths, watch: StorageWatch) -> Option<CephView> {
+    match watch.rook_namespace.as_str() {
         "" => None,
         namespace => Some(ceph(&paths, namespace).await.unwrap_or_else(view::unknown)),
-    };
-    StorageView {
-        ceph,
-        fragile: Vec::new(),
     }
 }
 

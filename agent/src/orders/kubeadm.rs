@@ -3,6 +3,7 @@
 pub mod addons;
 pub mod adoption;
 pub mod approve_csrs;
+pub mod claims;
 pub mod cleanup;
 pub mod control_plane;
 pub mod endpoint;

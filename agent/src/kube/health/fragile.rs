@@ -1,27 +1,39 @@
-//! Finds the workloads that would not survive the loss of one node.
+//! Finds the workloads that would not survive the loss of one node, and in the same list of pods the users of each volume claim.
 
 use crate::kube::api::{Api, cached};
+use crate::kube::claims::objects::ephemeral_claim;
 use crate::kube::types::{ClaimSource, Metadata, PersistentVolume};
-use quorate_proto::v1::{FragileWorkloads, Fragility, KubeNode, Problem};
+use quorate_proto::v1::{ClaimUser, ClaimUsers, FragileWorkloads, Fragility, KubeNode, Problem};
+use quorate_proto::volumes::MAX_CLAIMS;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MAX_NAMES: usize = 100;
+/// More would not fit into a report.
+const MAX_USERS: usize = 2 * MAX_CLAIMS;
+/// Velero's annotation. It lists the names of a pod's volumes, with commas between them.
+const EXCLUDED: &str = "backup.velero.io/backup-volumes-excludes";
 
 const UNFINISHED: &str =
     "/api/v1/pods?fieldSelector=status.phase%21%3DSucceeded,status.phase%21%3DFailed";
 
+#[derive(Default)]
+pub struct Workloads {
+    pub fragile: Vec<FragileWorkloads>,
+    /// `None`: unknown.
+    pub users: Option<ClaimUsers>,
+}
+
 /// Also returns how many objects it has read.
-pub async fn read(
-    api: &mut Api,
-    nodes: &[KubeNode],
-) -> Result<(Vec<FragileWorkloads>, usize), Problem> {
+pub async fn read(api: &mut Api, nodes: &[KubeNode]) -> Result<(Workloads, usize), Problem> {
     let volumes: Vec<PersistentVolume> = api.list(&cached("/api/v1/persistentvolumes")).await?;
     let replicas: Vec<Replica> = api.skim(UNFINISHED).await?;
-    Ok((
-        find(&replicas, &volumes, nodes),
-        replicas.len() + volumes.len(),
-    ))
+    let workloads = Workloads {
+        fragile: find(&replicas, &volumes, nodes),
+        users: users(&replicas),
+    };
+    Ok((workloads, replicas.len() + volumes.len()))
 }
 
 #[derive(Deserialize)]
@@ -40,50 +52,95 @@ struct Placement {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Volume {
+    #[serde(default)]
+    name: String,
     persistent_volume_claim: Option<ClaimSource>,
+    ephemeral: Option<IgnoredAny>,
 }
 
 /// The little that matters of a pod, because a cluster has thousands.
 #[derive(Deserialize)]
 #[serde(from = "Pod")]
 struct Replica {
+    name: String,
     /// `None` if the pod is no replica of anything that should move.
     workload: Option<String>,
+    /// DNS and Ceph are judged as parts of the cluster.
+    is_part_of_cluster: bool,
+    is_terminating: bool,
     node: String,
+    mounts: Vec<Mount>,
+}
+
+struct Mount {
     /// As `NAMESPACE/NAME`.
-    claims: Vec<String>,
+    claim: String,
+    /// The claim is deleted with the pod.
+    is_ephemeral: bool,
+    is_excluded: bool,
 }
 
 impl From<Pod> for Replica {
     fn from(pod: Pod) -> Self {
-        let claims = pod
-            .spec
-            .volumes
-            .iter()
-            .flat_map(|it| &it.persistent_volume_claim);
+        let labels = &pod.metadata.labels;
+        let mounts = pod.spec.volumes.iter();
         Replica {
             workload: workload(&pod),
-            claims: claims
-                .map(|it| format!("{}/{}", pod.metadata.namespace, it.claim_name))
-                .collect(),
+            is_part_of_cluster: labels.text("k8s-app") == "kube-dns"
+                || labels.text("app").starts_with("rook-ceph-"),
+            is_terminating: pod.metadata.is_terminating(),
+            mounts: mounts.filter_map(|it| mount(&pod.metadata, it)).collect(),
+            name: pod.metadata.name,
             node: pod.spec.node_name,
         }
     }
 }
 
-/// DNS and Ceph are judged as parts of the cluster.
+fn mount(pod: &Metadata, volume: &Volume) -> Option<Mount> {
+    let name = match (&volume.persistent_volume_claim, volume.ephemeral) {
+        (Some(source), _) => source.claim_name.clone(),
+        (None, Some(_)) => ephemeral_claim(pod, &volume.name),
+        (None, None) => return None,
+    };
+    let excluded = pod.annotations.get(EXCLUDED);
+    Some(Mount {
+        claim: format!("{}/{name}", pod.namespace),
+        is_ephemeral: volume.ephemeral.is_some(),
+        is_excluded: excluded
+            .is_some_and(|names| names.split(',').any(|name| name.trim() == volume.name)),
+    })
+}
+
+fn users(replicas: &[Replica]) -> Option<ClaimUsers> {
+    let mut counts = BTreeMap::<&str, usize>::new();
+    let staying = replicas.iter().filter(|replica| !replica.is_terminating);
+    for workload in staying.filter_map(|replica| replica.workload.as_deref()) {
+        *counts.entry(workload).or_default() += 1;
+    }
+    let mut users = Vec::new();
+    for replica in replicas {
+        let workload = replica.workload.as_deref();
+        let is_alone = |workload| counts.get(workload).is_none_or(|count| *count == 1);
+        users.extend(replica.mounts.iter().map(|mount| ClaimUser {
+            claim: mount.claim.clone(),
+            pod: replica.name.clone(),
+            node: replica.node.clone(),
+            workload: workload.unwrap_or_default().to_owned(),
+            only_replica: workload.is_some_and(is_alone),
+            excluded: mount.is_excluded,
+        }));
+    }
+    (users.len() <= MAX_USERS).then_some(ClaimUsers { users })
+}
+
 fn workload(pod: &Pod) -> Option<String> {
     let label = |key: &str| pod.metadata.labels.get(key).unwrap_or_default();
-    let is_part = label("k8s-app") == "kube-dns" || label("app").starts_with("rook-ceph-");
     let owner = pod
         .metadata
         .owner_references
         .iter()
         .find(|it| it.controller)?;
-    if is_part
-        || pod.spec.node_name.is_empty()
-        || ["DaemonSet", "Job", "Node"].contains(&owner.kind.as_str())
-    {
+    if ["DaemonSet", "Job", "Node"].contains(&owner.kind.as_str()) {
         return None;
     }
     let deployment = owner
@@ -108,6 +165,7 @@ fn find(
     let mut workloads = BTreeMap::<&str, Vec<&Replica>>::new();
     for (workload, replica) in replicas
         .iter()
+        .filter(|it| !it.is_part_of_cluster && !it.node.is_empty())
         .filter_map(|it| Some((it.workload.as_ref()?, it)))
     {
         workloads.entry(workload).or_default().push(replica);
@@ -116,9 +174,10 @@ fn find(
     for (name, replicas) in workloads {
         let has = |replica: &Replica, wanted: &dyn Fn(&PersistentVolume) -> bool| {
             replica
-                .claims
+                .mounts
                 .iter()
-                .filter_map(|it| volumes.get(it))
+                .filter(|it| !it.is_ephemeral)
+                .filter_map(|it| volumes.get(&it.claim))
                 .any(|it| wanted(it))
         };
         // The pod of a StatefulSet is not even replaced.
@@ -164,6 +223,32 @@ mod tests {
     fn volume(claim: &str, mut spec: Value) -> PersistentVolume {
         spec["claimRef"] = json!({"namespace": "a", "name": claim});
         json!({"spec": spec}).into()
+    }
+
+    #[test]
+    fn users_include_unscheduled_pods_and_ephemeral_volumes() {
+        let metadata =
+            json!({"namespace": "a", "name": "tool", "annotations": {EXCLUDED: "logs, scratch"}});
+        let volumes =
+            json!([{"name": "scratch", "ephemeral": {}}, {"name": "settings", "configMap": {}}]);
+        let tool = json!({"metadata": metadata, "spec": {"volumes": volumes}});
+        let pods = [
+            pod("StatefulSet", "db", "", "data"),
+            pod("ReplicaSet", "web-5f", "w1", "files"),
+            pod("ReplicaSet", "web-5f", "", "files"),
+            serde_json::from_str(&tool.to_string()).unwrap(),
+        ];
+        let users = users(&pods).unwrap().users;
+        let found = users
+            .iter()
+            .map(|it| (&*it.claim, &*it.workload, it.only_replica, it.excluded));
+        let expected = [
+            ("a/data", "StatefulSet a/db", true, false),
+            ("a/files", "Deployment a/web", false, false),
+            ("a/files", "Deployment a/web", false, false),
+            ("a/tool-scratch", "", false, true),
+        ];
+        assert_eq!(Vec::from_iter(found), expected);
     }
 
     #[test]

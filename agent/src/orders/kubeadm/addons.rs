@@ -3,6 +3,7 @@
 mod changed;
 mod claims;
 mod data;
+mod held;
 mod helm;
 mod hooks;
 mod jobs;
@@ -196,7 +197,8 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
             true => awaited.collect(),
             false => awaited.map(ChangedAddon::without_operators).collect(),
         };
-        let files = parse(stage)?;
+        let stage = Box::pin(held::without_managed_volumes(&mut api, stage)).await?;
+        let files = parse(&stage)?;
         workloads = Box::pin(roll_out(
             context, action, &files, workloads, awaited, is_last,
         ))
@@ -302,7 +304,7 @@ async fn roll_out(
     let deadline = || Instant::now() + timeout.min(context.time_left());
     let mut end = deadline();
     let changed = Changed::new(context, changed, timeout)?;
-    let mut wait = AddonWaiter::new(context, action.nodes as usize, addons, changed)?;
+    let mut wait = AddonWaiter::new(context, action.nodes as usize, addons, changed, timeout)?;
     let mut deferred = apply(context, files).await?;
     let seen = rollouts::read_workloads(&mut wait.api, &wait.workloads).await?;
     rollouts::replace_failing(&mut wait.api, &seen).await?;

@@ -3,25 +3,17 @@
 use super::objects;
 use crate::json::{array, lenient_structs};
 use crate::kube::api::{Api, cached};
-use crate::kube::types::{Metadata, PersistentVolume, VolumeClaimSpec};
+use crate::kube::claims::objects::{CLAIMS, CLASS_ANNOTATION, CLASSES, VOLUMES, is_default};
+use crate::kube::types::{Metadata, PersistentVolume, StorageClass, VolumeClaimSpec};
 use quorate_proto::v1::{Code, Problem};
-use serde_json::{Value, json};
+use quorate_proto::volumes::CLASS;
+use serde_json::Value;
 
 pub const KIND: &str = "PersistentVolumeClaim";
-const CLAIMS: &str = "/api/v1/persistentvolumeclaims";
-const VOLUMES: &str = "/api/v1/persistentvolumes";
-const CLASSES: &str = "/apis/storage.k8s.io/v1/storageclasses";
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
-const DEFAULT_CLASS: [&str; 2] = [
-    "storageclass.kubernetes.io/is-default-class",
-    "storageclass.beta.kubernetes.io/is-default-class",
-];
-/// It comes before the field.
-const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
 lenient_structs! {
     struct Claim { metadata: Metadata, spec: VolumeClaimSpec }
-    struct StorageClass { metadata: Metadata, provisioner: String }
 }
 
 pub async fn all(api: &mut Api) -> Result<Vec<Claim>, Problem> {
@@ -42,12 +34,6 @@ pub async fn unservable(api: &mut Api) -> Result<Vec<Claim>, Problem> {
 }
 
 fn can_be_served(claim: &Claim, classes: &[StorageClass], volumes: &[PersistentVolume]) -> bool {
-    let is_default = |class: &StorageClass| {
-        let annotations = &class.metadata.annotations;
-        DEFAULT_CLASS
-            .iter()
-            .any(|key| annotations.text(key) == "true")
-    };
     let class = classes.iter().find(|class| match claim.class() {
         Some(name) => class.metadata.name == name,
         None => is_default(class),
@@ -65,6 +51,7 @@ fn can_be_served(claim: &Claim, classes: &[StorageClass], volumes: &[PersistentV
 }
 
 impl Claim {
+    /// Also true while its volume is held, although Kubernetes then calls it Lost.
     pub fn is_bound(&self) -> bool {
         !self.spec.volume_name.is_empty()
     }
@@ -113,10 +100,7 @@ impl Claim {
 
     /// Does nothing if the claim has changed since it was read, as by getting a volume.
     pub async fn delete(&self, api: &mut Api) -> Result<(), Problem> {
-        let unchanged =
-            json!({"uid": self.metadata.uid, "resourceVersion": self.metadata.resource_version});
-        let options = json!({"preconditions": unchanged});
-        api.delete_with_options(&self.path(), &options)
+        api.delete_unless_changed(&self.path(), &self.metadata)
             .await
             .map(drop)
     }
@@ -129,16 +113,29 @@ impl Claim {
                 format!("the cluster has no storage class {class} that provisions volumes")
             }
         };
+        let remedy = match self.class() {
+            None | Some(CLASS) => {
+                "add `storage: {local: {}}` to the cluster file for volumes on the nodes' disks, or add another class or a volume"
+            }
+            Some(_) => {
+                "choose another storage class in the chart's values, or add the class or a volume"
+            }
+        };
         let claim = self.metadata.qualified_name();
-        Problem::new(Code::PodCannotStart, format!("nothing can serve the volume claim {claim}"))
-            .because(format!("{lack}, and no free volume fits"))
-            .next("choose another storage class in the chart's values, or add the class or a volume; then apply the cluster file again")
+        Problem::new(
+            Code::PodCannotStart,
+            format!("nothing can serve the volume claim {claim}"),
+        )
+        .because(format!("{lack}, and no free volume fits"))
+        .next(format!("{remedy}; then apply the cluster file again"))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kube::claims::objects::DEFAULT_CLASS;
+    use serde_json::json;
 
     #[test]
     fn only_a_claim_that_the_chart_has_made_is_replaced() {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
 use std::time::{Duration, Instant};
 
-const PENDING_PODS: &str = "/api/v1/pods?fieldSelector=status.phase%3DPending";
+pub const PENDING_PODS: &str = "/api/v1/pods?fieldSelector=status.phase%3DPending";
 /// A pod that is still not ready this many seconds after its start is no longer expected to fix the failures of others.
 const STARTING_SECONDS: i64 = 20;
 /// Restarts after which a container that blames an unavailable service counts as looping too.

@@ -143,7 +143,7 @@ async fn dns_fails_permanently_after_the_grace_period() {
         put_workload(&api, &Workload::coredns(), &[coredns]);
         put_workload(&api, &Workload::kube_proxy(), &[proxy]);
         let changed = Changed::new(&context, Vec::new(), Duration::ZERO).unwrap();
-        let mut wait = AddonWaiter::new(&context, 0, Vec::new(), changed).unwrap();
+        let mut wait = AddonWaiter::new(&context, 0, Vec::new(), changed, Duration::MAX).unwrap();
         wait.dns_failing_since = Instant::now().checked_sub(failing_for);
         let result = wait.poll(false).await;
         if let Some(cause) = cause {

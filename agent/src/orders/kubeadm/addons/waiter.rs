@@ -1,6 +1,7 @@
 //! Says what applied add-ons still wait for: their workloads, a pod network and the cluster DNS.
 
 use super::changed::Changed;
+use super::held::HeldClaims;
 use super::pod_security;
 use super::rollouts::{self, Failures, WorkloadStatus};
 use crate::activity::{Meter, Task};
@@ -36,6 +37,7 @@ pub struct AddonWaiter<'a> {
     /// The add-ons, kube-proxy, CoreDNS, and a pod network that an operator has created.
     pub workloads: Vec<Workload>,
     pub changed: Changed<'a>,
+    held: HeldClaims<'a>,
     failures: Failures,
     secrets: Secrets,
     meter: Meter,
@@ -57,6 +59,7 @@ impl<'a> AddonWaiter<'a> {
         expected_nodes: usize,
         addons: Vec<Workload>,
         changed: Changed<'a>,
+        timeout: Duration,
     ) -> Result<Self, Problem> {
         Ok(AddonWaiter {
             context,
@@ -69,6 +72,7 @@ impl<'a> AddonWaiter<'a> {
             .concat(),
             addons,
             changed,
+            held: HeldClaims::new(context, timeout),
             failures: Failures::default(),
             secrets: known_secrets(context.material.as_deref()),
             meter: Meter::default(),
@@ -105,7 +109,11 @@ impl<'a> AddonWaiter<'a> {
             self.workloads.extend(owned);
         }
         let pending_job = self.changed.pending_job(&mut self.api).await?;
-        let seen = rollouts::read_workloads(&mut self.api, &self.workloads).await?;
+        let mut seen = rollouts::read_workloads(&mut self.api, &self.workloads).await?;
+        let pending_claim = self
+            .held
+            .set_aside(&mut self.api, &mut seen, &self.addons)
+            .await?;
         rollouts::replace_abandoned(&mut self.api, &seen).await?;
         let nodes_missing = nodes.len() < self.expected_nodes;
         self.changed
@@ -176,7 +184,12 @@ impl<'a> AddonWaiter<'a> {
                 ));
             }
         }
+        if pending_claim.is_some() {
+            self.rolled_out = None;
+            return Ok(pending_claim);
+        }
         if lost.is_empty()
+            && !self.held.keep_pods_waiting()
             && let Some(problem) = self
                 .changed
                 .unready_operator_pod(&mut self.api, &self.secrets)

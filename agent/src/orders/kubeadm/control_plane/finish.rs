@@ -17,6 +17,7 @@ use crate::kubeadm::layout::{KUBELET_SETTINGS, STATIC_PODS};
 use crate::kubeadm::{
     baseline, control_plane_role, kubelet, ownership, root_kubeconfig, security, trust, wait,
 };
+use crate::orders::kubeadm::claims::restore_gate;
 use crate::state::{markers, restored_keys};
 use quorate_proto::v1::{Code, FinishMember, Problem};
 use std::time::Duration;
@@ -100,7 +101,7 @@ pub async fn bootstrap_cluster(context: &Context, config: &Config) -> Result<(),
         kubelet_server::divert(&context.paths, kubelet_server::Server::Own).await?;
     }
     kubelet::restart_if_backed_off(context).await?;
-    // The controllers of a restored cluster would create pods that get the endpoint of the lost one.
+    // The controllers of a restored cluster would create pods that get the endpoint of the lost one, and volumes without their data.
     let is_restored = context.restored_snapshot().is_some();
     if !is_restored {
         start_controllers(context, config).await?;
@@ -110,6 +111,7 @@ pub async fn bootstrap_cluster(context: &Context, config: &Config) -> Result<(),
     bootstrap::run(context, config).await?;
     if is_restored {
         recover::update_objects(context).await;
+        Box::pin(restore_gate::hold_local_volumes(context)).await?;
         start_controllers(context, config).await?;
         bootstrap::wait_for_current_statuses(context).await?;
     }

@@ -1,0 +1,103 @@
+//! Reads the claims of a cluster for a report. Kubernetes has no snapshot across kinds, so the order of the reads matters.
+
+use super::entries::Objects;
+use super::holds;
+use super::objects::{self, CLAIMS, CLASSES, NODE, VOLUMES};
+use crate::kube::api::{Api, cached, percent_encode};
+use crate::kube::objects::nodes::NODES;
+use crate::kube::types::{Object, PersistentVolume, StorageClass, VolumeClaim};
+use quorate_proto::v1::{ClaimListing, LocalClass, Problem};
+use quorate_proto::volumes::{CLASS, MAX_CLAIMS, PROVISIONER};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// `nodes` are the names of the Nodes. There is no listing if it would be too long. Also returns how many objects it has read.
+pub async fn read(
+    api: &mut Api,
+    nodes: &[String],
+) -> Result<(Option<ClaimListing>, usize), Problem> {
+    // A hold begins before its volume goes, and ends after that is back. So one of the lists around the volumes has it.
+    let earlier_holds = holds::all(api).await?;
+    let volumes: Vec<PersistentVolume> = api.list_strictly(VOLUMES).await?;
+    // A claim is older than its volume. So a volume's claim that this list lacks has been deleted.
+    let claims: Vec<VolumeClaim> = api.list_strictly(CLAIMS).await?;
+    let count = claims.len() + volumes.len() + earlier_holds.len();
+    if claims.len() > MAX_CLAIMS {
+        return Ok((None, count));
+    }
+    let holds = earlier_holds.into_iter().chain(holds::all(api).await?);
+    let mut all = Objects {
+        claims,
+        volumes,
+        holds: holds.map(|hold| (hold.claim().uid.clone(), hold)).collect(),
+        classes: api.list_strictly(CLASSES).await?,
+        node_names: BTreeMap::new(),
+    };
+    add_late_volumes(api, &mut all).await?;
+    add_node_names(api, &mut all, nodes).await?;
+    let is_other_default = |class: &StorageClass| !is_own(class) && objects::is_default(class);
+    let listing = ClaimListing {
+        claims: all.entries(),
+        local_class: local_class(&all.classes).into(),
+        other_default: all.classes.iter().any(is_other_default),
+    };
+    Ok((
+        Some(listing).filter(|listing| listing.claims.len() <= MAX_CLAIMS),
+        count,
+    ))
+}
+
+fn is_own(class: &StorageClass) -> bool {
+    class.metadata.name == CLASS && class.provisioner == PROVISIONER
+}
+
+fn local_class(classes: &[StorageClass]) -> LocalClass {
+    match classes.iter().find(|class| is_own(class)) {
+        Some(class) if objects::is_default(class) => LocalClass::Default,
+        Some(_) => LocalClass::Present,
+        None => LocalClass::Absent,
+    }
+}
+
+/// A claim may have got its volume after the volumes were listed.
+async fn add_late_volumes(api: &mut Api, all: &mut Objects) -> Result<(), Problem> {
+    let listed = BTreeSet::from_iter(all.volumes.iter().map(|volume| &volume.metadata.name));
+    let unheld = all
+        .claims
+        .iter()
+        .filter(|claim| !all.holds.contains_key(&claim.metadata.uid));
+    let mut late = Vec::new();
+    for claim in unheld {
+        let name = &claim.spec.volume_name;
+        if !name.is_empty() && !listed.contains(name) {
+            let volume = api
+                .get::<PersistentVolume>(&objects::volume_path(name))
+                .await?;
+            late.extend(volume.filter(|volume| objects::serves(volume, claim)));
+        }
+    }
+    all.volumes.extend(late);
+    Ok(())
+}
+
+/// Looks up the nodes that volumes name by a label whose value is not the node's name.
+async fn add_node_names(api: &mut Api, all: &mut Objects, nodes: &[String]) -> Result<(), Problem> {
+    let saved = all.holds.values().map(|hold| &*hold.volume);
+    let volumes = all.volumes.iter().chain(saved);
+    let foreign = volumes.filter(|volume| volume.metadata.annotations.get(NODE).is_none());
+    let mut labels = BTreeSet::from_iter(foreign.filter_map(PersistentVolume::node_label));
+    labels.retain(|(_, value)| !nodes.iter().any(|name| name == value));
+    if labels.is_empty() {
+        return Ok(());
+    }
+    for key in BTreeSet::from_iter(labels.iter().map(|(key, _)| *key)) {
+        let path = format!("{NODES}?labelSelector={}", percent_encode(key));
+        for Object { metadata } in api.list::<Object>(&cached(&path)).await? {
+            let value = metadata.labels.text(key);
+            if labels.contains(&(key, value)) {
+                all.node_names
+                    .insert((key.to_owned(), value.to_owned()), metadata.name);
+            }
+        }
+    }
+    Ok(())
+}

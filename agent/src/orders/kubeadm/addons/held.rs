@@ -1,0 +1,187 @@
+//! Lets the add-ons of a restored cluster be applied while claims wait for their data, which may take a person's decision.
+
+use super::rollouts::{PENDING_PODS, WorkloadStatus};
+use crate::context::Context;
+use crate::json::from_yaml;
+use crate::kube::api::{Api, cached};
+use crate::kube::claims::holds::{self, RELEASED_FROM};
+use crate::kube::claims::objects::{self, VOLUMES};
+use crate::kube::health::pod::{FailureKind, PodHealth, State};
+use crate::kube::health::workload::{Rollout, Workload};
+use crate::kube::types::{Metadata, PersistentVolume, Pod};
+use quorate_proto::v1::{Code, Manifest, Problem};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// The coordinator releases a claim within this time if its data is there.
+const RELEASE_GRACE: Duration = Duration::from_secs(20);
+/// A pod that is not ready after this long is taken to wait for a pod of a held claim.
+const DEPENDENT_AFTER: Duration = Duration::from_secs(45);
+
+pub struct HeldClaims<'a> {
+    context: &'a Context,
+    began: Instant,
+    /// How long the add-ons may take.
+    timeout: Duration,
+    /// The held claims that pods wait for.
+    awaited: Vec<Metadata>,
+    warned: Vec<Workload>,
+}
+
+impl<'a> HeldClaims<'a> {
+    pub fn new(context: &'a Context, timeout: Duration) -> Self {
+        HeldClaims {
+            context,
+            began: Instant::now(),
+            timeout,
+            awaited: Vec::new(),
+            warned: Vec::new(),
+        }
+    }
+
+    pub fn keep_pods_waiting(&self) -> bool {
+        !self.awaited.is_empty()
+    }
+
+    /// Removes from `seen` the `addons` that cannot get ready for want of data. Returns why one of them is still worth waiting for.
+    pub async fn set_aside(
+        &mut self,
+        api: &mut Api,
+        seen: &mut WorkloadStatus,
+        addons: &[Workload],
+    ) -> Result<Option<Problem>, Problem> {
+        if self.context.restored_snapshot().is_none() {
+            return Ok(None);
+        }
+        self.awaited = awaited_claims(api).await?;
+        let may_be_released = self.began.elapsed() < RELEASE_GRACE.min(self.timeout / 4);
+        let mut pending = None;
+        for (workload, rollout) in std::mem::take(seen) {
+            match self
+                .obstacle(&workload, &rollout)
+                .filter(|_| addons.contains(&workload))
+            {
+                None => seen.push((workload, rollout)),
+                Some(problem) if may_be_released => pending = pending.or(Some(problem)),
+                Some(_) if self.warned.contains(&workload) => {}
+                Some(problem) => {
+                    self.context.warn(problem);
+                    self.warned.push(workload);
+                }
+            }
+        }
+        Ok(pending)
+    }
+
+    fn obstacle(&self, workload: &Workload, rollout: &Rollout) -> Option<Problem> {
+        let is_mounted = |claim: &&Metadata| {
+            claim.namespace == workload.namespace
+                && rollout
+                    .pods
+                    .iter()
+                    .any(|pod| pod.claims.contains(&claim.name))
+        };
+        let (verb, claim) = match self.awaited.iter().find(is_mounted) {
+            Some(claim) => ("waits", claim),
+            None if self.may_depend_on_others(rollout) => {
+                ("is not ready, and may be waiting", self.awaited.first()?)
+            }
+            None => return None,
+        };
+        let what = format!(
+            "{workload} {verb} for the data of the claim {}",
+            claim.qualified_name()
+        );
+        Some(
+            Problem::new(Code::VolumeMissing, what)
+                .because("its volume was on a lost machine, and has not been restored yet")
+                .next("quorate volume list"),
+        )
+    }
+
+    /// Kubernetes does not know which workload needs which, so any failure counts that another pod's absence can explain.
+    fn may_depend_on_others(&self, rollout: &Rollout) -> bool {
+        let patience = DEPENDENT_AFTER.min(self.timeout / 2).as_secs() as i64;
+        let may_depend = |pod: &PodHealth| match &pod.state {
+            State::Failing(failure) => {
+                ![FailureKind::Image, FailureKind::Sandbox].contains(&failure.kind)
+            }
+            State::Running { ready: false } => pod.age >= patience,
+            // Its provisioner may have a held claim.
+            State::Unschedulable(_) => pod.age >= patience && !pod.claims.is_empty(),
+            State::Creating | State::Running { ready: true } | State::Ready => false,
+        };
+        rollout.pods.iter().any(may_depend)
+    }
+}
+
+async fn awaited_claims(api: &mut Api) -> Result<Vec<Metadata>, Problem> {
+    let mut holds = holds::all(api).await?;
+    holds.retain(|hold| hold.after_restore);
+    if holds.is_empty() {
+        return Ok(Vec::new());
+    }
+    let pods: Vec<Pod> = api.list(&cached(PENDING_PODS)).await?;
+    let is_awaited = |claim: &&Metadata| {
+        let mut near = pods
+            .iter()
+            .filter(|pod| pod.metadata.namespace == claim.namespace);
+        near.any(|pod| objects::mounts(pod, &claim.name))
+    };
+    Ok(holds
+        .iter()
+        .map(|hold| hold.claim())
+        .filter(is_awaited)
+        .cloned()
+        .collect())
+}
+
+/// Leaves out the volumes that are held, which would give their claims back without data, and those that quorate has pointed at another
+/// directory, which the API server would refuse to change.
+pub async fn without_managed_volumes(
+    api: &mut Api,
+    manifests: &[Manifest],
+) -> Result<Vec<Manifest>, Problem> {
+    let mut manifests = manifests.to_vec();
+    let has_volume = |manifest: &Manifest| {
+        documents(&manifest.yaml)
+            .iter()
+            .any(|text| volume_name(text).is_some())
+    };
+    if !manifests.iter().any(has_volume) {
+        return Ok(manifests);
+    }
+    // A release creates the volume before it ends the hold.
+    let holds = holds::all(api).await?;
+    let mut volumes: Vec<PersistentVolume> = api.list(VOLUMES).await?;
+    volumes.retain(|volume| {
+        objects::is_provisioned_by_quorate(volume)
+            && volume.metadata.annotations.get(RELEASED_FROM).is_some()
+    });
+    let managed = holds.iter().map(|hold| &*hold.volume).chain(&volumes);
+    let managed = BTreeSet::from_iter(managed.map(|volume| &volume.metadata.name));
+    for manifest in &mut manifests {
+        let mut kept = documents(&manifest.yaml);
+        kept.retain(|text| volume_name(text).is_none_or(|name| !managed.contains(&name)));
+        manifest.yaml = kept.concat();
+    }
+    Ok(manifests)
+}
+
+/// Splits the text as kubectl does. Parsing it and writing it again could change what its scalars mean.
+fn documents(yaml: &str) -> Vec<&str> {
+    let starts = yaml.match_indices("\n---").map(|(at, _)| at + 1);
+    let bounds = Vec::from_iter([0].into_iter().chain(starts).chain([yaml.len()]));
+    bounds
+        .windows(2)
+        .map(|pair| &yaml[pair[0]..pair[1]])
+        .collect()
+}
+
+fn volume_name(document: &str) -> Option<String> {
+    const KIND: &str = "PersistentVolume";
+    let object: Value = document.contains(KIND).then(|| from_yaml(document))?;
+    let name = object["metadata"]["name"].as_str()?;
+    (object["kind"] == KIND).then(|| name.to_owned())
+}

@@ -1,0 +1,41 @@
+//! Creates, holds, releases and deletes the volumes of claims. An order may come late or twice, and beside another one, so every item
+//! is checked against the live objects.
+//!
+//! - `class`: quorate's storage class; `provisioner`: the life of its volumes; `own_volume`: the object of one;
+//! - `hold` and `release`: keep pods off a claim, and let them on again; `users`: stops those pods;
+//! - [`restore_gate`]: holds the volumes of a restored cluster; `webhooks`: lets that pass the webhooks that cannot answer yet.
+
+mod class;
+mod hold;
+mod own_volume;
+mod problems;
+mod provisioner;
+mod release;
+pub mod restore_gate;
+mod users;
+mod webhooks;
+
+use crate::context::{Context, Done, Outcome};
+use crate::kube::api::Api;
+use crate::kubeadm::ownership;
+use problems::Problems;
+use quorate_proto::v1::ChangeClaims;
+
+pub async fn run(context: &Context, action: &ChangeClaims) -> Done {
+    ownership::require(context)?;
+    let api = &mut Api::new(&context.paths)?;
+    let mut problems = Problems::default();
+    problems.note(hold::delete_ended(api).await);
+    problems.note(class::ensure(context, api, action.local_class()).await);
+    for claim in &action.provision {
+        problems.note(provisioner::provision(context, api, claim).await);
+    }
+    for claim in &action.reschedule {
+        problems.note(provisioner::reschedule(api, claim).await);
+    }
+    problems.note(provisioner::forget(api, &action.forget).await);
+    problems.note(Box::pin(release::run(context, api, &action.release)).await);
+    problems.note(Box::pin(hold::run(context, api, &action.hold)).await);
+    problems.first().map_err(webhooks::advise)?;
+    Ok(Outcome::done())
+}

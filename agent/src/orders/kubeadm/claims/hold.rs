@@ -1,0 +1,150 @@
+//! Keeps every pod off a claim by setting its volume aside. The scheduler places no pod on a claim whose volume is missing, and the
+//! kubelet, which asks the API server for the volume, starts none.
+
+use super::problems::Problems;
+use super::users;
+use crate::context::Context;
+use crate::json::Verbatim;
+use crate::kube::api::{ATTEMPTS, Api, conflict};
+use crate::kube::claims::holds::{self, Flag, Record};
+use crate::kube::claims::objects;
+use crate::kube::types::{PersistentVolume, VolumeClaim};
+use quorate_proto::v1::{Claim, Code, Problem};
+use serde_json::{Value, json};
+
+/// A volume is removed in three writes.
+const MAX_WRITES: usize = 3 + ATTEMPTS;
+
+enum Target {
+    Held(Record),
+    Unheld(Verbatim<PersistentVolume>),
+}
+
+/// Holds none of the claims if one is refused, because the pods of the others would be stopped in vain.
+pub async fn run(context: &Context, api: &mut Api, items: &[Claim]) -> Result<(), Problem> {
+    let mut targets = Vec::new();
+    for item in items {
+        targets.extend(target(api, item).await?);
+    }
+    let mut problems = Problems::default();
+    let mut records = Vec::new();
+    for target in targets {
+        records.extend(match target {
+            Target::Held(record) => Some(record),
+            Target::Unheld(volume) => problems.note(holds::create(api, &volume, &[]).await),
+        });
+    }
+    problems.note(finish(context, api, &records).await);
+    problems.first()
+}
+
+/// `None` if the item is out of date.
+async fn target(api: &mut Api, item: &Claim) -> Result<Option<Target>, Problem> {
+    if let Some(record) = holds::of_claim(api, &item.uid).await? {
+        let is_meant = record.volume.metadata.uid == item.volume_uid;
+        return Ok(is_meant.then_some(Target::Held(record)));
+    }
+    let claim: VolumeClaim = api.get_or_empty(&objects::claim_path(&item.name)).await?;
+    if claim.metadata.uid != item.uid {
+        return Ok(None);
+    }
+    let name = match claim.spec.volume_name.as_str() {
+        "" => objects::provisioned_name(&item.uid),
+        name => name.to_owned(),
+    };
+    let volume: Verbatim<PersistentVolume> = api.get_or_empty(&objects::volume_path(&name)).await?;
+    if volume.metadata.uid != item.volume_uid || !objects::serves(&volume, &claim) {
+        return Ok(None);
+    }
+    users::ensure_replaceable(api, &claim.metadata).await?;
+    Ok(Some(Target::Unheld(volume)))
+}
+
+/// Removes all the volumes first, so that a pod with several of them is stopped once.
+pub async fn finish(context: &Context, api: &mut Api, records: &[Record]) -> Result<(), Problem> {
+    let mut problems = Problems::default();
+    let mut held = Vec::new();
+    for record in records {
+        if problems.note(remove_volume(api, record).await) == Some(true) {
+            held.push(record);
+        }
+    }
+    let mut stopping = Vec::new();
+    for record in held {
+        let pods = problems.note(users::stop(context, api, record).await);
+        stopping.extend(pods.map(|pods| (record, pods)));
+    }
+    for (record, pods) in stopping {
+        if problems
+            .note(users::await_end(context, api, record, &pods).await)
+            .is_some()
+        {
+            problems.note(record.set(api, Flag::Stopped).await);
+        }
+    }
+    problems.first()
+}
+
+/// Returns false if the hold has ended meanwhile.
+pub async fn remove_volume(api: &mut Api, record: &Record) -> Result<bool, Problem> {
+    let path = record.volume_path();
+    for _ in 0..MAX_WRITES {
+        let Some(object) = api.get::<Value>(&path).await? else {
+            return Ok(true);
+        };
+        let is_retained = object["spec"]["persistentVolumeReclaimPolicy"] == "Retain";
+        let live = PersistentVolume::from(object);
+        if record.has_ended_with(&live) {
+            return Ok(false);
+        }
+        ensure_no_other_claim(record, &live)?;
+        let patch = if !is_retained {
+            // Otherwise its provisioner would delete the data with it.
+            json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}})
+        } else if live.metadata.is_terminating() {
+            // Any earlier, a controller would put its finalizer back.
+            json!({"metadata": {"finalizers": null}})
+        } else {
+            api.delete_unless_changed(&path, &live.metadata).await?;
+            continue;
+        };
+        // Another delivery of the order may have been faster.
+        if let Err(problem) = api.merge(&path, &live.metadata.unless_changed(patch)).await
+            && api.exists(&path).await?
+        {
+            return Err(problem);
+        }
+    }
+    Err(conflict(&path))
+}
+
+/// A chart or a person may have created a volume of that name again.
+fn ensure_no_other_claim(record: &Record, live: &PersistentVolume) -> Result<(), Problem> {
+    let owner = &live.spec.claim_ref;
+    if owner.uid.is_empty() || owner.uid == record.claim().uid {
+        return Ok(());
+    }
+    let name = &live.metadata.name;
+    let what = format!(
+        "the claim {} cannot get its volume {name} back",
+        record.claim().qualified_name()
+    );
+    Err(Problem::new(Code::VolumeInUse, what)
+        .at(format!("PersistentVolume {name}"))
+        .because(format!(
+            "a volume of that name now belongs to the claim {}",
+            owner.qualified_name()
+        ))
+        .next("give that claim a volume of another name"))
+}
+
+/// Finishes the releases that were interrupted after they had created the volume.
+pub async fn delete_ended(api: &mut Api) -> Result<(), Problem> {
+    for record in holds::all(api).await? {
+        let live: PersistentVolume = api.get_or_empty(&record.volume_path()).await?;
+        if record.has_ended_with(&live) {
+            record.delete(api).await?;
+        }
+    }
+    Ok(())
+}
