@@ -78,8 +78,31 @@ rm app.tf.json && mv earlier terraform.tfstate
 
 export QUORATE_DESTROY=prod
 COORDINATOR=n1 expect "a coordinator on a node" "runs a coordinator" "" destroy
-expect "destroy" complete! "forget detach destroy" destroy
+FAIL=volume expect "destroy, with a quorate that has no volumes" complete! "forget detach destroy" destroy
 rmdir agents members tokens .terraform/quorate
+
+mkdir agents members tokens
+echo 'storage: {local: {}}' >>cluster.yaml
+sed -i '/^---$/d' cluster.yaml
+export VOLUMES="a/one:bound:w1 a/two:bound:w2 a/held:held:n1 a/kept:retained:n1 a/stray:unclaimed:n1 a/gone:deleted:n1 other/own:bound:n1"
+expect "a cluster with volumes" complete! "token create attach apply" apply
+expect "a removal with a volume" "QUORATE_LOSE_VOLUMES='a/two' tofu apply" "" apply -var workers=1
+QUORATE_LOSE_VOLUMES=a/one expect "another volume named" "QUORATE_LOSE_VOLUMES='a/one a/two' tofu apply" "" apply -var workers=1
+QUORATE_LOSE_VOLUMES=a/two expect "its volume named" complete! "remove destroy apply" apply -var workers=1
+expect "a replacement with a volume" "still a node of prod" "" apply -var workers=1 "$(replace w1)"
+sed -i 's|^  infrastructure = .*|&\n  lose_volumes   = ["a/one"]|' main.tf
+expect "lose_volumes with the removal" "QUORATE_LOSE_VOLUMES='a/one' tofu apply" "" apply -var workers=0
+expect "lose_volumes alone" complete! apply apply -var workers=1
+expect "the removal after it" complete! "remove destroy apply" apply -var workers=0
+VOLUMES=${VOLUMES/a\/two:bound:w2/a/two:bound:n1}
+expect "a destroy with volumes" "QUORATE_LOSE_VOLUMES='a/held a/kept a/stray a/two' tofu destroy" "" destroy
+export QUORATE_LOSE_VOLUMES="a/held a/kept a/stray a/two"
+UNREADABLE=claims expect "unreadable claims" "a/two unknown' tofu destroy" "" destroy
+FAIL=volume expect "no list of volumes" "cannot be listed" "" destroy
+UNREADABLE=claims QUORATE_LOSE_VOLUMES+=" unknown" expect "every loss named" complete! "forget detach destroy" destroy
+rmdir agents members tokens
+unset VOLUMES QUORATE_LOSE_VOLUMES
+sed -i /lose_volumes/d main.tf
 
 unset QUORATE_DESTROY
 export TF_VAR_workers=1

@@ -4,6 +4,11 @@ set -eu
 [ "$1" != --quiet ] || shift
 name=${*: -1}
 listed() { find "$1" -type f -name "$2" -printf '%f\n' | jq -Rn '[{name: inputs}]'; }
+# Each word of $VOLUMES is CLAIM:STATE:NODE. quorate has not made those in the namespace `other`.
+volumes() {
+    jq -n '{volumes: [env.VOLUMES // "" | scan("\\S+") / ":" | {claim: .[0], state: .[1], node: .[2], provisioned: (.[0] | startswith("other/") | not)}],
+        unknown: [env.UNREADABLE // empty | {what: .}]}'
+}
 record() { [ "$*" != "${FAIL:-}" ] || exit 5; echo "$*" >>calls; }
 
 case "$*" in
@@ -18,12 +23,16 @@ status*)
 "nodes -o json") listed agents '*' | jq '{nodes: .}' ;;
 "nodes -o json"*) listed agents "$name" | jq '{nodes: .}' ;;
 nodes*) find agents -name "$name" ;;
+"volume list --cluster=prod -o json") [ "${FAIL:-}" != volume ] || exit 2; volumes; exit 3 ;;
 "token create"*) record token; printf %s "$(mktemp tokens/XXXXXX)" ;;
 "token list"*) echo '{"tokens": []}' ;;
 "coordinator list"*) echo "${COORDINATOR:-co}" ;;
 "operation watch"*) record watch; : >busy ;;
 "node remove"*)
     [ ! -s busy ] || exit 5
+    for claim in $(volumes | jq -r --arg node "$name" '.volumes[] | select(.provisioned and .state == "bound" and .node == $node).claim'); do
+        [[ "$*" = *" --lose-volume=$claim "* ]] || exit 5
+    done
     record remove "$name"
     mkdir removing; sleep 0.2; rm -r removing "members/$name"
     ;;

@@ -10,6 +10,8 @@ shopt -s inherit_errexit
 readonly BUSY_SECONDS=86400
 # The first refusal may be due to an operation that has just ended.
 readonly MAX_REFUSALS=2
+# Stands among the names of claims for those that cannot be listed.
+readonly UNKNOWN=unknown
 
 fail() {
     printf '%s\n' "$@" >&2
@@ -97,7 +99,57 @@ apply() {
     quorate kubeconfig --force --file="$OUTPUT" -- "$CLUSTER"
 }
 
+# Prints the claims whose loss a person has named. A hook that destroys gets only the stored `lose_volumes`, and not this plan's.
+named_losses() {
+    jq -rn '"\(env.LOSE_VOLUMES // "") \(env.QUORATE_LOSE_VOLUMES // "")" | scan("[^\\s,]+")'
+}
+
+# It errs towards yes, because it does not decode the YAML.
+has_local_class() {
+    jq -Rs 'def key($name): "(^|[\\s{,])[\"\u0027]?\($name)[\"\u0027]?\\s*:";
+        test(key("storage")) and test(key("local") + "(?! *false)")'
+}
+
+# Prints, on one line, the claims that have their data in a directory of quorate's and are not named. With an argument, those of that node.
+unnamed_losses() {
+    # This also fails with a quorate that has no volumes yet, whose cluster files cannot have the class.
+    listing=$(ask volume list --cluster="$CLUSTER" -o json) || listing='{"unknown": [{}]}'
+    has_class=$(quorate cluster export -- "$CLUSTER" | has_local_class)
+    named=$(named_losses)
+    jq -er --arg node "${1:-}" --arg named "$named" --arg unknown "$UNKNOWN" --argjson has_class "$has_class" '
+        [.volumes[]? | select(.provisioned and (.state | IN("pending", "missing", "deleted") | not) and ($node == "" or .node == $node)).claim]
+        + [select($has_class and (.unknown | length > 0)) | $unknown]
+        | unique - ($named / "\n") | join(" ")' <<<"$listing"
+}
+
+# Prints the assignment that also names these claims.
+naming() {
+    echo "QUORATE_LOSE_VOLUMES='${QUORATE_LOSE_VOLUMES:+$QUORATE_LOSE_VOLUMES }$1'"
+}
+
+ensure_no_unnamed_loss() {
+    unnamed=$(unnamed_losses)
+    [ -n "$unnamed" ] || return 0
+    consent="QUORATE_DESTROY=$CLUSTER $(naming "$unnamed") tofu destroy"
+    [[ " $unnamed " != *" $UNKNOWN "* ]] ||
+        fail "The volumes of $CLUSTER cannot be listed, so its machines may have the only copy of some. No machine was destroyed." \
+            "For the cause, run: quorate volume list --cluster $CLUSTER" "To lose whatever they hold, run: $consent"
+    fail "The machines of $CLUSTER have the data of these claims: $unnamed. No machine was destroyed." \
+        "To save it first, run: quorate volume backup --cluster $CLUSTER" "To delete it with the machines, run: $consent"
+}
+
+explain_refusal() {
+    unnamed=$(unnamed_losses "$NODE")
+    [[ -z $unnamed || " $unnamed " = *" $UNKNOWN "* ]] ||
+        echo "$NODE has the data of these claims: $unnamed. To delete it with the machine, run: $(naming "$unnamed") tofu apply" >&2
+}
+
 remove() {
+    losses=()
+    named=$(named_losses)
+    while read -r claim; do
+        [[ -z $claim || $claim = "$UNKNOWN" ]] || losses+=("--lose-volume=$claim")
+    done <<<"$named"
     # OpenTofu runs the hooks of all nodes at once, and a cluster runs one operation at a time.
     exec 3<.
     flock --timeout "$BUSY_SECONDS" 3
@@ -106,13 +158,14 @@ remove() {
         names=$(own_nodes)
         grep -qxF -- "$NODE" <<<"$names" || return 0
         status=0
-        quorate node remove --yes -- "$NODE" || status=$?
+        quorate node remove --yes "${losses[@]}" -- "$NODE" || status=$?
         [[ $status = [57] && $SECONDS -lt $BUSY_SECONDS ]] || return "$status"
         # The cause may be another operation, such as a renewal or the removal of an interrupted apply.
         running=$(ask status -o json -- "$CLUSTER" | jq -r '.clusters[0].operation')
         if [ -n "$running" ]; then
             quorate operation watch -- "$running" || true
         elif ((++refusals == MAX_REFUSALS)); then
+            explain_refusal
             return "$status"
         fi
         sleep 3
@@ -167,6 +220,7 @@ forget() {
     [ -n "$names" ] || return 0
     mapfile -t members <<<"$names"
     ensure_no_coordinator "${members[@]}"
+    ensure_no_unnamed_loss
     quorate cluster forget --reset --yes -- "$CLUSTER"
 }
 

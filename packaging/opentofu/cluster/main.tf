@@ -27,6 +27,8 @@ locals {
 
   label = { "quorate.dev/opentofu-state" = terraform_data.state.id }
   owner = { CLUSTER = local.name, STATE = terraform_data.state.id }
+  # An empty list adds nothing, so that an earlier state needs no change.
+  losses = { for name, claims in { LOSE_VOLUMES = join(" ", var.lose_volumes) } : name => claims if claims != "" }
 
   members = [for node, cluster in data.external.membership.result : node if cluster == local.name]
   joining = setsubtract(keys(var.nodes), local.members)
@@ -99,7 +101,7 @@ resource "terraform_data" "machine" {
 
 resource "terraform_data" "node" {
   for_each   = var.nodes
-  input      = local.owner
+  input      = merge(local.owner, local.losses)
   depends_on = [terraform_data.machine]
 
   provisioner "local-exec" {
@@ -111,7 +113,7 @@ resource "terraform_data" "node" {
 }
 
 resource "terraform_data" "cluster" {
-  input      = local.owner
+  input      = merge(local.owner, local.losses)
   depends_on = [terraform_data.node]
 
   provisioner "local-exec" {

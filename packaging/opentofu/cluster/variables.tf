@@ -37,6 +37,16 @@ variable "infrastructure" {
   default     = []
 }
 
+variable "lose_volumes" {
+  description = "The claims, as NAMESPACE/CLAIM, whose data may be destroyed with a machine. A change counts only after it has been applied. For one run, set QUORATE_LOSE_VOLUMES instead."
+  type        = list(string)
+  default     = []
+  validation {
+    condition     = alltrue([for claim in var.lose_volumes : can(regex("^[a-z0-9-]+/[a-z0-9.-]+$", claim))])
+    error_message = "Each entry must be NAMESPACE/CLAIM, as in `quorate volume list`."
+  }
+}
+
 variable "kubeconfig" {
   description = "The file that each change overwrites with a kubeconfig. The default is CLUSTER.kubeconfig."
   type        = string
