@@ -13,4 +13,4 @@ charts:
     namespace: notes
     form: [heading, theme, pageSize, database]
     licencePath: licence
-    haValues: {replicas: 3}
+    haValues: {replicas: 3, databaseMembers: 3}

@@ -1,5 +1,7 @@
 //! Builds installers of the example, in the storage that all hosts share. The host that builds them gets nothing installed.
 
+pub mod database;
+
 use crate::support::fleets::{edit, sh, with_lab_settings};
 use crate::support::timing::timed;
 use anyhow::{Context, Result, ensure};

@@ -1,13 +1,13 @@
 //! A customer installs the example application from one file, makes it highly available, updates it and loses the first machine.
 //!
-//! The lab's shared directory stands in for a file server, and quorate 9.0.0 is today's under another version.
+//! quorate 9.0.0 is today's under another version.
 
 pub mod flags;
 
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON, sh};
 use crate::support::timing::timed;
-use crate::support::vendor::{self, CRASH, PASSWORD, Release, SECRET_PART, installer};
+use crate::support::vendor::{self, CRASH, PASSWORD, Release, SECRET_PART, database, installer};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Host, Lab, Output, each, eventually};
 use quorate_tests::product::browser::Browser;
@@ -259,17 +259,8 @@ fn fills_in_the_form(customer: &Customer) -> Result<()> {
     browser.click("Continue")?;
     customer.page("wrong-licence", "main .bad", "not valid")?;
     customer.gives_licence("vendor.licence")?;
-    customer.page("settings", "main", "Data directory")?;
-    std::fs::create_dir_all(customer.lab().storage().join("data/notes"))?;
+    customer.page("settings", "main", "Password")?;
     browser.fill("'notes.heading'", HEADING)?;
-    browser.fill(
-        "'notes.database.directory'",
-        &format!("{}/data", Lab::STORAGE),
-    )?;
-    browser.script(
-        "document.getElementById(arguments[0]).checked = true",
-        "notes.database.shared",
-    )?;
     browser.fill("'notes.database.password'", "short")?;
     browser.click("Continue")?;
     customer.page("wrong-setting", "main .bad", "8")?;
@@ -345,6 +336,7 @@ fn adds_two_machines(customer: &Customer) -> Result<()> {
     })?;
     let pods = kubectl(&n1, &["get", "pods", "-n=notes", "-l=app=web", "-o=wide"])?;
     ensure!(pods.contains(" n2 ") && pods.contains(" n3 "), "{pods}");
+    database::await_standbys(&n1, 2)?;
     customer.writes(&customer.link("#open")?, "1.0.0", "Written on three")
 }
 
@@ -412,10 +404,15 @@ fn loses_the_first_machine(customer: &Customer) -> Result<()> {
     customer.page("consoles", "main", "Sign in on n2")?;
     browser.open(&customer.link(&format!("a[href*='//{}:']", n2.ip()))?)?;
     browser.shows("#state", "ready", SOON)?;
-    let database = kubectl(&n2, &["get", "pod/database-0", "-n=notes", "-o=wide"])?;
-    println!("{database}{}", sh(&n2, "quorate coordinator list")?);
+    database::await_standbys(&n2, 2)?;
+    let (primary, notes) = (database::primary(&n2)?, database::notes(&n2)?);
+    println!("The primary is {} on {}.", primary.pod, primary.node);
+    println!("{}", sh(&n2, "quorate coordinator list")?);
     customer.host("n1")?.power_cut()?;
     customer.awaits_notes(virtual_ip::ADDRESS)?;
+    let kept = eventually(SOON, "the notes", || database::notes(&n2).map(Some))?;
+    ensure!(kept == notes, "{kept:?} remain of {notes:?}");
+    database::check(&n2)?;
     browser.open("/application")?;
     customer.page("first-machine-lost", "#versions", "1.1.0")?;
     customer.writes(

@@ -14,6 +14,8 @@ const POSTGRES: &str = "postgresql-15 postgresql-client-15 libaudit1 libcap-ng0 
     libpam0g libreadline8 libstdc++6 libsystemd0 libtinfo6 libxml2 libzstd1 tzdata";
 const PYTHON: &str =
     "python3.11-minimal libpython3.11-minimal libpython3.11-stdlib python3-psycopg2 libexpat1";
+const PATRONI: &str = "patroni python3-minimal python3-cdiff python3-click python3-dateutil python3-pkg-resources python3-prettytable
+    python3-psutil python3-six python3-urllib3 python3-wcwidth python3-yaml libyaml-0-2";
 
 /// Writes the database's image, and the web application's with this version and program, into the folder `out`.
 pub fn pack(version: &str, program: &str, out: &Path) -> Result<()> {
@@ -27,9 +29,18 @@ pub fn pack(version: &str, program: &str, out: &Path) -> Result<()> {
         "root:x:0:0::/:/bin/sh\npostgres:x:999:999::/:/bin/sh\n",
     )?;
     symlink("../lib/postgresql/15/bin", database.join("usr/local/bin"))?;
-    let layers: [&Path; 5] = [&libc, &libpq, &busybox()?, &files(POSTGRES)?, &database];
+    let (python, postgres, patroni) = (files(PYTHON)?, files(POSTGRES)?, files(PATRONI)?);
+    let layers: [&Path; 7] = [
+        &libc,
+        &libpq,
+        &python,
+        &busybox()?,
+        &postgres,
+        &patroni,
+        &database,
+    ];
     image::pack(
-        "docker.io/library/postgres:15-bookworm",
+        "registry.example/notes-database:15-1",
         &layers,
         &["postgres"],
         &out.join("postgres.tar"),
@@ -37,7 +48,7 @@ pub fn pack(version: &str, program: &str, out: &Path) -> Result<()> {
 
     fs::create_dir(&web)?;
     fs::write(web.join("notes.py"), program)?;
-    let layers: [&Path; 4] = [&libc, &libpq, &files(PYTHON)?, &web];
+    let layers: [&Path; 4] = [&libc, &libpq, &python, &web];
     let (name, archive) = (
         format!("registry.example/notes:{version}"),
         out.join(format!("notes-{version}.tar")),

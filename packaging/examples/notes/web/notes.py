@@ -2,6 +2,7 @@
 
 import signal
 import sys
+import time
 from contextlib import suppress
 from html import escape
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -12,6 +13,17 @@ from urllib.parse import parse_qs
 import psycopg2
 
 MAX_BODY = 8192
+CONNECT_SECONDS = 8
+CONNECTION = {
+    # The Service's address needs no name server, which may be on the machine that was just lost.
+    "host": environ.get("DATABASE_SERVICE_HOST"),
+    "target_session_attrs": "primary",
+    # A lost machine closes no connection.
+    "connect_timeout": 2,
+    "tcp_user_timeout": 5000,
+    "keepalives_idle": 2,
+    "keepalives_interval": 1,
+}
 IDLE = LifoQueue(4)
 PAGE = """<!doctype html>
 <html lang="en" style="color-scheme: {THEME}">
@@ -25,17 +37,32 @@ PAGE = """<!doctype html>
 SETTINGS = {name: escape(environ[name]) for name in ("HEADING", "THEME", "VERSION", "NODE", "CUSTOMER")}
 
 
+def connect():
+    """It waits for a primary, so that visitors do not notice a planned change of it."""
+    deadline = time.monotonic() + CONNECT_SECONDS
+    while True:
+        try:
+            database = psycopg2.connect(**CONNECTION)
+        except psycopg2.OperationalError:
+            if time.monotonic() > deadline:
+                raise
+            time.sleep(0.5)
+        else:
+            database.autocommit = True
+            return database
+
+
 def connection():
-    """An idle one is tested first, because the database may have restarted or moved, and a write must not be repeated."""
+    """An idle one is tested first, because the primary may have changed, and a write must not be repeated."""
     with suppress(Empty):
+        database = IDLE.get_nowait()
+        with suppress(psycopg2.Error):
+            database.cursor().execute("SELECT 1")
+            return database
+        # The others lead to the same machine, and each would take as long to fail.
         while True:
-            database = IDLE.get_nowait()
-            with suppress(psycopg2.Error):
-                database.cursor().execute("SELECT 1")
-                return database
-    database = psycopg2.connect(connect_timeout=5, tcp_user_timeout=5000, keepalives_idle=5, keepalives_interval=1)
-    database.autocommit = True
-    return database
+            IDLE.get_nowait().close()
+    return connect()
 
 
 def query(statement, *parameters):

@@ -1,4 +1,4 @@
-//! A customer who uses no console, and has the database on the first machine's own disk.
+//! A customer who uses no console.
 
 use super::{Customer, FIRST_NOTE, HEADING};
 use crate::support::expect::ensure_says;
@@ -54,9 +54,7 @@ fn updates_by_flags(customer: &Customer) -> Result<()> {
 
 fn settings_by_flags(customer: &Customer) -> Result<()> {
     let apply = "quorate application apply --discard --values new.yaml --yes";
-    let line = |setting: &str| format!("echo 'database: {{{setting}}}' >new.yaml; {apply}");
-    customer.is_refused("n1", &line("directory: /srv"), "The database cannot move")?;
-    let change = line(&format!("password: new-s{SECRET_PART}"));
+    let change = format!("echo 'database: {{password: new-s{SECRET_PART}}}' >new.yaml; {apply}");
     deploys(customer, &change, "2.0.0", "Written with a new password")?;
     let get = ["get", "secrets", "-n=notes", "-l=!owner", "-o=name"];
     let secrets = kubectl(&customer.host("n1")?, &get)?;
@@ -72,10 +70,11 @@ fn backs_up(customer: &Customer) -> Result<()> {
         quorate apply -f cluster.yaml --yes"#;
     ensure_says(&customer.types("n1", line)?, 0, &[])?;
     let finished = format!("ls {}/backups/notes/*.json", Lab::STORAGE);
-    eventually(FORM, "a backup", || sh(&n1, &finished).map(Some)).map(drop)
+    eventually(FORM, "a backup", || sh(&n1, &finished).map(Some))?;
+    ensure_says(&customer.types("n1", "quorate volume backup")?, 0, &[])
 }
 
-/// A backup has no volumes, so the first note is written again.
+/// The new machine gets the notes from the volume's backup.
 fn restores_elsewhere(customer: &Customer) -> Result<()> {
     let file = installer(customer.lab(), Release::NewerKubernetes)?;
     customer.host("n1")?.down()?;
@@ -89,7 +88,7 @@ fn restores_elsewhere(customer: &Customer) -> Result<()> {
     let link = format!("http://{at}:30080/");
     customer.awaits_notes(at)?;
     status_says(customer, &["Smith & <Sons>", &link])?;
-    customer.writes(&link, "2.0.0", FIRST_NOTE)
+    customer.writes(&link, "2.0.0", "Written after the restore")
 }
 
 /// The chart is rendered again, so the page's heading and licence now come from the new coordinator, and not from etcd's snapshot.

@@ -7,3 +7,17 @@
 {{- $same := eq (dig "data" "PGPASSWORD" "" $old) (b64enc .Values.database.password) }}
 {{- ternary (dig "metadata" "annotations" "password-revision" "" $old) .Release.Revision $same | quote }}
 {{- end }}
+
+{{/* The settings that Patroni reads from Kubernetes, and applies without a restart. README.md explains them. */}}
+{{- define "patroniSettings" }}
+{{- $isReplicated := gt (int .Values.databaseMembers) 1 }}
+ttl: 15
+loop_wait: 2
+retry_timeout: 6
+failsafe_mode: true
+synchronous_mode: {{ $isReplicated }}
+synchronous_mode_strict: {{ $isReplicated }}
+synchronous_node_count: 2
+maximum_lag_on_failover: 1000000000000000
+postgresql: {use_slots: false, parameters: {wal_keep_size: 256MB}}
+{{- end }}

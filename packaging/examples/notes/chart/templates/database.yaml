@@ -1,78 +1,84 @@
-{{- $storage := omit .Values.database "password" | toJson }}
-{{- $before := dig "metadata" "annotations" "storage" $storage (lookup "apps/v1" "StatefulSet" .Release.Namespace "database") }}
-{{- if ne $storage $before }}
-{{- $clear := printf "kubectl -n %[1]s delete --ignore-not-found statefulset/database pvc/data-database-0 pv/%[1]s-database" .Release.Namespace }}
-{{- fail (printf "The database cannot move from %s. To give up its notes and start anew, first run: %s" $before $clear) }}
+{{- if dig "metadata" "annotations" "storage" "" (lookup "apps/v1" "StatefulSet" .Release.Namespace "database") }}
+{{- $clear := printf "kubectl -n %s delete statefulset/database service/database" .Release.Namespace }}
+{{- fail (printf "The database must be stopped once for this version, which keeps its volume and its notes. Run this, and update again: %s" $clear) }}
 {{- end }}
+{{- $secret := lookup "v1" "Secret" .Release.Namespace "database" }}
 apiVersion: v1
 kind: Secret
 metadata:
   name: database
   annotations: {password-revision: {{ include "passwordRevision" . }}}
-data: {PGPASSWORD: {{ b64enc .Values.database.password | quote }}}
+data:
+  PGPASSWORD: {{ b64enc .Values.database.password | quote }}
+  # The members' own password never changes, so that they can replicate while the other one does.
+  members: {{ dig "data" "members" (randAlphaNum 32 | b64enc) $secret | quote }}
 ---
+# It has no selector, because the primary enters its own address.
 apiVersion: v1
 kind: Service
 metadata: {name: database}
 spec:
-  selector: {app: database}
   ports: [{port: 5432}]
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: database}
+spec:
+  # Unlike minAvailable, this lets the machine of a single member be drained.
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector: {matchLabels: {app: database}}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata:
-  name: database
-  annotations: {storage: {{ quote $storage }}}
+metadata: {name: database}
 spec:
+  replicas: {{ .Values.databaseMembers }}
   serviceName: database
+  # A standby is not ready without the primary, which may be any member.
+  podManagementPolicy: Parallel
   selector: {matchLabels: {app: database}}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
-        storageClassName: {{ .Values.database.storageClass | default (printf "%s-database" .Release.Namespace) | quote }}
         accessModes: [ReadWriteOnce]
-        resources: {requests: {storage: 1Gi}}
+        resources: {requests: {storage: 2Gi}}
   template:
     metadata:
-      labels: {app: database}
-      annotations: {password-revision: {{ include "passwordRevision" . }}}
+      labels: {app: database, cluster-name: database}
+      annotations:
+        password-revision: {{ include "passwordRevision" . }}
+        files: {{ (.Files.Glob "files/*").AsConfig | sha256sum }}
     spec:
-      automountServiceAccountToken: false
-      volumes: [{name: socket, emptyDir: {}}]
-      initContainers:
-        - name: directory
-          image: {{ .Values.images.database }}
-          command: [sh, -ec, "mkdir -p /data/postgres; chown 999:999 /data/postgres"]
-          volumeMounts: [{name: data, mountPath: /data}]
+      serviceAccountName: database
+      securityContext: {runAsUser: 999, runAsGroup: 999, fsGroup: 999, fsGroupChangePolicy: OnRootMismatch}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: database}}}
+      volumes: [{name: run, emptyDir: {}}, {name: files, configMap: {name: database}}]
       containers:
         - name: postgres
           image: {{ .Values.images.database }}
-          securityContext: {runAsUser: 999, runAsGroup: 999}
-          env: [{name: PGDATA, value: /data/postgres/15}]
-          envFrom: [{secretRef: {name: database}}]
-          # The image's own script would set the password only once.
-          command:
-            - sh
-            - -ec
-            - |
-              if [ ! -e $PGDATA ]; then
-                rm -rf $PGDATA.new
-                initdb --auth-local=trust --auth-host=scram-sha-256 --encoding=UTF8 --no-locale $PGDATA.new
-                echo 'host all all all scram-sha-256' >>$PGDATA.new/pg_hba.conf
-                mv $PGDATA.new $PGDATA
-              fi
-              # A StatefulSet's pod never runs twice, so this is the lock of one that has ended.
-              rm -f $PGDATA/postmaster.pid
-              pg_ctl start --timeout=3600 --options="-h ''"
-              psql --set=ON_ERROR_STOP=1 <<'END'
-              \getenv password PGPASSWORD
-              ALTER ROLE postgres PASSWORD :'password';
-              CREATE TABLE IF NOT EXISTS notes (id bigserial PRIMARY KEY, note text NOT NULL);
-              END
-              pg_ctl stop
-              exec postgres -h '*'
-          volumeMounts: [{name: data, mountPath: /data}, {name: socket, mountPath: /var/run/postgresql}]
-          resources: {requests: {cpu: 400m, memory: 128Mi}}
-          # After SIGTERM, PostgreSQL would wait for the idle connections.
-          lifecycle: {preStop: {exec: {command: [pg_ctl, stop, --mode=fast, --no-wait]}}}
-          readinessProbe: {tcpSocket: {port: 5432}, periodSeconds: 2}
+          command: [sh, /etc/database/member.sh]
+          env:
+            - {name: PATRONI_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: PATRONI_KUBERNETES_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: PATRONI_KUBERNETES_POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            {{- range $server, $port := dict "POSTGRESQL" 5432 "RESTAPI" 8008 }}
+            - {name: PATRONI_{{ $server }}_LISTEN, value: "$(PATRONI_KUBERNETES_POD_IP):{{ $port }}"}
+            - {name: PATRONI_{{ $server }}_CONNECT_ADDRESS, value: "$(PATRONI_KUBERNETES_POD_IP):{{ $port }}"}
+            {{- end }}
+            {{- range list "SUPERUSER" "REPLICATION" "RESTAPI" }}
+            - {name: PATRONI_{{ . }}_USERNAME, value: postgres}
+            - {name: PATRONI_{{ . }}_PASSWORD, valueFrom: {secretKeyRef: {name: database, key: members}}}
+            {{- end }}
+            - {name: PATRONICTL_CONFIG_FILE, value: /etc/database/patroni.yaml}
+            - {name: TMPDIR, value: /var/run/postgresql}
+            - {name: WEB_PASSWORD, valueFrom: {secretKeyRef: {name: database, key: PGPASSWORD}}}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: run, mountPath: /var/run/postgresql}
+            - {name: files, mountPath: /etc/database}
+          resources: {requests: {cpu: 400m, memory: 192Mi}}
+          readinessProbe: {exec: {command: [test, -e, /var/run/postgresql/ready]}, periodSeconds: 2, timeoutSeconds: 5}

@@ -46,8 +46,9 @@ spec:
             - {name: VERSION, value: {{ quote .Chart.AppVersion }}}
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: PGHOST, value: database}
-            - {name: PGUSER, value: postgres}
-          envFrom: [{secretRef: {name: database}}]
+            - {name: PGUSER, value: notes}
+            - {name: PGDATABASE, value: postgres}
+            - {name: PGPASSWORD, valueFrom: {secretKeyRef: {name: database, key: PGPASSWORD}}}
           resources: {requests: {cpu: 150m, memory: 32Mi}}
           readinessProbe: {httpGet: {path: /healthz, port: 8080}, periodSeconds: 2, timeoutSeconds: 2}
           # It serves until every node has stopped sending it connections.
