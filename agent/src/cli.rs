@@ -13,6 +13,7 @@ use crate::orders::snapshot::import;
 use crate::paths::Paths;
 use crate::state::identity::not_enrolled;
 use crate::traffic::{announcements, api_proxies, returning_nodes};
+use crate::volumes::guard;
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::geteuid;
@@ -88,6 +89,9 @@ enum Command {
     /// Complete interrupted certificate installations (used by the agent at startup)
     #[command(hide = true)]
     CompletePairs,
+    /// Resume the pods that the copy of a volume leaves paused (used by transient units)
+    #[command(hide = true, name = guard::COMMAND)]
+    GuardPods { folder: PathBuf },
     /// Adjust the manifest on standard input (used by Helm)
     #[command(hide = true, name = addons::POST_RENDER)]
     PostRender { overrides: PathBuf },
@@ -154,6 +158,7 @@ fn reexec_as_root(command: &Command, root: &Path) -> Result<(), Problem> {
         | Command::Fence
         | Command::Execute { .. }
         | Command::CompletePairs
+        | Command::GuardPods { .. }
         | Command::PostRender { .. }
         | Command::Version => false,
     };
@@ -184,6 +189,7 @@ fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
         })?,
         Command::Execute { id } => in_runtime(daemon::execute(paths, &id))?,
         Command::CompletePairs => key_pair::complete_all(&paths)?,
+        Command::GuardPods { folder } => in_runtime(guard::run(&paths, &folder))?,
         Command::PostRender { overrides } => addons::post_render(&overrides)?,
         Command::Enroll { token, options } => {
             let token = read_token(token)?;

@@ -3,6 +3,7 @@
 pub mod backups;
 pub mod boot_clock;
 pub mod bundle;
+pub mod cgroups;
 pub mod clock;
 #[cfg(test)]
 pub mod fault_injection;

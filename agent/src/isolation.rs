@@ -2,10 +2,9 @@
 //! and `purge`. The kubelet and all other pods keep running.
 //!
 //! [`service`] does this in a process of its own, so that it works while the agent is stopped. [`decide`] says when, `pods` says which,
-//! and `cgroups` freezes them. A node without a coordinator proves that it is alive through `witness` or `requests`. This file is the
+//! and `host::cgroups` freezes them. A node without a coordinator proves that it is alive through `witness` or `requests`. This file is the
 //! agent's side, which exchanges the files in [`record`] with that process.
 
-mod cgroups;
 pub mod decide;
 mod pods;
 pub mod record;

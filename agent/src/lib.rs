@@ -9,6 +9,7 @@
 //! - [`traffic`]: takes traffic away from a lost machine.
 //! - [`cluster_dns`]: decides where the cluster DNS runs.
 //! - [`isolation`]: freezes the pods that must not run twice on a node that has lost contact with its cluster.
+//! - [`volumes`]: keeps the directories of volumes, copies them while their pods run, and packs and unpacks them.
 //! - [`ceph`]: reads Ceph through Rook's toolbox, and decides what is left to do in it.
 //! - [`link`]: the mTLS connection to the coordinator.
 //! - [`kubeadm`]: the files, kubelet and static pods of a kubeadm node.
@@ -49,3 +50,4 @@ pub mod state;
 #[cfg(test)]
 mod testing;
 pub mod traffic;
+pub mod volumes;

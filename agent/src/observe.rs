@@ -14,6 +14,7 @@ pub mod load_balancer;
 mod pod_subnet;
 mod silent_nodes;
 mod storage;
+mod volumes;
 
 use crate::etcd::standalone::environment_file;
 use crate::haproxy::Instance;
@@ -55,6 +56,7 @@ struct Caches {
     storage: storage::StorageCache,
     api_startup: api_startup::StartupProbe,
     peer_traffic: silent_nodes::PeerTraffic,
+    volumes: volumes::Volumes,
 }
 
 impl Observer {
@@ -84,7 +86,8 @@ impl Observer {
         let known = markers.clone().unwrap_or_default();
         let certificates = memory.certificates.view(paths);
         let api_probe = memory.api_startup.probe(paths).await;
-        let (host, mut etcd, mut kube, load_balancer, local_proxy, endpoint) = tokio::join!(
+        let memory = &mut *memory;
+        let (host, mut etcd, mut kube, load_balancer, local_proxy, endpoint, volumes) = tokio::join!(
             host::facts(paths),
             etcd::view(paths, &known),
             kube::view(paths, &known, &api_probe),
@@ -98,6 +101,7 @@ impl Observer {
                 &api_probe,
                 &mut memory.endpoint
             ),
+            memory.volumes.view(paths, pace.volumes.as_ref()),
         );
         memory.api_startup.record(kube.as_ref());
         memory.components.fill(paths, &known, kube.as_mut()).await;
@@ -139,6 +143,7 @@ impl Observer {
                 .collect(),
             isolation: isolation::view(paths),
             snapshots: snapshot_store::list(paths, &known.cluster_id),
+            volumes: Some(volumes),
         }
     }
 }

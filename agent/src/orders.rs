@@ -29,6 +29,7 @@ pub mod storage;
 #[cfg(test)]
 mod testing;
 mod update;
+mod volumes;
 
 use crate::context::{Context, Distro, Done, Outcome, malformed};
 use crate::haproxy;
@@ -113,6 +114,11 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::StartNode(_) => power::start(context).await,
         Action::CheckStorage(order) => storage::run(context, order).await,
         Action::TidyCeph(order) => storage::tidy::run(context, order).await,
+        Action::ChangeDirectories(order) => volumes::change_directories(context, order).await,
+        Action::ChangeClaims(order) => Box::pin(kubeadm::claims::run(context, order)).await,
+        Action::CopyVolumes(order) => volumes::copy::run(context, order).await,
+        Action::SendVolume(order) => Box::pin(volumes::transfer::send(context, order)).await,
+        Action::ReceiveVolume(order) => Box::pin(volumes::transfer::receive(context, order)).await,
         Action::TakeDown(order) => drill::take_down::run(context, order).await,
         Action::Measure(order) => match &order.volume {
             Some(volume) => Box::pin(drill::volume::run(context, volume)).await,

@@ -18,7 +18,9 @@ use tonic::transport::{Channel, Endpoint};
 const IMAGE_STATUS: &str = "/runtime.v1.ImageService/ImageStatus";
 const PULL_IMAGE: &str = "/runtime.v1.ImageService/PullImage";
 const REMOVE_IMAGE: &str = "/runtime.v1.ImageService/RemoveImage";
-const LIST_CONTAINERS: &str = "/runtime.v1.RuntimeService/ListContainers";
+pub(super) const LIST_CONTAINERS: &str = "/runtime.v1.RuntimeService/ListContainers";
+/// The most that containerd sends by default. The answer to a command holds all its output.
+const MAX_ANSWER_BYTES: usize = 16 << 20;
 /// Registries fail now and then. A pull keeps the layers that an earlier attempt has completed.
 const PULL_ATTEMPTS: u32 = 3;
 const PULL_RETRY: Duration = Duration::from_secs(2);
@@ -79,7 +81,8 @@ impl Cri {
             async move { UnixStream::connect(socket).await.map(TokioIo::new) }
         });
         let endpoint = Endpoint::from_static("http://localhost");
-        Cri(Grpc::new(endpoint.connect_with_connector_lazy(connector)))
+        let client = Grpc::new(endpoint.connect_with_connector_lazy(connector));
+        Cri(client.max_decoding_message_size(MAX_ANSWER_BYTES))
     }
 
     pub async fn has(&mut self, name: &str, within: Duration) -> Result<bool, String> {

@@ -2,6 +2,7 @@
 
 use quorate_proto::v1::{Code, Problem};
 use std::collections::VecDeque;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader};
@@ -229,4 +230,15 @@ async fn collect(
         }
     }
     kept.into_iter().map(|line| line + "\n").collect()
+}
+
+/// Returns the path of this program. After an upgrade the running file is deleted, and the new one has the same path.
+pub fn own_program() -> Result<PathBuf, Problem> {
+    let program = std::env::current_exe()
+        .map_err(|error| Problem::new(Code::AgentProgram, error.to_string()))?;
+    let text = program.to_string_lossy();
+    Ok(match text.strip_suffix(" (deleted)") {
+        Some(installed) => PathBuf::from(installed),
+        None => program,
+    })
 }

@@ -4,7 +4,8 @@
 use super::decide::{Action, Permit};
 use super::pods::{Class, PodState};
 use super::record::{self, Enforced, Policy, State};
-use super::{cgroups, requests, witness};
+use super::{requests, witness};
+use crate::host::cgroups;
 use crate::host::{boot_clock, clock};
 use crate::kube::api::{Api, kubelet_target};
 use crate::kube::kubelet_probe::kubelet_health;

@@ -2,12 +2,12 @@
 
 use super::executor::timeout_of;
 use crate::host::service;
-use crate::host::tool::Tool;
+use crate::host::tool::{Tool, own_program};
 use crate::instance::Instance;
 use crate::paths::Paths;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Code, Order, Problem};
-use std::path::{Path, PathBuf};
+use quorate_proto::v1::{Order, Problem};
+use std::path::Path;
 use std::time::Duration;
 
 /// Added to the order's timeout, so that the executor reports a timeout before systemd kills the unit.
@@ -130,17 +130,6 @@ fn arguments(
     arguments.push("execute".to_owned());
     arguments.push(id.to_owned());
     arguments
-}
-
-/// Returns the path of this program. After an upgrade the running file is deleted, and the new one has the same path.
-fn own_program() -> Result<PathBuf, Problem> {
-    let program = std::env::current_exe()
-        .map_err(|error| Problem::new(Code::AgentProgram, error.to_string()))?;
-    let text = program.to_string_lossy();
-    Ok(match text.strip_suffix(" (deleted)") {
-        Some(installed) => PathBuf::from(installed),
-        None => program,
-    })
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use super::{io_problem, sync_folder};
 use crate::host::fault_injection;
 use nix::dir::Dir;
 use nix::errno::Errno;
-use nix::fcntl::OFlag;
+use nix::fcntl::{OFlag, openat};
 use nix::sys::stat::Mode;
 use nix::unistd::{UnlinkatFlags, unlinkat};
 use quorate_proto::v1::{Code, Problem};
@@ -14,7 +14,8 @@ use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 /// Removes a file, a symbolic link, or a directory with its content. It fails at the first mount point, which may be `path` itself, and
 /// leaves what is mounted there untouched. Only links among the parents of `path` are followed.
@@ -31,8 +32,7 @@ pub fn remove_tree(path: &Path) -> Result<(), Problem> {
         return Ok(());
     }
     let folder = File::open(parent).map_err(|error| io_problem("open", parent, &error))?;
-    let mount = mount_id(folder.as_fd(), parent)?;
-    remove_at(folder.as_fd(), name, mount, path)?;
+    remove_at(folder, name, parent.to_owned())?;
     sync_folder(parent)
 }
 
@@ -77,34 +77,93 @@ pub fn is_relocated(path: &Path) -> Result<bool, Problem> {
     Ok(meta.is_symlink() || mount(path)? != mount(parent)?)
 }
 
-/// Uses directory descriptors, so that swapping a directory for a link cannot redirect the removal. `path` is only for messages.
-fn remove_at(parent: BorrowedFd<'_>, name: &OsStr, mount: u64, path: &Path) -> Result<(), Problem> {
-    let outcome = |result: Result<(), Errno>| match result {
+/// A directory that is being emptied.
+struct Level {
+    name: OsString,
+    /// The inode of the directory that holds it.
+    parent: u64,
+    /// What is left to remove beside it.
+    siblings: Vec<OsString>,
+}
+
+/// Uses directory descriptors, so that swapping a directory for a link cannot redirect the removal. Only one stays open, because a pod
+/// can nest more directories than a process may open. `path` is that of `folder`, and is only for messages.
+fn remove_at(mut folder: File, name: &OsStr, mut path: PathBuf) -> Result<(), Problem> {
+    let mount = mount_id(folder.as_fd(), &path)?;
+    let (mut levels, mut names) = (Vec::<Level>::new(), vec![name.to_owned()]);
+    loop {
+        if let Some(name) = names.pop() {
+            path.push(&name);
+            let Some(inner) = unlink_or_open(&folder, &name, &path)? else {
+                path.pop();
+                continue;
+            };
+            if mount_id(inner.as_fd(), &path)? != mount {
+                return Err(mounted(&path));
+            }
+            let inside = names_in(&inner).map_err(|it| io_problem("read", &path, &it.into()))?;
+            levels.push(Level {
+                name,
+                parent: inode(&folder, &path)?,
+                siblings: std::mem::replace(&mut names, inside),
+            });
+            folder = inner;
+            continue;
+        }
+        let Some(level) = levels.pop() else {
+            return Ok(());
+        };
+        folder = open_folder(&folder, "..".as_ref())
+            .map_err(|errno| io_problem("open", &path, &errno.into()))?;
+        if inode(&folder, &path)? != level.parent {
+            let error = std::io::Error::other("the directory was moved meanwhile");
+            return Err(io_problem("remove", &path, &error));
+        }
+        let removed = unlinkat(&folder, level.name.as_os_str(), UnlinkatFlags::RemoveDir);
+        outcome(removed, &path)?;
+        path.pop();
+        names = level.siblings;
+    }
+}
+
+/// Returns a directory, and removes anything else.
+fn unlink_or_open(folder: &File, name: &OsStr, path: &Path) -> Result<Option<File>, Problem> {
+    let result = match unlinkat(folder, name, UnlinkatFlags::NoRemoveDir) {
+        Err(Errno::EISDIR) => match open_folder(folder, name) {
+            Ok(inner) => return Ok(Some(inner)),
+            Err(errno) => Err(errno),
+        },
+        result => result,
+    };
+    outcome(result, path).map(|()| None)
+}
+
+fn outcome(result: Result<(), Errno>, path: &Path) -> Result<(), Problem> {
+    match result {
         Ok(()) | Err(Errno::ENOENT) => Ok(()),
         Err(Errno::EBUSY) => Err(mounted(path)),
         Err(errno) => Err(io_problem("remove", path, &errno.into())),
-    };
-    match unlinkat(parent, name, UnlinkatFlags::NoRemoveDir) {
-        Err(Errno::EISDIR) => {}
-        result => return outcome(result),
     }
+}
+
+fn open_folder(parent: &File, name: &OsStr) -> Result<File, Errno> {
     let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-    let mut folder = match Dir::openat(parent, name, flags, Mode::empty()) {
-        Ok(folder) => folder,
-        Err(errno) => return outcome(Err(errno)),
-    };
-    if mount_id(folder.as_fd(), path)? != mount {
-        return Err(mounted(path));
-    }
-    let names = folder
+    openat(parent, name, flags, Mode::empty()).map(File::from)
+}
+
+fn names_in(folder: &File) -> Result<Vec<OsString>, Errno> {
+    let mut listing = Dir::from_fd(open_folder(folder, ".".as_ref())?.into())?;
+    let mut names = listing
         .iter()
         .map(|entry| Ok(OsStr::from_bytes(entry?.file_name().to_bytes()).to_owned()))
-        .collect::<Result<Vec<OsString>, Errno>>()
-        .map_err(|errno| io_problem("read", path, &errno.into()))?;
-    for name in names.iter().filter(|name| *name != "." && *name != "..") {
-        remove_at(folder.as_fd(), name, mount, &path.join(name))?;
-    }
-    outcome(unlinkat(parent, name, UnlinkatFlags::RemoveDir))
+        .collect::<Result<Vec<OsString>, Errno>>()?;
+    names.retain(|name| name != "." && name != "..");
+    Ok(names)
+}
+
+fn inode(folder: &File, path: &Path) -> Result<u64, Problem> {
+    let meta = folder.metadata();
+    Ok(meta.map_err(|it| io_problem("stat", path, &it))?.ino())
 }
 
 /// The mount that an open file is on. Device numbers would not do: a bind mount has the device of its source.
@@ -161,6 +220,19 @@ mod tests {
         }
         assert_eq!(entries(root.path()).unwrap(), ["kept"]);
         assert!(at("kept/file").exists());
+    }
+
+    #[test]
+    fn a_tree_may_be_deeper_than_any_path() {
+        let root = tempfile::tempdir().unwrap();
+        let mut folder = File::open(root.path()).unwrap();
+        for _ in 0..5_000 {
+            nix::sys::stat::mkdirat(&folder, "d", Mode::S_IRWXU).unwrap();
+            folder = open_folder(&folder, "d".as_ref()).unwrap();
+        }
+        drop(folder);
+        remove_tree(&root.path().join("d")).unwrap();
+        assert!(entries(root.path()).unwrap().is_empty());
     }
 
     #[test]

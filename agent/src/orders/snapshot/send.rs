@@ -40,46 +40,58 @@ async fn send(paths: &Paths, cluster: &str, order: &SendSnapshot) -> Result<(), 
     let info = SnapshotStore::open(paths, cluster)?
         .get(&order.snapshot)
         .ok_or_else(|| unknown(&order.snapshot))?;
+    let path = Path::new(&info.location);
+    upload(paths, &order.transfer, async |chunks| {
+        feed(path, chunks).await
+    })
+    .await
+}
+
+/// The data of an upload, which ends when this is dropped.
+pub struct Chunks(mpsc::Sender<SnapshotPart>);
+
+impl Chunks {
+    /// False if the call has ended, in which case its response gives the reason.
+    pub async fn send(&self, data: Vec<u8>) -> bool {
+        self.send_part(Part::Data(data)).await
+    }
+
+    async fn send_part(&self, part: Part) -> bool {
+        self.0.send(SnapshotPart { part: Some(part) }).await.is_ok()
+    }
+}
+
+/// Streams what `feed` sends, and fails with the first problem of either side.
+pub async fn upload(
+    paths: &Paths,
+    transfer: &str,
+    feed: impl AsyncFnOnce(Chunks) -> Result<(), Problem>,
+) -> Result<(), Problem> {
     let identity = AgentIdentity::load(paths)?.ok_or_else(not_enrolled)?;
     let (endpoint, channel) = dial::side_channel(&identity)
         .await
         .map_err(|failure| failure.problem)?;
     let (sender, parts) = mpsc::channel(READ_AHEAD);
-    let path = Path::new(&info.location).to_owned();
-    let transfer = order.transfer.clone();
-    let reading = tokio::spawn(async move { feed(&path, transfer, sender).await });
-    let answer = AgentClient::new(channel)
-        .send_snapshot(ReceiverStream::new(parts))
-        .await;
-    // A local error explains the coordinator's error, so it takes precedence.
-    if let Ok(Err(problem)) = reading.await {
-        return Err(problem);
-    }
-    answer
-        .map(|_| ())
-        .map_err(|status| LinkFailure::from_status(&endpoint, &status).problem)
+    let chunks = Chunks(sender);
+    chunks.send_part(Part::Transfer(transfer.to_owned())).await;
+    let call = async {
+        AgentClient::new(channel)
+            .send_snapshot(ReceiverStream::new(parts))
+            .await
+            .map_err(|status| LinkFailure::from_status(&endpoint, &status).problem)
+    };
+    tokio::try_join!(feed(chunks), call).map(|_| ())
 }
 
 /// A read error truncates the stream. The receiver detects that by comparing the digest.
-async fn feed(
-    path: &Path,
-    transfer: String,
-    sender: mpsc::Sender<SnapshotPart>,
-) -> Result<(), Problem> {
+async fn feed(path: &Path, chunks: Chunks) -> Result<(), Problem> {
     let fail = files::cannot("read a snapshot", path);
     let mut file = File::open(path).await.map_err(fail)?;
-    let mut part = Part::Transfer(transfer);
     loop {
-        let sending = sender.send(SnapshotPart { part: Some(part) });
-        if sending.await.is_err() {
-            // The call has ended, and its response gives the reason.
-            return Ok(());
-        }
         let mut data = Vec::with_capacity(ARTIFACT_CHUNK_BYTES);
         let mut next = (&mut file).take(ARTIFACT_CHUNK_BYTES as u64);
-        if next.read_to_end(&mut data).await.map_err(fail)? == 0 {
+        if next.read_to_end(&mut data).await.map_err(fail)? == 0 || !chunks.send(data).await {
             return Ok(());
         }
-        part = Part::Data(data);
     }
 }

@@ -1,11 +1,12 @@
 //! Freezes, thaws and kills pods through their cgroups, which needs neither the kubelet nor containerd. A container that the kubelet
 //! starts in a frozen pod is frozen too.
 
-use crate::host::files::readable_entries;
+use crate::host::files::{readable_entries, text_or_empty};
 use crate::host::kubelet_settings;
 use crate::paths::Paths;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -13,7 +14,8 @@ use std::{fs, io};
 /// How deep `kubepods` may be. It is at the top, unless the kubelet has a `cgroupRoot`.
 const MAX_DEPTH: usize = 4;
 
-/// The cgroup of a pod.
+/// The cgroup of a pod or of a container.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Cgroup {
     path: PathBuf,
     /// The root of the freezer's hierarchy, with cgroup v1.
@@ -75,6 +77,40 @@ fn pod_uid(path: &Path) -> Option<String> {
 }
 
 impl Cgroup {
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Thawing one of these has no effect while the pod's own cgroup is frozen.
+    pub fn containers(&self) -> Vec<Cgroup> {
+        let container = |path| Cgroup {
+            path,
+            v1_root: self.v1_root.clone(),
+        };
+        children(&self.path).map(container).collect()
+    }
+
+    /// Whether every process has stopped, which takes a while after [`Cgroup::freeze`].
+    pub fn is_frozen(&self) -> bool {
+        match self.v1_root {
+            Some(_) => self.has_line("freezer.state", "FROZEN"),
+            None => self.has_line("cgroup.events", "frozen 1"),
+        }
+    }
+
+    /// Whether this cgroup was told to freeze, and not only one above it.
+    pub fn freezes_itself(&self) -> bool {
+        match self.v1_root {
+            Some(_) => self.has_line("freezer.self_freezing", "1"),
+            None => self.has_line("cgroup.freeze", "1"),
+        }
+    }
+
+    fn has_line(&self, file: &str, wanted: &str) -> bool {
+        let text = text_or_empty(&self.path.join(file));
+        text.lines().any(|line| line == wanted)
+    }
+
     pub fn freeze(&self) -> io::Result<()> {
         self.set("FROZEN", "1")
     }

@@ -1,0 +1,23 @@
+//! The data of volumes on this node. Almost everything here blocks, so it runs on a thread of its own.
+//!
+//! [`directories`] keeps quorate's directories. [`instant`] copies volumes as they are at one instant: [`mirror`] repeats the copy,
+//! [`pause`] stops the [`pods`] and runs their [`hooks`], and [`guard`] resumes them if the order cannot. [`archive`] packs and unpacks.
+//! A pod can change its volume at any time, so all of them read it through [`tree`].
+
+pub mod archive;
+mod attributes;
+pub mod directories;
+pub mod failure;
+pub mod guard;
+pub mod hooks;
+pub mod instant;
+mod locks;
+pub mod mirror;
+pub mod mounts;
+pub mod pause;
+pub mod pods;
+pub mod room;
+#[cfg(test)]
+pub mod testing;
+pub mod tree;
+pub mod usage;

@@ -1,0 +1,333 @@
+//! The directories that quorate makes for claims.
+//!
+//! `NAME` is always whole. While it is filled or deleted it is `NAME.incomplete`, which its order locks. `NAME.json` is written before
+//! either has any data and is removed last, so a record without a whole or a locked directory means that an order was interrupted.
+//! The lock of the root orders the short steps that change names and records.
+
+use super::failure::{Failure, Limit, Result};
+use super::locks::{self, Lock};
+use super::mounts::Mounts;
+use super::tree::Folder;
+use crate::context::malformed;
+use crate::host::files;
+use crate::paths::Paths;
+use quorate_proto::v1::{Code, Consistency, Copied, DirectoryState, Problem, VolumeDirectory};
+use quorate_proto::volumes::DirectoryPath;
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+const RECORD: &str = ".json";
+const INCOMPLETE: &str = ".incomplete";
+/// The lock of a root is held for a few synced writes, which a busy disk makes slow.
+const ROOT_WAIT: Duration = Duration::from_secs(120);
+/// A report holds the lock of an incomplete directory for an instant, and an order for all its work.
+const WORK_WAIT: Duration = Duration::from_secs(1);
+
+/// Enums are stored by name, for the person who reads it.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Record {
+    claim: String,
+    claim_uid: String,
+    state: String,
+    since_unix_ms: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    consistency: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    paused_ms: Option<u64>,
+}
+
+impl Record {
+    fn state(&self) -> DirectoryState {
+        DirectoryState::from_str_name(&self.state).unwrap_or_default()
+    }
+}
+
+/// The place of a directory, which may not exist.
+#[derive(Clone)]
+pub struct Directory {
+    /// As the order names it.
+    name: String,
+    root: PathBuf,
+    path: PathBuf,
+}
+
+impl Directory {
+    pub fn at(paths: &Paths, path: &str) -> std::result::Result<Self, Problem> {
+        let parsed = DirectoryPath::parse(path).ok_or_else(|| {
+            malformed("the order names a path that quorate would not make").at(path)
+        })?;
+        Ok(Directory {
+            name: path.to_owned(),
+            root: paths.at(parsed.root),
+            path: paths.at(path),
+        })
+    }
+
+    fn record_path(&self) -> PathBuf {
+        files::with_suffix(&self.path, RECORD)
+    }
+
+    fn incomplete(&self) -> PathBuf {
+        files::with_suffix(&self.path, INCOMPLETE)
+    }
+
+    fn record(&self) -> Result<Option<Record>> {
+        Ok(files::read_valid_json(&self.record_path())?)
+    }
+
+    fn lock_root(&self) -> Result<Lock> {
+        self.lock(&self.root, ROOT_WAIT)
+    }
+
+    fn lock(&self, path: &Path, wait: Duration) -> Result<Lock> {
+        match locks::take(path, &Limit::default().until(Instant::now() + wait)) {
+            Err(Failure::Stopped) => Err(in_use("another order is working on it")),
+            taken => taken,
+        }
+    }
+
+    /// Fails if something that quorate has not made is in its place.
+    pub fn is_whole(&self) -> Result<bool> {
+        if !exists(&self.path)? {
+            return Ok(false);
+        }
+        match self.record()?.is_some() && self.path.symlink_metadata()?.is_dir() {
+            true => Ok(true),
+            false => Err(foreign()),
+        }
+    }
+
+    /// How a whole copy was made.
+    pub fn copied(&self) -> Result<Copied> {
+        let record = self.record()?.unwrap_or_default();
+        let consistency = record.consistency.as_deref();
+        let consistency = consistency.and_then(Consistency::from_str_name);
+        Ok(Copied {
+            consistency: consistency.unwrap_or_default().into(),
+            paused_ms: record.paused_ms.unwrap_or_default(),
+        })
+    }
+
+    /// Starts to fill it, in place of what an interrupted order has left. `None` if it is whole.
+    pub fn begin(&self, wanted: &VolumeDirectory) -> Result<Option<Draft>> {
+        files::make_folder(&self.root, 0o700)?;
+        files::set_mode(&self.root, 0o700)?;
+        if !self.is_whole()? && exists(&self.incomplete())? {
+            let _lock = self.lock(&self.incomplete(), WORK_WAIT)?;
+            files::remove_tree(&self.incomplete())?;
+        }
+        let _root = self.lock_root()?;
+        if self.is_whole()? {
+            return Ok(None);
+        }
+        let mut builder = fs::DirBuilder::new();
+        builder.mode(0o700).create(self.incomplete())?;
+        let lock = self.lock(&self.incomplete(), WORK_WAIT)?;
+        let record = Record {
+            claim: wanted.claim.clone(),
+            claim_uid: wanted.claim_uid.clone(),
+            state: wanted.state().as_str_name().to_owned(),
+            since_unix_ms: wanted.since_unix_ms,
+            ..Record::default()
+        };
+        files::write_json(&self.record_path(), &record)
+            .inspect_err(|_| files::remove_if_empty(&self.incomplete()))?;
+        Ok(Some(Draft {
+            folder: Folder::top(&self.incomplete())?,
+            directory: self.clone(),
+            record,
+            is_published: false,
+            _lock: lock,
+        }))
+    }
+
+    /// Makes it empty and writable for every user of a pod, unless it exists.
+    pub fn make(&self, wanted: &VolumeDirectory) -> Result<()> {
+        let Some(draft) = self.begin(wanted)? else {
+            return Ok(());
+        };
+        files::set_mode(&draft.path(), 0o777)?;
+        draft.folder.file.sync_all()?;
+        // The root may be new.
+        for parent in self.root.ancestors().skip(1).take(2) {
+            File::open(parent)?.sync_all()?;
+        }
+        draft.publish()
+    }
+
+    pub fn mark(&self, wanted: &VolumeDirectory) -> Result<()> {
+        let missing = || Problem::new(Code::VolumeMissing, "the directory does not exist").into();
+        if !exists(&self.root)? {
+            return Err(missing());
+        }
+        let _root = self.lock_root()?;
+        let (true, Some(record)) = (self.is_whole()?, self.record()?) else {
+            return Err(missing());
+        };
+        let record = Record {
+            state: wanted.state().as_str_name().to_owned(),
+            since_unix_ms: wanted.since_unix_ms,
+            ..record
+        };
+        Ok(files::write_json(&self.record_path(), &record)?)
+    }
+
+    /// It writes no file, so it works on a full disk.
+    pub fn delete(&self) -> Result<()> {
+        if !exists(&self.root)? {
+            return Ok(());
+        }
+        let root = self.lock_root()?;
+        if self.is_whole()? {
+            self.check_unused()?;
+            files::rename(&self.path, &self.incomplete())?;
+        }
+        if !exists(&self.incomplete())? {
+            return Ok(files::remove(&self.record_path())?);
+        }
+        let _lock = self.lock(&self.incomplete(), WORK_WAIT)?;
+        drop(root);
+        self.discard()
+    }
+
+    fn check_unused(&self) -> Result<()> {
+        let state = self.record()?.unwrap_or_default().state();
+        // A state that this release does not know may mean the same.
+        if matches!(state, DirectoryState::InUse | DirectoryState::Unspecified) {
+            return Err(in_use("it holds the data of a volume"));
+        }
+        let mounts = Mounts::read()?;
+        let is_mounted =
+            DirectoryPath::parse(&self.name).is_none_or(|it| mounts.use_directory(&it));
+        match is_mounted {
+            true => Err(in_use("it is mounted, probably for a pod")),
+            false => Ok(()),
+        }
+    }
+
+    /// The caller holds the lock of the incomplete directory.
+    fn discard(&self) -> Result<()> {
+        files::remove_tree(&self.incomplete())?;
+        let _root = self.lock_root()?;
+        // Another order may have begun since.
+        if !exists(&self.incomplete())? && !exists(&self.path)? {
+            files::remove(&self.record_path())?;
+        }
+        Ok(())
+    }
+
+    /// `None` without a record, and while an order works on it.
+    fn view(&self) -> Result<Option<VolumeDirectory>> {
+        // In this order, a rename in between is not taken for an interruption.
+        let is_worked_on = locks::is_held(&self.incomplete())?;
+        let is_whole = exists(&self.path)?;
+        let Some(record) = self.record()?.filter(|_| is_whole || !is_worked_on) else {
+            return Ok(None);
+        };
+        let state = match is_whole {
+            true => record.state(),
+            false => DirectoryState::Abandoned,
+        };
+        Ok(Some(VolumeDirectory {
+            path: self.name.clone(),
+            claim: record.claim,
+            claim_uid: record.claim_uid,
+            state: state.into(),
+            since_unix_ms: record.since_unix_ms,
+            used_bytes: None,
+        }))
+    }
+}
+
+/// A directory that is being filled. Unless it is published, it is removed when it is dropped.
+pub struct Draft {
+    pub folder: Folder,
+    directory: Directory,
+    record: Record,
+    is_published: bool,
+    _lock: Lock,
+}
+
+impl Draft {
+    pub fn path(&self) -> PathBuf {
+        self.directory.incomplete()
+    }
+
+    pub fn record_copy(&mut self, copied: &Copied) -> Result<()> {
+        self.record.consistency = Some(copied.consistency().as_str_name().to_owned());
+        self.record.paused_ms = Some(copied.paused_ms);
+        Ok(files::write_json(
+            &self.directory.record_path(),
+            &self.record,
+        )?)
+    }
+
+    pub fn sync(&self) -> Result<()> {
+        Ok(rustix::fs::syncfs(&self.folder.file)?)
+    }
+
+    /// Gives it its final name. Its content must be synced.
+    pub fn publish(mut self) -> Result<()> {
+        let root = self.directory.lock_root()?;
+        let renamed = files::rename(&self.path(), &self.directory.path);
+        // Dropping the draft takes this lock again.
+        drop(root);
+        self.is_published = renamed.is_ok();
+        Ok(renamed?)
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        if !self.is_published
+            && let Err(failure) = self.directory.discard()
+        {
+            tracing::warn!(?failure, "cannot remove an incomplete directory");
+        }
+    }
+}
+
+/// The directories in a root, sorted by path.
+pub fn list(paths: &Paths, root: &str) -> Result<Vec<VolumeDirectory>> {
+    let mut found = Vec::new();
+    for entry in files::entries(&paths.at(root))? {
+        let path = entry
+            .strip_suffix(RECORD)
+            .map(|name| format!("{root}/{name}"));
+        if let Some(directory) = path.and_then(|path| Directory::at(paths, &path).ok()) {
+            found.extend(directory.view()?);
+        }
+    }
+    found.sort_by(|a, b| a.path.cmp(&b.path));
+    Ok(found)
+}
+
+fn exists(path: &Path) -> Result<bool> {
+    match path.symlink_metadata() {
+        Ok(_) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn in_use(cause: &str) -> Failure {
+    let problem = Problem::new(Code::VolumeInUse, "the directory is in use");
+    problem.because(cause).next("quorate volume list").into()
+}
+
+fn foreign() -> Failure {
+    Problem::new(
+        Code::VolumeUnwritable,
+        "quorate has not made this directory",
+    )
+    .because(format!(
+        "it is not a directory with a valid {RECORD} file of the same name beside it"
+    ))
+    .next("put that file back, or move the directory elsewhere")
+    .into()
+}

@@ -1,0 +1,84 @@
+//! Why work on a volume's files has ended early, and the limits that end it.
+
+use crate::host::files;
+use quorate_proto::v1::{Code, Problem};
+use std::io;
+use std::path::Path;
+use std::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+#[derive(Debug)]
+pub enum Failure {
+    Io(io::Error),
+    Problem(Problem),
+    /// The [`Limit`] was reached.
+    Stopped,
+}
+
+pub type Result<T> = std::result::Result<T, Failure>;
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Failure::Io(error)
+    }
+}
+
+impl From<rustix::io::Errno> for Failure {
+    fn from(errno: rustix::io::Errno) -> Self {
+        Failure::Io(errno.into())
+    }
+}
+
+impl From<Problem> for Failure {
+    fn from(problem: Problem) -> Self {
+        Failure::Problem(problem)
+    }
+}
+
+impl Failure {
+    /// `place` is the volume, or its claim.
+    pub fn explain(self, task: &str, place: &str) -> Problem {
+        match self {
+            Failure::Io(error) if is_full(&error) => {
+                Problem::new(Code::VolumeNoRoom, format!("cannot {task}: {error}"))
+                    .at(place)
+                    .next("free some space on the node's disk")
+            }
+            Failure::Io(error) => files::cannot(task, Path::new(place))(error),
+            Failure::Problem(problem) if problem.r#where.is_empty() => problem.at(place),
+            Failure::Problem(problem) => problem,
+            Failure::Stopped => {
+                Problem::new(Code::OrderCancelled, "the step was cancelled").at(place)
+            }
+        }
+    }
+}
+
+fn is_full(error: &io::Error) -> bool {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+    matches!(error.kind(), StorageFull | QuotaExceeded)
+}
+
+/// Ends work when its order is dropped, or at a deadline.
+#[derive(Clone, Default)]
+pub struct Limit {
+    pub cancelled: CancellationToken,
+    pub deadline: Option<Instant>,
+}
+
+impl Limit {
+    pub fn until(&self, deadline: Instant) -> Limit {
+        Limit {
+            cancelled: self.cancelled.clone(),
+            deadline: Some(deadline),
+        }
+    }
+
+    pub fn check(&self) -> Result<()> {
+        let is_late = self.deadline.is_some_and(|it| Instant::now() >= it);
+        match is_late || self.cancelled.is_cancelled() {
+            true => Err(Failure::Stopped),
+            false => Ok(()),
+        }
+    }
+}

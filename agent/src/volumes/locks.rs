@@ -1,0 +1,46 @@
+//! Locks on files and directories. The kernel releases them when their process ends, so they also tell whether it lives.
+
+use super::failure::{Limit, Result};
+use std::fs::{File, TryLockError};
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+pub const POLL: Duration = Duration::from_millis(20);
+
+/// Holds the lock until it is dropped.
+pub struct Lock(File);
+
+impl Drop for Lock {
+    /// A child process shares the descriptor until it has started its program, so closing it may not be enough.
+    fn drop(&mut self) {
+        let _ = self.0.unlock();
+    }
+}
+
+/// Waits for the lock of something that exists.
+pub fn take(path: &Path, limit: &Limit) -> Result<Lock> {
+    let file = File::open(path)?;
+    while !succeeded(file.try_lock())? {
+        limit.check()?;
+        std::thread::sleep(POLL);
+    }
+    Ok(Lock(file))
+}
+
+/// False if it does not exist.
+pub fn is_held(path: &Path) -> io::Result<bool> {
+    let probe = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        opened => Lock(opened?),
+    };
+    Ok(!succeeded(probe.0.try_lock_shared())?)
+}
+
+fn succeeded(attempt: std::result::Result<(), TryLockError>) -> io::Result<bool> {
+    match attempt {
+        Ok(()) => Ok(true),
+        Err(TryLockError::WouldBlock) => Ok(false),
+        Err(TryLockError::Error(error)) => Err(error),
+    }
+}

@@ -1,0 +1,74 @@
+//! Finds the kubelet's mounts of volumes in the kernel's table.
+
+use crate::host::files;
+use quorate_proto::v1::Problem;
+use quorate_proto::volumes::DirectoryPath;
+use std::path::{Path, PathBuf};
+
+/// The fields of a line that hold the mounted directory, as a path within its file system, and the mount point.
+const SOURCE: usize = 3;
+const MOUNT_POINT: usize = 4;
+
+pub struct Mounts(String);
+
+impl Mounts {
+    pub fn read() -> Result<Self, Problem> {
+        let table = files::read(Path::new("/proc/thread-self/mountinfo"))?;
+        Ok(Mounts(String::from_utf8_lossy(&table).into_owned()))
+    }
+
+    fn column(&self, field: usize) -> impl Iterator<Item = &str> {
+        let lines = self.0.lines();
+        lines.filter_map(move |line| line.split(' ').nth(field))
+    }
+
+    /// Whether the directory, or a part of it, is mounted somewhere. Links and mounts can change all of its path but its name.
+    pub fn use_directory(&self, directory: &DirectoryPath) -> bool {
+        let path = directory.to_string();
+        let name = Path::new(&path).file_name();
+        let is_of_another_cluster = |source: &Path| {
+            let parsed = source.to_str().and_then(DirectoryPath::parse);
+            parsed.is_some_and(|it| it.cluster_id() != directory.cluster_id())
+        };
+        self.column(SOURCE)
+            .flat_map(|source| Path::new(source).ancestors())
+            .any(|source| source.file_name() == name && !is_of_another_cluster(source))
+    }
+
+    /// Where a CSI driver has mounted a PersistentVolume for a pod, under any root directory of the kubelet.
+    pub fn of_driver(&self, pod_uid: &str, volume: &str) -> Option<PathBuf> {
+        let end = format!("/pods/{pod_uid}/volumes/kubernetes.io~csi/{volume}/mount");
+        let found = self.column(MOUNT_POINT).find(|it| it.ends_with(&end))?;
+        Some(found.replace("\\040", " ").into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::volumes::testing::{CLUSTER, UID};
+
+    #[test]
+    fn a_directory_is_used_if_any_part_of_it_is_mounted() {
+        let path = format!("/data/{CLUSTER}/{UID}");
+        let directory = DirectoryPath::parse(&path).unwrap();
+        for (source, is_used) in [
+            (path.clone(), true),
+            (format!("/{UID}/sub/path"), true),
+            (format!("{path}.{CLUSTER}"), false),
+            (format!("/data/01JB0000000000000000000009/{UID}"), false),
+            ("/".to_owned(), false),
+        ] {
+            let mounts = Mounts(format!("9 1 8:1 {source} /mnt rw - ext4 /dev/a rw\n"));
+            assert_eq!(mounts.use_directory(&directory), is_used, "{source}");
+        }
+    }
+
+    #[test]
+    fn the_mount_of_a_driver_is_found_by_pod_and_volume() {
+        let point = "/k/pods/p/volumes/kubernetes.io~csi/v/mount";
+        let mounts = Mounts(format!("9 1 8:1 / {point} rw - ext4 /dev/a rw\n"));
+        assert_eq!(mounts.of_driver("p", "v"), Some(point.into()));
+        assert_eq!(mounts.of_driver("q", "v"), None);
+    }
+}
