@@ -11,3 +11,4 @@ mod nodes;
 mod packed_files;
 mod support;
 mod traffic;
+mod volumes;

@@ -2,12 +2,14 @@
 //!
 //! Like the unit of an order, it is a process of its own, so a test can choose its `PATH` and kill it. `ORDER` is a JSON file, and an
 //! artifact's name is its path. The progress goes to stderr, and the result to stdout as JSON. Helm runs this program too, as its
-//! post-renderer.
+//! post-renderer. Of `FinishMember`, which needs a host, it runs only the part that holds the volumes of a restored cluster.
 
 use anyhow::{Context as _, Result};
-use quorate_agent::context::{Artifacts, Context, Progress};
+use quorate_agent::context::{Artifacts, Context, Outcome, Progress};
+use quorate_agent::orders::kubeadm::claims::restore_gate;
 use quorate_agent::orders::{self, kubeadm::addons};
 use quorate_agent::paths::Paths;
+use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Activity, ArtifactRef, Order, Problem};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -50,7 +52,12 @@ async fn main() -> Result<()> {
         progress: Arc::new(Stderr),
         artifacts: Arc::new(LocalFiles),
     };
-    let result = orders::execute(&context).await;
+    let result = if matches!(context.order.action, Some(Action::FinishMember(_))) {
+        let held = restore_gate::hold_local_volumes(&context).await;
+        held.map(|()| Outcome::done())
+    } else {
+        orders::execute(&context).await
+    };
     let result = result.map(|outcome| outcome.result);
     println!("{}", serde_json::to_string(&result)?);
     Ok(())

@@ -102,7 +102,7 @@ fn path(claim_uid: &str) -> String {
 }
 
 pub async fn all(api: &mut Api) -> Result<Vec<Record>, Problem> {
-    let path = format!("{CONFIG_MAPS}?labelSelector={}", percent_encode(LABEL));
+    let path = format!("{CONFIG_MAPS}?labelSelector={LABEL}");
     let objects: Vec<ConfigMap> = api.list_strictly(&path).await?;
     objects.into_iter().map(Record::parse).collect()
 }

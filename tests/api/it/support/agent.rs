@@ -22,6 +22,8 @@ const TIMEOUT_SECONDS: u32 = 50;
 
 pub struct Agent {
     paths: Paths,
+    /// The snapshot from which its orders say that the cluster is being restored.
+    pub restored_snapshot: String,
 }
 
 /// An order that has begun. Dropping it kills it together with its Helm.
@@ -34,6 +36,7 @@ impl Agent {
         markers::update(paths, |markers| markers.cluster_id = CLUSTER_ID.to_owned())?;
         Ok(Agent {
             paths: paths.clone(),
+            restored_snapshot: String::new(),
         })
     }
 
@@ -56,6 +59,7 @@ impl Agent {
             cluster: Some(ClusterConfig {
                 id: CLUSTER_ID.to_owned(),
                 distribution: Distribution::Kubeadm.into(),
+                restore: self.restored_snapshot.clone(),
                 ..ClusterConfig::default()
             }),
             action: Some(action),

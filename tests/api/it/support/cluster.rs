@@ -43,12 +43,17 @@ impl Cluster {
     /// With the controller manager, and with the node `n1`, on which a [`Kubelet`] plays the pods.
     pub fn start() -> Result<Self> {
         let mut cluster = Cluster::without_controllers()?;
-        cluster
-            .servers
-            .start_controllers(&cluster.programs, &cluster.paths)?;
-        cluster.add_node("n1")?;
-        cluster.kubelet = Some(Kubelet::start(&cluster.paths)?);
+        cluster.start_controllers()?;
         Ok(cluster)
+    }
+
+    /// Adds what [`Cluster::without_controllers`] lacks.
+    pub fn start_controllers(&mut self) -> Result<()> {
+        self.servers
+            .start_controllers(&self.programs, &self.paths)?;
+        self.add_node("n1")?;
+        self.kubelet = Some(Kubelet::start(&self.paths)?);
+        Ok(())
     }
 
     /// A free volume of 1 GiB. Its class, unless that is empty, provisions nothing and lets claims grow.
