@@ -2,6 +2,7 @@
 //!
 //! [`harness`] runs an order against [`fake_machine`] and a fake API server. [`etcd`], [`kubeadm`] and [`objects`] hold the cases.
 
+mod claims;
 mod coordinator;
 mod etcd;
 mod fake_machine;
@@ -51,7 +52,7 @@ macro_rules! tests {
 }
 
 tests! {
-    read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot | Discover | Collect | SurveyNetwork | ProbeNetwork | VerifySnapshot | ListMissing | PreviewCharts | SurveyKeys | ExportKeys => ReadOnly,
+    read_only: Preflight | TryPorts | Check | ProbeEndpoint | ProbeVirtualIp | SendSnapshot | SendVolume | Discover | Collect | SurveyNetwork | ProbeNetwork | VerifySnapshot | ListMissing | PreviewCharts | SurveyKeys | ExportKeys => ReadOnly,
     trial: StartTrial | EndTrial => Test(super::pod_network::tests::a_repeated_trial_quotes_each_node_and_removes_only_its_own),
     adopt: Adopt => Test(super::kubeadm::adoption::tests::adopting_twice_records_the_same_markers),
     drills_and_transfers: Measure | ReplacePod | ReceiveSnapshot => NeverRestarted,
@@ -110,6 +111,9 @@ tests! {
     tidy_ceph: TidyCeph => Test(super::storage::tidy::tests::tidying_stops_at_a_refusal_and_keeps_the_rest_in_the_ledger),
     check_storage: CheckStorage => Run(vec![etcd::check_storage()]),
     coordinator: PrepareCoordinator | StartCoordinator | RemoveCoordinator | RenewContext => Run(coordinator::cases()),
+    change_claims: ChangeClaims => Run(claims::cases()),
+    change_directories: ChangeDirectories => Test(super::volumes::tests::directories_are_made_marked_and_deleted_across_kills),
+    fill_directories: CopyVolumes | ReceiveVolume => Test(super::volumes::tests::an_interrupted_fill_is_abandoned_and_a_whole_one_is_kept),
     take_down: TakeDown => Run(vec![etcd::take_down()]),
 }
 

@@ -9,10 +9,12 @@ use quorate_proto::v1::agent_message::Message as FromAgent;
 use quorate_proto::v1::agent_server::{Agent, AgentServer};
 use quorate_proto::v1::coordinator_message::Message as ToAgent;
 use quorate_proto::v1::enrollment_server::{Enrollment, EnrollmentServer};
+use quorate_proto::v1::snapshot_part::Part;
 use quorate_proto::v1::{
     Acknowledge, AgentMessage, ArtifactChunk, CoordinatorMessage, Delivery, EnrollRequest,
-    EnrollResponse, FetchArtifactRequest, Goodbye, Hello, Order, OrderDone, ReceiveSnapshotRequest,
-    RenewRequest, RenewResponse, SendSnapshotResponse, SnapshotPart, Welcome,
+    EnrollResponse, FetchArtifactRequest, FileChunk, Goodbye, Hello, Order, OrderDone,
+    ReceiveSnapshotRequest, ReceiveVolumeRequest, RenewRequest, RenewResponse,
+    SendSnapshotResponse, SnapshotPart, Welcome,
 };
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
@@ -26,6 +28,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// Longer than any step takes on a busy machine. A test that reaches this timeout has failed.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// The only upload that it accepts.
+pub const TRANSFER: &str = "expected";
 
 fn leaf(usage: Usage, role: Role, id: &str, validity: Duration) -> Leaf {
     Leaf {
@@ -87,6 +91,7 @@ pub struct Coordinator {
 #[derive(Default)]
 pub struct Received {
     pub renewals: usize,
+    pub uploaded: Vec<Vec<u8>>,
     /// The token's secret and the certificate request of each.
     pub enrollments: Vec<(String, String)>,
 }
@@ -299,7 +304,7 @@ impl Agent for Service {
         Ok(Response::new(ReceiverStream::new(chunks)))
     }
 
-    type ReceiveSnapshotStream = Streaming<quorate_proto::v1::FileChunk>;
+    type ReceiveSnapshotStream = Streaming<FileChunk>;
 
     async fn receive_snapshot(
         &self,
@@ -308,11 +313,34 @@ impl Agent for Service {
         Err(Status::not_found("no such transfer"))
     }
 
+    type ReceiveVolumeStream = ReceiverStream<Result<FileChunk, Status>>;
+
+    /// Returns what was uploaded, for any transfer.
+    async fn receive_volume(
+        &self,
+        _request: Request<ReceiveVolumeRequest>,
+    ) -> Result<Response<Self::ReceiveVolumeStream>, Status> {
+        let uploaded = self.received.lock().expect("lock").uploaded.clone();
+        let (sender, chunks) = mpsc::channel(uploaded.len() + 1);
+        for data in uploaded {
+            sender.try_send(Ok(FileChunk { data })).expect("room");
+        }
+        Ok(Response::new(ReceiverStream::new(chunks)))
+    }
+
     async fn send_snapshot(
         &self,
-        _request: Request<Streaming<SnapshotPart>>,
+        request: Request<Streaming<SnapshotPart>>,
     ) -> Result<Response<SendSnapshotResponse>, Status> {
-        Err(Status::not_found("no such transfer"))
+        let mut parts = request.into_inner();
+        let first = parts.message().await?.and_then(|it| it.part);
+        if first != Some(Part::Transfer(TRANSFER.to_owned())) {
+            return Err(Status::not_found("no such transfer"));
+        }
+        while let Some(Part::Data(data)) = parts.message().await?.and_then(|it| it.part) {
+            self.received.lock().expect("lock").uploaded.push(data);
+        }
+        Ok(Response::new(SendSnapshotResponse::default()))
     }
 
     async fn renew(

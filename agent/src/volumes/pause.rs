@@ -168,7 +168,8 @@ impl Pods for Pause<'_> {
     }
 
     fn finish(&mut self, limit: &Limit) -> Result<()> {
-        let mut result = self.thaw();
+        // A guard that has stepped in has also undone what the commands prepared.
+        let mut result = self.thaw().and(self.check_guard());
         while let Some(hook) = self.duty.owed.last() {
             // The process of a cancelled order ends at once, and cuts off a command. The guard runs it instead.
             limit.check()?;

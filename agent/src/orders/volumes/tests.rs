@@ -1,12 +1,14 @@
 use super::*;
 use crate::host::fault_injection;
 use crate::host::files::{self, testing::touch};
+use crate::testing::fake_coordinator::{Answers, Coordinator, TRANSFER, agent_identity, soon};
 use crate::testing::temp_root::{mode, temp_context, temp_paths};
 use crate::volumes::testing::{describe, directory, populate, root};
 use crate::volumes::{archive, directories};
 use DirectoryState::{Abandoned, InUse, Outgoing, Restored, Retired};
 use quorate_proto::v1::{
-    Claim, Consistency, CopyVolumes, DirectoryState, VolumeCopy, VolumeDirectory, VolumeSource,
+    Claim, Consistency, CopyVolumes, DirectoryState, ReceiveVolume, SendVolume, VolumeCopy,
+    VolumeDirectory, VolumeSource,
 };
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -171,4 +173,37 @@ async fn a_volume_is_received_only_whole_and_with_room() {
             describe(&source)
         );
     }
+}
+
+#[tokio::test]
+async fn a_volume_travels_through_the_coordinator() {
+    let (_root, context) = temp_context();
+    let coordinator = Coordinator::start(Answers::default()).await;
+    let identity = agent_identity(&coordinator.ca, "n1", &[&coordinator.endpoint]);
+    identity.save(&context.paths).unwrap();
+    let source = context.paths.at("/source");
+    populate(&source);
+    std::fs::write(source.join("large"), vec![1; 20 << 20]).unwrap();
+    let send = async |path: &str, transfer: &str| {
+        let order = SendVolume {
+            path: path.to_owned(),
+            transfer: transfer.to_owned(),
+        };
+        soon("the upload", transfer::send(&context, &order))
+            .await
+            .err()
+    };
+    assert!(send("/source", "other").await.is_some());
+    assert_eq!(
+        send("/missing", TRANSFER).await.unwrap().code,
+        "volume-missing"
+    );
+    assert_eq!(send("/source", TRANSFER).await, None);
+    let wanted = directory(Some(1), Restored);
+    let order = ReceiveVolume {
+        directory: Some(wanted.clone()),
+        ..Default::default()
+    };
+    assert_eq!(transfer::receive(&context, &order).await.err(), None);
+    assert_eq!(describe(&context.paths.at(&wanted.path)), describe(&source));
 }
