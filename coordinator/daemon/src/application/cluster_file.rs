@@ -50,6 +50,8 @@ pub fn updated(
         &tree(&current),
         &tree(&new),
     )))?;
+    // A build stops adding the class once a chart has storage of its own, but claims may still use it.
+    file.storage.local = file.storage.local.or(current.storage.local);
     let versions = [current.version, new.version].into_iter().flatten();
     file.version = versions.max_by(|one, other| compare_kubernetes(one, other));
     Ok(file)
@@ -163,5 +165,30 @@ pub fn balance(file: &mut ClusterFile, mode: Mode, virtual_ip: Option<String>) {
         node.roles.retain(|role| *role != Role::LoadBalancer);
         node.roles
             .extend((mode == Mode::Managed).then_some(Role::LoadBalancer));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_update_brings_the_storage_class_and_takes_it_away_only_if_it_says_so() {
+        let release = |storage: &str| ApplicationRelease {
+            cluster_file: format!(
+                "{{name: c, distribution: kubeadm, nodes: [], storage: {{{storage}}}}}"
+            ),
+            ..ApplicationRelease::default()
+        };
+        for (old, new, local) in [
+            ("", "", json!(null)),
+            ("", "local: {}", json!({})),
+            ("local: {}", "", json!({})),
+            ("local: {}", "local: false", json!(false)),
+        ] {
+            let (old, new) = (release(old), release(new));
+            let file = updated(&old.cluster_file, &old, &new).unwrap();
+            assert_eq!(tree(&file)["storage"]["local"], local);
+        }
     }
 }

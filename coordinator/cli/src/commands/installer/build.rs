@@ -1,6 +1,6 @@
 //! `quorate installer build`.
 
-use super::checks::Cluster;
+use super::checks::{Cluster, LocalClass};
 use super::previous::Previous;
 use super::recipe::{Recipe, invalid};
 use super::review::Review;
@@ -23,6 +23,7 @@ use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::{
     ApplicationRelease, ArtifactKind, ArtifactRef, Code, PlanRequest, Problem,
 };
+use quorate_proto::volumes::CLASS;
 use quorate_spec::Spec;
 use quorate_state::{desired, images};
 use quorate_system::files::problem;
@@ -46,7 +47,7 @@ pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outco
     let recipe = Recipe::read(&args.file)?;
     let mut release = recipe.release()?;
     let cluster_path = recipe.beside(&recipe.cluster);
-    let cluster = cluster_file::read(&cluster_path, &recipe.name)?;
+    let mut cluster = cluster_file::read(&cluster_path, &recipe.name)?;
     let open_previous = |path| Previous::open(path, &recipe.name, key);
     let previous = args.previous.as_deref().map(open_previous).transpose()?;
     let output = files::replace_like(&args.output, quorate_installer::MAGIC)?;
@@ -64,8 +65,7 @@ pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outco
         )
         .into());
     }
-    (release.cluster_file, release.attachments) =
-        cluster_file::ship(cluster, &spec.manifests, &request.attachments);
+    let addons = spec.manifests.clone();
     build
         .add_charts(&recipe, &registries, &mut release, &mut spec)
         .await
@@ -73,6 +73,7 @@ pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outco
     let review = Review {
         recipe: &recipe,
         previous,
+        local_class: LocalClass::of(&cluster),
         cluster: Cluster::of(&spec)
             .ok_or_else(|| invalid(&cluster_path, "version", "it is no version of Kubernetes"))?,
     };
@@ -81,6 +82,12 @@ pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outco
     let renderings = review
         .render(cache, &build.helm().await?, &release, &spec)
         .await?;
+    if review.local_class.is_added_to(&renderings.next) {
+        cluster["storage"]["local"] = json!({});
+        streams.note(format!("Adding the default storage class {CLASS}."));
+    }
+    (release.cluster_file, release.attachments) =
+        cluster_file::ship(cluster, &addons, &request.attachments);
     pull::add_images(streams, &mut spec, &renderings.next);
     build.add_artifacts(&registries, &spec).await?;
     release.artifacts = build.artifacts(&Platform::default());

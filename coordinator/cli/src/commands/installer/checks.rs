@@ -10,6 +10,7 @@ mod form;
 mod images;
 mod immutable;
 mod installation;
+mod local_class;
 mod pod_security;
 mod pod_standards;
 mod retagged;
@@ -18,6 +19,7 @@ mod update;
 
 pub use cluster::Cluster;
 pub use finding::{Finding, warnings};
+pub use local_class::LocalClass;
 pub use retagged::{ImageIds, check as of_tags};
 
 use crate::download::render::Rendered;

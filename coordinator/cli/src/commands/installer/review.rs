@@ -1,6 +1,6 @@
 //! Renders the new installer and the previous one, and prints what the checks find.
 
-use super::checks::{self, Cluster, Finding};
+use super::checks::{self, Cluster, Finding, LocalClass};
 use super::previous::{Answers, Previous, Revision};
 use super::recipe::Recipe;
 use crate::bundle::LocalArtifact;
@@ -19,6 +19,7 @@ pub struct Review<'a> {
     pub recipe: &'a Recipe,
     pub previous: Option<Previous>,
     pub cluster: Cluster,
+    pub local_class: LocalClass,
 }
 
 pub struct Renderings {
@@ -63,7 +64,9 @@ impl Review<'_> {
             .render(cache, helm, &answers, Revision::Later)
             .await;
         let of_update = match (before, after) {
-            (Ok(before), Ok(after)) => checks::of_update([&before, &after], &next, &self.cluster),
+            (Ok(before), Ok(after)) => {
+                checks::of_update([&before, &after], &next, &self.cluster_of(&next))
+            }
             (Err(problem), _) | (_, Err(problem)) => vec![Finding::of_whole(
                 one_line(&problem.r#where),
                 format!(
@@ -76,6 +79,12 @@ impl Review<'_> {
         Ok(Renderings { next, of_update })
     }
 
+    fn cluster_of(&self, rendered: &[Rendered]) -> Cluster {
+        let mut cluster = self.cluster;
+        cluster.provides.local_class = self.local_class.exists_with(rendered);
+        cluster
+    }
+
     pub fn report(
         &self,
         streams: &Streams,
@@ -83,7 +92,8 @@ impl Review<'_> {
         release: &ApplicationRelease,
         packed: &[LocalArtifact],
     ) -> Result<(), Problem> {
-        let mut findings = checks::of_installation(release, &renderings.next, &self.cluster);
+        let cluster = self.cluster_of(&renderings.next);
+        let mut findings = checks::of_installation(release, &renderings.next, &cluster);
         findings.extend(checks::of_support(
             &self.cluster,
             Date::at(clock::unix().unsigned_abs()),

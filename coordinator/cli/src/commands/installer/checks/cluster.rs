@@ -14,10 +14,11 @@ pub struct Cluster {
     pub provides: Provided,
 }
 
-/// What quorate itself gives to the charts. The default is what each installation gets.
+/// What quorate itself gives to the charts.
 #[derive(Clone, Copy, Default)]
 pub struct Provided {
-    pub default_storage_class: Option<&'static str>,
+    /// quorate's storage class, which is the default unless another one is.
+    pub local_class: bool,
     pub default_ingress_class: Option<&'static str>,
     pub load_balancer_addresses: bool,
 }

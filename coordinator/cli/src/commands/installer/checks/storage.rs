@@ -3,6 +3,7 @@
 use super::cluster::Provided;
 use super::finding::Finding;
 use super::installation::{Installation, Metadata, Object, nested_fields};
+use quorate_proto::volumes::{CLASS, PROVISIONER};
 use quorate_spec::charts;
 use serde::Deserialize;
 use serde_json::Value;
@@ -10,6 +11,8 @@ use std::collections::BTreeMap;
 
 pub const CLAIM: &str = "PersistentVolumeClaim";
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
+/// Those that a directory on one node can serve.
+const LOCAL_ACCESS_MODES: [&str; 2] = ["ReadWriteOnce", "ReadWriteOncePod"];
 const DEFAULT_CLASS: [&str; 2] = [
     "storageclass.kubernetes.io/is-default-class",
     "storageclass.beta.kubernetes.io/is-default-class",
@@ -38,6 +41,8 @@ pub struct Claim {
 struct ClaimSpec {
     storage_class_name: Option<String>,
     volume_name: String,
+    access_modes: Vec<String>,
+    volume_mode: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -53,17 +58,38 @@ pub fn check(installation: &Installation, provided: Provided) -> Vec<Finding> {
     for object in installation.objects() {
         for claim in claims(object) {
             let class = claim.class_among(&classes);
-            let is_provisioned = class.is_some_and(|class| class.provisioner != NO_PROVISIONER);
+            let provisioner = class.map_or(NO_PROVISIONER, |class| &class.provisioner);
             let class_name = class
                 .map(|class| class.metadata.name.as_str())
                 .or(claim.class_name());
             let mut volumes = installation.builtin("PersistentVolume");
-            if !is_provisioned && !volumes.any(|volume| claim.fits(class_name, volume)) {
-                findings.push(unserved(object, class_name));
+            if volumes.any(|volume| claim.fits(class_name, volume)) {
+                continue;
             }
+            findings.extend(match provisioner {
+                NO_PROVISIONER => Some(unserved(object, class_name)),
+                PROVISIONER => claim
+                    .beyond_a_directory()
+                    .map(|need| not_local(object, need)),
+                _ => None,
+            });
         }
     }
     findings
+}
+
+/// Whether the add-ons or the charts have a class or a volume.
+pub fn has_own(installation: &Installation) -> bool {
+    let classes = classes(installation, Provided::default());
+    !classes.is_empty() || installation.builtin("PersistentVolume").next().is_some()
+}
+
+fn not_local(object: &Object, need: &str) -> Finding {
+    Finding::of(
+        object,
+        format!("a claim gets no volume, because the storage class {CLASS} cannot serve {need}"),
+        "ask for a ReadWriteOnce file system, or add a provisioner for this claim to kubernetes.addons in the cluster file",
+    )
 }
 
 fn unserved(object: &Object, class_name: Option<&str>) -> Finding {
@@ -71,7 +97,7 @@ fn unserved(object: &Object, class_name: Option<&str>) -> Finding {
         None => Finding::of(
             object,
             "a claim gets no volume, because the cluster has no default storage class",
-            "add a provisioner with a default StorageClass to kubernetes.addons in the cluster file, or a PersistentVolume to the chart",
+            "set storage.local to true in the cluster file, or add a provisioner with a default StorageClass to its kubernetes.addons",
         ),
         Some("") => Finding::of(
             object,
@@ -107,11 +133,8 @@ pub fn classes(installation: &Installation, provided: Provided) -> Vec<StorageCl
             .filter_map(|document| StorageClass::deserialize(document).ok()),
     );
     classes.retain(|class| class.kind == "StorageClass");
-    classes.extend(
-        provided
-            .default_storage_class
-            .map(StorageClass::default_named),
-    );
+    // It comes last, because it is the default only if no other class is.
+    classes.extend(provided.local_class.then(StorageClass::local));
     classes
 }
 
@@ -132,15 +155,16 @@ fn claims(object: &Object) -> Vec<Claim> {
 }
 
 impl StorageClass {
-    fn default_named(name: &str) -> Self {
+    fn local() -> Self {
         let annotations = BTreeMap::from([(DEFAULT_CLASS[0].to_owned(), Value::from("true"))]);
         let metadata = Metadata {
-            name: name.to_owned(),
+            name: CLASS.to_owned(),
             annotations,
             ..Metadata::default()
         };
         StorageClass {
             metadata,
+            provisioner: PROVISIONER.to_owned(),
             ..StorageClass::default()
         }
     }
@@ -164,6 +188,15 @@ impl Claim {
             Some(name) => class.metadata.name == name,
             None => class.is_default(),
         })
+    }
+
+    /// What it asks for that a directory on one node is not.
+    fn beyond_a_directory(&self) -> Option<&str> {
+        if self.spec.volume_mode == "Block" {
+            return Some("a block device");
+        }
+        let mut modes = self.spec.access_modes.iter().map(String::as_str);
+        modes.find(|mode| !LOCAL_ACCESS_MODES.contains(mode))
     }
 
     /// The name of a template's claim starts with that of the template.
@@ -219,6 +252,27 @@ mod tests {
     }
 
     #[test]
+    fn the_clusters_own_class_serves_only_file_systems_of_one_node() {
+        let class = object("storage.k8s.io/v1", "StorageClass", "provisioner: p");
+        let default = annotated(&class, &format!("{}: 'true'", DEFAULT_CLASS[0]));
+        let provided = Provided {
+            local_class: true,
+            ..Provided::default()
+        };
+        for (spec, provider, is_served) in [
+            ("accessModes: [ReadWriteOnce, ReadWriteOncePod]", "", true),
+            ("storageClassName: quorate-local", "", true),
+            ("accessModes: [ReadWriteOnce, ReadOnlyMany]", "", false),
+            ("volumeMode: Block", "", false),
+            ("accessModes: [ReadWriteMany]", &class, false),
+            ("accessModes: [ReadWriteMany]", &default, true),
+        ] {
+            let findings = check(&app(&[&claim(spec), provider]), provided);
+            assert_eq!(findings.is_empty(), is_served, "{spec} with {provider}");
+        }
+    }
+
+    #[test]
     fn templates_are_claims_and_the_clusters_own_class_serves_them() {
         let installation = app(&[
             &object(
@@ -242,7 +296,7 @@ mod tests {
             .map(|finding| finding.subject);
         assert_eq!(Vec::from_iter(subjects), ["StatefulSet a", "Prometheus a"]);
         let provided = Provided {
-            default_storage_class: Some("local"),
+            local_class: true,
             ..Provided::default()
         };
         assert_eq!(check(&installation, provided), []);
