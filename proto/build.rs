@@ -38,6 +38,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let ours = protox::compile(
         [
             "quorate/v1/common.proto",
+            "quorate/v1/volumes.proto",
             "quorate/v1/order.proto",
             "quorate/v1/result.proto",
             "quorate/v1/storage.proto",
@@ -100,6 +101,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "quorate.v1.ConfigureApplicationRequest",
             "quorate.v1.ImportSnapshotRequest",
             "quorate.v1.ImportSnapshotRequest.part",
+            "quorate.v1.ImportVolumeRequest",
+            "quorate.v1.ImportVolumeRequest.part",
             "quorate.v1.SnapshotPart",
             "quorate.v1.SnapshotPart.part",
         ])

@@ -132,6 +132,12 @@ impl Action {
             Action::StartNode(_) => Properties { kind: "start-node", ..UNIT },
             Action::CheckStorage(_) => Properties { kind: "check-storage", cancellable: true, ..UNIT },
             Action::TidyCeph(_) => Properties { kind: "tidy-ceph", needs_kubernetes: true, writes_objects: true, queued: false, ..UNIT },
+            // An add-on holds the queue while it waits for its volumes, and a copy must not hold up a reboot or a repair.
+            Action::ChangeDirectories(_) => Properties { kind: "change-directories", queued: false, ..UNIT },
+            Action::ChangeClaims(_) => Properties { kind: "change-claims", needs_kubernetes: true, writes_objects: true, cancellable: true, queued: false, ..UNIT },
+            Action::CopyVolumes(_) => Properties { kind: "copy-volumes", needs_kubernetes: true, cancellable: true, queued: false, ..UNIT },
+            Action::SendVolume(_) => Properties { kind: "send-volume", read_only: true, cancellable: true, queued: false, ..UNIT },
+            Action::ReceiveVolume(_) => Properties { kind: "receive-volume", cancellable: true, queued: false, ..UNIT },
             Action::RecoverMember(_) => Properties { kind: "recover-member", ..UNIT },
             // The daemon lacks the privileges to change the packet filter.
             Action::TransferLeadership(_) => Properties { kind: "hand-over", ..UNIT },

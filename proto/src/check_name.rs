@@ -156,6 +156,7 @@ pub enum CheckName {
     UnmanagedPods,
     UnreadSettings,
     VirtualIP,
+    Volumes,
     Writes,
 }
 

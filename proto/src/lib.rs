@@ -6,7 +6,7 @@
 //!   [`kubeadm`]: rules for the user's kubeadm documents;
 //!   [`limits`]: protocol limits; [`cidr`]: IP networks; [`debian`]: package versions and relations; [`ports`]: the ports of each role;
 //!   [`problem`]: user-facing errors; [`redacted`]: `Debug` output without secrets; [`token`]: the join token;
-//!   [`withheld`]: the parts of an order that are sent beside it.
+//!   [`withheld`]: the parts of an order that are sent beside it; [`volumes`]: the names of the storage class and its directories.
 //! - [`releases`]: what quorate knows about the releases of Kubernetes, etcd and containerd.
 
 #[allow(clippy::all, clippy::unwrap_used)]
@@ -56,6 +56,7 @@ mod state;
 mod state_fields;
 pub mod sync;
 pub mod token;
+pub mod volumes;
 pub mod withheld;
 
 /// The compiled descriptor of [`v1`], for tests that walk every method.

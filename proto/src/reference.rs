@@ -36,6 +36,7 @@ fn the_page_lists_every_value_and_no_other() {
             table("An application's `state`"),
             crate::v1::ApplicationState::VARIANTS,
         ),
+        (table("A volume's `state`"), VolumeState::VARIANTS),
         (table("### Cures"), Cure::VARIANTS),
         (checks.collect(), CheckName::VARIANTS),
         (table("## Error codes"), Code::VARIANTS),

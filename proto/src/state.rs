@@ -65,6 +65,22 @@ impl OperationState {
     }
 }
 
+/// The state of a volume claim, or of data that has none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum VolumeState {
+    Pending,
+    Bound,
+    /// Its pods wait while its data is moved or restored.
+    Held,
+    /// Its pods wait until a person restores its data, or accepts an empty volume.
+    Missing,
+    Deleted,
+    Retained,
+    /// No volume points to the directory, and quorate does not know why.
+    Unclaimed,
+}
+
 /// The outcome of one attempt of a step.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames, Serialize, Deserialize,

@@ -2,7 +2,7 @@
 
 use crate::v1::{
     CertificateState, ClusterStatus, CoordinatorInfo, CoordinatorState, EndpointRefStatus, Health,
-    NodeCertificate, OperationInfo, OperationState, ReferenceState,
+    NodeCertificate, OperationInfo, OperationState, ReferenceState, VolumeLine, VolumeState,
 };
 
 impl ClusterStatus {
@@ -43,6 +43,12 @@ impl CoordinatorInfo {
     }
 
     pub fn state(&self) -> Option<CoordinatorState> {
+        self.state.parse().ok()
+    }
+}
+
+impl VolumeLine {
+    pub fn state(&self) -> Option<VolumeState> {
         self.state.parse().ok()
     }
 }

@@ -14,3 +14,4 @@ pub mod purge;
 pub mod released;
 pub mod stateful;
 pub mod upgrade_packages;
+pub mod volumes;

@@ -29,5 +29,6 @@ pub mod saved;
 pub mod virtual_ip;
 pub mod visitors;
 pub mod workload;
+pub mod writer;
 
 pub use fleet::Fleet;

@@ -15,6 +15,7 @@ mod logs;
 mod node;
 mod recovery;
 mod repair;
+mod volume;
 
 use super::exit;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -23,7 +24,9 @@ use std::path::PathBuf;
 pub use {
     access::*, apply::*, artifacts::*, certificates::*, cluster::*, common::*, coordinator::*,
 };
-pub use {drill::*, endpoint::*, installer::*, logs::*, node::*, recovery::*, repair::*};
+pub use {
+    drill::*, endpoint::*, installer::*, logs::*, node::*, recovery::*, repair::*, volume::*,
+};
 
 #[derive(Debug, Parser)]
 #[command(
@@ -226,6 +229,9 @@ pub enum Command {
     /// Create, list, verify or export the etcd snapshots on the nodes
     #[command(subcommand, alias = "snapshots")]
     Snapshot(SnapshotCommand),
+    /// List, back up or restore the volumes on the nodes' disks
+    #[command(subcommand, alias = "volumes")]
+    Volume(VolumeCommand),
     /// List or verify the backups that are kept off site
     ///
     /// If the cluster file has a `backups` section, each snapshot is uploaded as a backup, so

@@ -30,6 +30,7 @@ pub mod support_bundle;
 pub mod token;
 mod upload;
 pub mod user;
+pub mod volume;
 
 use super::connect::{self, Api, Client};
 use super::context::{self, ContextPaths};

@@ -37,7 +37,7 @@ use clap::Parser;
 use commands::{
     Session, adopt, application, apply, artifacts, backup, certificates, cluster, console,
     coordinator, credentials, drill, endpoint, import, installer, local, logs, node, operation,
-    recover, removal, repair, snapshot, status, support_bundle, token, user,
+    recover, removal, repair, snapshot, status, support_bundle, token, user, volume,
 };
 use context::ContextPaths;
 use exit::Exit;
@@ -131,6 +131,7 @@ async fn run(
         Command::SupportBundle(args) => support_bundle::run(session, args).await,
         Command::Console { off } => console::run(session, off).await,
         Command::Snapshot(command) => snapshot::run(session, command).await,
+        Command::Volume(command) => volume::run(session, command).await,
         Command::Backups(command) => snapshot::run(session, command.into()).await,
         Command::Recover(args) => recover::run(session, args).await,
         Command::Cluster(command) => cluster::run(session, command).await,

@@ -23,6 +23,7 @@ mod steps;
 #[cfg(test)]
 mod tests;
 pub mod users;
+pub mod volumes;
 
 use quorate_proto::v1::Distribution;
 use quorate_text::{Style, Tone, clean, group_by};

@@ -72,6 +72,7 @@ pub fn text(starter: &Starter<'_>) -> Outcome<String> {
     Ok(text
         + &addons(starter)
         + &install(starter)
+        + STORAGE
         + if nodes.len() >= 3 { DEAD_NODES } else { "" }
         + SECURITY
         + OPTIONAL)
@@ -211,6 +212,13 @@ const EXTERNAL: &str = "  mode: external
   shutdownDelay: 75s
   # How long the load balancer may take to admit a new control plane.
   proveWithin: 5m
+";
+
+const STORAGE: &str = "
+# The default storage class. A volume is a directory on the machine of its pod. \"man quorate-volumes\" has the details.
+storage:
+  local:
+    directory: /var/lib/quorate-volumes
 ";
 
 const DEAD_NODES: &str = "

@@ -17,4 +17,6 @@ pub mod server;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used)]
 pub mod testing;
+mod transfers;
 mod uploads;
+mod volume_uploads;

@@ -9,6 +9,7 @@ use crate::application::Application;
 use crate::coordinators::{self, Coordinators, Leading, State};
 use crate::server::console_access::ConsoleAccess;
 use crate::server::{self, AgentRuntime, Components};
+use crate::volume_uploads::VolumeUploads;
 use crate::{console, metrics, uploads};
 use anyhow::Context;
 use nix::fcntl::FlockArg;
@@ -177,7 +178,9 @@ impl Daemon {
             engine: Arc::clone(&engine),
             state: State::new(leading),
         });
+        let transfers = Arc::default();
         let parts = Components {
+            volume_uploads: VolumeUploads::new(Arc::clone(&engine), Arc::clone(&transfers)),
             application: Application::new(
                 Arc::clone(&engine),
                 Arc::clone(&artifacts),
@@ -190,7 +193,7 @@ impl Daemon {
             artifacts,
             engine,
             epoch,
-            transfers: Arc::default(),
+            transfers,
             console: Arc::new(console),
             coordinators,
         };
@@ -213,6 +216,9 @@ impl Daemon {
         tasks.spawn(Arc::clone(&parts.auth).housekeeping(token()));
         tasks.spawn(token().run_until_cancelled_owned(lead(parts.clone())));
         tasks.spawn(token().run_until_cancelled_owned(uploads::run(parts.clone())));
+        let epoch = Arc::clone(&parts.epoch);
+        let volume_uploads = Arc::clone(&parts.volume_uploads).run(move || epoch.newer().is_some());
+        tasks.spawn(token().run_until_cancelled_owned(volume_uploads));
         tasks.close();
         Ok(Daemon {
             parts,

@@ -17,7 +17,7 @@ pub(crate) mod operator;
 mod standby;
 mod status;
 mod throttle;
-mod transfers;
+mod volumes;
 
 pub use agent_runtime::AgentRuntime;
 pub use connection::{Caller, Connection, Peer};
@@ -26,6 +26,8 @@ pub use status::{problem, to_status};
 
 use crate::application::Application;
 use crate::coordinators::Coordinators;
+use crate::transfers::Transfers;
+use crate::volume_uploads::VolumeUploads;
 use agent::AgentService;
 use authorize::Authorized;
 use console_access::ConsoleAccess;
@@ -52,7 +54,6 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
-pub use transfers::Transfers;
 
 /// The maximum age of a connection, which bounds how stale its certificate check can be.
 pub(crate) const MAX_AGE: Duration = Duration::from_secs(3600);
@@ -82,6 +83,7 @@ pub struct Components {
     pub engine: Arc<Engine>,
     pub epoch: Arc<Epoch>,
     pub transfers: Arc<Transfers>,
+    pub volume_uploads: Arc<VolumeUploads>,
     pub console: Arc<ConsoleAccess>,
     pub coordinators: Arc<Coordinators>,
     pub application: Arc<Application>,

@@ -5,17 +5,19 @@ mod schedule;
 use crate::server::operator::snapshots;
 use crate::server::{Components, problem};
 use quorate_engine::api::backups::Target;
+use quorate_planner::model::{Claim, VolumeSource};
 use quorate_proto::coordinators::PACKAGE;
 use quorate_proto::v1::{
     ArtifactRef, BackupStatus, Code, CreateSnapshotRequest, ExportSnapshotRequest, Problem,
     SnapshotInfo,
 };
 use quorate_setup::backup::archive::{self, Contents, Verified};
-use quorate_setup::backup::catalog::{Catalog, Entry, FORMAT_VERSION};
+use quorate_setup::backup::catalog::{Catalog, ClaimEntry, Entry, FORMAT_VERSION};
 use quorate_setup::backup::storage::Storage;
 use quorate_setup::backup::{self, blocking};
 use quorate_spec::backups::Backups;
 use quorate_spec::settings::digest;
+use quorate_state::ClusterRecord;
 use quorate_state::records::COORDINATOR;
 use quorate_store::Transaction;
 use quorate_system::clock;
@@ -151,6 +153,8 @@ impl Upload {
             recipients: digest(&self.settings.recipients),
             artifacts: artifacts.iter().map(|it| sha256(it).to_owned()).collect(),
             coordinator_packages: BTreeMap::new(),
+            claims: claims(parts, record).await,
+            addons: digest(&record.spec.manifests),
         };
         for package in artifacts
             .iter()
@@ -274,6 +278,32 @@ impl Upload {
                 .report_backups(&entry.cluster, |it| it.uploaded_bytes += bytes)
         })
     }
+}
+
+/// `None` if they are unknown, which does not hold up the backup.
+async fn claims(parts: &Components, record: &ClusterRecord) -> Option<Vec<ClaimEntry>> {
+    if !record.spec.has_kubernetes() {
+        return Some(Vec::new());
+    }
+    let coverage = parts.engine.volume_coverage(record, &[]).await.ok()?;
+    let entry = |claim: &Claim, left_out: String| ClaimEntry {
+        name: claim.name.clone(),
+        uid: claim.uid.0.clone(),
+        node: claim.node.clone().unwrap_or_default().0,
+        is_on_disk: claim.source != VolumeSource::Elsewhere,
+        left_out,
+    };
+    let covered = coverage.groups.iter().flat_map(|group| &group.claims);
+    let left_out = coverage
+        .left_out
+        .iter()
+        .map(|(claim, why)| entry(claim, why.to_string()));
+    Some(
+        covered
+            .map(|claim| entry(claim, String::new()))
+            .chain(left_out)
+            .collect(),
+    )
 }
 
 fn sha256(artifact: &ArtifactRef) -> &str {

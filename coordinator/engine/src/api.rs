@@ -11,6 +11,7 @@ mod jobs;
 mod status;
 mod support;
 mod users;
+pub mod volumes;
 mod watch;
 
 use crate::agents::{AgentEvent, Agents};
@@ -132,6 +133,9 @@ impl Engine {
         maintain_nodes(MaintenanceRequest) -> ApplyResponse = maintenance::admit::begin;
         plan_drill(DrillRequest) -> PlanDrillResponse = drill::describe::plan;
         run_drill(DrillRequest) -> ApplyResponse = drill::admit::begin;
+        plan_switch(SwitchVolumesRequest) -> PlanSwitchResponse = operations::volumes::switch::plan;
+        switch_volumes(SwitchVolumesRequest) -> ApplyResponse = operations::volumes::switch::begin;
+        copy_volumes(volumes::CopyRequest) -> ApplyResponse = operations::volumes::copy::begin;
         recover(RecoveryRequest) -> ApplyResponse = recovery::admit::begin;
     }
 

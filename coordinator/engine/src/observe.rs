@@ -3,6 +3,7 @@
 
 pub mod availability;
 pub mod certificates;
+pub mod claims;
 pub mod components;
 pub mod current;
 pub mod dual_stack;
@@ -21,6 +22,7 @@ pub mod storage;
 pub mod tracker;
 pub mod versions;
 pub mod view;
+pub mod volumes;
 
 pub use current::{Observation, facts_from};
 pub use facts::facts;

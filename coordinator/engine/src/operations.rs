@@ -20,6 +20,7 @@ pub mod key_rotation;
 pub mod maintenance;
 pub mod operation;
 pub mod orphan_removal;
+mod pinned;
 mod plan;
 pub mod recovery;
 pub mod refusals;
@@ -28,6 +29,7 @@ pub mod renewal;
 pub mod repair;
 pub mod shutdown;
 mod update;
+pub mod volumes;
 
 pub use admission::Admission;
 pub use operation::{CancelRefusal, Effect, OnFailure, Operation};
@@ -53,6 +55,8 @@ pub fn of(operation: &ActiveOperation) -> &dyn Operation {
         ActiveOperation::Repair(repair) => repair,
         ActiveOperation::EndpointRotation(rotation) => rotation,
         ActiveOperation::Shutdown(shutdown) => shutdown,
+        ActiveOperation::VolumeCopy(copy) => copy,
+        ActiveOperation::VolumeSwitch(switch) => switch,
     }
 }
 

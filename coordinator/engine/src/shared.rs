@@ -5,6 +5,7 @@ pub mod inbox;
 pub mod machines;
 mod per_cluster;
 pub mod timers;
+pub mod volume_backups;
 
 use crate::agents::{AgentState, Agents};
 use crate::events::operation::OperationEvents;
@@ -84,6 +85,7 @@ pub struct Shared {
     /// Why the last snapshot failed, by node.
     pub snapshot_failures: PerCluster<BTreeMap<String, Problem>>,
     pub backups: PerCluster<BackupStatus>,
+    pub volume_backups: PerCluster<volume_backups::VolumeBackups>,
     /// The unattended work that the last round chose or postponed.
     pub agendas: PerCluster<Agenda>,
     pub coordinators: Mutex<CoordinatorsStatus>,
@@ -147,6 +149,7 @@ impl Shared {
             storage: PerCluster::default(),
             snapshot_failures: PerCluster::default(),
             backups: PerCluster::default(),
+            volume_backups: PerCluster::default(),
             agendas: PerCluster::default(),
             coordinators: Mutex::default(),
             leader: machines::Leader::default(),
@@ -171,6 +174,10 @@ impl Shared {
         self.agendas
             .get(cluster)
             .is_some_and(|agenda| agenda.background.contains(&work))
+    }
+
+    pub fn running_volume_backup(&self, cluster: &str) -> Option<String> {
+        self.volume_backups.read(cluster, |it| it.running.clone())?
     }
 
     pub fn new_id(&self) -> ulid::Ulid {

@@ -13,6 +13,7 @@ pub mod orphaned_nodes;
 #[cfg(test)]
 mod tests;
 pub mod virtual_ip;
+pub mod volumes;
 
 use crate::model::{Inputs, NodeName, Step};
 use std::collections::BTreeSet;

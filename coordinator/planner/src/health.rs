@@ -5,6 +5,7 @@ pub mod balancers;
 pub mod conditions;
 pub mod reachable;
 pub mod sans;
+pub mod volumes;
 
 use crate::model::{
     DesiredNode, DesiredState, EtcdPlacement, Facts, Member, MemberList, NodeName, Observed,

@@ -24,7 +24,7 @@
 //! | [`model`]       | facts, desired state, steps and the table of their properties                    |
 //!
 //! [`coordinators`] stands beside these layers, and decides the operations on the coordinators themselves. [`application`] orders
-//! the operations that change a vendor's application.
+//! the operations that change a vendor's application, and [`backups`] chooses the volumes to back up.
 //!
 //! These rules hold throughout:
 //! - Decisions follow from observations, so a restarted coordinator resumes without a log of past steps. Unknown counts as unsafe.
@@ -34,6 +34,7 @@
 //! - [`safety::quorum`] contains all arithmetic on voters.
 
 pub mod application;
+pub mod backups;
 pub mod controllers;
 pub mod coordinators;
 pub mod etcd_servers;

@@ -13,6 +13,7 @@ mod operation;
 mod step;
 mod time;
 mod update;
+mod volumes;
 mod waiting;
 
 pub use address::*;
@@ -28,4 +29,5 @@ pub use operation::*;
 pub use step::*;
 pub use time::*;
 pub use update::*;
+pub use volumes::*;
 pub use waiting::*;

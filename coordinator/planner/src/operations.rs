@@ -16,6 +16,7 @@ pub mod renewal;
 pub mod repair;
 pub mod shutdown;
 pub mod update;
+pub mod volumes;
 
 use crate::model::{
     ActiveOperation, ChangeKind, Decision, Inputs, MembershipDecision, NodeName, Outcome, Phase,
@@ -88,6 +89,8 @@ pub(crate) fn active(cx: Inputs<'_>) -> &dyn Operation {
         Some(ActiveOperation::Repair(it)) => it,
         Some(ActiveOperation::KeyRotation(it)) => it,
         Some(ActiveOperation::OrphanRemoval(it)) => it,
+        Some(ActiveOperation::VolumeCopy(it)) => it,
+        Some(ActiveOperation::VolumeSwitch(it)) => it,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Predicts a plan by running the real planner on a copy of the facts, assuming that every step succeeds.
 
 mod effects;
+mod volumes;
 
 use crate::model::{
     ActiveOperation, Advance, DesiredState, DesiredUpdate, EndpointRotation, Facts, Markers,
@@ -36,6 +37,7 @@ pub fn unroll(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Stage> {
     let mut now = now;
     let mut stages = Vec::new();
     assume_unreachable(&mut facts);
+    volumes::assume_known(&mut facts.volumes, &desired);
     // Assume that the connections to a control plane end as soon as it has left the load balancers.
     let servers = desired.control_planes();
     facts.out_of_balancers_since = servers.map(|it| (it.name.clone(), Time(0))).collect();

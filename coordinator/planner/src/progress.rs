@@ -63,6 +63,7 @@ fn of_node(
         .running
         .by_name(&name.0)
         .filter(|run| &run.subject == name)
+        .filter(|run| ![StepKind::TendDirectories, StepKind::TendClaims].contains(&run.kind))
         .min_by_key(|run| !run.kind.properties().occupies_node || imports(run.kind));
     if let Some(run) = running {
         if imports(run.kind) && known.connected {

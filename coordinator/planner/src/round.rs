@@ -6,7 +6,7 @@ mod tests;
 use crate::controllers::{
     self,
     dead::{self, Dead},
-    external_etcd, images, objects, orphaned_nodes,
+    external_etcd, images, objects, orphaned_nodes, volumes,
 };
 use crate::etcd_servers;
 use crate::health;
@@ -54,7 +54,9 @@ pub fn next(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     operation.report(cx, planned, &mut progress);
     let outcome = operation.outcome(cx, planned).unwrap_or_else(|| {
         let outcome = convergence(cx, &membership, &side, &progress);
-        match outcome == Outcome::Settled && awaits_addons(cx, operation) {
+        match outcome == Outcome::Settled
+            && (awaits_addons(cx, operation) || volumes::are_unsettled(cx))
+        {
             true => Outcome::Working,
             false => outcome,
         }
@@ -107,6 +109,7 @@ fn with_controllers(
     images::one_control_plane_at_a_time(facts, desired, &mut steps);
     etcd_servers::add_steps(cx, following, &mut steps);
     steps.extend_from_slice(&dead.steps);
+    steps.extend(volumes::steps(cx));
     steps.extend(orphaned_nodes::steps(facts, desired, cx.now));
     (membership, steps, dead)
 }

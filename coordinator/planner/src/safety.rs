@@ -4,6 +4,7 @@ pub mod availability;
 pub mod outage;
 pub mod quorum;
 pub mod storage;
+pub mod volumes;
 
 use crate::model::{DesiredNode, Facts, Member, MemberHealth, Time, WaitReason};
 

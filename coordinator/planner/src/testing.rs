@@ -66,6 +66,7 @@ pub fn desired(members: usize) -> DesiredState {
         storage: false,
         orphans_after_ms: crate::membership::orphans::DEFAULT_DELAY_MS,
         update: DesiredUpdate::default(),
+        volumes: DesiredVolumes::default(),
     }
 }
 

@@ -13,6 +13,7 @@ pub mod secrets;
 pub mod source;
 pub mod storage;
 pub mod survivor;
+pub mod volumes;
 
 pub use file::{Backup, read, write};
 pub use restore::{

@@ -140,6 +140,19 @@ pub struct Backups {
     pub recipients: Vec<String>,
     pub keep_for: Option<String>,
     pub s3: Option<S3>,
+    #[serde(
+        default,
+        deserialize_with = "forms::present",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub volumes: Option<VolumeBackups>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct VolumeBackups {
+    pub every: Option<String>,
+    pub max_pause: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -185,11 +198,36 @@ pub struct Orphans {
     pub after: Option<String>,
 }
 
-/// Replicated storage that has its own quorum.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Storage {
+    /// For replicated storage that has its own quorum.
     pub check: Option<StorageCheck>,
+    #[serde(
+        deserialize_with = "forms::present",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub local: Option<LocalVolumes>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(untagged)]
+pub enum LocalVolumes {
+    Enabled(bool),
+    Settings(LocalSettings),
+}
+
+impl Default for LocalVolumes {
+    fn default() -> Self {
+        LocalVolumes::Enabled(true)
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct LocalSettings {
+    pub directory: Option<String>,
+    pub keep_deleted: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -39,6 +39,7 @@ pub mod snapshots;
 pub mod storage;
 mod subnets;
 mod syntax;
+pub mod volumes;
 
 pub use resolve::{Spec, SpecNode, access, kubelet_names};
 pub use syntax::{is_dns_label, is_label_value, is_provider_id, items, split_url};

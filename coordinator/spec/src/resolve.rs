@@ -20,6 +20,7 @@ use super::maintenance::{self, Maintenance};
 use super::rollout::{self, Rollout};
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
+use super::volumes::{self, LocalVolumes, VolumeBackups};
 use super::{FieldError, addon_security, addon_subnets, address, dead_nodes, orphans, probes};
 use quorate_planner::model::{DeadNodeSettings, Distribution, IndexedVec, Keyed};
 use quorate_proto::check::is_ignored;
@@ -59,6 +60,10 @@ pub struct Spec {
     pub backups: Option<Backups>,
     #[serde(default)]
     pub storage: Option<Storage>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_volumes: Option<LocalVolumes>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume_backups: Option<VolumeBackups>,
     #[serde(default)]
     pub dead_nodes: DeadNodeSettings,
     /// How often an external load balancer is probed.
@@ -376,6 +381,14 @@ impl Resolver<'_> {
                 self.attachments,
             )),
             storage: self.or_report(storage::resolve(&self.file.storage, kubernetes)),
+            local_volumes: self.or_report(volumes::local(&self.file.storage, kubernetes)),
+            volume_backups: self.or_report(volumes::backups(
+                self.file
+                    .backups
+                    .as_ref()
+                    .and_then(|it| it.volumes.as_ref()),
+                kubernetes,
+            )),
             dead_nodes: self.or_report(dead_nodes::resolve(self.file)),
             probes: self.or_report(probes::resolve(prove_within)),
             orphans_after_ms: self.or_report(orphans::resolve(&self.file.orphans)),

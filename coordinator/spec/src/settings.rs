@@ -78,6 +78,10 @@ pub fn diff(old: &Spec, new: &Spec) -> Vec<String> {
                 .iter()
                 .map(|it| ("backups".to_owned(), digest(it))),
         );
+        let local = spec.local_volumes.iter();
+        all.extend(local.map(|it| ("storage.local".to_owned(), digest(it))));
+        let volume_backups = spec.volume_backups.iter();
+        all.extend(volume_backups.map(|it| ("backups.volumes".to_owned(), digest(it))));
         all.extend(
             spec.files
                 .iter()

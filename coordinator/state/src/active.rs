@@ -7,7 +7,7 @@ use std::mem::discriminant;
 
 use quorate_planner::model::{
     ActiveOperation, Adoption, Drill, EndpointRotation, KeyRotation, NodeMaintenance,
-    OrphanRemoval, Recovery, Removal, Renewal, Repair, Shutdown,
+    OrphanRemoval, Recovery, Removal, Renewal, Repair, Shutdown, VolumeCopy, VolumeSwitch,
 };
 use serde::{Deserialize, Serialize};
 
@@ -115,4 +115,6 @@ stored_operations! {
     "maintenance" => maintenance: Maintenance(NodeMaintenance),
     "repair" => repair: Repair(Repair),
     "key_rotation" => key_rotation: KeyRotation(KeyRotation),
+    "volume_copy" => volume_copy: VolumeCopy(VolumeCopy),
+    "volume_switch" => volume_switch: VolumeSwitch(VolumeSwitch),
 }

@@ -5,7 +5,7 @@ use super::updates;
 use quorate_artifacts::Platform;
 use quorate_planner::model::{
     Address, Balancing, Capability, DesiredEndpoint, DesiredMarkers, DesiredNode, DesiredState,
-    Digest, EtcdPlacement, NodeName,
+    DesiredVolumes, Digest, EtcdPlacement, NodeName,
 };
 use quorate_proto::kubeadm::{first_service, security};
 use quorate_proto::v1::{Endpoint, NodeConfig};
@@ -63,6 +63,17 @@ pub fn desired_state(record: &ClusterRecord) -> DesiredState {
 
         orphans_after_ms: spec.orphans_after_ms,
         update: updates::desired(record),
+        volumes: desired_volumes(record),
+    }
+}
+
+fn desired_volumes(record: &ClusterRecord) -> DesiredVolumes {
+    let settings = record.spec.local_volumes.clone().unwrap_or_default();
+    DesiredVolumes {
+        has_class: record.spec.local_volumes.is_some(),
+        root: quorate_proto::volumes::root(&settings.directory, &record.id),
+        keep_ms: u64::from(settings.keep_seconds) * 1_000,
+        is_restoring: record.restore.is_some() && record.spec.has_kubernetes(),
     }
 }
 

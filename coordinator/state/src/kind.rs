@@ -37,6 +37,8 @@ pub enum OperationKind {
     NodeUpgradeAgent,
     Recover,
     Repair,
+    VolumeCopy,
+    VolumeSwitch,
     /// A kind that a newer release stored. Such operations can still be listed after a downgrade.
     #[serde(untagged)]
     Unknown(String),

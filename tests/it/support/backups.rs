@@ -113,6 +113,11 @@ impl Offsite {
             .run_within(FORM, ["sh", "-c", &format!("{variables} quorate {words}")])
     }
 
+    /// Adds the flags with which a command reads the bucket.
+    pub fn reading(words: &str) -> String {
+        format!("{words} --from {LOCATION} --identity {KEY_FILE}")
+    }
+
     /// Like [`Self::quorate`], for a command that reads a backup from the bucket and has to print each of the texts.
     pub fn with_backup(
         &self,
@@ -121,10 +126,7 @@ impl Offsite {
         status: i32,
         texts: &[&str],
     ) -> Result<String> {
-        let output = self.quorate(
-            fleet,
-            &format!("{words} --from {LOCATION} --identity {KEY_FILE}"),
-        )?;
+        let output = self.quorate(fleet, &Self::reading(words))?;
         println!("{}", output.printed());
         ensure_says(&output, status, texts).map(|()| output.printed())
     }

@@ -17,10 +17,10 @@ const PYTHON: &str =
 const PATRONI: &str = "patroni python3-minimal python3-cdiff python3-click python3-dateutil python3-pkg-resources python3-prettytable
     python3-psutil python3-six python3-urllib3 python3-wcwidth python3-yaml libyaml-0-2";
 
-/// Writes the database's image, and the web application's with this version and program, into the folder `out`.
-pub fn pack(version: &str, program: &str, out: &Path) -> Result<()> {
+/// Writes the database's image into the folder `out`.
+pub fn pack_database(out: &Path) -> Result<()> {
     let scratch = tempfile::tempdir()?;
-    let (database, web) = (scratch.path().join("database"), scratch.path().join("web"));
+    let database = scratch.path();
     let (libc, libpq) = (libc()?, files(LIBPQ)?);
     fs::create_dir_all(database.join("etc"))?;
     fs::create_dir_all(database.join("usr/local"))?;
@@ -37,16 +37,22 @@ pub fn pack(version: &str, program: &str, out: &Path) -> Result<()> {
         &busybox()?,
         &postgres,
         &patroni,
-        &database,
+        database,
     ];
     image::pack(
         "registry.example/notes-database:15-1",
         &layers,
         &["postgres"],
         &out.join("postgres.tar"),
-    )?;
+    )
+}
 
-    fs::create_dir(&web)?;
+/// Writes the database's image, and the web application's with this version and program, into the folder `out`.
+pub fn pack(version: &str, program: &str, out: &Path) -> Result<()> {
+    pack_database(out)?;
+    let scratch = tempfile::tempdir()?;
+    let web = scratch.path().to_owned();
+    let (libc, libpq, python) = (libc()?, files(LIBPQ)?, files(PYTHON)?);
     fs::write(web.join("notes.py"), program)?;
     let layers: [&Path; 4] = [&libc, &libpq, &python, &web];
     let (name, archive) = (

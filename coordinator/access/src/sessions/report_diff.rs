@@ -1,7 +1,9 @@
 //! Decides whether a report differs from the previous one. Values that always grow (times, write counters, connections) are ignored: no
 //! decision depends on them while idle, and during an operation every report is processed.
 
-use quorate_proto::v1::{ClusterObjects, EndpointView, EtcdView, LoadBalancerView, NodeReport};
+use quorate_proto::v1::{
+    ClusterObjects, EndpointView, EtcdView, LoadBalancerView, NodeReport, VolumeDisk,
+};
 
 /// `other` is the newer report. The destructuring makes the compiler point out new fields.
 pub fn is_same(one: &NodeReport, other: &NodeReport) -> bool {
@@ -20,6 +22,7 @@ pub fn is_same(one: &NodeReport, other: &NodeReport) -> bool {
         same_certificates: _,
         snapshots,
         isolation,
+        volumes,
         // Only plans read it.
         written_files: _,
     } = one;
@@ -32,6 +35,7 @@ pub fn is_same(one: &NodeReport, other: &NodeReport) -> bool {
         && (other.same_certificates || *certificates == other.certificates)
         && *snapshots == other.snapshots
         && *isolation == other.isolation
+        && both(volumes, &other.volumes, same_volumes)
 }
 
 fn both<T>(one: &Option<T>, other: &Option<T>, same: fn(&T, &T) -> bool) -> bool {
@@ -53,6 +57,24 @@ fn same_etcd(one: &EtcdView, other: &EtcdView) -> bool {
         ..view.clone()
     };
     without_counters(one) == without_counters(other)
+}
+
+/// Sizes change constantly, and the next periodic round sees them.
+fn same_volumes(one: &VolumeDisk, other: &VolumeDisk) -> bool {
+    let without_sizes = |disk: &VolumeDisk| {
+        let mut disk = VolumeDisk {
+            file_system: None,
+            ..disk.clone()
+        };
+        for directory in &mut disk.directories {
+            directory.used_bytes = None;
+        }
+        for path in &mut disk.paths {
+            (path.used_bytes, path.file_system) = (None, None);
+        }
+        disk
+    };
+    without_sizes(one) == without_sizes(other)
 }
 
 fn same_load_balancer(one: &LoadBalancerView, other: &LoadBalancerView) -> bool {

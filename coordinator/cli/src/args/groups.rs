@@ -23,7 +23,10 @@ const GROUPS: [(&str, &[&str]); 9] = [
         "Maintain a cluster",
         &["node", "repair", "certificates", "endpoint", "member"],
     ),
-    ("Prepare for a loss", &["snapshot", "backups", "drill"]),
+    (
+        "Prepare for a loss",
+        &["snapshot", "volume", "backups", "drill"],
+    ),
     (
         "Administer quorate",
         &["coordinator", "user", "audit", "serve"],
@@ -38,6 +41,7 @@ If you have lost:
   One machine               quorate node replace OLD NEW --dead
   Most of a cluster's etcd  quorate cluster recover
   Data in etcd              quorate cluster recover --snapshot ID
+  Data in a volume          quorate volume restore CLAIM
   A whole cluster           quorate cluster restore
   Most coordinators         quorate coordinator recover
   Every coordinator         quorate coordinator restore";

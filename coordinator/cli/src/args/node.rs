@@ -228,6 +228,9 @@ pub struct RemovalArgs {
     /// Skip the storage check (`storage` in the cluster file); data stored only on this node is lost
     #[arg(long)]
     pub without_storage_check: bool,
+    /// Give up the data of this claim, whose only copy is on the node; can be repeated
+    #[arg(long, value_name = "NAMESPACE/CLAIM", value_delimiter = ',')]
+    pub lose_volume: Vec<String>,
     #[command(flatten)]
     pub plan: DryRunArgs,
 }

@@ -5,16 +5,19 @@ use crate::connect::{Api, Client};
 use crate::failure::Outcome;
 use crate::progress;
 use crate::streams::Streams;
+use indicatif::ProgressBar;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::import_snapshot_request::Part;
 use quorate_proto::v1::*;
 use quorate_setup::backup::blocking;
 use quorate_setup::backup::catalog::Catalog;
-use quorate_setup::backup::source::Source;
+use quorate_setup::backup::source::{Source, Vault};
 use quorate_setup::backup::storage::Storage;
+use quorate_setup::backup::volumes::Stored;
 use quorate_spec::backups::{self, Location};
 use quorate_spec::file::{S3, Secret};
 use quorate_system::files::{self, problem};
+use quorate_text::clean;
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::Path;
@@ -25,10 +28,11 @@ use tokio_stream::wrappers::ReceiverStream;
 
 /// Slightly longer than the coordinator's own timeout.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(3_660);
+const VOLUME_TIMEOUT: Duration = Duration::from_secs(13 * 3_600);
 const READ_AHEAD: usize = 4;
 
 /// A bucket is reached with the variables that AWS's own tools read.
-fn location(text: &str) -> Result<Location, Problem> {
+pub fn location(text: &str) -> Result<Location, Problem> {
     if !text.contains("://") {
         return Ok(Location::Folder(
             std::path::absolute(text).map_err(|error| problem("find", Path::new(text), &error))?,
@@ -97,12 +101,7 @@ pub async fn list(
         Ok((Catalog::read(&storage, cluster.as_deref())?, storage))
     })
     .await?;
-    for url in &catalog.unreadable {
-        streams.note(format!(
-            "warning: {} is damaged, or from a later release",
-            quorate_text::clean(url)
-        ));
-    }
+    warn_of_unreadable(streams, &catalog.unreadable);
     let lines = catalog.entries.into_iter().rev().map(|it| SnapshotLine {
         snapshot: Some(SnapshotInfo {
             location: storage.url(&it.archive()),
@@ -115,6 +114,95 @@ pub async fn list(
     Ok(ListSnapshotsResponse {
         snapshots: lines.collect(),
     })
+}
+
+pub fn warn_of_unreadable(streams: &Streams, urls: &[String]) {
+    for url in urls {
+        let url = clean(url);
+        streams.note(format!(
+            "warning: {url} is damaged, or from a later release"
+        ));
+    }
+}
+
+/// Where the backup of a volume goes.
+pub struct VolumeImport<'a> {
+    pub node: &'a str,
+    pub cluster_id: &'a str,
+    pub claim_uid: &'a str,
+    /// Of the new directory.
+    pub id: &'a str,
+    /// In the restore of a cluster, its `storage.local.directory`.
+    pub restored_into: Option<&'a str>,
+}
+
+pub async fn send_volume(
+    api: &Api<'_>,
+    vault: &Arc<Vault>,
+    stored: Stored<'_>,
+    import: VolumeImport<'_>,
+) -> Outcome<()> {
+    use import_volume_request::Part;
+    let backup = stored.backup;
+    let label = format!("sending {} to {}", clean(&backup.claim), clean(import.node));
+    let bar = progress::bytes(api.streams, &label, Some(backup.bytes));
+    let header = Part::Header(ImportVolumeHeader {
+        node: import.node.to_owned(),
+        cluster_id: import.cluster_id.to_owned(),
+        directory: import.restored_into.unwrap_or_default().to_owned(),
+        claim: backup.claim.clone(),
+        claim_uid: import.claim_uid.to_owned(),
+        id: import.id.to_owned(),
+        bytes: backup.bytes,
+        for_cluster_restore: import.restored_into.is_some(),
+    });
+    let ((sender, receiver), vault, name) = (
+        mpsc::channel(READ_AHEAD),
+        Arc::clone(vault),
+        stored.archive(),
+    );
+    let feeding = blocking(move || {
+        let send = |part| {
+            sender
+                .blocking_send(ImportVolumeRequest { part: Some(part) })
+                .is_ok()
+        };
+        vault.read_volume(&name, |archive| {
+            feed(header, archive, Part::Data, send, &bar)
+        })
+    });
+    let storing = api.within(
+        VOLUME_TIMEOUT,
+        Client::import_volume,
+        ReceiverStream::new(receiver),
+    );
+    let (fed, stored) = tokio::join!(feeding, storing);
+    fed?;
+    stored.map(drop)
+}
+
+/// Sends the header and then the content in chunks, until `send` says that the call has ended. Its response then has the reason.
+fn feed<P>(
+    header: P,
+    content: &mut dyn Read,
+    chunk: impl Fn(Vec<u8>) -> P,
+    send: impl Fn(P) -> bool,
+    bar: &ProgressBar,
+) -> std::io::Result<()> {
+    let mut part = header;
+    while send(part) {
+        let mut data = Vec::with_capacity(ARTIFACT_CHUNK_BYTES);
+        if content
+            .take(ARTIFACT_CHUNK_BYTES as u64)
+            .read_to_end(&mut data)?
+            == 0
+        {
+            break;
+        }
+        bar.inc(data.len() as u64);
+        part = chunk(data);
+    }
+    Ok(())
 }
 
 /// What a node gets of a backup.
@@ -148,24 +236,18 @@ pub async fn send(api: &Api<'_>, source: &Arc<Source>, node: &str, parts: Parts)
                 flag_files: std::mem::take(&mut contents.flag_files),
                 ..JoinMaterial::default()
             });
-            let (mut part, mut snapshot) = (Part::Header(header), snapshot.take(bytes));
-            // If the call has ended, its response has the reason.
-            while sender
-                .blocking_send(ImportSnapshotRequest { part: Some(part) })
-                .is_ok()
-            {
-                let mut data = Vec::new();
-                if (&mut snapshot)
-                    .take(ARTIFACT_CHUNK_BYTES as u64)
-                    .read_to_end(&mut data)?
-                    == 0
-                {
-                    break;
-                }
-                bar.inc(data.len() as u64);
-                part = Part::Data(data);
-            }
-            Ok(())
+            let send = |part| {
+                sender
+                    .blocking_send(ImportSnapshotRequest { part: Some(part) })
+                    .is_ok()
+            };
+            feed(
+                Part::Header(header),
+                &mut snapshot.take(bytes),
+                Part::Data,
+                send,
+                &bar,
+            )
         })
     });
     let parts = ReceiverStream::new(receiver);

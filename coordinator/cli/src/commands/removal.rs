@@ -39,6 +39,7 @@ async fn node(
     args: RemovalArgs,
 ) -> Outcome<Exit> {
     request.dead = args.dead;
+    request.lose_volumes = args.lose_volume;
     request.without_storage = args.without_storage_check;
     let api = &session.open().await?;
     let plan = api.long(Client::plan_removal, request.clone()).await?;

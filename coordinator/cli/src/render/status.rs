@@ -84,6 +84,11 @@ fn cluster(status: &ClusterStatus, style: &Style) -> String {
             add("Ceph", &line, &table);
         }
         add(
+            "Volumes",
+            "",
+            &super::volumes::explained(&status.volume_problems),
+        );
+        add(
             "Fragile workloads",
             "",
             &with_next_steps(&status.fragile_workloads),

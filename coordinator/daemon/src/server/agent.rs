@@ -13,7 +13,8 @@ use quorate_proto::v1::agent_server::Agent;
 use quorate_proto::v1::snapshot_part::Part;
 use quorate_proto::v1::{
     AgentMessage, Code, CoordinatorMessage, FetchArtifactRequest, FileChunk, Problem,
-    ReceiveSnapshotRequest, RenewRequest, RenewResponse, SendSnapshotResponse, SnapshotPart,
+    ReceiveSnapshotRequest, ReceiveVolumeRequest, RenewRequest, RenewResponse,
+    SendSnapshotResponse, SnapshotPart,
 };
 use quorate_system::clock;
 use std::net::SocketAddr;
@@ -69,6 +70,7 @@ impl Agent for AgentService {
     type SessionStream = BoxStream<CoordinatorMessage>;
     type FetchArtifactStream = fetch::Chunks;
     type ReceiveSnapshotStream = ReceiverStream<Result<FileChunk, Status>>;
+    type ReceiveVolumeStream = Self::ReceiveSnapshotStream;
 
     async fn session(
         &self,
@@ -144,6 +146,17 @@ impl Agent for AgentService {
             .accept(&request.get_ref().transfer, &node.name);
         let missing = || no_transfer("no client is sending this snapshot");
         answer(chunks.map(ReceiverStream::new).ok_or_else(missing))
+    }
+
+    async fn receive_volume(
+        &self,
+        request: Request<ReceiveVolumeRequest>,
+    ) -> Answer<Self::ReceiveVolumeStream> {
+        let node = self.node(&request)?;
+        answer(
+            super::volumes::receive(&self.parts, &node.name, request.get_ref())
+                .map(ReceiverStream::new),
+        )
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Answer<RenewResponse> {

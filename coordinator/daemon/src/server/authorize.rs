@@ -38,13 +38,14 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 const RENEW: &str = "/quorate.v1.Agent/Renew";
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 76] = [
+pub const METHODS: [(&str, Allowed); 82] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
     (RENEW, Allowed::Agents),
     ("/quorate.v1.Agent/SendSnapshot", Allowed::Agents),
     ("/quorate.v1.Agent/ReceiveSnapshot", Allowed::Agents),
+    ("/quorate.v1.Agent/ReceiveVolume", Allowed::Agents),
     ("/quorate.v1.Standby/Report", Allowed::Coordinators),
     ("/quorate.v1.Standby/FetchArtifact", Allowed::Coordinators),
     ("/quorate.v1.Operator/ListCoordinators", Allowed::Readers),
@@ -69,6 +70,8 @@ pub const METHODS: [(&str, Allowed); 76] = [
     ("/quorate.v1.Operator/PlanMaintenance", Allowed::Readers),
     ("/quorate.v1.Operator/PlanRepair", Allowed::Readers),
     ("/quorate.v1.Operator/ListSnapshots", Allowed::Readers),
+    ("/quorate.v1.Operator/ListVolumes", Allowed::Readers),
+    ("/quorate.v1.Operator/PlanSwitch", Allowed::Readers),
     ("/quorate.v1.Operator/OpenConsole", Allowed::Readers),
     ("/quorate.v1.Operator/CloseConsole", Allowed::Operators),
     ("/quorate.v1.Operator/Apply", Allowed::Operators),
@@ -81,6 +84,7 @@ pub const METHODS: [(&str, Allowed); 76] = [
     ("/quorate.v1.Operator/Repair", Allowed::Operators),
     ("/quorate.v1.Operator/CreateSnapshot", Allowed::Operators),
     ("/quorate.v1.Operator/VerifySnapshot", Allowed::Operators),
+    ("/quorate.v1.Operator/BackUpVolumes", Allowed::Operators),
     ("/quorate.v1.Operator/RotateEndpoint", Allowed::Operators),
     ("/quorate.v1.Operator/RollBackEndpoint", Allowed::Operators),
     ("/quorate.v1.Operator/DropEndpoint", Allowed::Operators),
@@ -108,6 +112,9 @@ pub const METHODS: [(&str, Allowed); 76] = [
     // A snapshot contains every secret of the cluster.
     ("/quorate.v1.Operator/ExportSnapshot", Allowed::Admins),
     ("/quorate.v1.Operator/ImportSnapshot", Allowed::Admins),
+    // They replace the data of an application.
+    ("/quorate.v1.Operator/ImportVolume", Allowed::Admins),
+    ("/quorate.v1.Operator/SwitchVolumes", Allowed::Admins),
     // A backup contains the CA's private key.
     ("/quorate.v1.Operator/Backup", Allowed::Admins),
     // So does a standby.
@@ -328,6 +335,8 @@ pub(crate) mod tests {
             "PlanMaintenance",
             "PlanRepair",
             "ListSnapshots",
+            "ListVolumes",
+            "PlanSwitch",
             "OpenConsole",
         ];
         let operates = [
@@ -353,6 +362,7 @@ pub(crate) mod tests {
             "Repair",
             "CreateSnapshot",
             "VerifySnapshot",
+            "BackUpVolumes",
             "CloseConsole",
             "SupportBundle",
         ];

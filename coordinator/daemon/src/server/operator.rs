@@ -92,6 +92,9 @@ impl Operator for OperatorService {
         create_snapshot(CreateSnapshotRequest) -> CreateSnapshotResponse;
         list_snapshots(ListSnapshotsRequest) -> ListSnapshotsResponse;
         verify_snapshot(ExportSnapshotRequest) -> VerifySnapshotResponse;
+        list_volumes(ListVolumesRequest) -> ListVolumesResponse;
+        plan_switch(SwitchVolumesRequest) -> PlanSwitchResponse;
+        switch_volumes(SwitchVolumesRequest) -> ApplyResponse;
         show_endpoint(ShowEndpointRequest) -> ShowEndpointResponse;
         plan_rotation(RotateEndpointRequest) -> PlanRotationResponse;
         rotate_endpoint(RotateEndpointRequest) -> ApplyResponse;
@@ -288,6 +291,26 @@ impl Operator for OperatorService {
     ) -> Answer<snapshots::Chunks> {
         let (who, request) = open(request)?;
         answer(snapshots::export(&self.parts, &who, request).await)
+    }
+
+    async fn back_up_volumes(
+        &self,
+        request: Request<BackUpVolumesRequest>,
+    ) -> Answer<BackUpVolumesResponse> {
+        let (who, request) = open(request)?;
+        let uploads = self.parts.volume_uploads.clone();
+        answer(
+            super::run_to_completion(async move { uploads.back_up_now(&who, request).await }).await,
+        )
+    }
+
+    async fn import_volume(
+        &self,
+        request: Request<Streaming<ImportVolumeRequest>>,
+    ) -> Answer<ImportVolumeResponse> {
+        let (who, incoming) = open(request)?;
+        let imported = super::volumes::import(&self.parts, &who, incoming).await;
+        answer(imported.map(|()| ImportVolumeResponse {}))
     }
 
     async fn import_snapshot(

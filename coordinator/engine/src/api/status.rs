@@ -10,6 +10,7 @@ mod orphans;
 mod tests;
 
 use super::Engine;
+use super::volumes::{lines::Volumes, problems};
 use crate::agents::{AgentState, AgentStates};
 use crate::controllers::{joins, unattended};
 use crate::observe::certificates::summary;
@@ -23,7 +24,7 @@ use quorate_state::{ClusterRecord, unknown_cluster};
 use quorate_store::{Key, Kind, Prefix};
 
 use quorate_planner::model::{
-    DesiredState, Facts, Formation, Member, MemberList, MembershipDecision, Observed, Time,
+    DesiredState, Facts, Formation, Inputs, Member, MemberList, MembershipDecision, Observed, Time,
     VirtualIpState, WaitReason,
 };
 use quorate_planner::operations::renewal;
@@ -199,7 +200,12 @@ pub fn assess(
         faults: &faults,
         now,
     };
-    let reported = reported.conditions(&etcd, &load_balancers);
+    let mut reported = reported.conditions(&etcd, &load_balancers);
+    let cx = Inputs::new(&facts, desired, now);
+    let mut volume_problems = problems::all(&Volumes::new(shared, record, cx, &agents));
+    volume_problems.truncate(MAX_CONDITIONS);
+    let findings = volume_problems.iter().cloned().map(problems::finding);
+    reported.extend(findings.map(|it| components::line(Category::Cluster, &record.name, it)));
     let checked = shared.checked.get(&record.id).unwrap_or_default();
     let mut failing = conditions::combine(record, reported.clone(), &checked);
     let health = stage.or(outage).unwrap_or(conditions::health(&failing));
@@ -207,6 +213,7 @@ pub fn assess(
     failing.truncate(MAX_CONDITIONS);
     let status = ClusterStatus {
         conditions: failing,
+        volume_problems,
         ceph: storage::ceph(&record.spec, stored),
         fragile_workloads: storage::fragile_workloads(stored, desired),
         id: record.id.clone(),

@@ -9,6 +9,7 @@ pub mod ports;
 pub mod sealed;
 pub mod storage;
 pub mod update;
+pub mod volumes;
 
 use crate::observe::View;
 use crate::observe::endpoint::servers_behind_target;
@@ -383,6 +384,12 @@ impl<'a> OrderBuilder<'a> {
                 rook_namespace: spec.storage.as_ref()?.rook_namespace()?.to_owned(),
                 only_noout: self.view.operation.is_some() || desired.shutdown().is_some(),
             }),
+            Step::TendDirectories { changes, .. } => volumes::change_directories(changes),
+            Step::TendClaims { changes, .. } => volumes::change_claims(changes),
+            Step::HoldVolumes { claims, .. } => volumes::hold(claims),
+            Step::ReleaseVolumes { releases, .. } => volumes::release(releases),
+            Step::CarryVolume { from, to, .. } => volumes::carry(from, to),
+            Step::CopyVolumes { copies, .. } => volumes::copy(spec, copies),
             Step::SetSans { .. } => Action::SetServingNames(SetServingNames {
                 names: desired.required_sans().into_iter().collect(),
                 drop: desired.forbidden_sans().into_iter().collect(),

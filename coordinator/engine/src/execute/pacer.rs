@@ -1,7 +1,7 @@
 //! Tells each agent how often to report.
 
 use crate::observe::pace::{heartbeat_ms, is_watched, watched_ms, worker_ms};
-use crate::observe::{StoredView, View, endpoint, isolation, liveness, storage};
+use crate::observe::{StoredView, View, endpoint, isolation, liveness, storage, volumes};
 use crate::shared::Shared;
 use quorate_planner::controllers::dead;
 use quorate_proto::v1::Pace;
@@ -52,6 +52,7 @@ impl Pacer {
             isolation: isolation::terms(&view.record, &view.desired),
             storage: None,
             withdraw_traffic: false,
+            volumes: None,
         };
         let balancers = Pace {
             report_ms: pace,
@@ -79,6 +80,8 @@ impl Pacer {
         self.release(shared, |name| !stays(name));
         self.paced
             .retain(|name, _| view.agents.get(name).is_some_and(|it| it.connected));
+        let users = volumes::users(&view.record.spec, &view.agents, view.now).unwrap_or_default();
+        let watches = volumes::Watches::new(&view.facts, &view.desired, users);
         for (name, agent) in &view.agents {
             let wanted = match view.desired.nodes.first(name) {
                 Some(node) if node.control_plane => watcher
@@ -88,10 +91,15 @@ impl Pacer {
                 Some(node) if is_watched(node) => &balancers,
                 Some(_) | None => &workers,
             };
-            if agent.connected
-                && self.paced.get(name) != Some(wanted)
-                && shared.send_pace(name, wanted.clone())
-            {
+            let last = self.paced.get(name);
+            let wanted = &Pace {
+                volumes: match &watches {
+                    Some(watches) => watches.of(name),
+                    None => last.and_then(|last| last.volumes.clone()),
+                },
+                ..wanted.clone()
+            };
+            if agent.connected && last != Some(wanted) && shared.send_pace(name, wanted.clone()) {
                 self.paced.insert(name.clone(), wanted.clone());
             }
         }

@@ -6,7 +6,7 @@ mod tests;
 use super::etcd::{etcd_view, is_present, member_list};
 use super::sources::{Sources, fresh_report, is_fresh, kube_views};
 use super::tracker::Tracker;
-use super::{endpoint, isolation, liveness, orphans};
+use super::{endpoint, isolation, liveness, orphans, volumes};
 use crate::agents::AgentState;
 use quorate_planner::model::*;
 use quorate_proto::v1::{BackendState, EtcdView, LoadBalancerView, NodeReport, PatchState};
@@ -83,6 +83,7 @@ pub fn facts(sources: &Sources<'_>, tracker: &mut Tracker) -> Facts {
         dns: dns(sources),
         coordinators: sources.coordinators.clone(),
         cordoned: cordoned(sources),
+        volumes: volumes::facts(sources),
         config_changed: (sources.record.uploaded_documents.as_ref())
             .is_some_and(|it| *it != sources.record.spec.cluster.kubeadm_documents),
     }

@@ -31,6 +31,8 @@ pub struct Sources<'a> {
     /// The last answer to a storage check.
     pub storage: Option<StorageCheck>,
     pub coordinators: CoordinatorFacts,
+    /// The ID of the backup of volumes that is being made.
+    pub running_backup: Option<String>,
     pub now: Time,
 }
 

@@ -29,7 +29,8 @@ pub fn watch<'a>(
     let node = desired
         .control_planes()
         .map(|it| &it.name)
-        .find(can)
+        .filter(can)
+        .min_by_key(|name| facts.volumes.unable.contains(*name))
         .filter(|_| desired.has_kubernetes())?;
     Some((
         node,

@@ -9,10 +9,11 @@ mod precheck;
 mod successor;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 use super::operation::{CancelRefusal, Effect, OnFailure, Operation};
 use super::refusals::busy;
-use crate::execute::{LoopState, completion, storage};
+use crate::execute::{LoopState, storage};
 use crate::observe::View;
 use quorate_planner::model::{ActiveOperation, Decision, Removal, StepKind};
 use quorate_planner::safety::storage::lasting_refusal;
@@ -73,12 +74,14 @@ impl Operation for Removal {
             && let Some((node, reason)) = lasting_refusal(&view.facts)
             && *node == self.node
         {
-            let mut record = view.record.idle();
-            record.update.cordons.nodes.insert(node.0.clone());
-            record.update.cordons.unremoved.insert(node.0.clone());
             let problem = storage::refused_after_drain(node, reason);
-            completion::end(cx, view, record, Some(problem)).await?;
-            return Ok(Effect::Changed);
+            return advance::give_up(cx, view, self, problem).await;
+        }
+        // Pods whose volumes have not moved can run only here.
+        if let Some(problem) =
+            volumes::failed_carry(view, self).filter(|_| advance::can_stay(view, self))
+        {
+            return advance::give_up(cx, view, self, problem).await;
         }
         advance::advance(cx, view, self, decision).await
     }

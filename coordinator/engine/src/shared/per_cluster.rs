@@ -18,6 +18,10 @@ impl<T: Clone> PerCluster<T> {
         lock(&self.0).get(cluster).cloned()
     }
 
+    pub fn read<R>(&self, cluster: &str, part: impl FnOnce(&T) -> R) -> Option<R> {
+        lock(&self.0).get(cluster).map(part)
+    }
+
     /// Returns the previous value.
     pub fn set(&self, cluster: &str, value: T) -> Option<T> {
         lock(&self.0).insert(cluster.to_owned(), value)

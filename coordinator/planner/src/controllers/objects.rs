@@ -1,6 +1,6 @@
 //! Steps that change objects in the Kubernetes API: kubeadm's ConfigMaps, add-ons, certificate requests, and the nodes' labels and taints.
 
-use super::images;
+use super::{images, volumes};
 use crate::health::{api_control_plane, joined, serves};
 use crate::model::{
     Capability, DesiredNode, DesiredState, Facts, Inputs, Markers, NodeName, Step, StepKind,
@@ -40,6 +40,7 @@ pub fn steps(cx: Inputs<'_>) -> Vec<Step> {
         steps.push(Step::UploadConfig { via: via.clone() });
     } else if lacks_addons(facts, desired)
         && !images::are_pending(facts, desired)
+        && !volumes::precede_addons(cx)
         && !is_applying_manifests(cx)
     {
         steps.push(Step::ApplyManifests { via: via.clone() });

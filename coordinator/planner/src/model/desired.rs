@@ -1,8 +1,9 @@
 //! The desired state: the resolved cluster file, and the active operation.
 
 use super::{
-    ActiveOperation, Address, DesiredUpdate, Digest, Distribution, EndpointRotation,
-    EndpointRotationStage, IndexedVec, Keyed, NodeName, OrphanRemoval, Removal, Renewal, Shutdown,
+    ActiveOperation, Address, DesiredUpdate, DesiredVolumes, Digest, Distribution,
+    EndpointRotation, EndpointRotationStage, IndexedVec, Keyed, NodeName, OrphanRemoval, Removal,
+    Renewal, Shutdown,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -32,6 +33,7 @@ pub struct DesiredState {
     /// How long an etcd member or a Node object must be orphaned before it is removed.
     pub orphans_after_ms: u64,
     pub update: DesiredUpdate,
+    pub volumes: DesiredVolumes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,7 +9,7 @@ pub use silence::*;
 use super::step::StoragePurpose;
 use super::{
     Capability, Digest, EtcdFacts, Formation, IndexedVec, Keyed, Member, MemberList,
-    MembershipChange, NodeName, Observed, PendingPatch, StepKind, Time, WaitReason,
+    MembershipChange, NodeName, Observed, PendingPatch, StepKind, Time, VolumeFacts, WaitReason,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,6 +68,7 @@ pub struct Facts {
     pub coordinators: CoordinatorFacts,
     /// The nodes that a control plane lists as unschedulable.
     pub cordoned: BTreeSet<NodeName>,
+    pub volumes: VolumeFacts,
 }
 
 /// The coordinators' machines, which need not be in the cluster. There is none if a single coordinator's machine is not enrolled.

@@ -6,11 +6,13 @@ mod endpoint_rotation;
 mod key_rotation;
 mod maintenance;
 mod repair;
+mod volumes;
 
 pub use endpoint_rotation::*;
 pub use key_rotation::*;
 pub use maintenance::*;
 pub use repair::*;
+pub use volumes::*;
 
 use super::{Facts, NodeName, Time, UNREACHABLE_AFTER_MS};
 use serde::{Deserialize, Serialize};
@@ -30,6 +32,8 @@ pub enum ActiveOperation {
     Maintenance(NodeMaintenance),
     Repair(Repair),
     KeyRotation(KeyRotation),
+    VolumeCopy(VolumeCopy),
+    VolumeSwitch(VolumeSwitch),
 }
 
 /// The adoption of a running cluster. The nodes that remain are in [`Facts::unadopted`], because some may outlast the operation.
@@ -154,6 +158,15 @@ pub struct Removal {
     /// The operator has overridden the storage check.
     #[serde(default)]
     pub without_storage: bool,
+    /// The claims, as `NAMESPACE/NAME`, whose data the operator gives up with the node.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub lost_volumes: BTreeSet<String>,
+    /// The ID of the directories that the replacement gets for the node's volumes. `None` if it cannot get them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub carry_id: Option<String>,
+    /// The node had volumes to carry when the removal began.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub carries_volumes: bool,
     #[serde(default)]
     pub drained: bool,
     #[serde(default)]

@@ -11,6 +11,7 @@ pub use phase::Phase;
 pub use properties::*;
 
 use super::node::{Distribution, NodeName};
+use super::volumes::{Claim, ClaimChange, Directory, DirectoryChange, Release};
 use std::collections::BTreeSet;
 
 /// A step that does not change etcd's membership. Any number of these may run in parallel.
@@ -235,6 +236,34 @@ pub enum Step {
     SetEtcdServers {
         node: NodeName,
     },
+    TendDirectories {
+        node: NodeName,
+        changes: Vec<DirectoryChange>,
+    },
+    TendClaims {
+        via: NodeName,
+        changes: Vec<ClaimChange>,
+    },
+    /// Keeps pods off the claims, and ends those that use them.
+    HoldVolumes {
+        via: NodeName,
+        claims: Vec<Claim>,
+    },
+    ReleaseVolumes {
+        via: NodeName,
+        releases: Vec<Release>,
+    },
+    /// Fetches the data of a held claim from its node.
+    CarryVolume {
+        node: NodeName,
+        from: Box<Claim>,
+        to: Box<Directory>,
+    },
+    /// Copies claims into new directories on their node, as they are at one instant.
+    CopyVolumes {
+        node: NodeName,
+        copies: Vec<(Claim, Directory)>,
+    },
 }
 
 impl Step {
@@ -294,6 +323,12 @@ impl Step {
             Step::Measure { .. } => StepKind::Measure,
             Step::TakeDown { .. } => StepKind::TakeDown,
             Step::SetEtcdServers { .. } => StepKind::SetEtcdServers,
+            Step::TendDirectories { .. } => StepKind::TendDirectories,
+            Step::TendClaims { .. } => StepKind::TendClaims,
+            Step::HoldVolumes { .. } => StepKind::HoldVolumes,
+            Step::ReleaseVolumes { .. } => StepKind::ReleaseVolumes,
+            Step::CarryVolume { .. } => StepKind::CarryVolume,
+            Step::CopyVolumes { .. } => StepKind::CopyVolumes,
         }
     }
 
@@ -352,6 +387,9 @@ impl Step {
             | Step::Repair { node, .. }
             | Step::DiscardMember { node }
             | Step::SetEtcdServers { node }
+            | Step::TendDirectories { node, .. }
+            | Step::CarryVolume { node, .. }
+            | Step::CopyVolumes { node, .. }
             | Step::Renew { node } => (node, node),
             Step::ConfigureNode { node, via }
             | Step::DeleteNode { node, via, .. }
@@ -370,6 +408,9 @@ impl Step {
             | Step::TidyCeph { via }
             | Step::UpdateEndpointObjects { via }
             | Step::RestartProxies { via, .. }
+            | Step::TendClaims { via, .. }
+            | Step::HoldVolumes { via, .. }
+            | Step::ReleaseVolumes { via, .. }
             | Step::ApproveServing { via } => (via, via),
         }
     }

@@ -238,6 +238,19 @@ pub enum WaitReason {
         "{0} has returned, but takes no pods before a reboot, because its volumes were detached while they were mounted: quorate node reboot {0}"
     )]
     RebootFirst(NodeName),
+    #[error("no control plane has listed the volume claims yet")]
+    ClaimsUnknown,
+    #[error(
+        "{node} has the only copy of {}; to give that up, run the command again with --lose-volume {}",
+        .claims.join(", "), .claims.join(",")
+    )]
+    OnlyCopies { node: NodeName, claims: Vec<String> },
+    #[error(
+        "{node} has no room for {mebibytes} MiB of volumes, because a fifth of its disk must stay free"
+    )]
+    NoRoomForVolumes { node: NodeName, mebibytes: u64 },
+    #[error("{node} does not have the new data of {claim}")]
+    DirectoryAbsent { node: NodeName, claim: String },
 }
 
 impl WaitReason {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   the replacement serves ─> out of the load balancers ─> drain ─> connections end ─> transfer etcd leadership
-//!     ─> stop serving ─> remove the etcd member ─> reset ─> delete the Node object ─> complete
+//!     ─> carry the volumes ─> stop serving ─> remove the etcd member ─> reset ─> delete the Node object ─> complete
 //! ```
 //!
 //! If the operator has declared the node dead, the steps that would run on it are skipped.
@@ -10,7 +10,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::{Operation, Planned};
+use super::{Operation, Planned, volumes};
 use crate::controllers::external_etcd;
 use crate::health::{self, Presence, balancers, presence};
 use crate::membership::{removal, restart};
@@ -90,6 +90,7 @@ impl Rollout for Removal {
             }
             Presence::Unreachable | Presence::Present | Presence::Clean => None,
         };
+        let blocker = blocker.or_else(|| safety::volumes::removal_blocker(cx, self));
         blocker.map_or(NodeState::Pending, NodeState::Blocked)
     }
 
@@ -142,8 +143,8 @@ impl Rollout for Removal {
             cx,
             node,
         };
-        teardown
-            .stop_serving()
+        volumes::carry(cx, self)
+            .or_else(|| teardown.stop_serving())
             .or_else(|| teardown.remove_member())
             .or_else(|| teardown.reset())
             .or_else(|| teardown.delete_node_object())

@@ -1,5 +1,6 @@
 //! The predicted effect of each step on the facts.
 
+use super::volumes;
 use crate::controllers::external_etcd;
 use crate::controllers::virtual_ip;
 use crate::model::*;
@@ -257,6 +258,18 @@ pub fn apply_side(facts: &mut Facts, desired: &DesiredState, step: &Step) {
         | Step::TidyCeph { .. }
         | Step::Measure { .. }
         | Step::TakeDown { .. } => {}
+        Step::TendDirectories { node, changes } => {
+            volumes::change_directories(&mut facts.volumes, node, changes)
+        }
+        Step::TendClaims { changes, .. } => volumes::change_claims(&mut facts.volumes, changes),
+        Step::HoldVolumes { claims, .. } => volumes::hold(&mut facts.volumes, claims),
+        Step::ReleaseVolumes { releases, .. } => volumes::release(&mut facts.volumes, releases),
+        Step::CarryVolume { node, to, .. } => volumes::put(&mut facts.volumes, node, to),
+        Step::CopyVolumes { node, copies } => {
+            for (_, copy) in copies {
+                volumes::put(&mut facts.volumes, node, copy);
+            }
+        }
         // Assume an approval that does not expire.
         Step::CheckStorage { node, purpose, .. } => {
             facts.storage = Some(StorageCheck {

@@ -9,6 +9,7 @@
 use super::storage::Storage;
 use quorate_proto::v1::{Code, Problem, SnapshotInfo};
 use quorate_spec::resolve::is_name;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -16,7 +17,7 @@ use ulid::Ulid;
 
 pub const FORMAT_VERSION: u32 = 1;
 /// So many backups stay whatever their age, in case a clock is wrong.
-const ALWAYS_KEPT: usize = 3;
+pub(super) const ALWAYS_KEPT: usize = 3;
 const MAX_ENTRY_BYTES: u64 = 4 * 1024 * 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -35,6 +36,25 @@ pub struct Entry {
     pub artifacts: Vec<String>,
     /// The paths of those that are quorate itself, by file name, for a user who has only age.
     pub coordinator_packages: BTreeMap<String, String>,
+    /// The bound volume claims at about the time of the snapshot. `None` if they were unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claims: Option<Vec<ClaimEntry>>,
+    /// A digest of the add-ons, by which the backups of volumes are compared with this one.
+    pub addons: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClaimEntry {
+    /// `NAMESPACE/NAME`.
+    pub name: String,
+    pub uid: String,
+    /// Empty unless it is tied to one.
+    pub node: String,
+    /// Its data is lost with the machines.
+    pub is_on_disk: bool,
+    /// Why it gets no backups, or empty.
+    pub left_out: String,
 }
 
 impl Entry {
@@ -69,6 +89,32 @@ pub fn time_ms(snapshot: &str) -> Option<u64> {
     Some(Ulid::from_string(snapshot).ok()?.timestamp_ms())
 }
 
+/// Reads those of a folder's `files` that are named as entries are. Also returns the URLs of the invalid ones.
+pub(super) fn read_entries<T: DeserializeOwned>(
+    storage: &Storage,
+    folder: &str,
+    files: &[String],
+    is_valid: impl Fn(&T, &str) -> bool,
+) -> Result<(Vec<T>, Vec<String>), Problem> {
+    let (mut entries, mut unreadable) = (Vec::new(), Vec::new());
+    for file in files
+        .iter()
+        .filter(|it| it.strip_suffix(".json").and_then(time_ms).is_some())
+    {
+        let (name, mut text) = (format!("{folder}{file}"), Vec::new());
+        let read = storage
+            .read(&name)?
+            .take(MAX_ENTRY_BYTES)
+            .read_to_end(&mut text);
+        read.map_err(|error| storage.failed("read", &name, error))?;
+        match serde_json::from_slice(&text) {
+            Ok(entry) if is_valid(&entry, &name) => entries.push(entry),
+            Ok(_) | Err(_) => unreadable.push(storage.url(&name)),
+        }
+    }
+    Ok((entries, unreadable))
+}
+
 #[derive(Default)]
 pub struct Catalog {
     /// Oldest first.
@@ -86,23 +132,14 @@ impl Catalog {
             None => storage.list("")?,
         };
         for cluster in clusters.iter().filter(|it| is_name(it)) {
-            for file in storage.list(&format!("{cluster}/"))? {
-                if file.strip_suffix(".json").and_then(time_ms).is_none() {
-                    continue;
-                }
-                let (name, mut text) = (format!("{cluster}/{file}"), Vec::new());
-                let read = storage
-                    .read(&name)?
-                    .take(MAX_ENTRY_BYTES)
-                    .read_to_end(&mut text);
-                read.map_err(|error| storage.failed("read", &name, error))?;
-                match serde_json::from_slice::<Entry>(&text) {
-                    Ok(it) if it.format == FORMAT_VERSION && it.name() == name && it.is_plain() => {
-                        catalog.entries.push(it)
-                    }
-                    Ok(_) | Err(_) => catalog.unreadable.push(storage.url(&name)),
-                }
-            }
+            let folder = format!("{cluster}/");
+            let is_valid = |it: &Entry, name: &str| {
+                it.format == FORMAT_VERSION && it.name() == name && it.is_plain()
+            };
+            let (entries, unreadable) =
+                read_entries(storage, &folder, &storage.list(&folder)?, is_valid)?;
+            catalog.entries.extend(entries);
+            catalog.unreadable.extend(unreadable);
         }
         catalog
             .entries

@@ -3,6 +3,7 @@
 use super::archive::{self, Contents, Verified};
 use super::catalog::{Catalog, Entry};
 use super::storage::Storage;
+use super::volumes;
 use crate::init::with_owner;
 use age::{DecryptError, Decryptor, Identity, IdentityFile};
 use quorate_artifacts::MAX_ARTIFACT_BYTES;
@@ -11,10 +12,18 @@ use quorate_spec::backups::Location;
 use quorate_system::files::{make_folder, problem};
 use std::io::{self, Read};
 use std::path::Path;
+use std::sync::Arc;
 
 pub struct Source {
     pub entry: Entry,
-    storage: Storage,
+    /// The cluster has no later backup.
+    pub is_newest: bool,
+    pub vault: Arc<Vault>,
+}
+
+/// A location with the identity that decrypts its files.
+pub struct Vault {
+    pub storage: Storage,
     identities: Vec<Box<dyn Identity + Send + Sync>>,
 }
 
@@ -26,6 +35,83 @@ impl Source {
         cluster: Option<&str>,
         id: Option<&str>,
     ) -> Result<Self, Problem> {
+        let vault = Vault::open(location, identity)?;
+        let storage = &vault.storage;
+        let catalog = Catalog::read(storage, cluster)?;
+        let entry = catalog
+            .choose(id)
+            .map_err(|problem| problem.at(storage.url(cluster.unwrap_or_default())))?
+            .clone();
+        Ok(Source {
+            is_newest: catalog
+                .entries
+                .iter()
+                .rfind(|it| it.cluster_id == entry.cluster_id)
+                == Some(&entry),
+            entry,
+            vault: Arc::new(vault),
+        })
+    }
+
+    /// The backups of this cluster's volumes.
+    pub fn volumes(&self) -> Result<volumes::Catalog, Problem> {
+        volumes::Catalog::read(
+            &self.vault.storage,
+            &self.entry.cluster,
+            Some(&self.entry.cluster_id),
+        )
+    }
+
+    pub fn contents(&self) -> Result<Contents, Problem> {
+        self.read(|contents, _| Ok(contents))
+    }
+
+    /// Passes the contents and the snapshot to `then`.
+    pub fn read<T>(
+        &self,
+        then: impl FnOnce(Contents, &mut dyn Read) -> io::Result<T>,
+    ) -> Result<T, Problem> {
+        let name = self.entry.archive();
+        archive::read(self.vault.decrypt(&name)?, then)
+            .map_err(|error| self.vault.damaged(&name, &error))
+    }
+
+    /// Writes an artifact into a coordinator's state directory, unless it is there.
+    pub fn fetch_artifact(&self, sha256: &str, state_dir: &Path) -> Result<(), Problem> {
+        let (name, folder) = (self.entry.artifact(sha256), state_dir.join("artifacts"));
+        if folder.join(sha256).exists() {
+            return Ok(());
+        }
+        let mut content = Verified::new(self.vault.decrypt(&name)?, MAX_ARTIFACT_BYTES, sha256);
+        with_owner(state_dir, || {
+            let fail = |error| problem("write", &folder, &error);
+            make_folder(&folder, 0o700)?;
+            let mut file = tempfile::NamedTempFile::new_in(&folder).map_err(fail)?;
+            io::copy(&mut content, &mut file).map_err(|error| {
+                match error.kind() == io::ErrorKind::StorageFull {
+                    true => fail(error),
+                    false => self.vault.damaged(&name, &error),
+                }
+            })?;
+            file.as_file().sync_all().map_err(fail)?;
+            file.persist(folder.join(sha256))
+                .map(drop)
+                .map_err(|error| fail(error.error))
+        })
+    }
+
+    /// Downloads and decrypts an artifact, and compares it with its digest.
+    pub fn verify_artifact(&self, sha256: &str) -> Result<(), Problem> {
+        let name = self.entry.artifact(sha256);
+        let mut content = Verified::new(self.vault.decrypt(&name)?, MAX_ARTIFACT_BYTES, sha256);
+        io::copy(&mut content, &mut io::sink())
+            .map(drop)
+            .map_err(|error| self.vault.damaged(&name, &error))
+    }
+}
+
+impl Vault {
+    pub fn open(location: &Location, identity: &Path) -> Result<Self, Problem> {
         let unusable = |cause: String| {
             Problem::new(Code::BackupKey, "cannot read the age identity")
                 .at(identity.display().to_string())
@@ -39,62 +125,19 @@ impl Source {
             .into_identities();
         let identities = identities.map_err(|error| unusable(error.to_string()))?;
         let storage = Storage::open(location)?;
-        let catalog = Catalog::read(&storage, cluster)?;
-        let entry = catalog
-            .choose(id)
-            .map_err(|problem| problem.at(storage.url(cluster.unwrap_or_default())))?
-            .clone();
-        Ok(Source {
-            entry,
+        Ok(Vault {
             storage,
             identities,
         })
     }
 
-    pub fn contents(&self) -> Result<Contents, Problem> {
-        self.read(|contents, _| Ok(contents))
-    }
-
-    /// Passes the contents and the snapshot to `then`.
-    pub fn read<T>(
+    /// Passes the tar archive of a volume to `then`.
+    pub fn read_volume<T>(
         &self,
-        then: impl FnOnce(Contents, &mut dyn Read) -> io::Result<T>,
+        name: &str,
+        then: impl FnOnce(&mut dyn Read) -> io::Result<T>,
     ) -> Result<T, Problem> {
-        let name = self.entry.archive();
-        archive::read(self.decrypt(&name)?, then).map_err(|error| self.damaged(&name, &error))
-    }
-
-    /// Writes an artifact into a coordinator's state directory, unless it is there.
-    pub fn fetch_artifact(&self, sha256: &str, state_dir: &Path) -> Result<(), Problem> {
-        let (name, folder) = (self.entry.artifact(sha256), state_dir.join("artifacts"));
-        if folder.join(sha256).exists() {
-            return Ok(());
-        }
-        let mut content = Verified::new(self.decrypt(&name)?, MAX_ARTIFACT_BYTES, sha256);
-        with_owner(state_dir, || {
-            let fail = |error| problem("write", &folder, &error);
-            make_folder(&folder, 0o700)?;
-            let mut file = tempfile::NamedTempFile::new_in(&folder).map_err(fail)?;
-            io::copy(&mut content, &mut file).map_err(|error| {
-                match error.kind() == io::ErrorKind::StorageFull {
-                    true => fail(error),
-                    false => self.damaged(&name, &error),
-                }
-            })?;
-            file.as_file().sync_all().map_err(fail)?;
-            file.persist(folder.join(sha256))
-                .map(drop)
-                .map_err(|error| fail(error.error))
-        })
-    }
-
-    /// Downloads and decrypts an artifact, and compares it with its digest.
-    pub fn verify_artifact(&self, sha256: &str) -> Result<(), Problem> {
-        let name = self.entry.artifact(sha256);
-        let mut content = Verified::new(self.decrypt(&name)?, MAX_ARTIFACT_BYTES, sha256);
-        io::copy(&mut content, &mut io::sink())
-            .map(drop)
-            .map_err(|error| self.damaged(&name, &error))
+        then(&mut self.decrypt(name)?).map_err(|error| self.damaged(name, &error))
     }
 
     fn decrypt(&self, name: &str) -> Result<impl Read + Send + use<>, Problem> {

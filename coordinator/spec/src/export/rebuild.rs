@@ -81,6 +81,11 @@ fn fields(spec: &Spec, attachments: &mut Attachments) -> Vec<(&'static str, Valu
             json!({"rook-ceph": {"namespace": namespace}, "timeout": duration(it.seconds.into())})
         }
     });
+    let mut storage = json!({"check": storage});
+    if let Some(local) = &spec.local_volumes {
+        let keep = duration(local.keep_seconds.into());
+        storage["local"] = json!({"directory": local.directory, "keepDeleted": keep});
+    }
     let rollout = json!({
         "maxUnavailable": match spec.rollout.max_unavailable {
             Share::Nodes(nodes) => json!(nodes),
@@ -109,7 +114,7 @@ fn fields(spec: &Spec, attachments: &mut Attachments) -> Vec<(&'static str, Valu
             json!({"every": every, "keep": spec.snapshots.keep}),
         ),
         ("deadNodes", dead_nodes(spec)),
-        ("storage", json!({"check": storage})),
+        ("storage", storage),
         (
             "orphans",
             json!({"after": duration(spec.orphans_after_ms / 1_000)}),

@@ -1,6 +1,6 @@
 //! Fields of the cluster file that can be written in more than one form.
 
-use super::{Addon, Taint};
+use super::{Addon, LocalSettings, LocalVolumes, Taint};
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -43,6 +43,38 @@ pub fn one_or_list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     }
 
     from.deserialize_any(OneOrList(PhantomData))
+}
+
+/// A section whose name alone turns it on, as when all of its fields are commented out.
+pub fn present<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<Option<T>, D::Error> {
+    Ok(Some(Option::deserialize(from)?.unwrap_or_default()))
+}
+
+impl<'de> Deserialize<'de> for LocalVolumes {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        struct Forms;
+
+        impl<'de> Visitor<'de> for Forms {
+            type Value = LocalVolumes;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("true, false, or a map such as {directory: /data}")
+            }
+
+            fn visit_bool<E: Error>(self, enabled: bool) -> Result<LocalVolumes, E> {
+                Ok(LocalVolumes::Enabled(enabled))
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<LocalVolumes, A::Error> {
+                LocalSettings::deserialize(MapAccessDeserializer::new(map))
+                    .map(LocalVolumes::Settings)
+            }
+        }
+
+        from.deserialize_any(Forms)
+    }
 }
 
 /// A label without a value, such as `node-role.kubernetes.io/worker:`, has the empty value.

@@ -1,5 +1,7 @@
 //! `quorate cluster restore`: gives the first machines the backup, and applies its cluster file.
 
+mod volumes;
+
 use crate::args::RestoreClusterArgs;
 use crate::attachments::path_fields;
 use crate::commands::archives::{self, Parts};
@@ -21,6 +23,7 @@ use quorate_text::clean;
 use quorate_text::units::rfc3339;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use volumes::Volumes;
 
 pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exit> {
     let (streams, name) = (session.streams, args.cluster.name());
@@ -109,6 +112,8 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
         &file,
         &texts(&request, &contents, addons),
     ));
+    let volumes = Volumes::read(&source, &file).await?;
+    plan.warnings.extend(volumes.warnings());
     let change = Change::planned(api, &args.plan);
     change.present_plan(&plan, &plan.refusals)?;
     let state = format!(
@@ -130,11 +135,20 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
     for (node, parts) in receivers.zip([Parts::Both, Parts::Keys]) {
         archives::send(api, &source, &node.name, parts).await?;
     }
+    let is_whole = volumes.send(api).await;
     let request = ApplyRequest {
         plan: Some(request),
         expected_revision: plan.revision,
     };
-    change.run(Client::apply, request).await
+    let exit = change.run(Client::apply, request).await?;
+    if exit == Exit::Ok && !args.plan.change.no_wait && lost.distribution.has_kubernetes() {
+        volumes::name_missing(api, &name).await;
+    }
+    Ok(if is_whole || exit != Exit::Ok {
+        exit
+    } else {
+        Exit::Failure
+    })
 }
 
 /// All that the restore applies or writes, by the name under which the user finds it.

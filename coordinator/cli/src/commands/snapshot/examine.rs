@@ -7,7 +7,9 @@ use quorate_proto::v1::{BackupReport, Code, FlagFileKind, JoinMaterial, Problem}
 use quorate_setup::backup::inventory::{self, Inventory};
 use quorate_setup::backup::secrets;
 use quorate_setup::backup::source::Source;
-use quorate_spec::resolve;
+use quorate_spec::{Spec, resolve};
+use quorate_text::units::rfc3339;
+use std::io;
 
 /// Returns the report and, for Kubernetes, the keys with which a member is to decrypt the snapshot. It blocks.
 pub fn backup(
@@ -79,6 +81,7 @@ pub fn backup(
     report
         .holds
         .push(count(stored.artifacts.len(), "artifact", "artifacts"));
+    examine_volumes(source, &stored.spec, &mut report)?;
     report.holds.sort();
     report.holds.dedup();
 
@@ -95,4 +98,65 @@ pub fn backup(
         ..JoinMaterial::default()
     });
     Ok((report, keys))
+}
+
+/// Downloads and decrypts the data that a restore of the backup would bring back, and names the claims that would have none.
+fn examine_volumes(source: &Source, spec: &Spec, report: &mut BackupReport) -> Result<(), Problem> {
+    let (entry, catalog) = (&source.entry, source.volumes()?);
+    let volumes = catalog.of_backup(entry, source.is_newest);
+    let stale_after_ms = spec
+        .volume_backups
+        .as_ref()
+        .map(|it| 2_000 * u64::from(it.every_seconds));
+    for stored in &volumes {
+        let (claim, time) = (&stored.backup.claim, rfc3339(stored.backup.taken_unix_ms));
+        let incomplete = |what: String| {
+            Problem::new(Code::BackupIncomplete, what)
+                .at(stored.archive())
+                .next(format!("quorate volume backup {claim}"))
+        };
+        let size = source.vault.read_volume(&stored.archive(), |archive| {
+            io::copy(archive, &mut io::sink())
+        });
+        let unreadable = || {
+            incomplete(format!(
+                "the data of {claim} cannot be read from the backup"
+            ))
+        };
+        match size {
+            Ok(size) if size == stored.backup.bytes => report
+                .holds
+                .push(format!("the data of {claim}, from {time}")),
+            Ok(_) => report
+                .problems
+                .push(unreadable().because("it does not have the size that was uploaded")),
+            Err(problem) => report.problems.push(unreadable().because(problem.reason())),
+        }
+        if stale_after_ms.is_some_and(|ms| stored.entry.time_ms() + ms < entry.time_ms()) {
+            report.problems.push(incomplete(format!(
+                "the data of {claim} is stale: it is from {time}"
+            )));
+        }
+    }
+    for claim in entry
+        .claims
+        .iter()
+        .flatten()
+        .filter(|claim| volumes.iter().all(|it| it.claim_uid != claim.uid))
+    {
+        let why = match claim.left_out.as_str() {
+            "" if stale_after_ms.is_none() => "the cluster file has no backups.volumes",
+            "" => "it has no backup yet",
+            why => why,
+        };
+        report
+            .needs
+            .push(format!("the data of {}, because {why}", claim.name));
+    }
+    if entry.claims.is_none() && spec.has_kubernetes() {
+        report.needs.push(
+            "the data of any other volume claim, because the backup does not list them".to_owned(),
+        );
+    }
+    Ok(())
 }

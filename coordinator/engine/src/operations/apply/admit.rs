@@ -36,7 +36,9 @@ pub async fn begin(
             .because("they are written as root on the nodes"));
     }
     let backups = proposal.record.spec.backups.as_ref();
-    if backups != entry.and_then(|it| it.value.spec.backups.as_ref())
+    let of_volumes = proposal.record.spec.volume_backups.as_ref();
+    if (backups != entry.and_then(|it| it.value.spec.backups.as_ref())
+        || of_volumes != entry.and_then(|it| it.value.spec.volume_backups.as_ref()))
         && !admission.caller.starts_with("admin/")
     {
         return Err(

@@ -72,6 +72,9 @@ pub async fn plan(
                 .to_owned(),
         );
     }
+    warnings.extend(crate::operations::pinned::warnings(
+        shared, record, &idle, &stages,
+    ));
     let stages = Vec::from_iter(deleted.stage().into_iter().chain(stages));
     warnings.extend(deleted.warning);
     warnings.extend(dropped.warnings);

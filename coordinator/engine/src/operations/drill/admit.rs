@@ -87,7 +87,7 @@ fn evaluate(admission: &Admission<'_>, request: &DrillRequest) -> Result<Proposa
     let part = part(request)?;
     let coordinators = Group::of_coordinators(&facts.coordinators);
     let node = match part == DrillTarget::Volume {
-        true => Some(volume::node(request, &desired, &coordinators)?),
+        true => Some(volume::node(request, &desired, &facts, &coordinators)?),
         false => subject(request, part, record, &desired, &facts)?,
     };
     let observer = drill::observer(&facts, &desired, node.as_ref())

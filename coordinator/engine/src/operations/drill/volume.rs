@@ -1,7 +1,7 @@
 //! Chooses the node of a volume drill, and refuses a drill in which the volume could not move.
 
 use quorate_planner::controllers::dead;
-use quorate_planner::model::{DesiredNode, DesiredState, NodeName};
+use quorate_planner::model::{DesiredNode, DesiredState, Facts, LocalClass, NodeName};
 use quorate_planner::safety::availability::layout::Group;
 use quorate_proto::v1::{Code, DrillRequest, Problem};
 
@@ -11,6 +11,7 @@ const MARGIN_SECONDS: u64 = 15;
 pub fn node(
     request: &DrillRequest,
     desired: &DesiredState,
+    facts: &Facts,
     coordinators: &Group,
 ) -> Result<NodeName, Problem> {
     let refuse = |what: &str, next: &str| Err(Problem::new(Code::InvalidDrill, what).next(next));
@@ -19,6 +20,17 @@ pub fn node(
         return refuse(
             "a volume moves only in a Kubernetes cluster with three nodes, two of them workers",
             "add nodes to the cluster file",
+        );
+    }
+    let listing = facts.volumes.listing.known();
+    let is_local = match request.storage_class.as_str() {
+        "" => listing.is_some_and(|it| it.class == LocalClass::Default),
+        class => class == quorate_proto::volumes::CLASS,
+    };
+    if is_local {
+        return refuse(
+            "a local volume cannot move to another node",
+            "name a class of replicated or shared storage with --storage-class",
         );
     }
     if !dead::is_enabled(desired) {

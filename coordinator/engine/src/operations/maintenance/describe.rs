@@ -3,7 +3,7 @@
 use super::admit::{Proposal, evaluate};
 use crate::execute::query;
 use crate::operations::admission::Admission;
-use crate::operations::plan;
+use crate::operations::{pinned, plan};
 use crate::shared::Shared;
 use quorate_planner::health;
 use quorate_planner::model::{MaintainedNode, Maintenance, StepKind};
@@ -32,6 +32,12 @@ pub async fn plan(
     let batches = &proposal.maintenance.batches;
     let stages = Vec::from_iter(batches.iter().flat_map(|it| stages(&proposal, it)));
     let blockers = drain_blockers(admission.shared, &proposal, &stages).await;
+    let down = pinned::warnings(
+        admission.shared,
+        &proposal.entry.value,
+        &proposal.seen,
+        &stages,
+    );
     Ok(PlanMaintenanceResponse {
         cluster: proposal.entry.value.name.clone(),
         revision: proposal.entry.value.revision,
@@ -41,7 +47,7 @@ pub async fn plan(
             .map(|it| it.name.0.clone())
             .collect(),
         stages,
-        warnings: [proposal.warnings, blockers].concat(),
+        warnings: [proposal.warnings, blockers, down].concat(),
         refusals: proposal.refusals,
     })
 }

@@ -2,14 +2,16 @@
 
 use super::precheck::{self, Case};
 use super::successor::{self, add_replacement};
+use super::volumes;
 use crate::observe::{Observation, facts_from, pace};
 use crate::operations::admission::{self, Admission};
 use crate::operations::refusals::ensure_none;
 use crate::shared::Shared;
 use quorate_planner::health::{Presence, presence};
 use quorate_planner::model::{
-    ActiveOperation, DesiredState, Facts, Formation, NodeName, Rejoin, Removal,
+    ActiveOperation, DesiredState, Facts, Formation, Inputs, NodeName, Rejoin, Removal,
 };
+use quorate_planner::safety::volumes::carried;
 use quorate_proto::v1::*;
 use quorate_state::{ClusterRecord, OperationKind, desired};
 use quorate_store::Entry;
@@ -122,8 +124,12 @@ fn evaluate_with(
         pace::disconnect_silent(&mut agents, &desired::desired_state(&entry.value), now);
     }
     let facts = facts_from(shared, &updated, &desired, &agents, now)?;
+    let cx = Inputs::new(&facts, &desired, now);
     let removal = match entry.value.active.removal() {
-        None => spare_reenrolled_node(removal, &facts, &desired),
+        None => Removal {
+            carries_volumes: !carried(cx, &removal).is_empty(),
+            ..spare_reenrolled_node(removal, &facts, &desired)
+        },
         Some(_) => removal,
     };
     updated
@@ -137,11 +143,14 @@ fn evaluate_with(
         node: &node,
     };
     // A resumed removal has already passed the prechecks. From then on, the planner waits whenever a step would be unsafe.
-    let refusals = match entry.value.active.removal() {
+    let mut refusals = match entry.value.active.removal() {
         None if request.replace => [precheck::refusals(&case), updated.unread_settings()].concat(),
         None => precheck::refusals(&case),
         Some(_) => Vec::new(),
     };
+    if !removal.is_irreversible() {
+        refusals.extend(volumes::refusals(cx, &removal));
+    }
     Ok(Proposal {
         entry,
         updated,
@@ -166,7 +175,7 @@ fn unknown_node(node: &str) -> Problem {
     )
 }
 
-/// The active removal, if the request matches it. The request may add `--dead` or skip the storage check.
+/// The active removal, if the request matches it. The request may add `--dead`, skip the storage check or give up volumes.
 fn resumed(record: &ClusterRecord, request: &RemovalRequest) -> Option<Removal> {
     let removal = record.active.removal()?;
     let same =
@@ -174,6 +183,9 @@ fn resumed(record: &ClusterRecord, request: &RemovalRequest) -> Option<Removal> 
     same.then(|| Removal {
         dead: removal.dead || request.dead,
         without_storage: removal.without_storage || request.without_storage,
+        lost_volumes: (removal.lost_volumes.iter().chain(&request.lose_volumes))
+            .cloned()
+            .collect(),
         ..removal.clone()
     })
 }
@@ -191,12 +203,15 @@ fn new_removal(shared: &Shared, request: &RemovalRequest, rejoin: Option<Rejoin>
         .agents
         .get(&request.node)
         .filter(|_| rejoin.is_none());
+    let has_other_machine = requested_replacement(request).is_some_and(|it| it.0 != request.node);
     let identity = agent.map(|agent| agent.node_id).unwrap_or_default();
     Removal {
         dead: request.dead,
         replacement: requested_replacement(request),
         rejoin,
         without_storage: request.without_storage,
+        lost_volumes: request.lose_volumes.iter().cloned().collect(),
+        carry_id: has_other_machine.then(|| shared.new_id().to_string()),
         ..Removal::new(NodeName(request.node.clone()), identity)
     }
 }

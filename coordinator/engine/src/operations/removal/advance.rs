@@ -69,6 +69,24 @@ pub async fn advance(
     Ok(Effect::Changed)
 }
 
+/// Ends the removal as failed, and returns the drained node to service.
+pub async fn give_up(
+    cx: &mut LoopState,
+    view: &View,
+    removal: &Removal,
+    problem: Problem,
+) -> Result<Effect, Problem> {
+    let mut record = view.record.idle();
+    record.update.cordons.nodes.insert(removal.node.0.clone());
+    record
+        .update
+        .cordons
+        .unremoved
+        .insert(removal.node.0.clone());
+    completion::end(cx, view, record, Some(problem)).await?;
+    Ok(Effect::Changed)
+}
+
 /// Whether another control plane may still record the node as labelled.
 fn may_have_stale_labels(view: &View, removal: &Removal) -> bool {
     let mut others = view

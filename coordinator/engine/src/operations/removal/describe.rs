@@ -1,7 +1,7 @@
 //! The plan of a removal or a replacement, with its warnings.
 
 use super::admit::{Proposal, evaluate};
-use super::successor;
+use super::{successor, volumes};
 use crate::operations::admission::Admission;
 use crate::operations::plan;
 use crate::shared::Shared;
@@ -118,6 +118,12 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
         ));
     }
     warnings.extend(even_voters_warning(updated, removal));
+    warnings.extend(volumes::warnings(
+        shared,
+        updated,
+        &proposal.observation,
+        removal,
+    ));
     warnings
 }
 

@@ -123,6 +123,12 @@ fn warnings(proposal: &Proposal, request: &PowerRequest) -> Vec<String> {
             record.name
         ));
     }
+    if let Some(local) = record.spec.local_volumes.as_ref().filter(|_| request.reset) {
+        warnings.push(format!(
+            "the directories of its volumes stay on the machines' disks, in {}, but no claim will point to them",
+            quorate_proto::volumes::root(&local.directory, &record.id)
+        ));
+    }
     if !proposal.disconnected.is_empty() {
         warnings.push(format!(
             "these nodes cannot be reached and are not reset: {}",

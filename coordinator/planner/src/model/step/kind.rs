@@ -15,6 +15,9 @@ pub const DRAIN_SECONDS: u32 = 300;
 /// How long a rollout waits for the pods that it has evicted. With more, a drain whose control plane dies would outlast the progress deadline.
 pub const EVICTED_READY_SECONDS: u32 = 240;
 
+/// How long a volume may take to be copied or sent: a terabyte at 25 MiB/s. An order that stalls ends much sooner.
+pub const VOLUME_SECONDS: u32 = 12 * 3_600;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum StepKind {
     Preflight,
@@ -85,6 +88,12 @@ pub enum StepKind {
     InstallKubeletCa,
     RestartPods,
     TidyCeph,
+    TendDirectories,
+    TendClaims,
+    HoldVolumes,
+    ReleaseVolumes,
+    CarryVolume,
+    CopyVolumes,
 }
 
 impl StepKind {
@@ -525,6 +534,48 @@ impl StepKind {
                 at_rest: AtRest::Always,
                 background: true,
                 ..row("ceph", Phase::Finish, 300)
+            },
+            StepKind::TendDirectories => Properties {
+                description: "tending the directories of volumes",
+                max_attempts: u32::MAX,
+                lost_when: LostWhen::SilentForLong,
+                at_rest: AtRest::Always,
+                background: true,
+                ..row("volumes", Phase::Finish, 900)
+            },
+            StepKind::TendClaims => Properties {
+                description: "providing storage",
+                max_attempts: u32::MAX,
+                lost_when: LostWhen::SilentForLong,
+                at_rest: AtRest::Always,
+                background: true,
+                ..row("storage", Phase::Finish, 60)
+            },
+            // The timeout covers the grace periods of the pods.
+            StepKind::HoldVolumes => Properties {
+                description: "stopping the pods of the volumes",
+                lost_when: LostWhen::SilentPastTimeout,
+                ..row("hold-volumes", Phase::Update, DRAIN_SECONDS)
+            },
+            // Pods wait for it, so it is never given up.
+            StepKind::ReleaseVolumes => Properties {
+                description: "giving the volumes back to their pods",
+                max_attempts: u32::MAX,
+                lost_when: LostWhen::SilentPastTimeout,
+                at_rest: AtRest::Always,
+                ..row("release-volumes", Phase::Update, 120)
+            },
+            StepKind::CarryVolume => Properties {
+                description: "receiving a volume",
+                lost_when: LostWhen::SilentForLong,
+                ..row("carry-volume", Phase::Update, VOLUME_SECONDS)
+            },
+            // Each attempt pauses pods.
+            StepKind::CopyVolumes => Properties {
+                description: "copying the volumes",
+                max_attempts: 2,
+                lost_when: LostWhen::SilentForLong,
+                ..row("copy-volumes", Phase::Update, VOLUME_SECONDS)
             },
             // Lasts a few seconds longer than `TakeDown` at each end.
             StepKind::Measure => Properties {

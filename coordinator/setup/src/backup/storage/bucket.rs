@@ -11,8 +11,10 @@ use rusty_s3::{Credentials, S3Action, UrlStyle};
 use std::io::{self, Error, ErrorKind, Read, Write};
 use std::time::Duration;
 
-/// S3 allows 10,000 parts, so a file can have 78 GiB.
-const PART_BYTES: usize = 8 * 1024 * 1024;
+/// S3 allows 10,000 parts. They double in size after each 2,000, so a file can have 484 GiB, and only a large one takes much memory.
+const FIRST_PART_BYTES: usize = 8 * 1024 * 1024;
+const PARTS_OF_ONE_SIZE: usize = 2_000;
+const MAX_DOUBLINGS: usize = 4;
 /// For each request and each read. A part arrives in time at 0.25 Mbit/s.
 const TIMEOUT: Duration = Duration::from_secs(300);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -251,10 +253,13 @@ impl Upload<'_> {
 
 impl Write for Upload<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.buffer.len() == PART_BYTES && !bytes.is_empty() {
+        let part_bytes = |sent: &[String]| {
+            FIRST_PART_BYTES << (sent.len() / PARTS_OF_ONE_SIZE).min(MAX_DOUBLINGS)
+        };
+        if self.buffer.len() == part_bytes(&self.etags) && !bytes.is_empty() {
             self.send_part()?;
         }
-        let taken = bytes.len().min(PART_BYTES - self.buffer.len());
+        let taken = bytes.len().min(part_bytes(&self.etags) - self.buffer.len());
         self.buffer.extend_from_slice(&bytes[..taken]);
         Ok(taken)
     }

@@ -56,7 +56,7 @@ pub fn share(root: &Path, cluster: &str) -> bool {
     let (folder, location) = (root.join(cluster), mode(root));
     let allows = |bit: u32| location & bit != 0;
     let (group_writes, others_write, others_enter) = (allows(0o020), allows(0o002), allows(0o001));
-    let artifacts = folder.join("artifacts");
+    let (artifacts, volumes) = (folder.join("artifacts"), folder.join("volumes"));
     if allows(STICKY) || !(group_writes || others_write) {
         if mode(&artifacts) & OPEN == OPEN || mode(&folder) & OPEN == OPEN {
             set_mode(&folder, PRIVATE);
@@ -70,11 +70,12 @@ pub fn share(root: &Path, cluster: &str) -> bool {
     };
     set_mode(&folder, access);
     // Another user could point a link at the coordinator's own files.
-    if folder.is_symlink() || artifacts.is_symlink() {
+    if folder.is_symlink() || artifacts.is_symlink() || volumes.is_symlink() {
         return true;
     }
     set_mode(&artifacts, OPEN);
-    let listings = [&folder, &artifacts]
+    set_mode(&volumes, OPEN);
+    let listings = [&folder, &artifacts, &volumes]
         .into_iter()
         .filter_map(|path| fs::read_dir(path).ok());
     for entry in listings.flatten().flatten() {

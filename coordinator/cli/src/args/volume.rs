@@ -1,0 +1,88 @@
+//! The flags of `quorate volume`.
+
+use super::common::{ClusterArgs, DryRunArgs, OutputArgs};
+use clap::{Args, Subcommand};
+use std::path::PathBuf;
+
+#[derive(Debug, Subcommand)]
+pub enum VolumeCommand {
+    /// Show each claim with its machine, its usage and its newest backup
+    List {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Send the data of claims to the location of the backups now
+    ///
+    /// Pods pause briefly. The command ends once a backup of the cluster has followed.
+    #[command(verbatim_doc_comment)]
+    Backup {
+        /// Claims, as NAMESPACE/NAME; the default is all
+        #[arg(value_name = "CLAIM")]
+        claims: Vec<String>,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// List the backups of volumes at a location
+    Backups {
+        /// Location of the backups: s3://BUCKET/PREFIX or a directory; see quorate-backups(7) for the credentials
+        #[arg(long, value_name = "LOCATION")]
+        from: String,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Put the data of claims back from a backup
+    ///
+    /// The pods keep running until the data has arrived, and are then restarted.
+    #[command(verbatim_doc_comment)]
+    Restore(RestoreVolumeArgs),
+    /// Return claims to the local copy from before an application's update
+    Revert {
+        /// Claims, as NAMESPACE/NAME; the default is all that have the copy
+        #[arg(value_name = "CLAIM")]
+        claims: Vec<String>,
+        /// ID of the copy, as `quorate volume list -o wide` shows it; the default is the newest
+        #[arg(long, value_name = "ID")]
+        copy: Option<String>,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        #[command(flatten)]
+        plan: DryRunArgs,
+    },
+    /// Let the pods of claims whose data is missing start without it
+    AcceptEmpty(PlacedClaimsArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct PlacedClaimsArgs {
+    /// Claims, as NAMESPACE/NAME
+    #[arg(value_name = "CLAIM", required = true)]
+    pub claims: Vec<String>,
+    /// The node that gets the volumes; the default is their own, or else a worker with few volumes
+    #[arg(long, value_name = "NODE")]
+    pub node: Option<String>,
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+    #[command(flatten)]
+    pub plan: DryRunArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct RestoreVolumeArgs {
+    #[command(flatten)]
+    pub target: PlacedClaimsArgs,
+    /// Location of the backups: s3://BUCKET/PREFIX or a directory; see quorate-backups(7) for the credentials
+    #[arg(long, value_name = "LOCATION")]
+    pub from: String,
+    /// File with the age identity that decrypts them
+    #[arg(long, value_name = "FILE")]
+    pub identity: PathBuf,
+    /// ID of the backup, as `quorate volume backups` shows it; the default is the newest
+    #[arg(long, value_name = "ID")]
+    pub backup: Option<String>,
+}

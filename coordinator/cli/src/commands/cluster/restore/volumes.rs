@@ -1,0 +1,214 @@
+//! The part of `quorate cluster restore` that brings the data of volumes to the new machines, before any of them has a pod.
+
+use crate::commands::archives::{self, VolumeImport};
+use crate::connect::{Api, Client};
+use crate::failure::Outcome;
+use crate::render::volumes::explained;
+use quorate_proto::v1::{ListVolumesRequest, VolumeLine, VolumeState};
+use quorate_setup::backup::blocking;
+use quorate_setup::backup::source::Source;
+use quorate_setup::backup::volumes::{Catalog, Stored};
+use quorate_spec::file::{ClusterFile, Role};
+use quorate_text::names::named;
+use quorate_text::units::{bytes, rfc3339};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub struct Volumes {
+    source: Arc<Source>,
+    catalog: Catalog,
+    /// The new machine for the volumes of each old one.
+    nodes: BTreeMap<String, String>,
+    directory: String,
+    has_kubernetes: bool,
+}
+
+impl Volumes {
+    pub async fn read(source: &Arc<Source>, file: &ClusterFile) -> Outcome<Self> {
+        let opened = Arc::clone(source);
+        let catalog = blocking(move || opened.volumes()).await?;
+        let local = quorate_spec::volumes::local(&file.storage, true)
+            .ok()
+            .flatten();
+        let old = catalog.of_backup(&source.entry, source.is_newest);
+        let nodes = successors(old.iter().map(|stored| old_node(source, stored)), file);
+        Ok(Volumes {
+            source: Arc::clone(source),
+            catalog,
+            nodes,
+            has_kubernetes: file.distribution.has_kubernetes(),
+            directory: local.unwrap_or_default().directory,
+        })
+    }
+
+    /// Each backup with the node that gets it.
+    fn placed(&self) -> impl Iterator<Item = (Stored<'_>, &String)> {
+        let stored = self
+            .catalog
+            .of_backup(&self.source.entry, self.source.is_newest)
+            .into_iter();
+        stored.filter_map(|stored| Some((stored, self.nodes.get(old_node(&self.source, &stored))?)))
+    }
+
+    pub fn warnings(&self) -> Vec<String> {
+        let entry = &self.source.entry;
+        let describe = |(stored, node): (Stored<'_>, &String)| {
+            let backup = stored.backup;
+            let (claim, size, time) = (
+                &backup.claim,
+                bytes(backup.bytes),
+                rfc3339(backup.taken_unix_ms),
+            );
+            let misfit = match stored.entry.addons == entry.addons {
+                true => "",
+                false => {
+                    "; the add-ons were different then, so their migrations may have to run again"
+                }
+            };
+            format!("{claim} returns to its state at {time} ({size}, on {node}){misfit}")
+        };
+        let mut warnings = Vec::from_iter(self.placed().map(describe));
+        let has_data = |uid: &str| self.placed().any(|(stored, _)| stored.claim_uid == uid);
+        let lacking = entry
+            .claims
+            .iter()
+            .flatten()
+            .filter(|claim| claim.is_on_disk && !has_data(&claim.uid));
+        let lacking = Vec::from_iter(lacking.map(|claim| &claim.name));
+        let waits = "pods wait until you restore the data or accept an empty volume, unless the machines still have it";
+        if !lacking.is_empty() {
+            warnings.push(format!(
+                "the backup has no data of {}: their {waits}",
+                named(&lacking)
+            ));
+        } else if entry.claims.is_none() && self.has_kubernetes {
+            warnings.push(format!(
+                "the backup does not list its claims; for any other one on a node's disk, {waits}"
+            ));
+        }
+        warnings.extend(
+            self.catalog
+                .unreadable
+                .iter()
+                .map(|url| format!("{url} is damaged, or from a later release")),
+        );
+        warnings
+    }
+
+    /// A volume that cannot be sent is missing afterwards, and does not keep the rest of the site from returning. Returns whether all were sent.
+    pub async fn send(&self, api: &Api<'_>) -> bool {
+        let entry = &self.source.entry;
+        // A restore that is continued may have put some back already.
+        let lines = match self.placed().next() {
+            Some(_) => lines(api, &entry.cluster).await,
+            None => Vec::new(),
+        };
+        let is_back = |claim: &str| {
+            lines
+                .iter()
+                .any(|line| line.claim == claim && line.state() == Some(VolumeState::Bound))
+        };
+        let (id, mut is_whole) = (ulid::Ulid::new().to_string(), true);
+        for (stored, node) in self
+            .placed()
+            .filter(|(stored, _)| !is_back(&stored.backup.claim))
+        {
+            let import = VolumeImport {
+                node,
+                cluster_id: &entry.cluster_id,
+                claim_uid: stored.claim_uid,
+                id: &id,
+                restored_into: Some(&self.directory),
+            };
+            if let Err(failure) =
+                archives::send_volume(api, &self.source.vault, stored, import).await
+            {
+                let cause = failure
+                    .problems
+                    .first()
+                    .map(|problem| problem.reason())
+                    .unwrap_or_default();
+                api.streams.alert(&quorate_text::clean(&format!(
+                    "warning: {} is not restored: {cause}",
+                    stored.backup.claim
+                )));
+                is_whole = false;
+            }
+        }
+        is_whole
+    }
+}
+
+pub async fn name_missing(api: &Api<'_>, cluster: &str) {
+    let missing = lines(api, cluster)
+        .await
+        .into_iter()
+        .filter(|line| line.state() == Some(VolumeState::Missing));
+    let problems = Vec::from_iter(missing.flat_map(|line| line.problems));
+    if !problems.is_empty() {
+        api.streams.alert(explained(&problems).trim_end());
+    }
+}
+
+/// The volumes of the cluster, or none if they are unknown.
+async fn lines(api: &Api<'_>, cluster: &str) -> Vec<VolumeLine> {
+    let request = ListVolumesRequest {
+        cluster: cluster.to_owned(),
+    };
+    let list = api.long(Client::list_volumes, request).await;
+    list.map(|list| list.volumes).unwrap_or_default()
+}
+
+/// The volume may have moved since its backup.
+fn old_node<'a>(source: &'a Source, stored: &Stored<'a>) -> &'a str {
+    let mut claims = source.entry.claims.iter().flatten();
+    let claim = claims.find(|claim| claim.uid == stored.claim_uid && !claim.node.is_empty());
+    claim.map_or(&stored.entry.node, |claim| &claim.node)
+}
+
+/// A node keeps its volumes if the file has its name. Each other one goes to the worker that has taken the fewest.
+fn successors<'a>(
+    old: impl Iterator<Item = &'a str>,
+    file: &ClusterFile,
+) -> BTreeMap<String, String> {
+    let with = |role| {
+        file.nodes
+            .iter()
+            .filter(move |node| node.roles.contains(&role))
+            .map(|node| &node.name)
+    };
+    let mut workers = Vec::from_iter(with(Role::Worker));
+    workers.extend(with(Role::ControlPlane).take(if workers.is_empty() { usize::MAX } else { 0 }));
+    let (kept, gone): (Vec<&str>, _) = old.partition(|name| {
+        with(Role::Worker)
+            .chain(with(Role::ControlPlane))
+            .any(|it| it == name)
+    });
+    let mut nodes = BTreeMap::from_iter(
+        kept.into_iter()
+            .map(|name| (name.to_owned(), name.to_owned())),
+    );
+    for name in gone {
+        let least_used = workers
+            .iter()
+            .min_by_key(|worker| nodes.values().filter(|new| new == *worker).count());
+        if let Some(worker) = least_used {
+            nodes.entry(name.to_owned()).or_insert((*worker).clone());
+        }
+    }
+    nodes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_volumes_of_different_machines_stay_apart() {
+        let text = "name: a\nversion: v1.33.4\nnodes:\n- {name: cp, roles: control-plane}\n- {name: w1, roles: worker}\n- {name: x, roles: worker}\n- {name: y, roles: worker}";
+        let file = quorate_spec::file::parse(text).expect("a cluster file");
+        let nodes = successors(["w2", "w1", "w3", "w2"].into_iter(), &file);
+        let pairs = Vec::from_iter(nodes.iter().map(|(old, new)| format!("{old}>{new}")));
+        assert_eq!(pairs, ["w1>w1", "w2>x", "w3>y"]);
+    }
+}

@@ -1,0 +1,168 @@
+//! The output of `quorate volume`.
+
+use super::Show;
+use super::plan::Outline;
+use quorate_proto::v1::{
+    BackUpVolumesResponse, ListVolumesResponse, PlanSwitchResponse, Problem, VolumeBackup,
+    VolumeLine,
+};
+use quorate_text::units::{bytes, rfc3339};
+use quorate_text::{Cell, Style, Table, clean, one_line};
+use serde::Serialize;
+
+/// The backups of volumes at a location, newest first.
+#[derive(Serialize)]
+pub struct StoredBackups {
+    pub backups: Vec<VolumeBackup>,
+}
+
+impl Show for ListVolumesResponse {
+    fn table(&self, style: &Style) -> String {
+        if self.volumes.is_empty() && !self.unknown.is_empty() {
+            return String::new();
+        }
+        let has_several = self
+            .volumes
+            .windows(2)
+            .any(|pair| pair[0].cluster != pair[1].cluster);
+        let unless_zero = |value: i64, show: &dyn Fn(i64) -> String| {
+            if value == 0 {
+                String::new()
+            } else {
+                show(value)
+            }
+        };
+        let table = Table::of(&self.volumes)
+            .optional("CLUSTER", |line| {
+                if has_several {
+                    line.cluster.as_str()
+                } else {
+                    ""
+                }
+            })
+            .column("CLAIM", |line| &line.claim)
+            .column("STATE", |line| Cell::state(&line.state))
+            .column("NODE", |line| &line.node)
+            .column("USED", |line| {
+                line.used_bytes.map(bytes).unwrap_or_default()
+            })
+            .column("REQUESTED", |line| {
+                Some(line.requested_bytes)
+                    .filter(|it| *it > 0)
+                    .map(bytes)
+                    .unwrap_or_default()
+            })
+            .column("BACKUP", |line| {
+                line.newest_backup
+                    .as_ref()
+                    .map(|it| style.when(it.taken_unix_ms))
+                    .unwrap_or_default()
+            })
+            .optional("KEPT UNTIL", |line| {
+                unless_zero(line.kept_until_unix_ms, &rfc3339)
+            })
+            .wide("CLASS", |line| &line.storage_class)
+            .wide("WORKLOADS", |line| line.workloads.join(", "))
+            .wide("LOCAL COPIES", |line| {
+                Vec::from_iter(line.copies.iter().map(|copy| copy.id.as_str())).join(" ")
+            })
+            .wide("PATH", |line| &line.path)
+            .render_or("No volume claims.", style);
+        let problems = Vec::from_iter(
+            self.volumes
+                .iter()
+                .flat_map(|line: &VolumeLine| line.problems.clone()),
+        );
+        table + &below(&problems)
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.volumes.iter().map(|line| line.claim.clone()).collect()
+    }
+}
+
+/// Each problem with its cause and its next steps.
+pub fn explained(problems: &[Problem]) -> String {
+    let text = |problem: &Problem| {
+        let details = problem.cause.lines().chain(problem.next.lines());
+        let details = details.map(|line| format!("  {}\n", one_line(line)));
+        format!(
+            "{}\n{}",
+            one_line(&problem.what),
+            String::from_iter(details)
+        )
+    };
+    problems.iter().map(text).collect()
+}
+
+fn below(problems: &[Problem]) -> String {
+    match problems.is_empty() {
+        true => String::new(),
+        false => format!("\n{}", explained(problems)),
+    }
+}
+
+fn backups(backups: &[VolumeBackup], if_none: &str, style: &Style) -> String {
+    let consistency = |it: &VolumeBackup| match it.paused_ms {
+        0 => it.consistency.clone(),
+        ms => format!("{} for {:.1} s", it.consistency, ms as f64 / 1_000.0),
+    };
+    Table::of(backups)
+        .column("CLAIM", |it| &it.claim)
+        .column("ID", |it| &it.id)
+        .column("CREATED", |it| style.when(it.taken_unix_ms))
+        .column("SIZE", |it| bytes(it.bytes))
+        .column("CONSISTENCY", consistency)
+        .wide("CREATED AT", |it| rfc3339(it.taken_unix_ms))
+        .render_or(if_none, style)
+}
+
+impl Show for BackUpVolumesResponse {
+    fn table(&self, style: &Style) -> String {
+        backups(&self.backups, "No volume was backed up.", style) + &below(&self.left_out)
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.backups.iter().map(|it| it.id.clone()).collect()
+    }
+}
+
+impl Show for StoredBackups {
+    fn table(&self, style: &Style) -> String {
+        backups(
+            &self.backups,
+            "No backups of volumes at this location.",
+            style,
+        )
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.backups.iter().map(|it| it.id.clone()).collect()
+    }
+}
+
+impl Show for PlanSwitchResponse {
+    fn table(&self, style: &Style) -> String {
+        let volumes = Table::of(&self.volumes)
+            .column("CLAIM", |it| &it.claim)
+            .column("NODE", |it| &it.node)
+            .optional("LOCAL COPY", |it| &it.copy);
+        let heading = match self.volumes.is_empty() {
+            true => String::new(),
+            false => format!(
+                "Plan to give volumes of {} other data\n\n{}",
+                clean(&self.cluster),
+                volumes.render(style)
+            ),
+        };
+        Outline {
+            heading,
+            ..Outline::of(&[], &self.warnings, &self.refusals)
+        }
+        .text(style)
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.volumes.iter().map(|it| it.claim.clone()).collect()
+    }
+}

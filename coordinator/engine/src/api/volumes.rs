@@ -1,0 +1,133 @@
+//! The calls about volumes: their list, the operations on them, and the orders with which the daemon moves their data.
+
+pub mod lines;
+pub mod problems;
+mod transfers;
+
+pub use crate::operations::volumes::copy::{CopyPlan, CopyRequest};
+pub use crate::shared::volume_backups::VolumeBackups;
+
+use super::Engine;
+use crate::execute::snapshots;
+use crate::observe::Observation;
+use crate::observe::claims::{self, Claims};
+use crate::operations::volumes::copy;
+use lines::Volumes;
+use quorate_planner::backups::{self, Group, LeftOut};
+use quorate_planner::model::Claim;
+use quorate_planner::unattended::Work;
+use quorate_proto::v1::{ListVolumesRequest, ListVolumesResponse, Problem, VolumeLine};
+use quorate_state::ClusterRecord;
+use std::collections::BTreeSet;
+
+/// What a backup of a cluster's volumes has to cover.
+pub struct Coverage {
+    pub groups: Vec<Group>,
+    pub left_out: Vec<(Claim, LeftOut)>,
+    /// Of all claims that the cluster has.
+    pub claim_uids: BTreeSet<String>,
+}
+
+impl Engine {
+    pub async fn list_volumes(
+        &self,
+        _caller: &str,
+        request: ListVolumesRequest,
+    ) -> Result<ListVolumesResponse, Problem> {
+        let mut list = ListVolumesResponse::default();
+        let records = self.shared.clusters_named(&request.cluster)?;
+        for record in records
+            .iter()
+            .filter(|it| it.spec.has_kubernetes() && it.bootstrap_node.is_some())
+        {
+            match Claims::awaited(&self.shared, record, |_| true).await {
+                Ok(claims) => list.volumes.extend(self.lines(record, &claims)),
+                Err(problem) => list.unknown.push(problem),
+            }
+        }
+        Ok(list)
+    }
+
+    /// The volumes of all clusters as far as they are known now, for the metrics.
+    pub fn volume_lines(&self) -> Vec<VolumeLine> {
+        let records = self
+            .shared
+            .cached_clusters()
+            .into_iter()
+            .map(|it| it.record);
+        let lines = |record: &ClusterRecord| {
+            Some(self.lines(record, &Claims::of(&self.shared, record).ok()?))
+        };
+        let kubernetes = records.filter(|record| record.spec.has_kubernetes());
+        kubernetes
+            .filter_map(|record| lines(&record))
+            .flatten()
+            .collect()
+    }
+
+    fn lines(&self, record: &ClusterRecord, claims: &Claims) -> Vec<VolumeLine> {
+        problems::lines_with_problems(&Volumes::new(
+            &self.shared,
+            record,
+            claims.inputs(),
+            &claims.agents,
+        ))
+    }
+
+    /// Which of these namespaces' claims would get a local copy now.
+    pub fn plan_volume_copy(
+        &self,
+        record: &ClusterRecord,
+        namespaces: &[String],
+    ) -> Result<CopyPlan, Problem> {
+        Ok(copy::plan(
+            &Observation::of(&self.shared, record)?,
+            namespaces,
+        ))
+    }
+
+    /// With `names`, only the groups that have one of those claims.
+    pub async fn volume_coverage(
+        &self,
+        record: &ClusterRecord,
+        names: &[String],
+    ) -> Result<Coverage, Problem> {
+        let claims = Claims::awaited(&self.shared, record, |_| true).await?;
+        let cx = claims.inputs();
+        let mounts = claims::mounts(claims.users(record).unwrap_or_default());
+        let named: Vec<&Claim> = (names.iter())
+            .map(|name| claims::find(cx, name))
+            .collect::<Result<_, _>>()?;
+        let is_wanted = |claim: &Claim| named.is_empty() || named.contains(&claim);
+        let left_out =
+            |claim: &Claim| Some((claim.clone(), backups::source(cx, claim, &mounts).err()?));
+        let mut groups = backups::groups(cx, &mounts);
+        groups.retain(|group| group.claims.iter().any(is_wanted));
+        Ok(Coverage {
+            groups,
+            claim_uids: cx
+                .facts
+                .volumes
+                .claims()
+                .iter()
+                .map(|it| it.uid.0.clone())
+                .collect(),
+            left_out: backups::bound(cx)
+                .filter(|it| is_wanted(it))
+                .filter_map(left_out)
+                .collect(),
+        })
+    }
+
+    /// Whether a scheduled backup may start. It gives way to an operation as that of the cluster does.
+    pub fn may_back_up_volumes(&self, record: &ClusterRecord) -> bool {
+        let shared = &self.shared;
+        let is_free =
+            !snapshots::is_busy(shared, record) || shared.may_start(&record.name, Work::Backup);
+        is_free && record.restore.is_none() && record.active.shutdown().is_none()
+    }
+
+    pub fn report_volume_backups(&self, cluster: &str, change: impl FnOnce(&mut VolumeBackups)) {
+        self.shared.volume_backups.update(cluster, change);
+    }
+}

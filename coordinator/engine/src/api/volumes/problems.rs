@@ -1,0 +1,229 @@
+//! What is wrong with a cluster's volumes and their backups (pure).
+
+use super::lines::Volumes;
+use crate::observe::volumes::is_low;
+use quorate_planner::backups::{self, LeftOut};
+use quorate_planner::health::volumes::has_left;
+use quorate_planner::model::{Claim, ClaimPhase, VolumeSource};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem, VolumeLine, VolumeState};
+use quorate_text::units::{bytes, duration};
+use std::time::Duration;
+
+/// A smaller volume is not what fills a disk, whose own condition says that it is full.
+const NOTABLE_SHARE: u64 = 20;
+
+pub fn lines_with_problems(volumes: &Volumes<'_>) -> Vec<VolumeLine> {
+    let mut lines = volumes.lines();
+    for (line, claim) in lines.iter_mut().zip(volumes.cx.facts.volumes.claims()) {
+        line.problems = of_claim(volumes, claim);
+    }
+    lines
+}
+
+/// Those of missing data come first.
+pub fn all(volumes: &Volumes<'_>) -> Vec<Problem> {
+    let claims = volumes.cx.facts.volumes.claims().iter();
+    let mut problems = Vec::from_iter(claims.flat_map(|claim| of_claim(volumes, claim)));
+    problems.sort_by_key(|problem| problem.code != Code::VolumeMissing);
+    problems
+}
+
+/// Missing data degrades the cluster. The rest are warnings.
+pub fn finding(problem: Problem) -> Finding {
+    let name = CheckName::Volumes.of(format!("{}-{}", problem.r#where, problem.code));
+    let is_missing = problem.code == Code::VolumeMissing;
+    problem.fatal_if(is_missing, name)
+}
+
+pub fn left_out(claim: &Claim, why: &LeftOut) -> Problem {
+    let next = match why {
+        LeftOut::AgentTooOld(node) => format!("quorate node upgrade-agent {node}"),
+        LeftOut::Missing => "quorate volume list".to_owned(),
+        LeftOut::Elsewhere
+        | LeftOut::Block
+        | LeftOut::Excluded
+        | LeftOut::Unmounted
+        | LeftOut::OnSeveralNodes
+        | LeftOut::ContainsRoot => {
+            "if you need its data after a loss, back it up by other means".to_owned()
+        }
+    };
+    let what = format!("{} is left out of the backups: {why}", claim.name);
+    Problem::new(Code::VolumeBackupLeftOut, what)
+        .at(&claim.name)
+        .next(next)
+}
+
+fn of_claim(volumes: &Volumes<'_>, claim: &Claim) -> Vec<Problem> {
+    let problems = match volumes.state(claim) {
+        VolumeState::Missing => vec![Some(missing(volumes, claim))],
+        VolumeState::Pending => vec![unserved(volumes, claim)],
+        VolumeState::Bound => vec![
+            outgrown(volumes, claim),
+            fills_disk(volumes, claim),
+            of_backups(volumes, claim),
+        ],
+        VolumeState::Deleted | VolumeState::Retained => vec![fills_disk(volumes, claim)],
+        VolumeState::Held | VolumeState::Unclaimed => Vec::new(),
+    };
+    problems
+        .into_iter()
+        .flatten()
+        .map(|problem| problem.at(&claim.name))
+        .collect()
+}
+
+fn missing(volumes: &Volumes<'_>, claim: &Claim) -> Problem {
+    let cause = match &claim.node {
+        _ if claim.awaits_restore() => {
+            "the cluster was restored from a backup that does not have it".to_owned()
+        }
+        Some(node) if has_left(volumes.cx, node) => {
+            format!("it is on {node}, which has left the cluster")
+        }
+        Some(node) => {
+            format!("{node} does not have its directory; if a disk is not mounted there, mount it")
+        }
+        None => String::new(),
+    };
+    let (name, cluster) = (&claim.name, &volumes.record.name);
+    let location = volumes
+        .record
+        .spec
+        .backups
+        .as_ref()
+        .map(|it| it.location.to_string());
+    let location = location.as_deref().unwrap_or("LOCATION");
+    Problem::new(Code::VolumeMissing, format!("the data of {name} is missing, so its pods wait"))
+        .because(cause)
+        .next(format!(
+            "from a backup: quorate volume restore {name} --cluster {cluster} --from {location} --identity KEY\n\
+             to start without the data: quorate volume accept-empty {name} --cluster {cluster}"
+        ))
+}
+
+fn unserved(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
+    let (cx, name) = (volumes.cx, &claim.name);
+    let unserved = |why: &str| {
+        Problem::new(
+            Code::VolumeUnserved,
+            format!("{name} gets no volume: {why}"),
+        )
+    };
+    let old = claim
+        .node
+        .as_ref()
+        .filter(|node| cx.facts.volumes.unable.contains(*node));
+    if let Some(why) = &claim.refusal {
+        Some(unserved(why).next("change the claim, or give it another storage class"))
+    } else if let Some(node) = old {
+        Some(
+            unserved(&format!("the agent on {node} is too old"))
+                .next(format!("quorate node upgrade-agent {node}")),
+        )
+    } else {
+        let has_no_class =
+            claim.storage_class.is_empty() && !cx.facts.volumes.listing.known()?.has_other_default;
+        (!cx.desired.volumes.has_class && (has_no_class || claim.phase == ClaimPhase::Scheduled))
+            .then(|| {
+                unserved("the cluster has no storage class that serves it")
+                    .next("set `storage: {local: {}}` in the cluster file, and apply it")
+            })
+    }
+}
+
+fn outgrown(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
+    let place = volumes.place(claim)?;
+    let (used, _) = volumes.usage(&place)?;
+    (used > claim.requested_bytes).then(|| {
+        let what = format!("{} uses {} on {}, and has asked for {}", claim.name, bytes(used), place.node, bytes(claim.requested_bytes));
+        Problem::new(Code::VolumeOutgrown, what)
+            .because("nothing limits the size of a directory")
+            .next("delete data that you do not need, and make sure that the disk has room for the rest")
+    })
+}
+
+fn fills_disk(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
+    let place = volumes.place(claim)?;
+    let (used, disk) = volumes.usage(&place)?;
+    let is_notable = used >= disk.used_bytes / NOTABLE_SHARE;
+    let may_grow = if claim.phase == ClaimPhase::Bound {
+        claim.requested_bytes.saturating_sub(used)
+    } else {
+        0
+    };
+    let (name, node, free) = (&claim.name, &place.node, bytes(disk.free_bytes));
+    let of_etcd = if disk.holds_etcd {
+        " that also has etcd's data"
+    } else {
+        ""
+    };
+    let what = if is_low(&disk) && is_notable {
+        format!(
+            "{name} uses {} of a disk on {node}{of_etcd}, and only {free} is free",
+            bytes(used)
+        )
+    } else if disk.holds_etcd && may_grow > disk.free_bytes {
+        format!(
+            "{name} may grow by {} on a disk on {node}{of_etcd}, and only {free} is free",
+            bytes(may_grow)
+        )
+    } else {
+        return None;
+    };
+    let next = match (claim.phase, claim.source) {
+        (ClaimPhase::Deleted, VolumeSource::Own) => {
+            "enlarge the disk, or lower storage.local.keepDeleted".to_owned()
+        }
+        _ => format!(
+            "enlarge the disk, or carry the volumes to a larger machine: quorate node replace {node} NEW"
+        ),
+    };
+    Some(Problem::new(Code::VolumeDiskLow, what).next(next))
+}
+
+/// A cluster without `backups` has none of anything, which needs no line for each claim.
+fn of_backups(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
+    let (spec, name) = (&volumes.record.spec, &claim.name);
+    spec.backups.as_ref()?;
+    if let Err(why) = backups::source(volumes.cx, claim, volumes.mounts.as_ref()?) {
+        return Some(left_out(claim, &why));
+    }
+    if let Some(failure) = volumes.backups.failures.get(&claim.uid.0) {
+        return Some(failure.clone());
+    }
+    let Some(schedule) = &spec.volume_backups else {
+        let what =
+            format!("{name} is left out of the backups: the cluster file has no backups.volumes");
+        return Some(
+            Problem::new(Code::VolumeBackupLeftOut, what)
+                .next("add `volumes: {every: 24h}` to the section `backups`, and apply the file"),
+        );
+    };
+    let newest = volumes
+        .backups
+        .newest
+        .as_ref()
+        .map(|all| all.get(&claim.uid.0));
+    let what = match newest {
+        None => {
+            format!("the backups of {name} are unknown, because their location has not been read")
+        }
+        Some(None) => format!("{name} has no backup yet"),
+        Some(Some(backup)) => {
+            let age_ms = volumes
+                .cx
+                .now
+                .0
+                .saturating_sub(backup.taken_unix_ms.unsigned_abs());
+            let is_stale = age_ms > 2_000 * u64::from(schedule.every_seconds);
+            let age = duration(Duration::from_millis(age_ms));
+            is_stale.then(|| format!("the newest backup of {name} is {age} old"))?
+        }
+    };
+    let next = format!(
+        "quorate volume backup {name} --cluster {}",
+        volumes.record.name
+    );
+    Some(Problem::new(Code::VolumeBackupStale, what).next(next))
+}

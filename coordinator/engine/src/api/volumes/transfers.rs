@@ -1,0 +1,144 @@
+//! The orders that copy, send and receive the data of volumes outside an operation. The daemon relays the data itself.
+
+use crate::api::Engine;
+use crate::execute::orders::{self, volumes};
+use crate::execute::query;
+use quorate_planner::backups::Group;
+use quorate_planner::model::{
+    Claim, ClaimUid, DesiredVolumes, DirectoryChange, DirectoryState, StepKind, VOLUME_SECONDS,
+};
+use quorate_proto::v1::order::Action;
+use quorate_proto::v1::{Code, Copied, ImportVolumeHeader, Problem, ReceiveVolume, SendVolume};
+use quorate_proto::volumes::{DEFAULT_DIRECTORY, DirectoryPath, root};
+use quorate_state::{ClusterRecord, desired};
+
+impl Engine {
+    /// Returns the paths of the copies, in the order of the claims.
+    pub async fn copy_for_backup(
+        &self,
+        record: &ClusterRecord,
+        group: &Group,
+        id: &str,
+    ) -> Result<(Vec<String>, Copied), Problem> {
+        let (shared, node) = (&self.shared, &group.node.0);
+        let desired = desired::desired_state(record).volumes;
+        let copy = |claim: &Claim| {
+            desired.directory(claim, Some(id), DirectoryState::Outgoing, shared.now())
+        };
+        let copies = Vec::from_iter(
+            group
+                .claims
+                .iter()
+                .map(|claim| (claim.clone(), copy(claim))),
+        );
+        let action = volumes::copy(&record.spec, &copies);
+        let order = orders::standalone(shared, record, node, VOLUME_SECONDS, action);
+        let copied = query::lasting(shared, node, order).await?.copied;
+        let paths = copies.into_iter().map(|(_, directory)| directory.path);
+        Ok((paths.collect(), copied.unwrap_or_default()))
+    }
+
+    /// Tells the node to send the directory under this transfer ID, and waits until it has been sent.
+    pub async fn send_volume(
+        &self,
+        node: &str,
+        path: String,
+        transfer: &str,
+    ) -> Result<(), Problem> {
+        let transfer = transfer.to_owned();
+        self.order_without_cluster(node, Action::SendVolume(SendVolume { path, transfer }))
+            .await
+    }
+
+    pub async fn delete_directories(&self, node: &str, paths: Vec<String>) -> Result<(), Problem> {
+        let changes = Vec::from_iter(paths.into_iter().map(DirectoryChange::Delete));
+        self.order_without_cluster(node, volumes::change_directories(&changes))
+            .await
+    }
+
+    /// Tells the node to unpack the transfer into a new directory, and waits until that is whole.
+    pub async fn import_volume(
+        &self,
+        caller: &str,
+        header: ImportVolumeHeader,
+        transfer: &str,
+    ) -> Result<(), Problem> {
+        let (shared, node) = (&self.shared, &header.node);
+        let is_old =
+            |agent: crate::agents::AgentState| agent.report.is_some_and(|it| it.volumes.is_none());
+        if shared.connected(node).is_some_and(is_old) {
+            let problem = Problem::new(
+                Code::AgentTooOld,
+                "its agent is too old to receive a volume",
+            );
+            return Err(problem
+                .at(node)
+                .next("upgrade the quorate-agent package on the machine"));
+        }
+        let new = DesiredVolumes {
+            root: root(&self.directory_for(&header)?, &header.cluster_id),
+            ..DesiredVolumes::default()
+        };
+        let claim = Claim {
+            name: header.claim.clone(),
+            uid: ClaimUid(header.claim_uid.clone()),
+            ..Claim::default()
+        };
+        let state = match header.for_cluster_restore {
+            true => DirectoryState::Restored,
+            false => DirectoryState::Staged,
+        };
+        let mut directory = new.directory(&claim, Some(&header.id), state, shared.now());
+        directory.used_bytes = Some(header.bytes);
+        DirectoryPath::parse(&directory.path).ok_or_else(|| {
+            Problem::new(Code::BackupDamaged, "the backup has an invalid ID")
+                .next("choose another backup")
+        })?;
+        let detail = format!("{:.320} to {node:.64}", header.claim);
+        shared.audit(caller, "import-volume", detail).await?;
+        let action = Action::ReceiveVolume(ReceiveVolume {
+            directory: Some(volumes::directory(&directory)),
+            transfer: transfer.to_owned(),
+            from: None,
+        });
+        self.order_without_cluster(node, action).await
+    }
+
+    fn directory_for(&self, header: &ImportVolumeHeader) -> Result<String, Problem> {
+        if !header.directory.is_empty() {
+            return quorate_spec::volumes::directory(&header.directory).map_err(|what| {
+                Problem::new(Code::RefusedVolume, what).at("storage.local.directory")
+            });
+        }
+        let record = self.shared.record_of(&header.node)?;
+        let local = record
+            .as_ref()
+            .and_then(|it| it.spec.local_volumes.as_ref());
+        Ok(local
+            .map_or(DEFAULT_DIRECTORY, |it| &it.directory)
+            .to_owned())
+    }
+
+    /// The node and the path from which a stored order of `node` is to fetch a volume. Nothing else entitles a node to another's data.
+    pub fn carried_from(
+        &self,
+        node: &str,
+        order: &str,
+    ) -> Result<Option<(String, String)>, Problem> {
+        let Some(cluster) = self.shared.cluster_of(node) else {
+            return Ok(None);
+        };
+        let mut pending = self.shared.pending_orders(&cluster)?.into_iter();
+        let carry = pending
+            .find(|it| it.step == StepKind::CarryVolume && it.on == node && it.order.id == order);
+        let Some(Action::ReceiveVolume(receive)) = carry.and_then(|it| it.order.action) else {
+            return Ok(None);
+        };
+        Ok(receive.from.map(|from| (from.node, from.path)))
+    }
+
+    async fn order_without_cluster(&self, node: &str, action: Action) -> Result<(), Problem> {
+        let order = self.shared.order(VOLUME_SECONDS, action);
+        query::lasting(&self.shared, node, order).await.map(drop)
+    }
+}

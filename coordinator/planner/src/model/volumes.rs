@@ -1,0 +1,282 @@
+//! Volume claims, and the directories on nodes that hold their data. A claim can have several directories, such as a local copy or a
+//! restored backup, and its volume points to one of them.
+
+use super::{NodeName, Observed, Time};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct VolumeFacts {
+    pub listing: Observed<Listing>,
+    /// The disks that are known now.
+    pub disks: BTreeMap<NodeName, Disk>,
+    /// The nodes whose agents are known to be too old for volumes.
+    pub unable: BTreeSet<NodeName>,
+    /// The ID of the running backup, which needs its outgoing directories.
+    pub running_backup: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Listing {
+    /// The control plane that has read it. It also makes the changes, so that its next listing shows them.
+    pub via: NodeName,
+    pub claims: Vec<Claim>,
+    pub class: LocalClass,
+    /// Another storage class is a default.
+    pub has_other_default: bool,
+}
+
+/// The state of the storage class that quorate creates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LocalClass {
+    #[default]
+    Absent,
+    Present,
+    Default,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ClaimUid(pub String);
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Claim {
+    /// `NAMESPACE/NAME`.
+    pub name: String,
+    pub uid: ClaimUid,
+    pub phase: ClaimPhase,
+    pub source: VolumeSource,
+    /// The only node that can mount it.
+    pub node: Option<NodeName>,
+    pub path: Option<String>,
+    pub volume_uid: String,
+    pub hold: Option<Hold>,
+    pub storage_class: String,
+    pub requested_bytes: u64,
+    /// Why quorate's class cannot serve it.
+    pub refusal: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ClaimPhase {
+    #[default]
+    Unbound,
+    /// It waits for quorate to create a volume on its node.
+    Scheduled,
+    Bound,
+    /// The claim is gone, and its data may follow.
+    Deleted,
+    /// The claim is gone, and its data is to stay.
+    Retained,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum VolumeSource {
+    /// It is on no node's disk.
+    #[default]
+    Elsewhere,
+    /// A [`Directory`].
+    Own,
+    /// Another `local` or `hostPath` volume.
+    Path,
+    /// A file system of a CSI driver, on one node.
+    Driver,
+    Block,
+}
+
+/// No pod can start on a held claim.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Hold {
+    pub id: String,
+    /// The cluster was restored from a backup, so the data may not be where the volume says.
+    pub after_restore: bool,
+    /// The claim's pods have ended.
+    pub stopped: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Disk {
+    pub directories: Vec<Directory>,
+    /// The paths of other volumes, as far as they could be read.
+    pub paths: BTreeMap<String, PathFacts>,
+    /// What new directories may take.
+    pub room_bytes: Option<u64>,
+    /// The kubelet will soon evict pods.
+    pub is_low: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PathFacts {
+    pub content: PathContent,
+    pub used_bytes: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PathContent {
+    Absent,
+    Empty,
+    Data,
+}
+
+/// A directory that quorate has made for a claim.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Directory {
+    pub path: String,
+    pub claim: String,
+    pub claim_uid: ClaimUid,
+    pub state: DirectoryState,
+    pub since: Time,
+    pub used_bytes: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DirectoryState {
+    /// A volume points or has pointed to it. It is never deleted in this state.
+    InUse,
+    /// Its claim was deleted, or a person has replaced its data.
+    Retired,
+    Copy,
+    /// It is whole, and meant for a new volume or an operation.
+    Staged,
+    /// It is whole, and meant for a restored cluster.
+    Restored,
+    /// A copy that is being uploaded.
+    Outgoing,
+    /// It is incomplete, and no order is working on it.
+    Abandoned,
+}
+
+/// Where a volume points.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Place {
+    pub node: NodeName,
+    pub path: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct DesiredVolumes {
+    /// Whether the cluster has quorate's storage class.
+    pub has_class: bool,
+    /// Where new directories are made.
+    pub root: String,
+    /// How long a retired directory stays.
+    pub keep_ms: u64,
+    /// The cluster is being restored from a backup.
+    pub is_restoring: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum DirectoryChange {
+    Make(Directory),
+    /// Gives the directory this state and its time.
+    Mark(Directory),
+    Delete(String),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum ClaimChange {
+    SetClass(LocalClass),
+    Provision(Claim, Place),
+    /// Lets the scheduler choose another node.
+    Reschedule(Claim),
+    /// Deletes the volume of a deleted claim.
+    Forget(Claim),
+}
+
+/// The end of a hold.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Release {
+    pub claim: Claim,
+    /// `None` leaves the volume as it was.
+    pub to: Option<Place>,
+}
+
+impl VolumeFacts {
+    /// It is empty while the claims are unknown.
+    pub fn claims(&self) -> &[Claim] {
+        self.listing.known().map_or(&[], |listing| &listing.claims)
+    }
+
+    pub fn claim(&self, uid: &ClaimUid) -> Option<&Claim> {
+        self.claims().iter().find(|claim| claim.uid == *uid)
+    }
+
+    /// The directory at this place, if it is known to be whole.
+    pub fn directory(&self, place: &Place) -> Option<&Directory> {
+        let mut directories = self.disks.get(&place.node)?.directories.iter();
+        directories.find(|it| it.path == place.path && it.state != DirectoryState::Abandoned)
+    }
+
+    /// Every known directory, with its node.
+    pub fn directories(&self) -> impl Iterator<Item = (&NodeName, &Directory)> {
+        let disks = self.disks.iter();
+        disks.flat_map(|(node, disk)| disk.directories.iter().map(move |it| (node, it)))
+    }
+
+    /// What is known of the path of a volume that quorate has not made.
+    pub fn path(&self, place: &Place) -> Option<PathFacts> {
+        self.disks.get(&place.node)?.paths.get(&place.path).copied()
+    }
+
+    pub fn used_bytes(&self, place: &Place) -> Option<u64> {
+        match self.directory(place) {
+            Some(directory) => directory.used_bytes,
+            None => self.path(place)?.used_bytes,
+        }
+    }
+}
+
+impl Claim {
+    /// `None` unless it is a directory on one node.
+    pub fn place(&self) -> Option<Place> {
+        Some(Place {
+            node: self.node.clone()?,
+            path: self.path.clone()?,
+        })
+    }
+
+    pub fn is_on(&self, node: &NodeName) -> bool {
+        self.node.as_ref() == Some(node)
+    }
+
+    pub fn awaits_restore(&self) -> bool {
+        self.hold.as_ref().is_some_and(|hold| hold.after_restore)
+    }
+}
+
+impl Directory {
+    pub fn on(&self, node: &NodeName) -> Place {
+        Place {
+            node: node.clone(),
+            path: self.path.clone(),
+        }
+    }
+
+    pub fn marked(&self, state: DirectoryState, since: Time) -> Directory {
+        Directory {
+            state,
+            since,
+            ..self.clone()
+        }
+    }
+}
+
+impl DesiredVolumes {
+    /// Describes a new directory. A claim's first one has no `id`.
+    pub fn directory(
+        &self,
+        claim: &Claim,
+        id: Option<&str>,
+        state: DirectoryState,
+        since: Time,
+    ) -> Directory {
+        let suffix = id.map(|id| format!(".{id}")).unwrap_or_default();
+        Directory {
+            path: format!("{}/{}{suffix}", self.root, claim.uid.0),
+            claim: claim.name.clone(),
+            claim_uid: claim.uid.clone(),
+            state,
+            since,
+            used_bytes: None,
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! What becomes of the volumes on a node that leaves the cluster, and when a directory may be deleted.
+
+use crate::health::volumes::{Data, data};
+use crate::model::{
+    Claim, ClaimPhase, Directory, DirectoryState, Inputs, NodeName, PathContent, Removal, Time,
+    VolumeSource, WaitReason,
+};
+use std::collections::BTreeSet;
+
+/// A copy or an import may wait this long for a person, however soon the data of deleted claims goes.
+const MIN_UNUSED_MS: u64 = 24 * 3_600_000;
+
+/// The node to which the removal carries volumes, and the ID of their new directories.
+pub fn successor(removal: &Removal) -> Option<(&NodeName, &str)> {
+    let successor = removal.replacement.as_ref().filter(|_| !removal.dead)?;
+    Some((successor, removal.carry_id.as_deref()?))
+}
+
+/// Whether the claim has yet to move to the node's successor.
+pub fn is_carried(cx: Inputs<'_>, removal: &Removal, claim: &Claim) -> bool {
+    let can_be_read = match claim.source {
+        VolumeSource::Own | VolumeSource::Path => !cx.facts.volumes.unable.contains(&removal.node),
+        VolumeSource::Elsewhere | VolumeSource::Driver | VolumeSource::Block => false,
+    };
+    let path = claim
+        .place()
+        .and_then(|place| cx.facts.volumes.path(&place));
+    successor(removal).is_some()
+        && claim.is_on(&removal.node)
+        && claim.phase == ClaimPhase::Bound
+        && can_be_read
+        && !claim.awaits_restore()
+        && !removal.lost_volumes.contains(&claim.name)
+        && data(cx, claim) != Data::Missing
+        && path.is_none_or(|it| it.content != PathContent::Absent)
+}
+
+pub fn carried<'a>(cx: Inputs<'a>, removal: &Removal) -> Vec<&'a Claim> {
+    let claims = cx.facts.volumes.claims().iter();
+    claims.filter(|it| is_carried(cx, removal, it)).collect()
+}
+
+/// The claims whose only copy is a directory of quorate's on the node, and that are neither carried nor given up.
+pub fn only_copies(cx: Inputs<'_>, removal: &Removal) -> BTreeSet<String> {
+    let volumes = &cx.facts.volumes;
+    if removal.rejoin.is_some() || volumes.listing.known().is_none() {
+        return BTreeSet::new();
+    }
+    let of_volumes = volumes.claims().iter().filter(|claim| {
+        claim.source == VolumeSource::Own
+            && claim.is_on(&removal.node)
+            && claim.phase != ClaimPhase::Deleted
+            && data(cx, claim) != Data::Missing
+            && !is_carried(cx, removal, claim)
+    });
+    let unclaimed = volumes.directories().filter(|(node, directory)| {
+        let claim = volumes.claim(&directory.claim_uid);
+        **node == removal.node
+            && directory.state == DirectoryState::InUse
+            && claim.is_none_or(|claim| claim.phase == ClaimPhase::Unbound)
+    });
+    let names = of_volumes.map(|claim| &claim.name);
+    let names = names.chain(unclaimed.map(|(_, directory)| &directory.claim));
+    names
+        .filter(|name| !removal.lost_volumes.contains(*name))
+        .cloned()
+        .collect()
+}
+
+/// Why the node may not leave yet.
+pub fn removal_blocker(cx: Inputs<'_>, removal: &Removal) -> Option<WaitReason> {
+    let volumes = &cx.facts.volumes;
+    if removal.rejoin.is_some() || removal.is_irreversible() {
+        return None;
+    }
+    if volumes.listing.known().is_none() {
+        let may_have_volumes = match volumes.disks.get(&removal.node) {
+            Some(disk) => !disk.directories.is_empty() || !disk.paths.is_empty(),
+            None if volumes.unable.contains(&removal.node) => false,
+            None => cx.desired.volumes.has_class,
+        };
+        let is_carrying = removal.carries_volumes && !removal.dead;
+        let waits = is_carrying || (may_have_volumes && !removal.without_storage);
+        return waits.then_some(WaitReason::ClaimsUnknown);
+    }
+    let claims = Vec::from_iter(only_copies(cx, removal));
+    if !claims.is_empty() {
+        let node = removal.node.clone();
+        return Some(WaitReason::OnlyCopies { node, claims });
+    }
+    lacks_room(cx, removal).filter(|_| !removal.drained)
+}
+
+/// The pods go down with the drain, so their data must fit before that.
+fn lacks_room(cx: Inputs<'_>, removal: &Removal) -> Option<WaitReason> {
+    let volumes = &cx.facts.volumes;
+    let (node, _) = successor(removal)?;
+    let places = Vec::from_iter(carried(cx, removal).into_iter().filter_map(Claim::place));
+    places.first()?;
+    let Some(disk) = volumes.disks.get(node) else {
+        return Some(WaitReason::StateUnknown(node.clone()));
+    };
+    let needed: u64 = places.iter().filter_map(|it| volumes.used_bytes(it)).sum();
+    (needed > disk.room_bytes?).then(|| WaitReason::NoRoomForVolumes {
+        node: node.clone(),
+        mebibytes: needed.div_ceil(1 << 20),
+    })
+}
+
+/// The volume that points to the directory.
+pub fn user<'a>(cx: Inputs<'a>, node: &NodeName, directory: &Directory) -> Option<&'a Claim> {
+    let points_here = |claim: &&Claim| {
+        claim.path.as_ref() == Some(&directory.path)
+            && claim.node.as_ref().is_none_or(|own| own == node)
+    };
+    let users = cx.facts.volumes.claims().iter().filter(points_here);
+    users.min_by_key(|claim| claim.phase == ClaimPhase::Deleted)
+}
+
+/// When the directory's time is up. `None` if it has no such time.
+pub fn expiry(cx: Inputs<'_>, directory: &Directory) -> Option<Time> {
+    let keep_ms = cx.desired.volumes.keep_ms;
+    match directory.state {
+        DirectoryState::InUse | DirectoryState::Outgoing | DirectoryState::Abandoned => None,
+        DirectoryState::Retired => Some(directory.since.plus(keep_ms)),
+        DirectoryState::Copy | DirectoryState::Staged | DirectoryState::Restored => {
+            Some(directory.since.plus(keep_ms.max(MIN_UNUSED_MS)))
+        }
+    }
+}
+
+/// Whether the directory is due for deletion, and is not what is left of a claim's data.
+pub fn may_delete(cx: Inputs<'_>, node: &NodeName, directory: &Directory) -> bool {
+    let volumes = &cx.facts.volumes;
+    let is_given_up = |claim: &Claim| claim.phase == ClaimPhase::Deleted && claim.hold.is_none();
+    if volumes.listing.known().is_none() {
+        return false;
+    }
+    if let Some(claim) = user(cx, node, directory) {
+        let is_retired = [DirectoryState::Retired, DirectoryState::Abandoned];
+        if !is_given_up(claim) || !is_retired.contains(&directory.state) {
+            return false;
+        }
+    }
+    let has_other_data = volumes
+        .claim(&directory.claim_uid)
+        .is_none_or(|claim| is_given_up(claim) || (claim.hold.is_none() && has_data(cx, claim)));
+    let has_expired = expiry(cx, directory).is_some_and(|time| time <= cx.now);
+    let is_low = volumes.disks.get(node).is_some_and(|disk| disk.is_low);
+    let is_uploaded = volumes
+        .running_backup
+        .iter()
+        .any(|id| directory.path.ends_with(id));
+    match directory.state {
+        DirectoryState::InUse => false,
+        DirectoryState::Abandoned => true,
+        DirectoryState::Outgoing => has_other_data && !is_uploaded,
+        // A copy must not be the reason why the kubelet evicts pods.
+        DirectoryState::Copy => has_other_data && (has_expired || is_low),
+        DirectoryState::Retired | DirectoryState::Staged | DirectoryState::Restored => {
+            has_other_data && has_expired
+        }
+    }
+}
+
+/// No report shows the data of a driver's volume, or of one that is not tied to a node. Nothing suggests that it is lost.
+fn has_data(cx: Inputs<'_>, claim: &Claim) -> bool {
+    match data(cx, claim) {
+        Data::InPlace => true,
+        Data::Unknown => claim.phase == ClaimPhase::Bound && claim.place().is_none(),
+        Data::Restored(_) | Data::Missing => false,
+    }
+}

@@ -1,0 +1,267 @@
+//! A plain PostgreSQL on a local volume keeps its rows through backups, crashes, and the loss of its machine and of the site.
+
+mod crashes;
+mod site;
+
+use crate::support::backups::{Offsite, SECRET_KEY};
+use crate::support::clusters::with_two_workers;
+use crate::support::fleets::{CLUSTER, FORM, SOON, sh};
+use crate::support::timing::timed;
+use anyhow::{Result, ensure};
+use quorate_tests::kit;
+use quorate_tests::lab::eventually;
+use quorate_tests::product::Fleet;
+use quorate_tests::product::kubernetes::{self, field, kubectl};
+use quorate_tests::{runner::Steps, steps};
+use site::{DATA, await_ready, ensure_intact, exec, says, soon_says, start_writer, volume};
+
+const STORAGE: &str = "storage: {local: {keepDeleted: 1m}}\n";
+
+pub fn data_outlives_machines_and_the_site() -> Steps<Fleet> {
+    Steps::on(with_two_workers)
+        .prepare(steps![one_field_gives_the_class, turn_backups_on])
+        .each(steps![
+            plans_name_the_volumes,
+            a_failed_command_fails_the_backup,
+            crashes::in_a_backup,
+            crashes::in_a_restore,
+            deleted_data_stays_for_a_while,
+        ])
+        .chain(steps![
+            the_site_is_lost,
+            the_machine_is_replaced,
+            the_machine_is_lost
+        ])
+}
+
+/// The claim exists before the class does.
+fn one_field_gives_the_class(fleet: &Fleet) -> Result<()> {
+    let (n1, images) = (fleet.node("n1")?, tempfile::tempdir()?);
+    kit::notes::pack_database(images.path())?;
+    fleet.add_artifacts(images.path())?;
+    fleet.add_artifacts(&kit::busybox_image()?)?;
+    let text = fleet
+        .applied()?
+        .replace("{name: w1,", "{name: w1, labels: {database: 'yes'},");
+    fleet.apply(&text, FORM)?;
+    kubernetes::apply(
+        n1,
+        &include_str!("volumes/workloads.yaml").replace("BUSYBOX", kit::BUSYBOX),
+    )?;
+    soon_says(
+        fleet,
+        "status",
+        0,
+        &["gets no volume", "storage: {local: {}}"],
+    )?;
+    fleet.apply(&(text + STORAGE), FORM)?;
+    timed("the database's start", || {
+        await_ready(fleet, "statefulset/db")
+    })?;
+    exec(
+        fleet,
+        "db-0",
+        "pgbench --initialize --scale=5 --quiet; psql -c 'CREATE TABLE rows (row bigint PRIMARY KEY)'",
+    )?;
+    await_ready(fleet, "deployment/files")?;
+    exec(
+        fleet,
+        "deploy/files",
+        "dd if=/dev/urandom of=/data/large bs=1M count=2; ln -s /etc/passwd /data/link",
+    )?;
+    soon_says(
+        fleet,
+        "volume list -o wide",
+        0,
+        &["StatefulSet default/db", "default/files uses 2"],
+    )
+}
+
+fn turn_backups_on(fleet: &Fleet) -> Result<()> {
+    let offsite = Offsite::start(fleet)?;
+    offsite.create_bucket()?;
+    let section = offsite.section(fleet, SECRET_KEY)?;
+    let text = fleet.applied()?;
+    fleet.apply(&format!("{text}{section}"), FORM)?;
+    soon_says(
+        fleet,
+        "status",
+        0,
+        &["data-db-0 is left out", "backups.volumes"],
+    )?;
+    let section = section.replacen('{', "{volumes: {every: 24h}, ", 1);
+    fleet.apply(&(text + &section), FORM)?;
+    eventually(2 * SOON, "the scheduled backups", || {
+        let is_done = |claim| anyhow::Ok(volume(fleet, claim)?["newest_backup"].is_object());
+        Ok((is_done(DATA)? && is_done("default/files")?).then_some(()))
+    })
+}
+
+fn plans_name_the_volumes(fleet: &Fleet) -> Result<()> {
+    says(
+        fleet,
+        "node remove w1 --yes",
+        5,
+        &["only copy", &format!("--lose-volume {DATA}")],
+    )?;
+    says(fleet, "node replace w1 --yes", 5, &["only copy"])?;
+    says(
+        fleet,
+        "node remove w2 --dry-run",
+        0,
+        &["the data of default/files stays"],
+    )?;
+    says(
+        fleet,
+        "node reboot w1 --dry-run",
+        0,
+        &["StatefulSet default/db will be down"],
+    )?;
+    says(
+        fleet,
+        &format!("volume accept-empty {DATA} --yes"),
+        5,
+        &["not known to be missing"],
+    )
+}
+
+fn a_failed_command_fails_the_backup(fleet: &Fleet) -> Result<()> {
+    exec(fleet, "deploy/files", "touch /data/broken")?;
+    says(
+        fleet,
+        "volume backup files",
+        1,
+        &["default/files has failed"],
+    )?;
+    soon_says(fleet, "status", 0, &["default/files has failed"])?;
+    exec(fleet, "deploy/files", "rm /data/broken")?;
+    says(fleet, "volume backup files", 0, &[])?;
+    ensure!(!fleet.quorate(&["status"])?.contains("has failed"));
+    Ok(())
+}
+
+fn deleted_data_stays_for_a_while(fleet: &Fleet) -> Result<()> {
+    let (n1, claim) = (fleet.node("n1")?, "default/data-db-1");
+    kubectl(n1, &["scale", "statefulset/db", "--replicas=2"])?;
+    timed("a new volume", || {
+        eventually(SOON, claim, || {
+            Ok((volume(fleet, claim)?["state"] == "bound").then_some(()))
+        })
+    })?;
+    kubectl(n1, &["scale", "statefulset/db", "--replicas=1"])?;
+    kubectl(n1, &["delete", "pvc", "data-db-1", "--wait=false"])?;
+    let line =
+        eventually(2 * SOON, "the time of its deletion", || {
+            Ok(Some(volume(fleet, claim)?)
+                .filter(|line| line["kept_until_unix_ms"].as_i64() > Some(0)))
+        })?;
+    let (host, path) = (
+        site::host_of(fleet, claim)?,
+        line["path"].as_str().unwrap_or_default(),
+    );
+    ensure!(host.has(path)?, "{line}");
+    eventually(3 * SOON, "its deletion", || {
+        Ok((!host.has(path)? && !kubectl(n1, &["get", "pv"])?.contains(claim)).then_some(()))
+    })
+}
+
+fn the_site_is_lost(fleet: &mut Fleet) -> Result<()> {
+    let offsite = Offsite::of(fleet)?;
+    let files = |fleet: &Fleet| {
+        exec(
+            fleet,
+            "deploy/files",
+            "cd /data; cat dump; md5sum large; readlink link",
+        )
+    };
+    let (rows, before) = (site::back_up_under_writes(fleet)?, files(fleet)?);
+    offsite.with_backup(
+        fleet,
+        "backups verify",
+        0,
+        &[
+            &format!("the data of {DATA}, from"),
+            "the data of default/cache, because",
+        ],
+    )?;
+    offsite.replace_machines(fleet)?;
+    let words = crate::support::backups::restore("");
+    offsite.with_backup(
+        fleet,
+        &words,
+        0,
+        &[
+            "no data of default/cache",
+            "the data of default/cache is missing",
+        ],
+    )?;
+
+    ensure_intact(fleet, &rows)?;
+    await_ready(fleet, "deployment/files")?;
+    ensure!(files(fleet)? == before);
+    let n1 = fleet.node("n1")?;
+    says(
+        fleet,
+        "status",
+        3,
+        &["degraded", "accept-empty default/cache"],
+    )?;
+    ensure!(
+        !n1.has("/opt/cache")?,
+        "a pod has started on an empty volume"
+    );
+    says(
+        fleet,
+        &format!("volume accept-empty default/cache --cluster {CLUSTER} --yes"),
+        0,
+        &[],
+    )?;
+    await_ready(fleet, "deployment/cache")?;
+    fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
+}
+
+/// The old machine keeps the data through its reset and a purge of the package.
+fn the_machine_is_replaced(fleet: &mut Fleet) -> Result<()> {
+    fleet.add(&["w3"])?;
+    let (writer, old) = (start_writer(fleet)?, volume(fleet, DATA)?);
+    says(
+        fleet,
+        "node replace w1 w3 --yes --progress plain",
+        0,
+        &["moves to w3"],
+    )?;
+    writer.await_write(2 * SOON)?;
+    println!("writes paused for {:.0?}", writer.longest_gap());
+    ensure!(field(fleet.node("n1")?, "pod/db-0", ".spec.nodeName")? == "w3");
+    ensure_intact(fleet, &writer.rows())?;
+    let (w1, path) = (fleet.node("w1")?, old["path"].as_str().unwrap_or_default());
+    sh(
+        w1,
+        &format!("dpkg --purge quorate-agent; test -s {path}/pg/PG_VERSION"),
+    )?;
+    w1.down()?;
+    fleet.nodes.retain(|host| host.name() != "w1");
+    Ok(())
+}
+
+fn the_machine_is_lost(fleet: &Fleet) -> Result<()> {
+    let rows = site::back_up_under_writes(fleet)?;
+    fleet.node("w3")?.power_cut()?;
+    soon_says(fleet, "node remove w3 --dead --dry-run", 5, &["only copy"])?;
+    says(
+        fleet,
+        &format!("node remove w3 --dead --lose-volume {DATA} --yes"),
+        0,
+        &[],
+    )?;
+    soon_says(
+        fleet,
+        "status",
+        3,
+        &["is missing", "quorate volume restore"],
+    )?;
+    kubectl(fleet.node("n1")?, &["label", "node", "w2", "database=yes"])?;
+    site::restore(fleet, "")?;
+    ensure_intact(fleet, &rows)?;
+    fleet.wait_health(CLUSTER, "healthy", SOON).map(drop)
+}

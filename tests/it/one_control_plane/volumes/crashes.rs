@@ -1,0 +1,131 @@
+//! Kills the agent with its orders, and the coordinator, in each step of a backup and of a restore.
+
+use super::site::{self, DATA, ensure_intact, exec, host_of, says, start_pgbench, start_writer};
+use crate::support::backups::Offsite;
+use crate::support::fleets::{FORM, SOON, sh};
+use crate::support::nodes::kill;
+use anyhow::{Context, Result, ensure};
+use quorate_tests::lab::{Host, eventually};
+use quorate_tests::product::Fleet;
+use quorate_tests::product::kubernetes::field;
+use std::fs;
+use std::time::{Duration, Instant};
+
+#[derive(Clone, Copy, Debug)]
+enum Victim {
+    Agent,
+    Coordinator,
+}
+
+/// Waits until the host's journal has an order with this text that it did not have `before`.
+fn await_order(host: &Host, text: &str, before: &[String]) -> Result<()> {
+    let deadline = Instant::now() + 2 * SOON;
+    while orders(host, text)
+        .iter()
+        .all(|order| before.contains(order))
+    {
+        ensure!(Instant::now() < deadline, "{host} got no order with {text}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Ok(())
+}
+
+fn orders(host: &Host, text: &str) -> Vec<String> {
+    let files = fs::read_dir(host.disk().join("var/lib/quorate-agent/orders"));
+    let paths = files
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|file| file.path());
+    let has_text =
+        |path: &std::path::PathBuf| fs::read_to_string(path).is_ok_and(|it| it.contains(text));
+    paths
+        .filter(has_text)
+        .map(|path| path.display().to_string())
+        .collect()
+}
+
+/// Runs the command, and kills the victim once the host has the order. Returns when the cluster is idle again.
+fn crash(fleet: &Fleet, words: &str, host: &Host, order: &str, victim: Victim) -> Result<()> {
+    let (offsite, before) = (Offsite::of(fleet)?, orders(host, order));
+    let output = std::thread::scope(|scope| {
+        let command = scope.spawn(|| offsite.quorate(fleet, words));
+        await_order(host, order, &before)?;
+        match victim {
+            Victim::Agent => sh(
+                host,
+                "pkill -KILL -f '^/usr/bin/quorate-agent (run|execute)'",
+            )
+            .map(drop),
+            Victim::Coordinator => kill(&fleet.coordinator, "quorate-coordinator.service"),
+        }?;
+        command.join().ok().context("the command has panicked")?
+    })?;
+    println!(
+        "{victim:?} killed at {order}: exit code {}, {}",
+        output.status,
+        output.stderr.trim()
+    );
+    fleet.wait_coordinator()?;
+    fleet.wait_none_lost()?;
+    eventually(FORM, "the operation to end", || {
+        Ok((fleet.newest()?["state"] != "running").then_some(()))
+    })
+}
+
+pub fn in_a_backup(fleet: &Fleet) -> Result<()> {
+    let (host, n1) = (host_of(fleet, DATA)?, fleet.node("n1")?);
+    let container = || field(n1, "pod/db-0", ".status.containerStatuses[0].containerID");
+    let (before, directories) = (container()?, site::directories(host)?);
+    let (writer, _load) = (start_writer(fleet)?, start_pgbench(fleet)?);
+    let backup = format!("volume backup {DATA}");
+    for order in ["CopyVolumes", "SendVolume"] {
+        for victim in [Victim::Agent, Victim::Coordinator] {
+            crash(fleet, &backup, host, order, victim)?;
+            writer.await_write(SOON)?;
+        }
+    }
+
+    let is_frozen = "grep -qsx FROZEN /sys/fs/cgroup/freezer/kubepods*/*/*/*/freezer.state";
+    let script = format!(
+        "until {is_frozen}; do :; done; pkill -KILL -f '^/usr/bin/quorate-agent (run|execute)'"
+    );
+    let mut killer = host.spawn(["sh", "-c", &script])?;
+    site::soon_says(fleet, "volume list", 0, &[])?;
+    says(fleet, &backup, 1, &["has failed"])?;
+    killer.wait(SOON)?;
+    writer.await_write(Duration::from_secs(15))?;
+
+    says(fleet, &backup, 0, &[DATA])?;
+    eventually(SOON, "the copies to be deleted", || {
+        let left = site::directories(host)?;
+        ensure!(left == directories, "{left:?}");
+        Ok(Some(()))
+    })?;
+    println!(
+        "the longest gap between two writes was {:.1?}",
+        writer.longest_gap()
+    );
+    ensure!(container()? == before, "the database has restarted");
+    ensure_intact(fleet, &writer.rows())
+}
+
+/// The database has the data of the backup or its newer data, and never a part of either.
+pub fn in_a_restore(fleet: &Fleet) -> Result<()> {
+    let rows = site::back_up_under_writes(fleet)?;
+    let (host, n1) = (host_of(fleet, DATA)?, fleet.node("n1")?);
+    let words = Offsite::reading(&format!("volume restore {DATA} --yes --timeout 3m"));
+    for (host, order) in [
+        (host, "ReceiveVolume"),
+        (n1, r#""hold":[{"#),
+        (n1, r#""release":[{"#),
+    ] {
+        for victim in [Victim::Agent, Victim::Coordinator] {
+            crash(fleet, &words, host, order, victim)?;
+            ensure_intact(fleet, &rows)?;
+        }
+    }
+    exec(fleet, "db-0", "psql -c 'DELETE FROM rows'")?;
+    site::restore(fleet, "")?;
+    ensure_intact(fleet, &rows)
+}

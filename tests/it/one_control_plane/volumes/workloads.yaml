@@ -1,0 +1,100 @@
+# A plain PostgreSQL on the default class, which is restarted if it fails three probes.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  serviceName: db
+  selector: {matchLabels: {app: db}}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}
+  template:
+    metadata: {labels: {app: db}}
+    spec:
+      securityContext: {runAsUser: 999, runAsGroup: 999}
+      nodeSelector: {database: "yes"}
+      volumes: [{name: run, emptyDir: {}}]
+      containers:
+        - name: postgres
+          image: registry.example/notes-database:15-1
+          env: [{name: PGDATA, value: /data/pg}]
+          command:
+            - sh
+            - -ec
+            - |
+              [ -e $PGDATA ] || { initdb --data-checksums -A trust; echo 'host all all all trust' >>$PGDATA/pg_hba.conf; }
+              rm -f $PGDATA/postmaster.pid
+              exec postgres -c listen_addresses='*'
+          lifecycle: {preStop: {exec: {command: [pg_ctl, stop, -m, fast]}}}
+          volumeMounts: [{name: data, mountPath: /data}, {name: run, mountPath: /var/run/postgresql}]
+          readinessProbe: {tcpSocket: {port: 5432}, periodSeconds: 2}
+          livenessProbe: {exec: {command: [pg_isready]}, initialDelaySeconds: 60, timeoutSeconds: 5}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: db}
+spec: {type: NodePort, selector: {app: db}, ports: [{port: 5432, nodePort: 30432}]}
+---
+# As Rancher's provisioner makes it: the kubelet creates the directory if it is missing.
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: files}
+spec:
+  storageClassName: other
+  accessModes: [ReadWriteOnce]
+  capacity: {storage: 1Mi}
+  claimRef: {namespace: default, name: files}
+  hostPath: {path: /opt/files, type: DirectoryOrCreate}
+  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [w2]}]}]}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: files}
+spec: {storageClassName: other, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: files}
+spec:
+  selector: {matchLabels: {app: files}}
+  template:
+    metadata:
+      labels: {app: files}
+      annotations:
+        pre.hook.backup.velero.io/command: '["sh", "-c", "[ ! -e /data/broken ] && echo dumped >/data/dump"]'
+    spec:
+      terminationGracePeriodSeconds: 1
+      volumes: [{name: data, persistentVolumeClaim: {claimName: files}}]
+      containers: [{name: files, image: BUSYBOX, command: [sleep, "99999"], volumeMounts: [{name: data, mountPath: /data}]}]
+---
+# It has no affinity and no backup.
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: cache}
+spec:
+  storageClassName: other
+  accessModes: [ReadWriteOnce]
+  capacity: {storage: 1Gi}
+  claimRef: {namespace: default, name: cache}
+  hostPath: {path: /opt/cache, type: DirectoryOrCreate}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: cache}
+spec: {storageClassName: other, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: cache}
+spec:
+  selector: {matchLabels: {app: cache}}
+  template:
+    metadata:
+      labels: {app: cache}
+      annotations: {backup.velero.io/backup-volumes-excludes: data}
+    spec:
+      terminationGracePeriodSeconds: 1
+      tolerations: [{operator: Exists}]
+      nodeSelector: {kubernetes.io/hostname: n1}
+      volumes: [{name: data, persistentVolumeClaim: {claimName: cache}}]
+      containers: [{name: cache, image: BUSYBOX, command: [sleep, "99999"], volumeMounts: [{name: data, mountPath: /data}]}]
