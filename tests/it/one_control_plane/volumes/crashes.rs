@@ -38,7 +38,7 @@ fn orders(host: &Host, text: &str) -> Vec<String> {
         .flatten()
         .map(|file| file.path());
     let has_text =
-        |path: &std::path::PathBuf| fs::read_to_string(path).is_ok_and(|it| it.contains(text));
+        |path: &std::path::PathBuf| fs::read_to_string(path).is_ok_and(|it| it.replace([' ', '\n'], "").contains(text));
     paths
         .filter(has_text)
         .map(|path| path.display().to_string())
