@@ -210,7 +210,7 @@ fn collection(
     }
     let items = objects.iter().filter(|(path, object)| chosen(path, object));
     let items: Vec<&Value> = items.map(|it| it.1).collect();
-    Some((200, json!({"items": items})))
+    Some((200, json!({"metadata": {}, "items": items})))
 }
 
 /// Whether the delete options or the patch name a different UID.
