@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 /// The kernel's limit for a value, and for a list of names.
 const MAX_BYTES: usize = 64 << 10;
+const USUAL_BYTES: usize = 256;
 /// Applications depend on these. The others belong to one file system or security module, which the target may lack.
 const ESSENTIAL: [&[u8]; 3] = [b"user.", b"system.posix_acl_", b"security.capability"];
 
@@ -73,16 +74,13 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// Asks for the size first, which is nearly always zero. `None` if there is no such thing.
+/// Tries a small buffer first. `None` if there is no such thing.
 fn sized(read: impl Fn(&mut [u8]) -> rustix::io::Result<usize>) -> Result<Option<Vec<u8>>> {
-    let whole = read(&mut []).and_then(|size| {
-        if size == 0 {
-            return Ok(Vec::new());
-        }
-        let mut buffer = vec![0; MAX_BYTES];
-        let size = read(&mut buffer)?;
-        Ok(buffer[..size].to_vec())
-    });
+    let read_into = |buffer: &mut [u8]| read(buffer).map(|size| buffer[..size].to_vec());
+    let whole = match read_into(&mut [0; USUAL_BYTES]) {
+        Err(Errno::RANGE) => read_into(&mut vec![0; MAX_BYTES]),
+        small => small,
+    };
     match whole {
         Ok(bytes) => Ok(Some(bytes)),
         Err(Errno::NODATA | Errno::NOTSUP | Errno::NOENT) => Ok(None),

@@ -10,7 +10,8 @@ use tokio_util::sync::CancellationToken;
 #[derive(Debug)]
 pub enum Failure {
     Io(io::Error),
-    Problem(Problem),
+    /// Boxed, because each level of a walk has many results on the stack.
+    Problem(Box<Problem>),
     /// The [`Limit`] was reached.
     Stopped,
 }
@@ -31,7 +32,7 @@ impl From<rustix::io::Errno> for Failure {
 
 impl From<Problem> for Failure {
     fn from(problem: Problem) -> Self {
-        Failure::Problem(problem)
+        Failure::Problem(Box::new(problem))
     }
 }
 
@@ -46,7 +47,7 @@ impl Failure {
             }
             Failure::Io(error) => files::cannot(task, Path::new(place))(error),
             Failure::Problem(problem) if problem.r#where.is_empty() => problem.at(place),
-            Failure::Problem(problem) => problem,
+            Failure::Problem(problem) => *problem,
             Failure::Stopped => {
                 Problem::new(Code::OrderCancelled, "the step was cancelled").at(place)
             }

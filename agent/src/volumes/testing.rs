@@ -69,7 +69,12 @@ pub fn populate(top: &Path) {
     // Version 2, then the entries for the owner, the group and the others.
     let list = b"\x02\0\0\0\x01\0\x07\0\xff\xff\xff\xff\x04\0\x05\0\xff\xff\xff\xff\x20\0\0\0\xff\xff\xff\xff";
     // Not every file system has them.
-    let _ = lsetxattr(at("empty"), ATTRIBUTES[0], b"\0\n\xff", XattrFlags::empty());
+    let _ = lsetxattr(
+        at("empty"),
+        ATTRIBUTES[0],
+        &b"\0\n\xff".repeat(100),
+        XattrFlags::empty(),
+    );
     let _ = lsetxattr(at("sub"), ATTRIBUTES[1], list, XattrFlags::empty());
     for (name, mode) in [("", 0o2750), ("empty", 0o4711), ("sub", 0o1777)] {
         fs::set_permissions(at(name), Permissions::from_mode(mode)).unwrap();
@@ -92,7 +97,7 @@ pub fn describe(top: &Path) -> BTreeMap<PathBuf, String> {
             content = format!("{digest} {} {is_sparse}", meta.nlink());
         }
         let attributes = ATTRIBUTES.map(|name| {
-            let mut value = [0; 100];
+            let mut value = [0; 1_000];
             lgetxattr(&path, name, &mut value[..])
                 .map(|length| value[..length].to_vec())
                 .ok()

@@ -11,8 +11,8 @@ use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd};
 use std::path::Path;
 
-/// A copy keeps two directories open for each level, and a process may open 1,024 files.
-pub const MAX_DEPTH: usize = 256;
+/// A copy keeps two directories open for each level, and a few calls on the stack.
+pub const MAX_DEPTH: usize = 128;
 pub const NANOSECONDS: i128 = 1_000_000_000;
 const FOLDER: OFlags = OFlags::DIRECTORY.union(OFlags::CLOEXEC);
 

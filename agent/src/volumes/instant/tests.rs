@@ -162,7 +162,8 @@ fn a_pause_that_cannot_fit_does_not_begin() {
 #[test]
 fn a_settled_file_is_read_again_only_if_it_is_mapped_or_has_changed() {
     const SCRIPT: &str = "import mmap, sys
-data = mmap.mmap(open('mapped', 'r+b').fileno(), 0)
+file = open('mapped', 'r+b')
+data = mmap.mmap(file.fileno(), 0)
 for line in sys.stdin: data[0] = ord(line[0]); print(flush=True)";
     let ((source, from), (target, to)) = (temp_folder(), temp_folder());
     for name in ["mapped", "still", "edited"] {
@@ -206,68 +207,10 @@ for line in sys.stdin: data[0] = ord(line[0]); print(flush=True)";
 }
 
 #[test]
-#[ignore = "prints measurements"]
-fn measure() {
-    use crate::volumes::archive::{pack, unpack};
-    use crate::volumes::room::Room;
-    for (count, bytes) in [(1, 1 << 30), (50_000, 2_000)] {
-        let ((source, from), (target, to), (_third, again)) =
-            (temp_folder(), temp_folder(), temp_folder());
-        for index in 0..count {
-            let folder = source.path().join((index / 500).to_string());
-            fs::create_dir_all(&folder).unwrap();
-            fs::write(folder.join(index.to_string()), vec![7; bytes]).unwrap();
-        }
-        let time = |what: &str, work: &mut dyn FnMut()| {
-            let began = Instant::now();
-            work();
-            println!("{count} x {bytes} bytes, {what}: {:.2?}", began.elapsed());
-        };
-        let (mut mirror, limit) = (
-            Mirror::new(from.again().unwrap(), &to).unwrap(),
-            Limit::default(),
-        );
-        mirror.sync().unwrap();
-        std::thread::sleep(SETTLED_AFTER);
-        let mut pass = |mapped: HashSet<u64>| {
-            mirror
-                .pass(&Writers::observe(|| Ok(mapped)).unwrap(), &limit)
-                .unwrap()
-        };
-        time("first pass", &mut || pass(HashSet::new()));
-        time("unchanged pass", &mut || pass(HashSet::new()));
-        let first = from
-            .folder(c"0")
-            .unwrap()
-            .unwrap()
-            .status(c"0")
-            .unwrap()
-            .unwrap();
-        time("pass that compares one file", &mut || {
-            pass([first.identity.1].into())
-        });
-        time("scan", &mut || assert!(mirror.is_current(&limit).unwrap()));
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let tar = |arguments: &[&str], place: &Path| {
-            let script = "tar --format=posix --xattrs -f \"$0\" \"$@\"";
-            let mut tar = Command::new("sh");
-            tar.args(["-c", script]).arg(file.path()).args(arguments);
-            assert!(tar.current_dir(place).status().unwrap().success());
-        };
-        time("tar -c", &mut || tar(&["-c", "."], source.path()));
-        time("pack", &mut || {
-            let out = File::create(file.path()).unwrap();
-            pack(
-                &from.again().unwrap(),
-                &mut std::io::BufWriter::with_capacity(1 << 18, out),
-            )
-            .unwrap();
-        });
-        time("unpack", &mut || {
-            let mut input = BufReader::with_capacity(1 << 18, file.reopen().unwrap());
-            unpack(&mut input, &again, &Room::of(&again).unwrap()).unwrap();
-        });
-        fs::create_dir(target.path().join("tar")).unwrap();
-        time("tar -x", &mut || tar(&["-x"], &target.path().join("tar")));
-    }
+fn a_tree_that_is_too_deep_is_refused() {
+    let ((source, from), (_target, to), turn) = (temp_folder(), temp_folder(), Mutex::new(()));
+    fs::create_dir_all(source.path().join("d/".repeat(300))).unwrap();
+    let mut pods = fake(source.path(), &turn, false);
+    let failure = run(Mirror::new(from, &to).unwrap(), &mut pods, LONG).unwrap_err();
+    assert!(failure.explain("copy", "").what.contains("nested"));
 }
