@@ -4,7 +4,7 @@ pub mod harness;
 mod orders;
 
 use crate::agents::{AgentEvent, AgentState, Agents};
-use quorate_model::Model;
+use quorate_model::{Immediate, Model};
 use quorate_proto::limits::PROTOCOL;
 use quorate_proto::v1::coordinator_message::Message;
 use quorate_proto::v1::*;
@@ -162,6 +162,7 @@ impl World {
                     return;
                 };
                 let mut state = world.lock();
+                state.run_pods(&mut Immediate);
                 let is_idle = state.now_ms > state.touched_ms + IDLE_AFTER_MS;
                 if !is_idle || state.now_ms >= reported_ms + IDLE_REPORT_MS {
                     reported_ms = state.now_ms;

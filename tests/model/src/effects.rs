@@ -3,6 +3,7 @@
 use crate::keys::KeyEffect;
 use crate::kubernetes::{Api, Component, StaticPod, cluster_names, host_port};
 use crate::node::{EtcdConfig, Start};
+use crate::volumes::{ClaimEffect, DiskEffect};
 use crate::{Execution, Model, Node, Randomness};
 use quorate_proto::cure::KUBELET_CERTIFICATE;
 use quorate_proto::kubeadm::node_endpoint;
@@ -116,6 +117,11 @@ pub enum Effect<'a> {
     /// Deletes the data and the configuration of a member that has been removed.
     DiscardData,
     Patch(&'a PatchNode),
+
+    Claims(ClaimEffect<'a>),
+    Disk(DiskEffect<'a>),
+    /// The kubelets end the pods of claims that are terminating.
+    EndPods,
 }
 
 pub(crate) fn require(condition: bool, code: &str, what: &str) -> Result<(), Problem> {
@@ -193,6 +199,7 @@ impl<X> Model<X> {
                     *api = Api::new(cluster);
                     api.config = config();
                     api.keys.clone_from(&node.keys.server);
+                    self.restore_claims(&cluster.restore);
                 }
             }
             Effect::RequireMaterial => {
@@ -266,12 +273,14 @@ impl<X> Model<X> {
                 };
                 node.snapshots.push(info.clone());
                 run.result.snapshot = Some(info);
+                self.save_claims(id);
             }
             Effect::RestoreSnapshot(id) => {
                 let is_here = node.snapshots.iter().any(|it| it.id == id);
                 require(is_here, "etcd-data-missing", "the snapshot is missing")?;
                 let peer_url = node.peer_url.clone();
                 self.record_recovery(name, id);
+                self.roll_claims_back(id);
                 self.clusters.clear();
                 let data = self.bootstrap(name, peer_url, random);
                 let node = self.nodes.get_mut(name).ok_or_else(|| run.unknown_node())?;
@@ -313,6 +322,7 @@ impl<X> Model<X> {
                 (node.etcd.process, node.etcd.config) = (None, None);
                 (node.etcd.stopped, node.etcd.disabled) = (false, false);
                 node.kubeadm = Default::default();
+                node.volumes.mounts.clear();
                 node.local_proxy = None;
             }
 
@@ -369,6 +379,7 @@ impl<X> Model<X> {
             Effect::CreateObjects => {
                 *api = Api::new(cluster);
                 api.keys.clone_from(&node.keys.server);
+                self.restore_claims(&cluster.restore);
             }
             Effect::UploadInitialConfig if node.markers.init.is_empty() => {}
             Effect::UploadInitialConfig | Effect::UploadConfig => api.config = config(),
@@ -434,7 +445,9 @@ impl<X> Model<X> {
             Effect::EvictPods(target) => {
                 api.evict_pods(target)?;
                 api.evicted.insert(target.to_owned());
+                api.storage.remove_pods(target);
                 if let Some(node) = self.nodes.get_mut(target) {
+                    node.volumes.mounts.clear();
                     node.kubeadm.runs_pods = false;
                 }
             }
@@ -443,8 +456,19 @@ impl<X> Model<X> {
             }
             Effect::ForgetEvicted => api.evicted.clear(),
             Effect::Taint(order) => api.taint(order)?,
-            Effect::ForceDeletePods(target) => api.change(target, |object| object.pods = 0),
+            Effect::ForceDeletePods(target) => {
+                api.change(target, |object| object.pods = 0);
+                api.storage.remove_pods(target);
+            }
             Effect::Untaint(target) => api.change(target, |object| object.tainted = false),
+
+            Effect::Claims(effect) => {
+                self.apply(run, Effect::RequireApi, random)?;
+                let new_id = self.next_id();
+                self.kubernetes.storage.apply(effect, new_id);
+            }
+            Effect::Disk(effect) => self.apply_to_disk(run, effect)?,
+            Effect::EndPods => self.end_pods(),
         }
         Ok(())
     }

@@ -19,6 +19,7 @@ impl<'a> Execution<'a> {
             material,
             exported: None,
             result: OrderResult::default(),
+            first_problem: None,
             order,
             steps: steps.unwrap_or_default().into(),
         }
@@ -84,7 +85,11 @@ impl<X> Model<X> {
         {
             outcome = self.take(&mut run, step);
         }
+        if let Some(node) = self.nodes.get_mut(name) {
+            node.volumes.end_order(&order.id);
+        }
         self.settle_now();
+        self.audit_volumes();
         run.finish(outcome)
     }
 
@@ -127,8 +132,10 @@ impl<X> Model<X> {
             Condition::CrashesWith(documents) => {
                 (node.crashes_with).is_some_and(|text| documents.iter().any(|it| it.contains(text)))
             }
-            Condition::PodsCanEnd(target) => (self.nodes.get(target))
-                .is_none_or(|it| !it.kubeadm.runs_pods || self.reaches_api(it)),
+            Condition::PodsCanEnd(target) => self.nodes.get(target).is_none_or(|it| {
+                (!it.kubeadm.runs_pods && it.volumes.mounts.is_empty()) || self.reaches_api(it)
+            }),
+            Condition::ClaimIsUnused(item) => self.kubernetes.storage.is_stopped(item),
             Condition::AwaitsEvicted(seconds) => seconds > 0 && !self.kubernetes.evicted.is_empty(),
             Condition::DrillIsNew(id) => node.drill != id,
         })

@@ -3,6 +3,7 @@
 use crate::keys::Rings;
 pub(crate) use crate::kubeadm::host_port;
 pub use crate::kubeadm::{Component, Kubeadm, StaticPod};
+use crate::volumes::Objects;
 use crate::{Model, Node};
 use quorate_proto::kubeadm::node_endpoint;
 use quorate_proto::v1::*;
@@ -22,6 +23,8 @@ pub struct Api {
     pub keys: Rings,
     /// The drained nodes whose pods nothing has waited for yet.
     pub evicted: BTreeSet<String>,
+    /// Claims, their volumes and their pods.
+    pub storage: Objects,
     /// The cluster when it was bootstrapped.
     pub(crate) created: ClusterConfig,
     /// The endpoint that kube-proxy's pod template is annotated with. It is empty until the first restart.

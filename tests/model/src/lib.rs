@@ -20,16 +20,17 @@ mod rotation;
 mod steps;
 #[cfg(test)]
 mod tests;
+pub mod volumes;
 mod wear;
 
 pub use effects::{Effect, JOIN_SECRET};
 pub use membership::{Change, REMOVAL_REFUSED};
 pub use node::{Node, RESTART_MS};
-pub use processes::{Event, Randomness};
+pub use processes::{Event, Immediate, Randomness};
 pub use steps::{Condition, Step};
 pub use wear::Wear;
 
-use quorate_proto::v1::{ClusterConfig, JoinMaterial, Order, OrderResult};
+use quorate_proto::v1::{ClusterConfig, JoinMaterial, Order, OrderResult, Problem};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// `X` is what the user of the model keeps for each node, such as injected faults.
@@ -43,6 +44,7 @@ pub struct Model<X = ()> {
     /// The settings of the clusters that are bootstrapped from now on.
     pub settings: etcd::Settings,
     pub kubernetes: kubernetes::Api,
+    pub volumes: volumes::Volumes,
     /// What has happened since the user of the model last took the events.
     pub events: Vec<Event>,
     /// The nodes on which etcd was ever configured. This index keeps etcd's cost independent of the number of workers.
@@ -101,6 +103,8 @@ pub struct Execution<'a> {
     /// The secret that is returned with the result.
     exported: Option<JoinMaterial>,
     pub result: OrderResult,
+    /// An order with a list tries every item, and then fails with this.
+    first_problem: Option<Problem>,
     order: &'a Order,
     steps: VecDeque<Step<'a>>,
 }

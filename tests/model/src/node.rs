@@ -5,6 +5,7 @@ mod report;
 
 use crate::keys::{Keys, Rings};
 use crate::kubeadm::Kubeadm;
+use crate::volumes::Disk;
 use crate::wear::Wear;
 use quorate_proto::v1::{ConfigureLoadBalancer, LoadBalancerView, Markers, SnapshotInfo};
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +49,7 @@ pub struct Node<X = ()> {
     pub snapshots: Vec<SnapshotInfo>,
     /// The cluster file's `files`, by path.
     pub files: BTreeMap<String, Vec<u8>>,
+    pub volumes: Disk,
     pub wear: Wear,
     pub extra: X,
 }
@@ -157,6 +159,7 @@ impl<X> Node<X> {
         (self.balancer, self.local_proxy) = (None, None);
         self.snapshots.clear();
         self.files.clear();
+        self.volumes = Disk::default();
         self.wear = Wear::default();
     }
 
@@ -164,6 +167,7 @@ impl<X> Node<X> {
     pub fn boot(&mut self, now_ms: u64) {
         self.alive = true;
         self.boots += 1;
+        self.volumes.boot();
         self.etcd.restarts = 0;
         self.etcd.stopped = self.etcd.disabled;
         self.etcd.next_start_ms = now_ms + RESTART_MS;

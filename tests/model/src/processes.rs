@@ -13,7 +13,7 @@ pub trait Randomness {
 }
 
 /// Nothing varies and nothing takes time.
-pub(crate) struct Immediate;
+pub struct Immediate;
 
 impl Randomness for Immediate {
     fn next(&mut self) -> u64 {

@@ -37,6 +37,7 @@ impl<X> Model<X> {
                     .chain(node.wear.kubelet_certificate()),
             ),
             snapshots: node.snapshots.clone(),
+            volumes: Some(node.volumes.view(pace.volumes.as_ref())),
             ..NodeReport::default()
         }
     }
@@ -148,6 +149,8 @@ impl<X> Model<X> {
             view.nodes = objects.values().map(|it| it.node.clone()).collect();
             view.lives = pace.suspects.iter().filter_map(life).collect();
             view.dns.clone_from(&self.kubernetes.dns);
+            let lists_claims = pace.storage.is_some() && !node.markers.finished.is_empty();
+            view.storage = lists_claims.then(|| self.kubernetes.storage.view());
         }
         Some(view)
     }

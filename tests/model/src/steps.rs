@@ -52,6 +52,8 @@ pub enum Condition<'a> {
     /// The order may wait this many seconds, and the pods of an earlier drain are starting.
     AwaitsEvicted(u32),
     DrillIsNew(&'a str),
+    /// The pods of this held claim have ended.
+    ClaimIsUnused(&'a v1::Claim),
 }
 
 /// Concatenates steps, effects and lists of steps.
@@ -60,6 +62,9 @@ macro_rules! steps {
         [$(Vec::<Step>::from($part)),*].into_iter().flatten().collect::<Vec<Step>>()
     };
 }
+
+// After the macro, which it uses.
+mod volumes;
 
 impl<'a> From<Step<'a>> for Vec<Step<'a>> {
     fn from(step: Step<'a>) -> Self {
@@ -309,6 +314,13 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
             If(AwaitsEvicted(it.ready_seconds), steps![Work(100, 10_000), ForgetEvicted]),
             Keys(KeyEffect::RestartPods(&it.node)),
         ]),
+
+        // Volumes
+        Action::ChangeDirectories(it) => volumes::change_directories(it),
+        Action::ChangeClaims(it) => api(steps![RequireClaim, volumes::change_claims(it)]),
+        Action::CopyVolumes(it) => volumes::copy(it),
+        Action::SendVolume(_) => steps![Work(50, 2_000)],
+        Action::ReceiveVolume(it) => volumes::receive(it),
 
         // Other objects in the Kubernetes API
         Action::ListMissing(_) => api(steps![ListDeleted]),

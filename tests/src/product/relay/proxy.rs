@@ -171,6 +171,16 @@ impl Agent for Proxy {
             .await
     }
 
+    type ReceiveVolumeStream = Streaming<quorate_proto::v1::FileChunk>;
+
+    async fn receive_volume(
+        &self,
+        request: Request<quorate_proto::v1::ReceiveVolumeRequest>,
+    ) -> Result<Response<Self::ReceiveVolumeStream>, Status> {
+        let mut client = self.client().await?;
+        client.receive_volume(request.into_inner()).await
+    }
+
     async fn send_snapshot(
         &self,
         request: Request<Streaming<SnapshotPart>>,
