@@ -1,6 +1,8 @@
 //! Coordinators that each lack one rule, to prove that the checks detect it. Each wraps the real planner and hides facts from it or drops
 //! its steps: the product has no switch for this. The last ones wrap an agent's choice of a Helm command.
 
+pub mod volumes;
+
 use quorate_agent::orders::kubeadm::addons::decide::{self, Decision as HelmDecision};
 use quorate_planner::membership;
 use quorate_planner::model::{

@@ -45,6 +45,8 @@ pub struct Cluster {
     pub balancing: Balancing,
     pub policy: Policy,
     pub checks_storage: bool,
+    /// The file has `storage.local`.
+    pub has_volumes: bool,
     pub nodes: Vec<String>,
     /// The node whose address is the endpoint, unless that is the virtual IP.
     pub endpoint: String,
@@ -130,8 +132,11 @@ impl Cluster {
         field("endpoint", Some(format!("{}:{port}", self.host())));
         let version = Some(self.version.to_owned());
         field("version", version.filter(|it| !it.is_empty()));
-        let check = "{check: {command: [/usr/local/sbin/may-go]}}";
-        field("storage", self.checks_storage.then(|| check.to_owned()));
+        let check = "\n  check: {command: [/usr/local/sbin/may-go]}";
+        let local = "\n  local: {keepDeleted: 1m}";
+        let parts = [(check, self.checks_storage), (local, self.has_volumes)];
+        let storage = String::from_iter(parts.iter().filter(|it| it.1).map(|it| it.0));
+        field("storage", Some(storage).filter(|it| !it.is_empty()));
         let policy = format!("{{policy: {:?}}}", self.policy).to_lowercase();
         field("deadNodes", (self.policy != Policy::Off).then_some(policy));
         let balancer = match self.balancing {

@@ -1,5 +1,7 @@
 //! Runs many schedules and prints their speed, the slowest convergence, the injected faults and each failure.
 
+pub use super::schedule::Kind;
+
 use super::coverage::{Coverage, Operations};
 use super::schedule::{Options, Report, run};
 use anyhow::{Context, Result, ensure};
@@ -80,10 +82,10 @@ pub(super) fn run_all(
             if verbose && !report.violations.is_empty() && summary.failed.len() < SHOWN {
                 // Print it now, because the run may last for hours.
                 println!("seed {seed}: {}", report.violations.join("\n  "));
-                let flag = if options.application {
-                    " --application"
-                } else {
-                    ""
+                let flag = match options.kind {
+                    Some(Kind::Application) => " --application",
+                    Some(Kind::Volumes) => " --volumes",
+                    None => "",
                 };
                 println!("  replay it: tests/run simulate{flag} --seed {seed} --trace");
             }
@@ -114,10 +116,10 @@ pub(super) fn run_all(
 }
 
 /// `tests/run simulate`
-pub fn many(seeds: RangeInclusive<u64>, jobs: usize, application: bool) -> Result<()> {
+pub fn many(seeds: RangeInclusive<u64>, jobs: usize, kind: Option<Kind>) -> Result<()> {
     let began = Instant::now();
     let options = Options {
-        application,
+        kind,
         ..Options::default()
     };
     let summary = run_all(seeds, &options, jobs, true)?;
@@ -137,7 +139,10 @@ pub fn many(seeds: RangeInclusive<u64>, jobs: usize, application: bool) -> Resul
     for (kind, count) in &summary.faults {
         println!("{count:>10}  {kind}");
     }
-    println!("\n{:>10}  with a vendor's application", "times");
+    println!(
+        "\n{:>10}  with a vendor's application or with volumes",
+        "times"
+    );
     for (what, count) in &summary.reached {
         println!("{count:>10}  {what}");
     }
@@ -150,7 +155,7 @@ pub fn many(seeds: RangeInclusive<u64>, jobs: usize, application: bool) -> Resul
     );
     let missed = summary.operations.missed(summary.schedules);
     ensure!(
-        missed.is_empty() || application,
+        missed.is_empty() || kind.is_some(),
         "no kubeadm cluster went through {missed:?}"
     );
     let missed = summary.coverage.missed(summary.schedules);
@@ -159,10 +164,10 @@ pub fn many(seeds: RangeInclusive<u64>, jobs: usize, application: bool) -> Resul
 }
 
 /// `tests/run simulate --seed`
-pub fn one(seed: u64, trace: bool, application: bool) -> Result<()> {
+pub fn one(seed: u64, trace: bool, kind: Option<Kind>) -> Result<()> {
     let options = Options {
         keep_trace: trace,
-        application,
+        kind,
         ..Options::default()
     };
     let report = run(seed, &scratch(), options).context("cannot run the schedule")?;

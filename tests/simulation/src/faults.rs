@@ -1,5 +1,9 @@
 //! The faults of a schedule, and when they occur.
 
+mod transfers;
+
+pub use transfers::during_transfer;
+
 use super::cluster::{Cluster, Policy};
 use super::coordinator::{Coordinator, Coordinators};
 use super::failover::fail_over;

@@ -33,6 +33,17 @@ impl State {
         runs.map(|it| it.name.clone()).collect()
     }
 
+    /// The pods that have claims. A node has left once its identity is revoked.
+    fn run_volumes(&mut self) {
+        for machine in self.model.nodes.values_mut() {
+            machine.volumes.has_left = machine.is_revoked(0);
+        }
+        self.model.run_pods(&mut self.random);
+        for violation in std::mem::take(&mut self.model.volumes.ledger.violations) {
+            self.checks.violated(violation);
+        }
+    }
+
     /// Returns lines for the trace.
     fn run_kubelets(&mut self) -> Vec<String> {
         let serving = self.api_servers().into_iter().filter(|it| it.serves);
@@ -61,6 +72,7 @@ impl State {
                 (able.get_mut(at as usize).into_iter()).for_each(|it| it.pods = 1);
             }
         }
+        self.run_volumes();
         let runs_on = self.pod_runs_on();
         self.checks.pod(&runs_on);
         lines

@@ -10,6 +10,7 @@
 //! - Scenarios: a `scenario` has a `cluster` and `goals`. The `operator` pursues them with `requests` and manual `interventions`, in spite
 //!   of `faults`. Some end with an `absence` of the operator.
 //! - A vendor's `application` has schedules of its own, in which a `customer` takes the operator's place.
+//! - So has a cluster with volumes, whose `owner` moves and replaces their data.
 //! - Verdict: `checks` holds the invariants, `outcome` the result of the goals, `broken` the coordinators that must violate them, and
 //!   `coverage` the operations and crash points that were reached.
 
@@ -35,6 +36,7 @@ mod kubelets;
 mod network;
 mod operator;
 mod outcome;
+mod owner;
 mod random;
 mod requests;
 mod scenario;

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Parser;
-use quorate_simulation::command;
+use quorate_simulation::command::{self, Kind};
 use std::ops::RangeInclusive;
 
 #[global_allocator]
@@ -26,16 +26,21 @@ struct Simulate {
     /// Give every schedule a vendor's application, instead of only a few
     #[arg(long)]
     application: bool,
+    /// Give every schedule volumes with data, instead of only a few
+    #[arg(long, conflicts_with = "application")]
+    volumes: bool,
 }
 
 fn main() -> Result<()> {
     let args = Simulate::parse();
+    let application = args.application.then_some(Kind::Application);
+    let kind = application.or(args.volumes.then_some(Kind::Volumes));
     if let Some(seed) = args.seed {
-        return command::one(seed, args.trace, args.application);
+        return command::one(seed, args.trace, kind);
     }
     let processors = || std::thread::available_parallelism().map_or(1, usize::from);
     let jobs = args.jobs.unwrap_or_else(processors);
-    command::many(args.seeds, jobs, args.application)
+    command::many(args.seeds, jobs, kind)
 }
 
 /// Parses an inclusive range such as `1..1000`.

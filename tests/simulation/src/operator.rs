@@ -76,7 +76,7 @@ impl Operator {
     }
 
     /// Repeats the request until the goal is met.
-    async fn meet(&self, task: &Task<'_>) {
+    pub async fn meet(&self, task: &Task<'_>) {
         let (world, goal) = (&self.world, task.goal);
         loop {
             match self.ask(task).await {

@@ -39,7 +39,9 @@ impl Scenario {
 
     pub fn of(seed: u64) -> Self {
         let random = &mut Random::new(seed ^ 3);
-        let mut scenario = Scenario::new(cluster(random));
+        let mut cluster = cluster(random);
+        cluster.has_volumes = cluster.has_kubernetes() && seed.is_multiple_of(3);
+        let mut scenario = Scenario::new(cluster);
         let length = *random.pick(&[2, 2, 2, 3, 3, 4]);
         if scenario.first.policy != Policy::Off && random.chance(750) {
             let calm = random.chance(300);

@@ -1,6 +1,7 @@
 //! Runs one schedule, from its seed to its verdict.
 
 mod application;
+mod volumes;
 
 use super::absence::Absence;
 use super::application::Procedure;
@@ -11,6 +12,7 @@ use super::goals::{Goal, Operation};
 use super::host::Host;
 use super::operator::Operator;
 use super::outcome::is_settled;
+use super::owner::Action;
 use super::random::Random;
 use super::requests::WHO;
 use super::scenario::Scenario;
@@ -31,11 +33,26 @@ const FAULTS_END: Duration = Duration::from_secs(900);
 const REST: Duration = Duration::from_secs(20);
 /// Only one in this many schedules is logged, because logging doubles the time.
 const LOGGED_EVERY: u64 = 16;
-/// One in this many seeds has a vendor's application instead of a scenario.
-const APPLICATION_EVERY: u64 = 25;
 /// Without optimization, the calls of the operator alone take most of the default size.
 const STACK_BYTES: usize = 8 << 20;
 const POLL: Duration = Duration::from_millis(500);
+
+/// What a schedule has instead of a scenario.
+#[derive(Clone, Copy, Debug)]
+pub enum Kind {
+    Application,
+    Volumes,
+}
+
+impl Kind {
+    fn of(seed: u64) -> Option<Kind> {
+        match seed % 25 {
+            0 => Some(Kind::Application),
+            6 | 13 => Some(Kind::Volumes),
+            _ => None,
+        }
+    }
+}
 
 #[derive(Clone, Default)]
 pub struct Options {
@@ -48,8 +65,10 @@ pub struct Options {
     pub absence: Option<Absence>,
     /// Replaces the scenario of the seed.
     pub scenario: Option<Scenario>,
-    /// Gives any seed a vendor's application.
-    pub application: bool,
+    /// Replaces the kind of the seed.
+    pub kind: Option<Kind>,
+    /// Replaces what the owner of the volumes does.
+    pub actions: Option<Vec<Action>>,
     pub procedure: Procedure,
 }
 
@@ -61,7 +80,7 @@ pub struct Report {
     pub violations: Vec<String>,
     pub faults: BTreeMap<&'static str, u64>,
     pub topology: Topology,
-    /// What the changes of a vendor's application have led to, and how often.
+    /// What the changes of an application or of volumes have led to, and how often.
     pub reached: BTreeMap<&'static str, u64>,
     pub completed: Vec<Operation>,
     pub coverage: Coverage,
@@ -96,10 +115,13 @@ fn run_on_this_thread(seed: u64, scratch: &Path, options: Options) -> std::io::R
         .with_writer(std::fs::File::create(folder.path().join("log"))?);
     let is_logged = seed.is_multiple_of(LOGGED_EVERY);
     let guard = is_logged.then(|| tracing::subscriber::set_default(log.finish()));
-    let is_drawn = seed.is_multiple_of(APPLICATION_EVERY) && options.scenario.is_none();
-    let report = match options.application || is_drawn {
-        true => runtime.block_on(application::run(seed, folder.path(), &options))?,
-        false => runtime.block_on(run_schedule(seed, folder.path(), &options)),
+    let drawn = Kind::of(seed).filter(|_| options.scenario.is_none());
+    let report = match options.kind.or(drawn) {
+        Some(Kind::Application) => {
+            runtime.block_on(application::run(seed, folder.path(), &options))?
+        }
+        Some(Kind::Volumes) => runtime.block_on(volumes::run(seed, folder.path(), &options)),
+        None => runtime.block_on(run_schedule(seed, folder.path(), &options)),
     };
     drop(guard);
     // Frees what the tasks of dead processes still hold.

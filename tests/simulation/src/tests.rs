@@ -1,6 +1,7 @@
 //! Runs schedules with the ordinary tests, and proves that the checks detect broken coordinators.
 
 mod application;
+mod volumes;
 
 use super::absence::Absence;
 use super::broken;
@@ -40,7 +41,7 @@ fn schedules_keep_the_invariants() {
 
 #[test]
 fn the_same_seed_is_the_same_schedule() {
-    for seed in [1, 7, 25, 42] {
+    for seed in [1, 7, 13, 25, 42] {
         let again = || {
             let report = run(seed, &scratch(), Options::default()).expect("run");
             (report.hash, report.events, report.converged_ms)

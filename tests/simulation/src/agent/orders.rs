@@ -5,12 +5,14 @@ mod membership;
 
 use crate::checks::{RunningChange, decided_ms, is_overdue, membership_subject};
 use crate::host::Machine;
+use crate::site::Site;
 use crate::storage::Answer;
 use crate::{State, World};
 use quorate_agent::etcd::standalone::data::Decision;
 use quorate_agent::etcd::standalone::{data, environment};
 use quorate_model::keys::KeyEffect;
 use quorate_model::node::Start;
+use quorate_model::volumes::DiskEffect;
 use quorate_model::{Condition, Effect, Execution, Step};
 use quorate_proto::limits::EPOCH_RESTORE_SHIFT;
 use quorate_proto::v1::order::Action;
@@ -94,6 +96,7 @@ impl Worker {
             )),
             Ok(Err(Abort::Died)) | Err(_) => return None,
         };
+        (self.world).machine(&self.name, |it| it.volumes.end_order(&order.id));
         run.result.duration_ms = self.world.now_ms() - began;
         Some(run.finish(outcome))
     }
@@ -210,6 +213,10 @@ impl Worker {
         run: &mut Execution<'_>,
         effect: Effect<'_>,
     ) -> Result<(), Problem> {
+        let is_relayed = self.world.active_site().is_some_and(Site::is_up);
+        if matches!(effect, Effect::Disk(DiskEffect::EndDownload(_))) && !is_relayed {
+            return Err(Problem::new(Code::VolumeDamaged, "the coordinator is down"));
+        }
         let state = &mut *self.world.lock();
         if let Effect::Reboot(boot_id) = effect
             && state.model.nodes[&self.name].boots.to_string() != boot_id
@@ -234,6 +241,7 @@ impl Worker {
             machine.excuse(state.model.now_ms);
         }
         state.model.apply(run, effect, &mut state.random)?;
+        state.model.audit_volumes();
         state.check_events();
         if let Effect::Keys(effect) = effect
             && !matches!(effect, KeyEffect::Receive)

@@ -3,7 +3,7 @@
 use crate::application::Procedure;
 use crate::broken;
 use crate::command::scratch;
-use crate::schedule::{Options, run};
+use crate::schedule::{Kind, Options, run};
 
 /// A broken agent must be caught within this many seeds.
 const SEEDS: u64 = 100;
@@ -12,7 +12,7 @@ const SEEDS: u64 = 100;
 #[track_caller]
 fn assert_caught(procedure: Procedure, likely_seed: u64, expected: &str) {
     let options = Options {
-        application: true,
+        kind: Some(Kind::Application),
         procedure,
         ..Options::default()
     };
