@@ -99,6 +99,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "quorate.v1.Registry",
             "quorate.v1.Chart",
             "quorate.v1.ConfigureApplicationRequest",
+            "quorate.v1.SetApplicationBackupsRequest",
             "quorate.v1.ImportSnapshotRequest",
             "quorate.v1.ImportSnapshotRequest.part",
             "quorate.v1.ImportVolumeRequest",

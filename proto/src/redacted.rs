@@ -4,7 +4,7 @@ use crate::v1::snapshot_part::Part;
 use crate::v1::{
     AptSource, Chart, ConfigureApplicationRequest, CreateTokenResponse, Delivery, EnrollRequest,
     ExportClusterResponse, ExternalEtcd, FileChunk, FlagFile, JoinMaterial, OpenConsoleResponse,
-    OrderDone, Proxy, Registry, SnapshotPart, Withheld,
+    OrderDone, Proxy, Registry, SetApplicationBackupsRequest, SnapshotPart, Withheld,
 };
 use std::fmt;
 
@@ -28,6 +28,7 @@ redacted!(
     OpenConsoleResponse,
     Proxy,
     Registry,
+    SetApplicationBackupsRequest,
     Withheld
 );
 

@@ -1,7 +1,7 @@
 //! Formats the coordinator's responses. Rendering is pure: it depends only on the response and the style.
 
 mod adoption;
-mod application;
+pub mod application;
 pub mod ca_rotation;
 pub mod certificates;
 pub mod check;

@@ -3,14 +3,17 @@
 //! What runs is a [`Deployment`], which is stored with the cluster's desired state by the same apply. The `record` has only the draft and
 //! the `change` in progress. `draft` takes files, settings and licences, `plan` admits a change, `steps` requests its operations as the
 //! planner decides, `stop` ends it early, `status` and `activity` describe it all, and `failures` decides who sees why a change has failed.
+//! `keep_data` copies the `volumes` before an update, and `backups` sends them away from the site.
 
 mod activity;
+mod backups;
 pub mod change;
 mod cluster_file;
 mod describe;
 mod draft;
 mod failures;
 mod high_availability;
+mod keep_data;
 mod plan;
 pub mod record;
 mod requirements;
@@ -19,6 +22,7 @@ mod steps;
 mod stop;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 use crate::coordinators::Coordinators;
 use quorate_artifacts::Artifacts;

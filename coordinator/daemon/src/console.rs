@@ -18,14 +18,14 @@ mod view;
 use crate::server::console_access::Opened;
 use crate::server::limits::Limits;
 use crate::server::{self, Components, Connection, listener};
-use application::{draft, machines, overview, review};
+use application::{backups, data, draft, machines, overview, review};
 use axum::http::{HeaderValue, Request, header};
 use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Router, middleware};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use pages::{audit, cluster, nodes, operations};
+use pages::{audit, cluster, nodes, operations, volumes};
 use session::Gate;
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,6 +109,18 @@ fn router(gate: Gate) -> Router {
         .route("/application/discard", post(draft::discard))
         .route("/application/stop", post(overview::stop))
         .route("/application/interrupt", post(overview::interrupt))
+        .route("/application/data-directory", post(data::choose_directory))
+        .route(
+            "/application/revert-data",
+            get(data::plan).post(data::revert),
+        )
+        .route(
+            "/application/backups",
+            get(backups::show).post(backups::save),
+        )
+        .route("/application/backups/state", get(backups::state))
+        .route("/application/backups/key", post(backups::key))
+        .route("/application/backups/now", post(backups::now))
         .route("/application/review", get(review::plan).post(review::run))
         .route(
             "/application/machines",
@@ -119,6 +131,7 @@ fn router(gate: Gate) -> Router {
         .route("/clusters", get(cluster::all))
         .route("/clusters/{name}", get(cluster::one))
         .route("/clusters/{name}/checks", get(cluster::checks))
+        .route("/clusters/{name}/volumes", get(volumes::of_cluster))
         .route(
             "/clusters/{name}/add-node",
             get(add_node::form).post(add_node::create),

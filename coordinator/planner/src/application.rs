@@ -15,6 +15,8 @@ pub enum Step {
     UpgradeQuorate,
     /// Applies the new cluster file with the old charts.
     UpdateCluster,
+    /// Makes local copies of the application's volumes. It never fails a change, and is directly followed by `UpdateApplication`.
+    KeepData,
     UpdateApplication,
     JoinControlPlanes,
     AddStandbys,
@@ -32,6 +34,7 @@ impl Step {
             Step::AddArtifacts => "Unpack the packages and images",
             Step::UpgradeQuorate => "Upgrade quorate",
             Step::UpdateCluster => "Update Kubernetes and its add-ons",
+            Step::KeepData => "Keep a local copy of the data",
             Step::UpdateApplication => "Update the application, and wait until it is ready",
             Step::JoinControlPlanes => "Join the control planes",
             Step::AddStandbys => "Add standby coordinators",
@@ -48,6 +51,7 @@ pub struct Update {
     /// Otherwise it repeats an installation that has failed.
     pub is_installed: bool,
     pub has_file: bool,
+    pub changes_version: bool,
     /// It returns to the installed version from one that has failed and stayed.
     pub abandons_version: bool,
     pub upgrades_quorate: bool,
@@ -62,6 +66,7 @@ pub fn update(update: Update) -> Vec<Step> {
         update.upgrades_quorate.then_some(Step::UpgradeQuorate),
         // That apply would wait for the broken application, which the new version may cure. The last one changes the cluster too.
         (update.changes_cluster && update.is_ready).then_some(Step::UpdateCluster),
+        (update.is_installed && update.changes_version).then_some(Step::KeepData),
         Some(if update.is_installed {
             Step::UpdateApplication
         } else {

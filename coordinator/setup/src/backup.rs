@@ -8,6 +8,7 @@ pub mod archive;
 pub mod catalog;
 mod file;
 pub mod inventory;
+pub mod key;
 mod restore;
 pub mod secrets;
 pub mod source;

@@ -1,6 +1,6 @@
 //! Arguments of `installer` and `application`.
 
-use super::{DownloadArgs, OutputArgs, WatchArgs};
+use super::{ChangeArgs, DownloadArgs, DryRunArgs, OutputArgs, WatchArgs};
 use crate::download::distribution::parse_platform;
 use clap::{Args, Subcommand};
 use quorate_artifacts::Platform;
@@ -107,12 +107,48 @@ pub struct RunArgs {
     /// This machine's name in the cluster [default: its host name]
     #[arg(long)]
     pub name: Option<String>,
+    /// Directory for the data on each machine, at the first installation [default: /var/lib/quorate-volumes]
+    #[arg(long, value_name = "DIRECTORY", value_parser = quorate_spec::volumes::directory)]
+    pub data_directory: Option<String>,
     #[command(flatten)]
     pub vendor: VendorArgs,
     #[command(flatten)]
     pub answers: AnswerArgs,
     #[command(flatten)]
     pub deploy: DeployArgs,
+    #[command(flatten)]
+    pub restore: RestoreSiteArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct RestoreSiteArgs {
+    /// Bring a lost site back from its backups: s3://BUCKET/PREFIX or a directory; a bucket needs the AWS_ variables
+    #[arg(long, value_name = "LOCATION", requires = "identity", conflicts_with_all = ["licence", "values", "data_directory"])]
+    pub restore_from: Option<String>,
+    /// File with the key of the backups
+    #[arg(long, value_name = "FILE", requires = "restore_from")]
+    pub identity: Option<PathBuf>,
+    /// ID of the backup [default: the newest]
+    #[arg(long, value_name = "ID", requires = "restore_from")]
+    pub backup: Option<String>,
+    /// New virtual IP of a highly available site [default: the one in the backup]
+    #[arg(long, value_name = "IP", requires = "restore_from")]
+    pub virtual_ip: Option<IpAddr>,
+}
+
+#[derive(Debug, Args)]
+pub struct ApplicationBackupsArgs {
+    /// s3://BUCKET/PREFIX, or a directory on the coordinator's machine; a bucket needs the AWS_ variables
+    #[arg(value_name = "LOCATION")]
+    pub location: String,
+    /// How often the data is backed up [default: as before, or 24h]
+    #[arg(long, value_name = "TIME")]
+    pub every: Option<String>,
+    /// File for the new key, when backups are first turned on; it is never overwritten
+    #[arg(long, value_name = "FILE")]
+    pub key: Option<PathBuf>,
+    #[command(flatten)]
+    pub change: ChangeArgs,
 }
 
 #[derive(Debug, Args)]
@@ -162,6 +198,20 @@ pub enum ApplicationCommand {
         #[arg(long)]
         yes: bool,
     },
+    /// Return the data to the local copy from before a failed update
+    RevertData {
+        /// ID of the copy [default: the one from before the first attempt]
+        #[arg(long, value_name = "ID")]
+        copy: Option<String>,
+        #[command(flatten)]
+        plan: DryRunArgs,
+    },
+    /// Turn on backups of the application and its data, or change their location
+    ///
+    /// Examples:
+    ///   quorate application backups /mnt/backups --key backup-key.txt
+    #[command(verbatim_doc_comment)]
+    Backups(ApplicationBackupsArgs),
     /// Make the application highly available on three machines
     ///
     /// Examples:

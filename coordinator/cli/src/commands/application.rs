@@ -1,5 +1,6 @@
 //! `quorate application`, which does what the application's pages in the console do.
 
+mod data;
 mod narration;
 
 use super::{Session, change, explain_version};
@@ -10,6 +11,7 @@ use crate::exit::{self, Exit};
 use crate::failure::{Failure, Outcome};
 use crate::output::show;
 use crate::render::Show;
+use crate::render::application::kept_data;
 use crate::watch::{self, Watcher};
 use crate::{confirm, files};
 use narration::Narration;
@@ -89,6 +91,12 @@ pub async fn run(session: &Session<'_>, command: ApplicationCommand) -> Outcome<
                 .note("Any migration that was running is being ended, and counts as failed.");
             Ok(Exit::Ok)
         }
+        ApplicationCommand::RevertData { copy, plan } => {
+            data::revert(&application.api, &application.before, copy, &plan).await
+        }
+        ApplicationCommand::Backups(args) => {
+            data::set_backups(&application.api, &application.before, args).await
+        }
         ApplicationCommand::Ha {
             virtual_ip,
             load_balancer,
@@ -126,13 +134,14 @@ pub fn check_no_other_update(status: &ApplicationStatus, version: &str) -> Outco
 #[derive(Default)]
 pub struct Answers {
     pub licence: Option<String>,
+    pub data_directory: Option<String>,
     /// Each with its chart's name, which may be empty.
     values: Vec<(String, Value)>,
 }
 
 impl Answers {
     pub fn is_empty(&self) -> bool {
-        self.licence.is_none() && self.values.is_empty()
+        self.licence.is_none() && self.data_directory.is_none() && self.values.is_empty()
     }
 
     pub fn read(args: &AnswerArgs) -> Result<Self, Problem> {
@@ -167,6 +176,7 @@ impl Answers {
         });
         Ok(Answers {
             licence: licence.transpose()?,
+            data_directory: None,
             values,
         })
     }
@@ -249,6 +259,7 @@ impl<'a> Application<'a> {
         let request = ConfigureApplicationRequest {
             settings: texts.collect(),
             licence: answers.licence.clone().unwrap_or_default(),
+            data_directory: answers.data_directory.clone().unwrap_or_default(),
             ..Default::default()
         };
         Ok(Some(request))
@@ -388,6 +399,9 @@ impl<'a> Application<'a> {
                     streams.alert(&clean(&format!(
                         "{title} is not known to be ready: quorate application status"
                     )));
+                }
+                if let Some(kept) = &status.kept_data {
+                    streams.alert(kept_data(kept).trim_end());
                 }
                 return Err(Failure::silent(Exit::Failure));
             }

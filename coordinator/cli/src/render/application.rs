@@ -2,10 +2,13 @@
 
 use super::plan::Outline;
 use super::status::addons;
+use super::volumes::explained;
 use super::{Show, check, count, section};
 use crate::failure::problem_lines;
 use quorate_proto::problem::WARNING;
-use quorate_proto::v1::{ApplicationStatus, ApplicationStep, DeployApplicationResponse, Severity};
+use quorate_proto::v1::{
+    ApplicationStatus, ApplicationStep, DeployApplicationResponse, KeptData, Severity,
+};
 use quorate_system::clock;
 use quorate_text::units::{ms, rfc3339, took};
 use quorate_text::{Style, Tone, clean_lines};
@@ -20,8 +23,12 @@ impl Show for ApplicationStatus {
                     (end, false) => format!("{}, until {}", licence.customer, rfc3339(ms(end))),
                     (_, true) => format!("{}, expired", licence.customer),
                 });
-        let availability = if self.highly_available { "yes" } else { "no" };
-        let rows: [(&str, &str); 10] = [
+        let availability = match (self.highly_available, self.fragile.is_empty()) {
+            (true, true) => "yes",
+            (true, false) => "yes, except for the parts below",
+            (false, _) => "no",
+        };
+        let rows: [(&str, &str); 11] = [
             ("Application:", &self.title),
             ("State:", &self.state),
             ("Version:", &self.version),
@@ -29,6 +36,7 @@ impl Show for ApplicationStatus {
             ("Kubernetes:", &self.kubernetes_version),
             ("quorate:", &self.quorate_version),
             ("Highly available:", availability),
+            ("Backups:", &backups(self, style)),
             ("Licence:", &String::from_iter(licence)),
             ("Vendor's key:", &self.vendor_key),
             ("Link:", &self.link),
@@ -56,11 +64,21 @@ impl Show for ApplicationStatus {
             &addons::table(&components, style),
             style,
         );
+        if !self.fragile.is_empty() {
+            let parts = self.fragile.iter().map(|part| format!("  {}", part.what));
+            text += &format!("\nNot highly available:\n{}", clean_lines(parts));
+        }
+        if let Some(backups) = self.backups.as_ref().filter(|it| !it.problems.is_empty()) {
+            text += &format!("\n{}", explained(&backups.problems));
+        }
         if let Some(failure) = &self.failure {
             text += &format!(
                 "\nThe last change has failed: {}",
                 problem_lines(failure, "  ", style)
             );
+        }
+        if let Some(kept) = &self.kept_data {
+            text += &format!("\n{}", kept_data(kept));
         }
         text
     }
@@ -68,6 +86,30 @@ impl Show for ApplicationStatus {
     fn names(&self) -> Vec<String> {
         vec![self.name.clone()]
     }
+}
+
+fn backups(status: &ApplicationStatus, style: &Style) -> String {
+    match &status.backups {
+        _ if status.version.is_empty() => String::new(),
+        None => {
+            "none, so the data is lost with its machines; see: quorate application backups --help"
+                .to_owned()
+        }
+        Some(it) if it.every_seconds == 0 => format!("{}, without the data", it.location),
+        Some(it) if it.newest_unix_ms == 0 => format!("{}, none yet", it.location),
+        Some(it) => format!("{}, newest {}", it.location, style.when(it.newest_unix_ms)),
+    }
+}
+
+/// The offer to return to the data from before a failed update.
+pub fn kept_data(kept: &KeptData) -> String {
+    let time = rfc3339(kept.copy.as_ref().map_or(0, |copy| copy.taken_unix_ms));
+    let offer = [
+        format!("A copy of {} was kept at {time}, before the failed update.", kept.claims.join(", ")),
+        "If the update has damaged the data, return to it, and lose what was written since: quorate application revert-data".to_owned(),
+    ];
+    let notes = kept.notes.iter().map(|note| format!("  {note}"));
+    clean_lines(offer.into_iter().chain(notes))
 }
 
 fn step_lines(step: &ApplicationStep) -> Vec<String> {

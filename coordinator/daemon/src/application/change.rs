@@ -19,6 +19,17 @@ pub struct Change {
     pub machines: Vec<String>,
     /// The machines that were down when the change began, if the application was ready nevertheless.
     pub ready_without: Vec<String>,
+    pub copy: DataCopy,
+}
+
+/// What the step `KeepData` has done.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DataCopy {
+    /// Of the local copies. It is empty until the step has begun.
+    pub id: String,
+    /// They name the claims that have none.
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, Default, PartialEq)]
@@ -80,6 +91,65 @@ struct Stored {
     endpoint: Option<Endpoint>,
     has_virtual_ip: bool,
     ready_without: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keep_data: Option<StoredKeepData>,
+}
+
+/// It is kept apart, because 0.4.0 cannot read the step's name, and would take its operation for that of the next step.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct StoredKeepData {
+    operation: Option<String>,
+    has_ended: bool,
+    copy: DataCopy,
+}
+
+impl StoredKeepData {
+    fn take_from(progress: &mut Progress, copy: DataCopy) -> Option<Self> {
+        if !progress.includes(Step::KeepData) {
+            return None;
+        }
+        let is_current = progress.step() == Some(Step::KeepData);
+        let running = progress.operation.take_if(|_| is_current);
+        progress.remaining.retain(|step| *step != Step::KeepData);
+        let mut ended = progress.ended.iter();
+        let at = ended.position(|ended| ended.step == Step::KeepData);
+        let ended = at.map(|at| progress.ended.remove(at));
+        Some(StoredKeepData {
+            has_ended: ended.is_some(),
+            operation: ended.map_or(running, |ended| ended.operation),
+            copy,
+        })
+    }
+
+    /// An update that 0.4.0 has planned or rewritten gets the step too, unless the charts are being changed already.
+    fn implied_by(progress: &Progress) -> Option<Self> {
+        let is_next = progress.step() == Some(Step::UpdateApplication);
+        let has_begun = is_next && progress.operation.is_some();
+        let is_ahead = progress.remaining.contains(&Step::UpdateApplication) && !has_begun;
+        (is_ahead && progress.includes(Step::AddArtifacts)).then(Self::default)
+    }
+
+    fn put_into(self, progress: &mut Progress) -> DataCopy {
+        if self.has_ended {
+            let mut ended = progress.ended.iter();
+            let at = ended.position(|ended| ended.step == Step::UpdateApplication);
+            let step = EndedStep {
+                step: Step::KeepData,
+                operation: self.operation,
+                outcome: Outcome::Succeeded,
+            };
+            let at = at.unwrap_or(progress.ended.len());
+            progress.ended.insert(at, step);
+        } else {
+            let mut remaining = progress.remaining.iter();
+            if let Some(at) = remaining.position(|step| *step == Step::UpdateApplication) {
+                progress.remaining.insert(at, Step::KeepData);
+                progress.operation = self.operation.or(progress.operation.take());
+            }
+        }
+        self.copy
+    }
 }
 
 impl From<Stored> for Change {
@@ -96,7 +166,16 @@ impl From<Stored> for Change {
             },
         });
         let ended = ended.collect();
+        let mut progress = Progress {
+            ended,
+            remaining: steps.collect(),
+            operation: id(stored.operation),
+            is_stopped: stored.stopped_by.is_some(),
+        };
+        let keep_data = stored.keep_data.or(StoredKeepData::implied_by(&progress));
+        let copy = keep_data.map(|step| step.put_into(&mut progress));
         Change {
+            copy: copy.unwrap_or_default(),
             ordered_by: stored.ordered_by,
             cluster: stored.cluster,
             goal: match (stored.endpoint, stored.has_virtual_ip) {
@@ -104,12 +183,7 @@ impl From<Stored> for Change {
                 (Some(endpoint), true) => Goal::HighAvailability(Balancer::VirtualIp(endpoint)),
                 (Some(endpoint), false) => Goal::HighAvailability(Balancer::External(endpoint)),
             },
-            progress: Progress {
-                ended,
-                remaining: steps.collect(),
-                operation: id(stored.operation),
-                is_stopped: stored.stopped_by.is_some(),
-            },
+            progress,
             stopped_by: stored.stopped_by,
             failure: stored.failure,
             machines: stored.machines,
@@ -122,7 +196,8 @@ impl From<Change> for Stored {
     fn from(change: Change) -> Self {
         let endpoint = change.balancer().map(Balancer::endpoint).cloned();
         let has_virtual_ip = change.balancer().and_then(Balancer::virtual_ip).is_some();
-        let progress = change.progress;
+        let mut progress = change.progress;
+        let keep_data = StoredKeepData::take_from(&mut progress, change.copy);
         let ended_steps = progress.ended.iter().map(|ended| ended.step);
         let steps = ended_steps.chain(progress.remaining).collect();
         let ended = progress.ended.into_iter().map(|ended| {
@@ -141,6 +216,7 @@ impl From<Change> for Stored {
             endpoint,
             has_virtual_ip,
             ready_without: change.ready_without,
+            keep_data,
         }
     }
 }
@@ -171,5 +247,37 @@ mod tests {
             State::Advancing(Step::MoveEndpoint)
         );
         assert_eq!(json!(change), stored);
+    }
+
+    #[test]
+    fn an_older_coordinator_sees_nothing_of_the_copy() {
+        let planned = json!({"steps": ["AddArtifacts", "UpdateApplication"]});
+        let mut change: Change = serde_json::from_value(planned.clone()).unwrap();
+        let steps = [Step::AddArtifacts, Step::KeepData, Step::UpdateApplication];
+        assert_eq!(change.progress.remaining, steps);
+        for step in steps {
+            change.progress.operation = Some(format!("{step:?}"));
+            for _ in ["running", "ended"] {
+                let stored = json!(change);
+                assert_eq!(stored["steps"], planned["steps"]);
+                assert_ne!(stored["operation"], "KeepData");
+                let read: Change = serde_json::from_value(stored).unwrap();
+                assert_eq!(read.progress, change.progress);
+                if change.progress.step() == Some(step) {
+                    change.progress.succeed();
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn no_copy_is_made_once_an_older_coordinator_has_begun_to_change_the_charts() {
+        let stored = json!({
+            "steps": ["AddArtifacts", "UpdateApplication"],
+            "ended": [["", true]],
+            "operation": "second",
+        });
+        let change: Change = serde_json::from_value(stored).unwrap();
+        assert_eq!(change.progress.remaining, [Step::UpdateApplication]);
     }
 }

@@ -4,7 +4,7 @@ use quorate_artifacts::compare_versions;
 use quorate_proto::v1::{ApplicationRelease, Code, Problem};
 use quorate_spec::APPLICATION;
 use quorate_spec::export::field;
-use quorate_spec::file::{self, ClusterFile, Mode, Role};
+use quorate_spec::file::{self, ClusterFile, LocalSettings, LocalVolumes, Mode, Role};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::cmp::Ordering;
@@ -24,9 +24,13 @@ fn typed<T: DeserializeOwned>(value: Value) -> Result<T, Problem> {
         .map_err(|_| unreadable("the vendor's changes do not fit those that were applied here"))
 }
 
+pub fn parse(text: &str) -> Result<ClusterFile, Problem> {
+    file::parse(text).map_err(unreadable)
+}
+
 /// With the defaults of `quorate cluster init`.
 pub fn of_vendor(release: &ApplicationRelease) -> Result<ClusterFile, Problem> {
-    let mut file = file::parse(&release.cluster_file).map_err(unreadable)?;
+    let mut file = parse(&release.cluster_file)?;
     file.name.clone_from(&release.name);
     file.load_balancer.node_local = true;
     file.security.get_or_insert_default();
@@ -39,7 +43,7 @@ pub fn updated(
     old: &ApplicationRelease,
     new: &ApplicationRelease,
 ) -> Result<ClusterFile, Problem> {
-    let (mut current, new) = (file::parse(current).map_err(unreadable)?, of_vendor(new)?);
+    let (mut current, new) = (parse(current)?, of_vendor(new)?);
     let charts = format!("{APPLICATION}/");
     current
         .kubernetes
@@ -152,6 +156,15 @@ pub fn add_control_planes(file: &mut ClusterFile, machines: &[String]) -> Result
         }
     }
     Ok(())
+}
+
+pub fn set_data_directory(file: &mut ClusterFile, directory: &str) {
+    let mut settings = match file.storage.local.take() {
+        Some(LocalVolumes::Settings(settings)) => settings,
+        Some(LocalVolumes::Enabled(_)) | None => LocalSettings::default(),
+    };
+    settings.directory = Some(directory.to_owned());
+    file.storage.local = Some(LocalVolumes::Settings(settings));
 }
 
 /// The managed load balancers are the control planes.

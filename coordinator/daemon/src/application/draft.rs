@@ -257,7 +257,7 @@ pub fn answer(
                 release: Some(release),
                 settings,
                 licence,
-                offsets: Vec::new(),
+                ..Draft::default()
             };
         }
     }
@@ -269,6 +269,9 @@ pub fn answer(
     }
     let (drafted, mut problems) = (state.drafted()?, Vec::new());
     drafted.licence()?;
+    if !request.data_directory.is_empty() {
+        choose_data_directory(state, &drafted.release, &request.data_directory)?;
+    }
     for (name, patch) in request.settings {
         let invalid = |what: &str| refused(what, "correct the values").at(&name);
         let chart = drafted
@@ -293,4 +296,30 @@ pub fn answer(
             .extend(valid.settings.remove_entry(&name));
     }
     Ok(problems)
+}
+
+fn choose_data_directory(
+    state: &mut State,
+    release: &ApplicationRelease,
+    text: &str,
+) -> Result<(), Problem> {
+    let chosen = quorate_spec::volumes::directory(text)
+        .map_err(|what| refused(what, "choose another directory for the data"))?;
+    let present = state.data_directory(release).ok_or_else(|| {
+        refused(
+            "the application brings its own storage, so its data is in no directory of quorate's",
+            "install it without a data directory, and ask the vendor where the data goes",
+        )
+    })?;
+    if chosen == present {
+        return Ok(());
+    }
+    if state.installed.is_some() {
+        return Err(refused(
+            format!("the application is installed, and has its data in {present}"),
+            "omit the data directory; to choose that of new volumes, see quorate-volumes(7)",
+        ));
+    }
+    state.draft.data_directory = Some(chosen);
+    Ok(())
 }

@@ -60,6 +60,7 @@ impl Application {
             format!("The endpoint moves to {address}."),
             "The pods of a lost machine move to the others. Their data follows only on replicated or shared storage.".to_owned(),
         ]);
+        plan.warnings.extend(self.single_machine_warnings(state));
         let has_virtual_ip = request.load_balancer.trim().is_empty();
         let balancer = if has_virtual_ip {
             Balancer::VirtualIp(endpoint)

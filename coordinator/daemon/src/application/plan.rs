@@ -221,11 +221,17 @@ impl Application {
         let steps = planner::update(Update {
             is_installed: old.is_some(),
             has_file: is_new && state.draft.release.is_some(),
+            changes_version: is_new,
             abandons_version: !is_new && applied.release.version != release.version,
             upgrades_quorate: quorate.is_some(),
             changes_cluster: applied.clone().on(release) != *applied,
             is_ready,
         });
+        if steps.contains(&Step::KeepData) {
+            plan.changes
+                .push("A local copy of the data is kept first, where there is room.".to_owned());
+            plan.warnings.extend(self.uncopied(state));
+        }
         state.change.progress = Progress::new(steps);
         Ok(())
     }

@@ -6,8 +6,8 @@ use quorate_installer::deployment::{Attachments, Deployment, Settings};
 use quorate_planner::application::{self as planner, Applied, Step};
 use quorate_proto::v1::{ApplicationRelease, PlanRequest, Problem};
 use quorate_spec::address::host_port;
-use quorate_spec::export;
-use quorate_spec::file::{DeadPolicy, Mode};
+use quorate_spec::file::{ClusterFile, DeadPolicy, Mode};
+use quorate_spec::{export, volumes};
 use quorate_state::{ClusterRecord, store_error};
 use quorate_store::{Key, Revision, Transaction};
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,13 @@ pub struct Draft {
     pub offsets: Vec<u64>,
     pub settings: BTreeMap<String, Settings>,
     pub licence: Option<String>,
+    /// The customer's `storage.local.directory`, until the installation has put it into the cluster file.
+    pub data_directory: Option<String>,
 }
+
+/// The files of the section `backups`. Their paths hide them from an export, and updates keep them.
+pub const S3_SECRET: &str = "installer:/backups/secret-access-key";
+pub const S3_CA: &str = "installer:/backups/ca.crt";
 
 pub fn change_key() -> Key {
     Key::meta("application-change")
@@ -50,7 +56,7 @@ pub struct State {
     /// The same once it has become ready. Until then, the one before it.
     pub installed: Option<Deployment>,
     source: Option<String>,
-    attachments: Attachments,
+    pub attachments: Attachments,
 }
 
 impl Application {
@@ -178,6 +184,22 @@ impl State {
         }
     }
 
+    /// Where the volumes are or will be, unless the cluster lacks quorate's class.
+    pub fn data_directory(&self, release: &ApplicationRelease) -> Option<String> {
+        let local = match &self.cluster {
+            Some(cluster) => cluster.spec.local_volumes.clone()?,
+            None => {
+                volumes::local(&cluster_file::of_vendor(release).ok()?.storage, true).ok()??
+            }
+        };
+        Some(self.draft.data_directory.clone().unwrap_or(local.directory))
+    }
+
+    /// The cluster file as it is, with the application's charts.
+    pub fn current_file(&self, cluster: &ClusterRecord) -> Result<ClusterFile, Problem> {
+        cluster_file::parse(&export::file(&cluster.spec, self.source.as_deref()))
+    }
+
     /// What a step of the change applies.
     pub fn request(&self, step: Step) -> Result<PlanRequest, Problem> {
         let (target, change) = (self.target()?, &self.change);
@@ -204,6 +226,9 @@ impl State {
             }
             None => cluster_file::of_vendor(&deployment.release)?,
         };
+        if let Some(directory) = &self.draft.data_directory {
+            cluster_file::set_data_directory(&mut file, directory);
+        }
         cluster_file::add_control_planes(&mut file, &change.machines)?;
         if let Some(balancer) = change.balancer() {
             let virtual_ip = balancer.virtual_ip().map(str::to_owned);
@@ -225,6 +250,10 @@ impl State {
         file.kubernetes
             .addons
             .extend(deployment.attach(&mut attachments)?);
+        for path in [S3_SECRET, S3_CA] {
+            let content = self.attachments.get(path).cloned();
+            attachments.extend(content.map(|content| (path.to_owned(), content)));
+        }
         Ok(PlanRequest {
             file: cluster_file::text(&file),
             attachments,

@@ -1,11 +1,12 @@
 //! Describes the application.
 
+use super::change::Change;
 use super::failures::{self, is_admin};
 use super::record::State;
 use super::{Application, activity, describe};
 use quorate_engine::observe::components;
 use quorate_installer::deployment::Deployment;
-use quorate_planner::application::{Outcome, Progress, State as ChangeState, Step};
+use quorate_planner::application::{Outcome, State as ChangeState, Step};
 use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::*;
@@ -55,7 +56,16 @@ impl Application {
         let is_held = |artifact: &ArtifactRef| held.contains(&artifact.digest);
         let mut chart_names = drafted.chart_titles();
         chart_names.retain(|release, title| release != title);
+        let highly_available =
+            installed.is_some_and(|old| old.is_highly_available) && control_planes.len() > 2;
         Ok(ApplicationStatus {
+            kept_data: self.kept_data(&state)?,
+            fragile: match highly_available {
+                true => self.fragile(&state),
+                false => Vec::new(),
+            },
+            backups: self.backups(&state, who),
+            data_directory: state.data_directory(release).unwrap_or_default(),
             chart_names,
             held_release: match release.artifacts.iter().all(is_held) {
                 true => quorate_installer::release_digest(release),
@@ -81,24 +91,28 @@ impl Application {
                 true => self.forms(&drafted)?,
                 false => Vec::new(),
             },
-            steps: self.steps(&change.progress)?,
+            steps: self.steps(change)?,
             busy: change.progress.step().is_some(),
             stopping: matches!(change.progress.state(), ChangeState::Stopping(_)),
             failure: failures::of_last_change(&state, who),
             workloads,
-            highly_available: installed.is_some_and(|old| old.is_highly_available)
-                && control_planes.len() > 2,
+            highly_available,
             machines: [control_planes, free].concat(),
         })
     }
 
-    fn steps(&self, progress: &Progress) -> Result<Vec<ApplicationStep>, Problem> {
+    fn steps(&self, change: &Change) -> Result<Vec<ApplicationStep>, Problem> {
+        let progress = &change.progress;
         let ended = progress.ended.iter().map(|ended| {
             let state = match ended.outcome {
                 Outcome::Succeeded => StepState::Done,
                 Outcome::Failed => StepState::Failed,
             };
-            self.step(ended.step, state, ended.operation.as_deref())
+            let mut shown = self.step(ended.step, state, ended.operation.as_deref())?;
+            if ended.step == Step::KeepData {
+                shown.warnings.extend(change.copy.warnings.clone());
+            }
+            Ok(shown)
         });
         let remaining = progress
             .remaining

@@ -80,7 +80,17 @@ impl Application {
                     .map(|(_, problem)| problem);
                 let mut state = self.load()?;
                 match outcome {
-                    Outcome::Succeeded => state.change.progress.succeed(),
+                    Outcome::Succeeded => {
+                        // Whoever cancels the copy has not asked for an update without one.
+                        let cancelled_by =
+                            operation.as_ref().and_then(|it| it.cancelled_by.as_deref());
+                        let is_copy = state.change.progress.step() == Some(Step::KeepData);
+                        if let Some(who) = cancelled_by.filter(|_| is_copy) {
+                            state.change.stop(who);
+                        }
+                        let failure = operation.and_then(|operation| operation.problem);
+                        self.succeed(&mut state, failure.or(refusal));
+                    }
                     Outcome::Failed => self.fail(&mut state, operation.as_ref(), refusal),
                 }
                 self.save_ended_step(&state).await
@@ -122,7 +132,11 @@ impl Application {
     }
 
     async fn begin(&self, step: Step, obstacles: &mut Obstacles) -> Result<(), Problem> {
-        let id = match self.start(step, &self.load()?).await {
+        let mut before = self.load()?;
+        if step == Step::KeepData {
+            before.change.copy.id = self.engine.shared.new_id().to_string();
+        }
+        let id = match self.start(step, &before).await {
             Ok(id) => id,
             Err(problem) => {
                 obstacles.refuse(problem, self.engine.shared.now());
@@ -131,13 +145,29 @@ impl Application {
         };
         // A person may have stopped the change meanwhile.
         let mut state = self.load()?;
+        state.change.copy = before.change.copy.clone();
         if id.is_empty() {
             *obstacles = Obstacles::default();
-            state.change.progress.succeed();
+            self.succeed(&mut state, None);
             return self.save_ended_step(&state).await;
         }
         state.change.progress.operation = Some(id);
-        self.save(&state, Transaction::new()).await
+        // A refusal that has passed is not the cause of what becomes of the operation.
+        obstacles.refusal = None;
+        let follows_copy = state.change.progress.includes(Step::KeepData);
+        let written = match step == Step::UpdateApplication && follows_copy {
+            true => self.record_attempt(&before)?,
+            false => Transaction::new(),
+        };
+        self.save(&state, written).await
+    }
+
+    /// Only the copy of the data succeeds in spite of a `failure`.
+    fn succeed(&self, state: &mut State, failure: Option<Problem>) {
+        if state.change.progress.step() == Some(Step::KeepData) {
+            state.change.copy.warnings = self.copy_warnings(state, failure);
+        }
+        state.change.progress.succeed();
     }
 
     async fn cancel(&self, who: &str, id: String) -> Result<(), Problem> {
@@ -193,6 +223,7 @@ impl Application {
                 };
                 self.leader.upgrade_quorate(who, request).await
             }
+            Step::KeepData => self.start_copy(state).await,
             Step::AddStandbys => self.leader.add_standbys(who, change.machines.clone()).await,
             Step::MoveEndpoint => {
                 let request = RotateEndpointRequest {

@@ -1,5 +1,6 @@
 //! The customer's flows, with the real engine on the model.
 
+mod data;
 mod secrets;
 mod site;
 

@@ -158,7 +158,7 @@ pub async fn run(
     Path(action): Path<Action>,
     Form(fields): Form<Fields>,
 ) -> Result<Response, PageError> {
-    if fields.dead && fields.typed != fields.node {
+    if fields.is_destructive() && fields.typed != fields.node {
         return Err(Problem::new(
             Code::InvalidConfirmation,
             "the typed name is not the node's; nothing was changed",

@@ -55,7 +55,7 @@ pub async fn support_bundle(
     Ok(attachment(&name, body))
 }
 
-fn attachment(name: &str, body: Body) -> Response {
+pub fn attachment(name: &str, body: Body) -> Response {
     let disposition = format!("attachment; filename=\"{name}\"");
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream"),

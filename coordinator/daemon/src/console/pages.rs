@@ -4,3 +4,4 @@ pub mod audit;
 pub mod cluster;
 pub mod nodes;
 pub mod operations;
+pub mod volumes;

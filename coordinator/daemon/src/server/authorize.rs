@@ -38,7 +38,7 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 const RENEW: &str = "/quorate.v1.Agent/Renew";
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 82] = [
+pub const METHODS: [(&str, Allowed); 83] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
@@ -134,6 +134,10 @@ pub const METHODS: [(&str, Allowed); 82] = [
         Allowed::Admins,
     ),
     ("/quorate.v1.Operator/InterruptMigrations", Allowed::Admins),
+    (
+        "/quorate.v1.Operator/SetApplicationBackups",
+        Allowed::Admins,
+    ),
     // Recovery discards data that other members may hold.
     ("/quorate.v1.Operator/Recover", Allowed::Admins),
 ];

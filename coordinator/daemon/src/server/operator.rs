@@ -77,6 +77,7 @@ impl Operator for OperatorService {
         deploy_application(DeployApplicationRequest) -> DeployApplicationResponse = application.deploy;
         stop_application_change(StopApplicationChangeRequest) -> StopApplicationChangeResponse = application.stop;
         interrupt_migrations(InterruptMigrationsRequest) -> InterruptMigrationsResponse = application.interrupt;
+        set_application_backups(SetApplicationBackupsRequest) -> ApplyResponse = application.set_backups;
     }
 
     forward! {

@@ -165,15 +165,18 @@ impl Progress {
             State::Idle | State::Succeeded | State::Failed => return Decision::Wait,
         };
         let changes_charts = matches!(step, Step::UpdateApplication | Step::RollBack);
+        // An update continues without a copy. If it is being stopped, its next step ends it.
+        let given_up = Decision::End(match step == Step::KeepData {
+            true => Outcome::Succeeded,
+            false => Outcome::Failed,
+        });
         match facts.attempt {
             Attempt::Done => Decision::End(Outcome::Succeeded),
-            Attempt::Failed => Decision::End(Outcome::Failed),
+            Attempt::Failed => given_up,
             Attempt::AwaitsLostMachine if changes_charts => Decision::StopWaiting,
             Attempt::Running | Attempt::AwaitsLostMachine if is_stopping => Decision::Cancel,
             Attempt::Running | Attempt::AwaitsLostMachine | Attempt::Cancelling => Decision::Wait,
-            Attempt::None if is_stopping || is_overdue(step, facts) => {
-                Decision::End(Outcome::Failed)
-            }
+            Attempt::None if is_stopping || is_overdue(step, facts) => given_up,
             Attempt::None if facts.busy_ms.is_some() => Decision::Wait,
             Attempt::None => Decision::Start(step),
         }
@@ -334,6 +337,18 @@ mod tests {
         );
         assert_eq!(decide(Some(u64::MAX), None), failed);
         assert_eq!(decide(None, Some(u64::MAX)), failed);
+    }
+
+    #[test]
+    fn an_update_outlasts_a_failed_copy_but_not_a_stop() {
+        let mut progress = Progress::new(vec![KeepData, UpdateApplication]);
+        let continues = Decision::End(Outcome::Succeeded);
+        assert_eq!(progress.next(facts(Attempt::Failed)), continues);
+        progress.is_stopped = true;
+        assert_eq!(progress.next(facts(Attempt::Running)), Decision::Cancel);
+        progress.succeed();
+        let stops = Decision::End(Outcome::Failed);
+        assert_eq!(progress.next(facts(Attempt::None)), stops);
     }
 
     #[test]

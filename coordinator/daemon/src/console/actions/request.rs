@@ -34,9 +34,11 @@ pub struct Fields {
     pub check: String,
     pub accept_downtime: bool,
     pub dead: bool,
-    /// The node's name, typed to confirm that it is dead.
+    /// The node's name, typed to confirm that it is dead or that its data is lost.
     pub typed: String,
     pub successor: String,
+    /// The claims whose data is given up with the node.
+    pub lose_volumes: String,
     pub to: String,
     pub external: bool,
     pub soak: String,
@@ -57,6 +59,7 @@ impl Fields {
             ("accept_downtime", flag(self.accept_downtime)),
             ("dead", flag(self.dead)),
             ("successor", &self.successor),
+            ("lose_volumes", &self.lose_volumes),
             ("to", &self.to),
             ("external", flag(self.external)),
             ("soak", &self.soak),
@@ -67,10 +70,16 @@ impl Fields {
 
     /// The field `node` as a list.
     fn names(&self) -> Vec<&str> {
-        self.node
-            .split([' ', ','])
-            .filter(|it| !it.is_empty())
-            .collect()
+        list(&self.node)
+    }
+
+    pub fn lost_volumes(&self) -> Vec<&str> {
+        list(&self.lose_volumes)
+    }
+
+    /// Whether the user has to type the node's name.
+    pub fn is_destructive(&self) -> bool {
+        self.dead || !self.lost_volumes().is_empty()
     }
 
     pub fn soak(&self) -> &str {
@@ -78,6 +87,10 @@ impl Fields {
             .filter(|it| !it.is_empty())
             .unwrap_or("1m")
     }
+}
+
+fn list(text: &str) -> Vec<&str> {
+    text.split([' ', ',']).filter(|it| !it.is_empty()).collect()
 }
 
 pub enum Call {
@@ -164,6 +177,11 @@ impl Action {
                 dead: fields.dead,
                 replace: self == Action::Replace,
                 successor: fields.successor.trim().to_owned(),
+                lose_volumes: fields
+                    .lost_volumes()
+                    .into_iter()
+                    .map(str::to_owned)
+                    .collect(),
                 ..Default::default()
             }),
             Action::Rotate => Call::EndpointRotation(RotateEndpointRequest {
@@ -216,6 +234,8 @@ impl Action {
         };
         let flag = |set: bool, name| if set { name } else { "" };
         let (cluster, node, dead) = (&*fields.cluster, &*fields.node, flag(fields.dead, "--dead"));
+        let lost = fields.lost_volumes().into_iter();
+        let lost = Vec::from_iter(lost.flat_map(|claim| ["--lose-volume", claim]));
         match self {
             Action::Drain => line(&["node", "drain", node]),
             Action::Uncordon => line(&["node", "uncordon", node]),
@@ -225,8 +245,11 @@ impl Action {
                 node,
                 flag(fields.accept_downtime, "--accept-downtime"),
             ]),
-            Action::Remove => line(&["node", "remove", node, dead]),
-            Action::Replace => line(&["node", "replace", node, fields.successor.trim(), dead]),
+            Action::Remove => line(&[&["node", "remove", node, dead], &lost[..]].concat()),
+            Action::Replace => {
+                let words = ["node", "replace", node, fields.successor.trim(), dead];
+                line(&[&words, &lost[..]].concat())
+            }
             Action::Rotate => line(&[
                 "endpoint",
                 "rotate",

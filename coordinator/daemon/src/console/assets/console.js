@@ -79,10 +79,41 @@ document.addEventListener("input", ({ target: { form } }) => {
   parts.get(document.querySelector("main")).due = 0;
 });
 
+// Shows the notes of a failed post in its form.
+function complain(form, page) {
+  const notes = [...(page?.querySelectorAll("main .note") ?? [])];
+  if (!notes.length) notes.push(Object.assign(document.createElement("p"), { className: "note bad", textContent: "The coordinator did not answer. Try again." }));
+  for (const note of notes) (document.getElementById(note.dataset.field)?.parentNode ?? form.querySelector("[role=alert]")).append(note);
+  for (const folded of form.querySelectorAll("details:has(.note.bad)")) folded.open = true;
+  const first = form.querySelector(".note.bad");
+  first.scrollIntoView({ block: "center" });
+  document.getElementById(first.dataset.field)?.focus();
+}
+
+// Saves the key of the backups, and only then lets the form turn them on with its public key.
+async function downloadKey(form, button) {
+  form.querySelector("[role=alert]").replaceChildren();
+  button.disabled = true;
+  let page;
+  try {
+    const response = await fetch(button.formAction, { method: "POST", body: new URLSearchParams(new FormData(form)), signal: AbortSignal.timeout(120000) });
+    if (response.ok) {
+      const [href, download] = [URL.createObjectURL(await response.blob()), response.headers.get("content-disposition").split('"')[1]];
+      Object.assign(document.createElement("a"), { href, download }).click();
+      form.recipient.value = response.headers.get("x-recipient");
+      return Object.assign(document.getElementById("downloaded"), { hidden: false, disabled: false });
+    }
+    page = new DOMParser().parseFromString(await response.text(), "text/html");
+  } catch {
+    // Without a page, the form says that no answer came.
+  }
+  button.disabled = false;
+  complain(form, page);
+}
+
 // Posts a form without leaving the page, so that a failure keeps what was typed. The browser streams a file from its disk.
 function send(form, button) {
   const [request, file, sent] = [new XMLHttpRequest(), form.upload?.files[0], form.querySelector("#sent")];
-  const alert = form.querySelector("[role=alert]");
   const body = file ?? new URLSearchParams(new FormData(form));
   for (const old of form.querySelectorAll("[data-field], [role=alert] > *")) old.remove();
   request.open("POST", form.action);
@@ -99,13 +130,7 @@ function send(form, button) {
     if (request.status === 204) return location.assign(request.getResponseHeader("location"));
     button.disabled = false;
     if (sent) sent.hidden = true;
-    const notes = [...(request.response?.querySelectorAll("main .note") ?? [])];
-    if (!notes.length) notes.push(Object.assign(document.createElement("p"), { className: "note bad", textContent: "The coordinator did not answer. Try again." }));
-    for (const note of notes) (document.getElementById(note.dataset.field)?.parentNode ?? alert).append(note);
-    for (const folded of form.querySelectorAll("details:has(.note.bad)")) folded.open = true;
-    const first = form.querySelector(".note.bad");
-    first.scrollIntoView({ block: "center" });
-    document.getElementById(first.dataset.field)?.focus();
+    complain(form, request.response);
   };
   button.disabled = true;
   addEventListener("pagehide", () => (button.disabled = false));
@@ -117,7 +142,7 @@ document.addEventListener("submit", (event) => {
   if (target.id === "confirm") setTimeout(() => (submitter.disabled = true));
   if (!target.matches("[data-in-place]")) return;
   event.preventDefault();
-  send(target, submitter);
+  (submitter.matches("[data-key]") ? downloadKey : send)(target, submitter);
 });
 
 // The wrong file may have gigabytes, and no licence is longer than this.

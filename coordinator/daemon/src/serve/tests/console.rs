@@ -9,17 +9,20 @@ use tonic::Status;
 
 const FILE: &str =
     "{name: a, distribution: etcd, nodes: [{name: n1, address: 10.0.0.1, roles: [etcd]}]}";
-const PAGES: [&str; 8] = [
+const PAGES: [&str; 9] = [
     "/",
     "/nodes",
     "/nodes/n1",
     "/operations",
     "/audit",
     "/clusters/a",
+    "/clusters/a/volumes",
     "/clusters/a/add-node",
     "/actions/snapshot?cluster=a",
 ];
-const WRITES: [&str; 19] = [
+const WRITES: [&str; 21] = [
+    "/application/backups",
+    "/application/data-directory",
     "/application/stop",
     "/application/interrupt",
     "/application/licence",
@@ -40,8 +43,7 @@ const WRITES: [&str; 19] = [
     "/clusters/a/kubeconfig",
     "/support-bundle",
 ];
-const FORM: &str =
-    "cluster=a&node=n1&to=10.0.0.9&version=3.5.1&operation=x&roles=etcd&zone=&count=1";
+const FORM: &str = "cluster=a&node=n1&to=10.0.0.9&version=3.5.1&operation=x&roles=etcd&zone=&count=1&directory=/data";
 
 #[derive(Clone)]
 struct Tab {
@@ -203,6 +205,7 @@ async fn text_from_machines_and_addresses_stays_text() {
         "/nodes?name=",
         "/audit?text=",
         "/actions/drain?node=",
+        "/actions/remove?node=n1&lose_volumes=",
         "/actions/upgrade?cluster=a&version=",
         "/actions/rotate?cluster=a&to=",
     ] {
@@ -212,6 +215,25 @@ async fn text_from_machines_and_addresses_stays_text() {
             "{path}: {page}"
         );
     }
+}
+
+#[tokio::test]
+async fn giving_up_a_volume_needs_the_typed_name_of_its_node() {
+    let env = with_cluster().await;
+    let tab = Tab::signed_in(&env, &env.admin).await;
+    let page = tab
+        .get("/actions/remove?node=n1&lose_volumes=a/b,c/d")
+        .await
+        .1;
+    assert!(
+        page.contains("--lose-volume a/b --lose-volume c/d"),
+        "{page}"
+    );
+    let refused = tab
+        .post("/actions/remove", "node=n1&lose_volumes=a/b")
+        .send();
+    let page = refused.await.unwrap().text().await.unwrap();
+    assert!(page.contains("the typed name is not"), "{page}");
 }
 
 #[tokio::test]
@@ -282,13 +304,21 @@ async fn an_application_is_uploaded_and_configured_without_showing_a_secret_or_m
         assert_eq!(tab.submit(SETTINGS, form).await, 303);
     }
     assert!(tab.get(SETTINGS).await.1.contains("A value is saved"));
-    for path in ["licence", "settings", "review", "update", "machines"] {
+    for path in [
+        "licence", "settings", "review", "update", "machines", "backups",
+    ] {
         let (code, page) = tab.get(&format!("/application/{path}")).await;
         let leaks = ["hunter2", "<script>", "/support-bundle"]
             .iter()
             .any(|text| page.contains(text));
         assert!(code == 200 && !leaks, "{page}");
     }
+
+    let form = "location=s3://b&access_key_id=a&secret_access_key=hunter2";
+    let refused = tab.post("/application/backups/key", form).send().await;
+    let page = refused.unwrap().text().await.unwrap();
+    let leaks = page.contains("hunter2") || page.contains("AGE-SECRET-KEY");
+    assert!(page.contains("not installed") && !leaks, "{page}");
 
     let stricter: &[u8] =
         br#"{"additionalProperties": false, "properties": {"name": {}, "size": {}}}"#;

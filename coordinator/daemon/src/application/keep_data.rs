@@ -1,0 +1,181 @@
+//! The local copy of the data before an update, and the offer to return to it after a failed one.
+
+use super::Application;
+use super::record::State;
+use quorate_engine::api::volumes::CopyRequest;
+use quorate_proto::v1::{Code, KeptData, LocalCopy, Problem, VolumeLine};
+use quorate_proto::volumes::DirectoryPath;
+use quorate_store::{Key, Transaction};
+use quorate_text::units::rfc3339;
+use serde::{Deserialize, Serialize};
+
+/// The attempts to update one version. They outlast the change, which the next file or attempt replaces.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Attempts {
+    /// The version whose data was copied.
+    version: String,
+    /// The ID of the copy before each attempt that has changed the charts, from the first. That copy may never have been made.
+    copies: Vec<String>,
+}
+
+fn attempts_key() -> Key {
+    Key::meta("application-attempts")
+}
+
+impl Attempts {
+    /// A return to one of the copies undoes all attempts.
+    fn are_undone(&self, volumes: &[VolumeLine]) -> bool {
+        let mut in_use = volumes
+            .iter()
+            .filter_map(|line| DirectoryPath::parse(&line.path)?.id);
+        in_use.any(|id| self.copies.iter().any(|copy| copy == id))
+    }
+
+    /// The oldest copy that exists, because each later one may have the damage of a failed migration.
+    fn offer(&self, volumes: &[VolumeLine]) -> Option<KeptData> {
+        if self.are_undone(volumes) {
+            return None;
+        }
+        let find = |id: &String| volumes.iter().find_map(|line| copy_of(line, id));
+        let mut existing = self.copies.iter().filter_map(find);
+        let copy = existing.next()?;
+        let is_first = self.copies.first() == Some(&copy.id);
+        let late = "there is no copy from before the first attempt, so this one may have the damage of that attempt";
+        let newer = existing.map(|newer| {
+            let (id, time) = (&newer.id, rfc3339(newer.taken_unix_ms));
+            format!("a newer copy of {time} may have the damage of an earlier attempt; to return to it instead: quorate application revert-data --copy {id}")
+        });
+        let late = (!is_first).then(|| late.to_owned());
+        let copied = volumes
+            .iter()
+            .filter(|line| copy_of(line, &copy.id).is_some());
+        Some(KeptData {
+            claims: copied.map(|line| line.claim.clone()).collect(),
+            notes: late.into_iter().chain(newer).collect(),
+            copy: Some(LocalCopy {
+                used_bytes: None,
+                ..copy.clone()
+            }),
+        })
+    }
+}
+
+fn copy_of<'a>(line: &'a VolumeLine, id: &str) -> Option<&'a LocalCopy> {
+    line.copies.iter().find(|copy| copy.id == id)
+}
+
+impl Application {
+    /// One sentence for each claim that would get no copy now.
+    pub(super) fn uncopied(&self, state: &State) -> Vec<String> {
+        let plan = |cluster| {
+            self.engine
+                .plan_volume_copy(cluster, &state.namespaces())
+                .ok()
+        };
+        let plan = state.cluster.as_deref().and_then(plan);
+        plan.map(|plan| plan.warnings).unwrap_or_default()
+    }
+
+    /// Returns the ID of the operation, which is empty if no claim gets a copy.
+    pub(super) async fn start_copy(&self, state: &State) -> Result<String, Problem> {
+        let change = &state.change;
+        let request = CopyRequest {
+            cluster: change.cluster.clone(),
+            namespaces: state.namespaces(),
+            id: change.copy.id.clone(),
+        };
+        let begun = self.engine.copy_volumes(&change.ordered_by, request).await;
+        Ok(begun?.operation)
+    }
+
+    /// Names each claim that has no copy at the end of the step. `failure` is that of its operation or request.
+    pub(super) fn copy_warnings(&self, state: &State, failure: Option<Problem>) -> Vec<String> {
+        let (volumes, foreseen) = (self.volumes(state), self.uncopied(state));
+        let cause = failure.map(|problem| format!(": {}", problem.reason()));
+        if volumes.is_empty() {
+            return Vec::from_iter(cause.map(|cause| format!("no claim has a local copy{cause}")));
+        }
+        let warning = |line: &VolumeLine| {
+            let start = format!("{} ", line.claim);
+            match (&cause, foreseen.iter().find(|it| it.starts_with(&start))) {
+                (None, Some(sentence)) => sentence.clone(),
+                (cause, _) => format!("{start}has no local copy{}", cause.as_deref().unwrap_or("")),
+            }
+        };
+        let lacks_copy = |line: &&VolumeLine| copy_of(line, &state.change.copy.id).is_none();
+        volumes.iter().filter(lacks_copy).map(warning).collect()
+    }
+
+    /// Records that the new charts may touch the data from now on.
+    pub(super) fn record_attempt(&self, state: &State) -> Result<Transaction, Problem> {
+        let Some(installed) = &state.installed else {
+            return Ok(Transaction::new());
+        };
+        let mut attempts: Attempts = self.store.read(&attempts_key())?.unwrap_or_default();
+        let version = &installed.release.version;
+        if attempts.version != *version || attempts.are_undone(&self.volumes(state)) {
+            attempts.version.clone_from(version);
+            attempts.copies.clear();
+        }
+        attempts.copies.push(state.change.copy.id.clone());
+        attempts.copies.dedup();
+        Ok(Transaction::new().put(attempts_key(), &attempts))
+    }
+
+    /// The charts that are applied decide, because the old version may be unable to get ready on migrated data.
+    pub(super) fn kept_data(&self, state: &State) -> Result<Option<KeptData>, Problem> {
+        let attempts: Attempts = self.store.read(&attempts_key())?.unwrap_or_default();
+        let mut applied = state.applied.iter();
+        let fits = applied.any(|applied| applied.release.version == attempts.version);
+        let mut failure = state.change.failure.iter();
+        let may_migrate = failure.any(|failure| failure.code == Code::JobRunning);
+        if !fits || may_migrate || state.change.progress.step().is_some() {
+            return Ok(None);
+        }
+        Ok(attempts.offer(&self.volumes(state)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIRST: &str = "01JB0000000000000000000001";
+    const SECOND: &str = "01JB0000000000000000000002";
+    const PATH: &str = "/data/01JB0000000000000000000000/0b1f6a52-3c1d-4c56-9d0e-5a7a1f7e9c11";
+
+    fn offer(path: &str, existing: &[&str]) -> Option<(String, String)> {
+        let copy = |id: &&str| LocalCopy {
+            id: (*id).to_owned(),
+            ..LocalCopy::default()
+        };
+        let line = VolumeLine {
+            path: path.to_owned(),
+            copies: existing.iter().map(copy).collect(),
+            ..VolumeLine::default()
+        };
+        let attempts = Attempts {
+            version: "1.0.0".to_owned(),
+            copies: vec![FIRST.to_owned(), SECOND.to_owned()],
+        };
+        let kept = attempts.offer(&[line])?;
+        Some((kept.copy?.id, kept.notes.concat()))
+    }
+
+    #[test]
+    fn the_copy_before_the_first_attempt_is_offered_and_the_newer_is_named() {
+        let (id, notes) = offer(PATH, &[SECOND, FIRST]).unwrap();
+        assert_eq!(id, FIRST);
+        assert!(notes.ends_with(SECOND), "{notes}");
+    }
+
+    #[test]
+    fn a_later_copy_comes_with_a_warning_and_not_after_a_return() {
+        let (id, notes) = offer(PATH, &[SECOND]).unwrap();
+        assert_eq!(id, SECOND);
+        assert!(notes.contains("may have the damage"), "{notes}");
+        assert_eq!(offer(&format!("{PATH}.{FIRST}"), &[SECOND]), None);
+        assert_eq!(offer(PATH, &[]), None);
+    }
+}

@@ -1,0 +1,92 @@
+//! Picks the application's own volumes and workloads from those of its cluster.
+
+use super::Application;
+use super::record::State;
+use quorate_engine::observe::claims::namespace;
+use quorate_proto::v1::{Problem, VolumeLine, VolumeState};
+use quorate_text::names::named;
+use std::collections::BTreeSet;
+
+impl State {
+    /// Of the charts that run, and of those that a failed change goes back to.
+    pub fn namespaces(&self) -> Vec<String> {
+        let deployments = self.applied.iter().chain(&self.installed);
+        let charts = deployments.flat_map(|deployment| &deployment.release.charts);
+        let names = charts.filter_map(|chart| Some(chart.chart.as_ref()?.namespace.clone()));
+        Vec::from_iter(BTreeSet::from_iter(names))
+    }
+
+    fn is_cluster(&self, name: &str) -> bool {
+        self.cluster.iter().any(|cluster| cluster.name == name)
+    }
+}
+
+impl Application {
+    /// The claims that have a volume. There are none while they are unknown.
+    pub(super) fn volumes(&self, state: &State) -> Vec<VolumeLine> {
+        let with_volume = [VolumeState::Bound, VolumeState::Held, VolumeState::Missing];
+        let (mut lines, namespaces) = (self.engine.volume_lines(), state.namespaces());
+        lines.retain(|line| {
+            state.is_cluster(&line.cluster)
+                && namespaces.iter().any(|own| own == namespace(&line.claim))
+                && line.state().is_some_and(|it| with_volume.contains(&it))
+        });
+        lines
+    }
+
+    /// The application's workloads that would not survive the loss of a node. A cluster of one node lists none.
+    pub(super) fn fragile(&self, state: &State) -> Vec<Problem> {
+        let clusters = self.engine.summaries().into_iter();
+        let own = clusters.filter(|cluster| state.is_cluster(&cluster.name));
+        let namespaces = state.namespaces();
+        own.flat_map(|cluster| cluster.fragile_workloads)
+            .filter_map(|problem| within(problem, &namespaces))
+            .collect()
+    }
+
+    /// What will depend on one machine even among three.
+    pub(super) fn single_machine_warnings(&self, state: &State) -> Vec<String> {
+        let pinned = self.volumes(state).into_iter();
+        let pinned = pinned.filter(|line| !line.node.is_empty()).map(|line| {
+            let users = match line.workloads.is_empty() {
+                true => "the application".to_owned(),
+                false => named(&line.workloads),
+            };
+            let (claim, node) = (line.claim, line.node);
+            format!("the data of {claim} stays on {node}, so {users} survives the loss of that machine only if it replicates the data itself")
+        });
+        let fragile = self.fragile(state).into_iter();
+        let fragile = fragile.map(|problem| format!("not highly available: {}", problem.what));
+        pinned.chain(fragile).collect()
+    }
+}
+
+/// The problem lists workloads as `KIND NAMESPACE/NAME` in its place, and after the reason in its text.
+fn within(problem: Problem, namespaces: &[String]) -> Option<Problem> {
+    let is_own = |workload: &&str| {
+        let name = workload.rsplit(' ').next().unwrap_or_default();
+        namespaces.iter().any(|own| own == namespace(name))
+    };
+    let own = Vec::from_iter(problem.r#where.split(", ").filter(is_own));
+    let (why, _) = problem.what.rsplit_once(": ")?;
+    (!own.is_empty()).then(|| Problem {
+        what: format!("{why}: {}", named(&own)),
+        r#where: own.join(", "),
+        ..problem.clone()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_proto::v1::Code;
+
+    #[test]
+    fn only_the_applications_workloads_are_named() {
+        let all = "StatefulSet notes/db, Deployment other/notes";
+        let problem = Problem::new(Code::FragileOneNode, format!("on one node: {all}")).at(all);
+        let own = within(problem.clone(), &["notes".to_owned()]).unwrap();
+        assert_eq!(own.what, "on one node: StatefulSet notes/db");
+        assert_eq!(within(problem, &["db".to_owned()]), None);
+    }
+}
