@@ -51,6 +51,20 @@ groups:
         annotations:
           summary: "The backups of {{ $labels.cluster }} fail or are overdue."
           next: "quorate check {{ $labels.cluster }}"
+      - alert: QuorateVolumeMissing
+        expr: quorate_volume_state{state="missing"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The data of {{ $labels.claim }} in {{ $labels.cluster }} is missing, so its pods wait."
+          next: "quorate volume list --cluster {{ $labels.cluster }}"
+      - alert: QuorateVolumeBackupFailing
+        expr: max by (cluster, claim) (quorate_volume_problem{code=~"volume-backup-(failed|stale)"}) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The backups of {{ $labels.claim }} in {{ $labels.cluster }} fail or are overdue."
+          next: "quorate volume list --cluster {{ $labels.cluster }}"
       - alert: QuorateStoreSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(quorate_store_commit_seconds_bucket[5m]))) > 0.5
         for: 10m

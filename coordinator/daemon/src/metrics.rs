@@ -5,5 +5,6 @@ mod collect;
 mod health;
 mod listener;
 mod process;
+mod volumes;
 
 pub use listener::serve;

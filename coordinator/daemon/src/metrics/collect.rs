@@ -1,6 +1,6 @@
-//! Collects metrics from in-memory state. The number of series depends on the number of clusters, not of nodes.
+//! Collects metrics from in-memory state. The number of series depends on the number of clusters and claims, not of nodes.
 
-use super::process;
+use super::{process, volumes};
 use crate::server::Components;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
@@ -111,6 +111,7 @@ pub fn collect(parts: Option<&Components>) -> Result<Registry, Problem> {
         "1 if the last upload of a backup has failed, or the newest backup is overdue",
         warnings,
     );
+    volumes::register(&parts.engine.volume_lines(), &mut registry);
     let figures = parts.engine.gauges();
     let waiting = [
         ("store", parts.store.waiting()),

@@ -139,6 +139,11 @@ fn assert_the_manual_dashboard_and_alerts_match(answer: &str) {
         "quorate_cluster_failure_tolerance",
         "quorate_backup_failing",
         "quorate_backup_timestamp_seconds",
+        "quorate_volume_backup_timestamp_seconds",
+        "quorate_volume_problem",
+        "quorate_volume_requested_bytes",
+        "quorate_volume_state",
+        "quorate_volume_used_bytes",
     ]);
     assert_eq!(named(MANUAL), exposed);
     let dashboard: serde_json::Value = serde_json::from_str(DASHBOARD).unwrap();
