@@ -52,6 +52,11 @@ impl<'a> Change<'a> {
         }
     }
 
+    /// Whether the command follows the operation to its end.
+    pub fn waits(&self) -> bool {
+        !self.args.no_wait
+    }
+
     /// Prints what is about to happen. `--quiet` hides it only together with `--yes`, because a prompt needs it.
     pub fn present(&self, text: &str) {
         if self.args.yes {

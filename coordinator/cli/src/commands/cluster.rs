@@ -1,7 +1,7 @@
 //! `quorate cluster`.
 
 mod init;
-mod restore;
+pub mod restore;
 
 use super::change::Change;
 use super::snapshot::SNAPSHOT_TIMEOUT;

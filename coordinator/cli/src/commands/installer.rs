@@ -9,6 +9,7 @@ mod machine;
 mod previous;
 mod recipe;
 mod repack;
+mod restore;
 mod review;
 mod run;
 mod samples;

@@ -2,7 +2,7 @@
 
 mod volumes;
 
-use crate::args::RestoreClusterArgs;
+use crate::args::{RestoreClusterArgs, SourceArgs};
 use crate::attachments::path_fields;
 use crate::commands::archives::{self, Parts};
 use crate::commands::change::Change;
@@ -17,24 +17,62 @@ use quorate_setup::backup::archive::{Contents, parse};
 use quorate_setup::backup::blocking;
 use quorate_setup::backup::inventory::{self, Inventory};
 use quorate_setup::backup::secrets;
+use quorate_setup::backup::source::Source;
 use quorate_spec::file::Role;
-use quorate_spec::{addons, charts, relocate};
+use quorate_spec::{Spec, addons, charts, export, relocate};
 use quorate_text::clean;
 use quorate_text::units::rfc3339;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use volumes::Volumes;
 
+/// A backup that has been read.
+pub struct Backup {
+    source: Arc<Source>,
+    pub contents: Contents,
+}
+
+/// How the new site differs from the lost one.
+#[derive(Default)]
+pub struct Site {
+    /// It replaces the backup's cluster file, and the other fields.
+    pub file: Option<PathBuf>,
+    pub virtual_ip: Option<IpAddr>,
+    /// The machine that takes the place of a node with another name.
+    pub successors: BTreeMap<String, String>,
+}
+
 pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exit> {
-    let (streams, name) = (session.streams, args.cluster.name());
-    let source = archives::open(&args.source, Some(name.clone()), args.backup.clone()).await?;
+    let backup = open(&args.source, args.cluster.name(), args.backup).await?;
+    let api = &session.open().await?;
+    let site = Site {
+        file: args.file,
+        virtual_ip: args.virtual_ip,
+        ..Site::default()
+    };
+    restore(api, backup, &site, Change::planned(api, &args.plan)).await
+}
+
+pub async fn open(from: &SourceArgs, cluster: String, id: Option<String>) -> Outcome<Backup> {
+    let source = archives::open(from, Some(cluster), id).await?;
     let source = source.ok_or(
         Problem::new(Code::MissingBackup, "there is no backup to restore")
             .next("add --from and --identity"),
     )?;
     let opened = Arc::clone(&source);
     let contents = blocking(move || opened.contents()).await?;
-    let api = &session.open().await?;
+    Ok(Backup { source, contents })
+}
+
+pub async fn restore(
+    api: &Api<'_>,
+    Backup { source, contents }: Backup,
+    site: &Site,
+    change: Change<'_>,
+) -> Outcome<Exit> {
+    let (streams, name) = (api.streams, source.entry.cluster.clone());
     let refused = Failure::refused;
     let lost = contents.cluster_file()?;
     let (mut attachments, mut addons) = (contents.attachments.clone(), BTreeMap::new());
@@ -48,22 +86,20 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
         }
         addons.insert(addon.key(), content);
     }
-    let mut request = match &args.file {
+    let mut request = match &site.file {
         Some(path) => apply::read_over(attachments, streams, path)?,
         None => {
+            let (spec, text) = renamed(&stored.spec, &contents.file, &site.successors);
             // An address that was detected is not written at its node, but may be the endpoint.
-            let mut located = contents.cluster_file()?;
+            let mut located = parse(&text)?;
             for node in located
                 .nodes
                 .iter_mut()
                 .filter(|node| node.address.is_none())
             {
-                node.address = stored
-                    .spec
-                    .node(&node.name)
-                    .map(|old| old.config.address_list());
+                node.address = spec.node(&node.name).map(|old| old.config.address_list());
             }
-            let moves = relocate::moves(&located, &addresses(api).await?, args.virtual_ip)
+            let moves = relocate::moves(&located, &addresses(api).await?, site.virtual_ip)
                 .map_err(refused)?;
             streams.note(String::from_iter(
                 moves
@@ -71,10 +107,7 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
                     .map(|(old, new)| format!("{old} becomes {new}\n")),
             ));
             PlanRequest {
-                file: relocate::apply(
-                    &relocate::without_provider_ids(&contents.file, &lost),
-                    &moves,
-                ),
+                file: relocate::apply(&relocate::without_provider_ids(&text, &lost), &moves),
                 // An add-on's URL may have moved too.
                 attachments: attachments
                     .into_iter()
@@ -114,7 +147,6 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
     ));
     let volumes = Volumes::read(&source, &file).await?;
     plan.warnings.extend(volumes.warnings());
-    let change = Change::planned(api, &args.plan);
     change.present_plan(&plan, &plan.refusals)?;
     let state = format!(
         "{} to its state at {} (backup {})",
@@ -140,8 +172,9 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
         plan: Some(request),
         expected_revision: plan.revision,
     };
+    let waits = change.waits();
     let exit = change.run(Client::apply, request).await?;
-    if exit == Exit::Ok && !args.plan.change.no_wait && lost.distribution.has_kubernetes() {
+    if exit == Exit::Ok && waits && lost.distribution.has_kubernetes() {
         volumes::name_missing(api, &name).await;
     }
     Ok(if is_whole || exit != Exit::Ok {
@@ -149,6 +182,21 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
     } else {
         Exit::Failure
     })
+}
+
+/// The desired state and its file, with the names of the nodes' successors.
+fn renamed(spec: &Spec, file: &str, successors: &BTreeMap<String, String>) -> (Spec, String) {
+    let mut spec = spec.clone();
+    if successors.is_empty() {
+        return (spec, file.to_owned());
+    }
+    for node in spec.nodes.iter_mut() {
+        if let Some(name) = successors.get(&node.config.name) {
+            node.config.name.clone_from(name);
+        }
+    }
+    let file = export::file(&spec, Some(file));
+    (spec, file)
 }
 
 /// All that the restore applies or writes, by the name under which the user finds it.
@@ -194,4 +242,27 @@ async fn addresses(api: &Api<'_>) -> Outcome<BTreeMap<String, Vec<String>>> {
         .filter(|it| it.connected)
         .filter_map(|it| Some((it.name, it.host?.addresses)))
         .collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renamed_node_and_its_endpoint_move_to_the_successors_address() {
+        let text = "name: a\ndistribution: kubeadm\nversion: v1.33.4\nnodes:\n- {name: old, address: 10.0.0.1, roles: [control-plane, worker]}\n";
+        let spec =
+            quorate_spec::resolve::resolve(text, &BTreeMap::new(), &|_| None).expect("a spec");
+        let successors = BTreeMap::from([("old".to_owned(), "new".to_owned())]);
+        let (spec, text) = renamed(&spec, text, &successors);
+        assert!(spec.node("new").is_some());
+        let machines = BTreeMap::from([("new".to_owned(), vec!["10.0.1.7".to_owned()])]);
+        let moves = relocate::moves(&parse(&text).expect("a file"), &machines, None);
+        let moved = relocate::apply(&text, &moves.expect("moves"));
+        assert!(
+            !moved.contains("old") && !moved.contains("10.0.0.1"),
+            "{moved}"
+        );
+        assert!(moved.contains("10.0.1.7"), "{moved}");
+    }
 }

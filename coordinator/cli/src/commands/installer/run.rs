@@ -1,6 +1,7 @@
 //! What an installer does when it is run.
 
 use super::machine::{self, Machine};
+use super::restore::{self, LostSite};
 use crate::args::{CONFIG_DIR, RunArgs, VendorArgs};
 use crate::bundle::LocalArtifact;
 use crate::commands::application::{Answers, Application, POLL, check_no_other_update};
@@ -66,11 +67,13 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
         ..session.paths.clone()
     };
     let (session, is_local) = (&Session { streams, paths }, paths.explicit.is_none());
-    let answers = Answers::read(&args.answers)?;
+    let mut answers = Answers::read(&args.answers)?;
+    answers.data_directory = args.data_directory;
     let Installer { release, offsets } = verify(streams, &args.file, &args.vendor)?;
     if let Some(text) = &answers.licence {
         licence::verify(text, &release.vendor_key, &release.name)?;
     }
+    let lost = LostSite::read(args.restore, &release).await?;
     let digest = quorate_installer::release_digest(&release);
     let artifacts = release.artifacts.clone();
     let locate = |(artifact, offset)| LocalArtifact {
@@ -88,7 +91,10 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
         .map_err(Failure::classified)?;
     if is_local && !machine::has_coordinator() {
         let address = machine.check(args.address).map_err(Failure::classified)?;
-        streams.alert(NEW_INSTALLATION);
+        streams.alert(match lost {
+            Some(_) => restore::WARNING,
+            None => NEW_INSTALLATION,
+        });
         if args.deploy.dry_run {
             streams.print(&format!(
                 "This machine would become the coordinator at {address}, and the first node.\n"
@@ -106,6 +112,9 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     }
     let application = Application::open(session).await?;
     let is_first = application.before.version.is_empty();
+    if lost.is_some() {
+        restore::ensure_not_installed(&application.before.version)?;
+    }
     if !is_first {
         // A coordinator of 0.4.0 does not know the field.
         quorate_installer::check_updates(&release, &application.before.version)
@@ -136,6 +145,9 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
         enroll(&application, &machine, args.name).await?;
     }
     drop(lock);
+    if let Some(lost) = lost {
+        return lost.restore(&application, &args.deploy).await;
+    }
 
     args.deploy.yes |= is_first && !args.answers.values.is_empty();
     let is_staged = status.staged_version == release.version;
@@ -149,10 +161,11 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
             .apply(&answers, Default::default(), &args.deploy)
             .await;
     }
-    if let Some(licence) = answers.licence {
+    if answers.licence.is_some() || answers.data_directory.is_some() {
         application
             .edit(ConfigureApplicationRequest {
-                licence,
+                licence: answers.licence.unwrap_or_default(),
+                data_directory: answers.data_directory.unwrap_or_default(),
                 ..Default::default()
             })
             .await?;
