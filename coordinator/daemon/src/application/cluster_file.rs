@@ -200,7 +200,10 @@ mod tests {
             ("local: {}", "local: false", json!(false)),
         ] {
             let (old, new) = (release(old), release(new));
-            let file = updated(&old.cluster_file, &old, &new).unwrap();
+            let current = old
+                .cluster_file
+                .replace("[]", "[{name: n1, roles: worker}]");
+            let file = updated(&current, &old, &new).unwrap();
             assert_eq!(tree(&file)["storage"]["local"], local);
         }
     }

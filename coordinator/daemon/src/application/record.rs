@@ -11,7 +11,7 @@ use quorate_spec::{export, volumes};
 use quorate_state::{ClusterRecord, store_error};
 use quorate_store::{Key, Revision, Transaction};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// What replaces a part of the applied deployment. It does not change while a change runs.
@@ -182,6 +182,18 @@ impl State {
             Some(_) if self.applied == self.installed => Applied::Old,
             Some(_) => Applied::NewNotReady,
         }
+    }
+
+    /// Of the charts that run, and of those that a failed change goes back to.
+    pub fn namespaces(&self) -> Vec<String> {
+        let deployments = self.applied.iter().chain(&self.installed);
+        let charts = deployments.flat_map(|deployment| &deployment.release.charts);
+        let names = charts.filter_map(|chart| Some(chart.chart.as_ref()?.namespace.clone()));
+        Vec::from_iter(BTreeSet::from_iter(names))
+    }
+
+    pub fn is_cluster(&self, name: &str) -> bool {
+        self.cluster.iter().any(|cluster| cluster.name == name)
     }
 
     /// Where the volumes are or will be, unless the cluster lacks quorate's class.

@@ -5,21 +5,6 @@ use super::record::State;
 use quorate_engine::observe::claims::namespace;
 use quorate_proto::v1::{Problem, VolumeLine, VolumeState};
 use quorate_text::names::named;
-use std::collections::BTreeSet;
-
-impl State {
-    /// Of the charts that run, and of those that a failed change goes back to.
-    pub fn namespaces(&self) -> Vec<String> {
-        let deployments = self.applied.iter().chain(&self.installed);
-        let charts = deployments.flat_map(|deployment| &deployment.release.charts);
-        let names = charts.filter_map(|chart| Some(chart.chart.as_ref()?.namespace.clone()));
-        Vec::from_iter(BTreeSet::from_iter(names))
-    }
-
-    fn is_cluster(&self, name: &str) -> bool {
-        self.cluster.iter().any(|cluster| cluster.name == name)
-    }
-}
 
 impl Application {
     /// The claims that have a volume. There are none while they are unknown.

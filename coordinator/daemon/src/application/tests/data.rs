@@ -1,6 +1,7 @@
 //! The directory of the data, its copy before an update, and its backups.
 
 use super::*;
+use quorate_engine::testing::harness::count_received;
 use quorate_planner::application::Step;
 use quorate_setup::backup::key;
 
@@ -103,7 +104,8 @@ async fn cancelling_the_copy_stops_the_update() {
     });
     site.stage(with_local_volumes("2.0.0")).await.unwrap();
     assert_eq!(site.refusals(Default::default()).await, "");
-    until("the copy", || count_orders(&site.world, "copy-volumes") > 0).await;
+    let has_begun = || count_received(&site.world, "copy-volumes") > 0;
+    until("the copy", has_begun).await;
     let id = cluster_record(&site.app.engine).operation.unwrap();
     let cancelled = site
         .app
