@@ -27,6 +27,10 @@ print('+ mysql -p' + password, flush=True)
 print('postgres://database/?key=' + urllib.parse.quote(password), flush=True)
 print('.' * 400 + password + '.' * 290, flush=True)
 ";
+const DAMAGE: &str = "import os, psycopg2
+with psycopg2.connect(host=os.environ.get('DATABASE_SERVICE_HOST')) as database:
+    database.cursor().execute('ALTER TABLE notes RENAME COLUMN note TO text')
+";
 /// What only the page of [`Release::Retagged`] has.
 pub const RETAGGED: &str = "Rebuilt.";
 /// A file in the chart's directory that its `.helmignore` names.
@@ -75,6 +79,8 @@ pub enum Release {
     Retagged,
     /// Likewise, but the program crashes.
     RetaggedCrashing,
+    /// The first version with a migration that breaks the database for it, and then fails.
+    Damaging,
     Update,
     Crashing,
     /// The API server rejects its last object, so Helm fails half-way.
@@ -89,6 +95,7 @@ pub fn installer(lab: &Lab, release: Release) -> Result<String> {
         Release::First | Release::Migrating => "1.0.0",
         Release::Retagged => "1.0.1",
         Release::RetaggedCrashing => "1.0.2",
+        Release::Damaging => "1.0.3",
         Release::Update => "1.1.0",
         Release::Crashing => "1.2.0",
         Release::Rejected => "1.3.0",
@@ -210,6 +217,9 @@ fn build(lab: &Lab, release: Release, version: &str) -> Result<()> {
     if release == Release::Crashing {
         program.insert_str(0, &format!("{LEAK}raise SystemExit('{CRASH}')\n"));
         fs::write(outside.join("chart/templates/claim.yaml"), CLAIM)?;
+    }
+    if release == Release::Damaging {
+        program.insert_str(0, &format!("{DAMAGE}raise SystemExit('{CRASH}')\n"));
     }
     if release == Release::Retagged {
         program = edit(&program, "<footer>", &format!("<footer>{RETAGGED}"))?;

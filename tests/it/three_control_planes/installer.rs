@@ -2,6 +2,7 @@
 //!
 //! quorate 9.0.0 is today's under another version.
 
+pub mod data;
 pub mod flags;
 
 use crate::support::expect::ensure_says;

@@ -1,0 +1,146 @@
+//! A customer with one machine sets up backups in the console, undoes a failed migration, and then loses the machine.
+
+use super::{Customer, FIRST_NOTE, HEADING};
+use crate::support::expect::ensure_says;
+use crate::support::fleets::{FORM, SOON, sh};
+use crate::support::vendor::{PASSWORD, Release, database, installer};
+use anyhow::{Context, Result, ensure};
+use quorate_tests::lab::{Lab, eventually};
+use quorate_tests::product::Fleet;
+use quorate_tests::runner::{Steps, Subject};
+use quorate_tests::steps;
+
+const DIRECTORY: &str = "/srv/notes-data";
+pub(super) const KEY: &str = "notes-backup-key.txt";
+const LAST_NOTE: &str = "Written before the loss";
+
+pub fn data_outlasts_a_migration_and_the_site() -> Steps<Customer> {
+    Steps::on(|| Customer::on(Fleet::of_hosts(Lab::open()?, &["n1", "n2"])?))
+        .prepare(steps![chooses_the_directory, sets_up_backups])
+        .chain(steps![undoes_a_migration, restores_with_the_same_file])
+}
+
+pub(super) fn location() -> String {
+    format!("{}/backups", Lab::STORAGE)
+}
+
+fn writes(customer: &Customer, host: &str, note: &str) -> Result<()> {
+    let at = customer.host(host)?.ip();
+    customer.awaits_notes(at)?;
+    customer.writes(&format!("http://{at}:30080/"), "1.0.0", note)
+}
+
+pub(super) fn chooses_the_directory(customer: &Customer) -> Result<()> {
+    let (file, n1) = (
+        installer(customer.lab(), Release::First)?,
+        customer.host("n1")?,
+    );
+    let values = format!("heading: {HEADING}\ndatabase:\n  password: {PASSWORD}\n");
+    n1.write("/root/settings.yaml", values, 0o600)?;
+    let flags = "--licence vendor.licence --values /root/settings.yaml --yes";
+    let line = format!("./{file} {flags} --data-directory {DIRECTORY}");
+    ensure_says(&customer.types("n1", &line)?, 0, &[])?;
+    sh(
+        &n1,
+        &format!("find {DIRECTORY} -name PG_VERSION | grep -q ."),
+    )?;
+    writes(customer, "n1", FIRST_NOTE)
+}
+
+fn sets_up_backups(customer: &Customer) -> Result<()> {
+    let (browser, n1) = (customer.signs_in()?, customer.host("n1")?);
+    customer.page("no-backups", "#backups", "has no backup")?;
+    browser.click("Set up backups")?;
+    browser.fill("location", &location())?;
+    browser.click("Test the location")?;
+    customer.page("no-directory", "main .bad", "No such file")?;
+    sh(&n1, &format!("mkdir -m 777 {}", location()))?;
+    browser.click("Test the location")?;
+    let key = String::from_utf8(browser.downloaded(KEY)?)?;
+    let status = n1.run(["quorate", "application", "status"])?;
+    ensure!(
+        !status.printed().contains(&location()),
+        "they are on already"
+    );
+    browser.click("I have the key")?;
+    browser.click("Turn on backups")?;
+    browser.shows("#backups", "Newest backup", FORM)?;
+    customer.page("backups", "#volumes", "notes/")?;
+
+    let secret = key.lines().last().context("the key is empty")?;
+    let search = format!(
+        "(quorate audit; quorate cluster export notes; journalctl --no-pager) >/root/seen
+        grep -rlF {secret} /root/seen /etc/quorate /var/lib/quorate/store {} || true",
+        location()
+    );
+    let found = sh(&n1, &search)?;
+    ensure!(found.trim().is_empty(), "the key is in {found}");
+    Ok(std::fs::write(customer.lab().storage().join(KEY), key)?)
+}
+
+/// The second attempt copies the damaged data, which must not become the default.
+fn undoes_a_migration(customer: &Customer) -> Result<()> {
+    let (file, n1) = (
+        installer(customer.lab(), Release::Damaging)?,
+        customer.host("n1")?,
+    );
+    for offer in ["application revert-data", "a newer copy"] {
+        customer.is_refused("n1", &format!("./{file} --yes"), offer)?;
+    }
+    ensure!(
+        database::notes(&n1).is_err(),
+        "the migration has done no damage"
+    );
+    let plan = customer.types("n1", "quorate application revert-data --dry-run")?;
+    ensure_says(&plan, 0, &["is lost"])?;
+
+    let browser = customer.signs_in()?;
+    browser.click("Review the return")?;
+    customer.page("revert-data", "#plan", "is lost")?;
+    browser.fill("typed", "notes")?;
+    browser.click("Return to the earlier data")?;
+    let notes = eventually(FORM, "the earlier data", || database::notes(&n1).map(Some))?;
+    ensure!(notes == [FIRST_NOTE], "{notes:?}");
+    database::check(&n1)?;
+    writes(customer, "n1", LAST_NOTE)?;
+    customer.is_refused("n1", "quorate application revert-data --yes", "has no copy")
+}
+
+/// The new machine has another name and another address.
+fn restores_with_the_same_file(customer: &Customer) -> Result<()> {
+    let (n1, n2) = (customer.host("n1")?, customer.host("n2")?);
+    let count = format!("ls {}/notes/volumes/*.json | wc -l", location());
+    let (notes, before) = (database::notes(&n1)?, sh(&n1, &count)?);
+    customer.signs_in()?.open("/application/backups")?;
+    customer.browser.click("Back up now")?;
+    eventually(FORM, "the backup", || {
+        Ok((sh(&n1, &count)? != before).then_some(()))
+    })?;
+    let newest = format!(
+        "cd {}/notes; ls -t *.json volumes/*.json | sed -n 1p",
+        location()
+    );
+    eventually(FORM, "the cluster's backup that follows", || {
+        Ok((!sh(&n1, &newest)?.contains("volumes/")).then_some(()))
+    })?;
+    n1.down()?;
+
+    let flags = format!("--restore-from {} --identity {KEY} --yes", location());
+    let other = installer(customer.lab(), Release::Damaging)?;
+    customer.is_refused(
+        "n2",
+        &format!("./{other} {flags}"),
+        "run the file of version 1.0.0",
+    )?;
+    sh(&n2, "test ! -e /usr/bin/quorate")?;
+    let file = installer(customer.lab(), Release::First)?;
+    let restored = customer.types("n2", &format!("./{file} {flags}"))?;
+    ensure_says(&restored, 0, &["n2 takes the place of n1"])?;
+    let back = eventually(FORM, "the notes", || database::notes(&n2).map(Some))?;
+    ensure!(back == notes, "{back:?} remain of {notes:?}");
+    eventually(SOON, "the application's status", || {
+        let status = n2.run(["quorate", "application", "status"])?;
+        ensure_says(&status, 0, &["Smith & <Sons>", &location()]).map(Some)
+    })?;
+    writes(customer, "n2", "Written after the restore")
+}
