@@ -42,6 +42,7 @@ mod starting_over;
 mod token_scope;
 mod updates;
 mod viewers;
+mod volumes;
 
 /// Simulates restoring a backup that contains `record`.
 async fn restore(world: &World, store: &Store, record: &ClusterRecord) {

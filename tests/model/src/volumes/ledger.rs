@@ -59,7 +59,8 @@ impl Ledger {
 
     pub(super) fn claim_deleted(&mut self, uid: &str, now_ms: u64) {
         if let Some(account) = self.accounts.get_mut(uid) {
-            account.deleted_ms = Some(now_ms);
+            // A rollback of etcd can bring back a claim whose data has gone.
+            account.deleted_ms.get_or_insert(now_ms);
         }
     }
 

@@ -1,7 +1,8 @@
 //! Coordinators that each lack one rule about volumes.
 
 use quorate_planner::model::{
-    ActiveOperation, ClaimChange, DesiredState, Facts, Hold, Observed, Step, StepKind, Time,
+    ActiveOperation, ClaimChange, DesiredState, DirectoryState, Facts, Hold, Observed, Step,
+    StepKind, Time,
 };
 use quorate_planner::round::{self, Round};
 
@@ -41,6 +42,20 @@ pub fn without_stopping(facts: &Facts, desired: &DesiredState, now: Time) -> Rou
     let mut round = round::next(facts, desired, now);
     if carries {
         round.steps.clone_from(&early.operation.steps);
+    }
+    round
+}
+
+/// A replacement carries a local copy in the place of its volume.
+pub fn without_newest_data(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
+    let mut round = round::next(facts, desired, now);
+    for step in &mut round.steps {
+        if let Step::CarryVolume { from, .. } = step {
+            let mut directories = facts.volumes.directories().map(|(_, directory)| directory);
+            let copy =
+                directories.find(|it| it.claim_uid == from.uid && it.state == DirectoryState::Copy);
+            from.path = copy.map(|copy| copy.path.clone()).or(from.path.take());
+        }
     }
     round
 }

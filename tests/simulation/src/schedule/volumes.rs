@@ -1,6 +1,6 @@
 //! The schedule of a cluster with volumes: their owner acts under faults, while pods write to them.
 
-use super::{FAULTS_END, Options, POLL, Report, describe, end_faults, report, violated};
+use super::{FAULTS_END, Options, POLL, REST, Report, describe, end_faults, report, violated};
 use crate::cluster::{Cluster, Policy, Topology, address_of};
 use crate::coordinator::Coordinators;
 use crate::host::Host;
@@ -67,6 +67,7 @@ pub async fn run(seed: u64, folder: &Path, options: &Options) -> Report {
     let acts = async {
         owner.run(&actions).await;
         has_acted.notify_one();
+        tokio::time::sleep(REST).await;
         while (volumes_are_settled(&world).and(is_settled(&owner.cluster, &world))).is_err() {
             tokio::time::sleep(POLL).await;
         }

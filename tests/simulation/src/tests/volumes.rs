@@ -32,12 +32,14 @@ fn data_that_leaves_with_a_node_is_caught() {
 }
 
 #[test]
+fn a_carry_beside_a_running_pod_is_caught() {
+    assert_caught(broken::without_stopping, &[REPLACE], "partial data");
+}
+
+#[test]
 fn a_carry_that_loses_writes_is_caught() {
-    assert_caught(
-        broken::without_stopping,
-        &[REPLACE],
-        "lacks an acknowledged write",
-    );
+    let (actions, expected) = ([Action::Copy, REPLACE], "lacks an acknowledged write");
+    assert_caught(broken::without_newest_data, &actions, expected);
 }
 
 #[test]

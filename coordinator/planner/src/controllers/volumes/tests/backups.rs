@@ -1,0 +1,123 @@
+//! Tests which claims are backed up together, and when.
+
+use super::{add_claim, cluster, db, lose_directory, make_host_path};
+use crate::backups::{History, LeftOut, Mount, groups, is_due, source};
+use crate::model::{Facts, Time, VolumeSource};
+use crate::testing::{NOW, inputs, name};
+
+const MINUTE_MS: u64 = 60_000;
+
+fn mount(pod: &str, claim: &str, node: &str) -> Mount {
+    Mount {
+        claim: claim.to_owned(),
+        pod: pod.to_owned(),
+        node: Some(name(node)),
+        is_excluded: false,
+    }
+}
+
+#[test]
+fn claims_that_share_pods_are_one_group() {
+    let cases: [(&[(&str, &str)], &str); 4] = [
+        (&[], "db; far; log; wal"),
+        (
+            &[("a", "db"), ("a", "wal"), ("b", "log")],
+            "db wal; far; log",
+        ),
+        (
+            &[("a", "db"), ("b", "log"), ("a", "wal"), ("b", "wal")],
+            "db log wal; far",
+        ),
+        (&[("a", "db"), ("a", "far")], "db; far; log; wal"),
+    ];
+    for (mounts, expected) in cases {
+        let (mut facts, desired) = cluster();
+        for (node, claim) in [("n2", "log"), ("n2", "wal"), ("n3", "far")] {
+            add_claim(&mut facts, node, claim);
+        }
+        let mounts = Vec::from_iter(mounts.iter().map(|(pod, claim)| mount(pod, claim, "n2")));
+        let found = groups(inputs(&facts, &desired, NOW), &mounts).into_iter();
+        let names = found.map(|group| Vec::from_iter(group.claims.into_iter().map(|it| it.name)));
+        let mut names = Vec::from_iter(names.map(|names| names.join(" ")));
+        names.sort();
+        assert_eq!(names.join("; "), expected);
+    }
+}
+
+#[test]
+fn a_claim_that_cannot_be_read_is_left_out_with_its_reason() {
+    type Change = fn(&mut Facts, &mut Vec<Mount>);
+    let cases: [(Change, LeftOut); 7] = [
+        (
+            |facts, _| db(facts).source = VolumeSource::Elsewhere,
+            LeftOut::Elsewhere,
+        ),
+        (
+            |facts, _| db(facts).source = VolumeSource::Block,
+            LeftOut::Block,
+        ),
+        (|_, mounts| mounts[0].is_excluded = true, LeftOut::Excluded),
+        (|facts, _| lose_directory(facts), LeftOut::Missing),
+        (
+            |facts, mounts| {
+                db(facts).source = VolumeSource::Driver;
+                mounts.clear();
+            },
+            LeftOut::Unmounted,
+        ),
+        (
+            |facts, mounts| {
+                make_host_path(facts, &[]);
+                db(facts).node = None;
+                mounts.push(mount("b", "db", "n3"));
+            },
+            LeftOut::OnSeveralNodes,
+        ),
+        (
+            |facts, _| facts.volumes.unable = [name("n2")].into(),
+            LeftOut::AgentTooOld(name("n2")),
+        ),
+    ];
+    for (change, expected) in cases {
+        let ((mut facts, desired), mut mounts) = (cluster(), vec![mount("a", "db", "n2")]);
+        change(&mut facts, &mut mounts);
+        let cx = inputs(&facts, &desired, NOW);
+        assert_eq!(
+            source(cx, &facts.volumes.claims()[0], &mounts),
+            Err(expected)
+        );
+        assert_eq!(groups(cx, &mounts), []);
+    }
+}
+
+#[test]
+fn a_backup_is_due_after_its_interval_a_change_or_a_growing_pause() {
+    const DAY: u64 = 24 * 60;
+    let last = Time(10 * DAY * MINUTE_MS);
+    let history = |addons_have_changed, attempts: Option<u32>| History {
+        taken: Some(last),
+        addons_have_changed,
+        failed: attempts.map(|attempts| (attempts, last)),
+    };
+    for (history, every_minutes, due_minutes) in [
+        (history(false, None), DAY, DAY),
+        (history(true, None), DAY, 60),
+        (history(true, None), 30, 30),
+        (history(false, Some(1)), DAY, 2),
+        (history(false, Some(3)), DAY, 8),
+        (history(false, Some(u32::MAX)), DAY, 360),
+        (history(false, Some(9)), 30, 30),
+    ] {
+        let is_due = |now| is_due(history, every_minutes * MINUTE_MS, now);
+        let due_ms = due_minutes * MINUTE_MS;
+        assert!(
+            !is_due(last.plus(due_ms - 1)) && is_due(last.plus(due_ms)),
+            "{history:?}"
+        );
+        assert!(
+            is_due(Time(last.0 - due_ms)),
+            "the clock was set back: {history:?}"
+        );
+    }
+    assert!(is_due(History::default(), DAY * MINUTE_MS, last));
+}
