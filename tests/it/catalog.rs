@@ -50,6 +50,7 @@ pub fn tests() -> Vec<Test> {
         Full,     12, 1, one_control_plane::purge::a_worker_that_stays_dead_is_removed_automatically;
         Full,     16, 1, one_control_plane::upgrade_packages::a_patch_release_and_back_without_a_drain;
         Full,     35, 3, one_control_plane::stateful::a_database_on_ceph_survives_the_loss_of_its_node;
+        Full,     25, 3, one_control_plane::volumes::backups_are_measured;
         Full,     25, 3, one_control_plane::volumes::data_outlives_machines_and_the_site;
         Full,      9, 1, one_control_plane::adoption_faults::a_neglected_cluster_is_adopted_and_mended;
         Full,      9, 1, one_control_plane::adoption_faults::a_new_coordinator_reads_back_load_balancers_labels_and_proxies;
@@ -76,6 +77,7 @@ pub fn tests() -> Vec<Test> {
         Full,     12, 3, three_control_planes::health::put_back::what_the_file_asks_for_is_put_back;
         Full,     14, 2, three_control_planes::installer::data::data_outlasts_a_migration_and_the_site;
         Full,     18, 3, three_control_planes::installer::flags::an_application_needs_no_console;
+        Full,     25, 3, three_control_planes::installer::replicas::acknowledged_notes_outlast_machines;
         Full,     21, 3, three_control_planes::installer::an_application_ships_as_one_file;
         Full,     25, 3, three_control_planes::keys::a_running_cluster_is_secured_and_all_keys_are_rotated;
         Full,      9, 3, three_control_planes::lifecycle::a_restore_runs_no_pod_twice_and_replacements_keep_a_coordinator;

@@ -1,5 +1,6 @@
 //! A plain PostgreSQL on a local volume keeps its rows through backups, crashes, and the loss of its machine and of the site.
 
+mod benchmark;
 mod crashes;
 mod site;
 
@@ -31,6 +32,16 @@ pub fn data_outlives_machines_and_the_site() -> Steps<Fleet> {
             the_site_is_lost,
             the_machine_is_replaced,
             the_machine_is_lost
+        ])
+}
+
+pub fn backups_are_measured() -> Steps<Fleet> {
+    Steps::on(with_two_workers)
+        .prepare(steps![one_field_gives_the_class, turn_backups_on])
+        .each(steps![
+            benchmark::pause_under_pgbench,
+            benchmark::large_files,
+            benchmark::small_files
         ])
 }
 

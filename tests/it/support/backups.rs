@@ -69,16 +69,41 @@ impl Offsite {
 
     /// Calls S3 independently of quorate.
     pub fn curl(&self, flags: &str, path: &str) -> Result<String> {
+        sh(
+            &self.host,
+            &self.curl_command(&format!("-m 30 {flags}"), path),
+        )
+    }
+
+    fn curl_command(&self, flags: &str, path: &str) -> String {
         let login = format!(
             "--aws-sigv4 aws:amz:us-east-1:s3 --user quorate:{SECRET_KEY} -H x-amz-content-sha256:UNSIGNED-PAYLOAD"
+        );
+        format!(
+            "curl -sSf --cacert {CA_FILE} {login} {flags} {}/{path}",
+            self.endpoint()
+        )
+    }
+
+    /// A command with which `host` streams its standard input into the bucket.
+    pub fn upload_command(&self, host: &Host, path: &str) -> Result<String> {
+        host.copy_from(&self.host, CA_FILE)?;
+        Ok(self.curl_command("--upload-file -", path))
+    }
+
+    /// Frees the disk.
+    pub fn delete_volume_backups(&self) -> Result<()> {
+        let commands = format!(
+            "lock\nfs.rm -r /buckets/backups/site-a/{CLUSTER}/volumes\nvolume.vacuum -garbageThreshold 0.01\nunlock"
         );
         sh(
             &self.host,
             &format!(
-                "curl -sSf -m 30 --cacert {CA_FILE} {login} {flags} {}/{path}",
-                self.endpoint()
+                "echo '{commands}' | weed shell -master {}:9333",
+                self.host.ip()
             ),
         )
+        .map(drop)
     }
 
     fn endpoint(&self) -> String {

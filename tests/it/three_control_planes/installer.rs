@@ -4,6 +4,7 @@
 
 pub mod data;
 pub mod flags;
+pub mod replicas;
 
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON, sh};
