@@ -3,6 +3,7 @@
 pub mod copies;
 
 use super::api::{Api, cached};
+use super::claims::{holds, objects::VOLUMES};
 use super::health::addons::{Addon, recorded_addons};
 use super::objects::nodes::{APPLIED, CONTROL_PLANE, NODES};
 use super::types::{ApiGroup, Metadata};
@@ -134,12 +135,21 @@ pub async fn missing(api: &mut Api, copies: &mut Copies) -> Result<Vec<MissingOb
     for addon in recorded_addons(api).await?.unwrap_or_default() {
         for (name, path) in objects_of(&addon) {
             // A custom resource cannot be read while its conversion webhook is down, which must not hide the webhook's own objects.
-            if exists(api, &path).await == Ok(false) {
+            if exists(api, &path).await == Ok(false) && !is_held(api, &path).await? {
                 found.push(missing_object(ObjectOwner::Addon, name, &addon.name));
             }
         }
     }
     Ok(found)
+}
+
+/// A hold deletes a volume on purpose.
+async fn is_held(api: &mut Api, path: &str) -> Result<bool, Problem> {
+    if !path.starts_with(VOLUMES) {
+        return Ok(false);
+    }
+    let holds = holds::all(api).await?;
+    Ok(holds.iter().any(|hold| hold.volume_path() == path))
 }
 
 /// What a Node of this name once had. A kubelet that registers it again gives it neither.

@@ -83,8 +83,8 @@ impl Copy<'_> {
             }
         }
         match (by_command, is_exact) {
-            (true, _) => Ok(copied(Consistency::Command, paused)),
-            (false, true) => Ok(copied(Consistency::Paused, paused)),
+            (true, false) => Ok(copied(Consistency::Command, paused)),
+            (_, true) => Ok(copied(Consistency::Paused, paused)),
             (false, false) => Err(too_slow(expected, self.max_pause, tolerance)),
         }
     }

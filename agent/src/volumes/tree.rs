@@ -149,17 +149,21 @@ impl Folder {
         Folder::new(self.file.try_clone()?, self.depth)
     }
 
+    /// Reads them as they are needed, so that a large directory takes no memory.
+    pub fn unsorted_names(&self) -> Result<impl Iterator<Item = Result<CString>> + use<>> {
+        let entries = sys::Dir::read_from(&self.file)?;
+        let entries = entries.map_while(|entry| unless_gone(entry).transpose());
+        let names = entries.map(|entry| Result::Ok(entry?.file_name().to_owned()));
+        Ok(names.filter(|name| {
+            !name
+                .as_ref()
+                .is_ok_and(|it| [c".", c".."].contains(&it.as_c_str()))
+        }))
+    }
+
     /// Sorted.
     pub fn names(&self) -> Result<Vec<CString>> {
-        let mut names = Vec::new();
-        for entry in sys::Dir::read_from(&self.file)? {
-            let Some(entry) = unless_gone(entry)? else {
-                break;
-            };
-            if ![c".", c".."].contains(&entry.file_name()) {
-                names.push(entry.file_name().to_owned());
-            }
-        }
+        let mut names = self.unsorted_names()?.collect::<Result<Vec<_>>>()?;
         names.sort_unstable();
         // A name that is replaced during the listing can appear twice.
         names.dedup();

@@ -5,8 +5,9 @@ use crate::support::client::{
     CLAIMS, CONFIG_MAPS, DEPLOYMENTS, NODES, PODS, Resource, STORAGE_CLASSES, VOLUMES,
 };
 use crate::support::cluster::Cluster;
+use crate::support::helm::{Chart, EACH_HELM, Release};
 use crate::support::kubelet::Behavior;
-use crate::support::objects::{claim, deployment, manifest, pod_on};
+use crate::support::objects::{claim, config_map, deployment, hook, job, manifest, pod_on};
 use crate::support::{wait_for, wait_until};
 use anyhow::{Context, Result};
 use quorate_agent::kube::claims::listing;
@@ -350,6 +351,48 @@ fn a_foreign_volume_survives_a_hold(cluster: &Cluster) -> Result<()> {
         assert_eq!(own["spec"][field], original["spec"][field]);
     }
     await_phase(cluster, "lvm", "Bound")
+}
+
+#[test]
+fn a_chart_leaves_its_own_volume_held_and_then_where_it_was_restored() -> Result<()> {
+    let cluster = Cluster::start()?;
+    for helm in EACH_HELM {
+        let release = Release::new(&cluster, helm)?;
+        let name = &release.namespace;
+        let chart = |setting: &str, check: Behavior| {
+            let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/srv/data"}});
+            let volume = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec});
+            let check = hook("post-upgrade", job("check", check));
+            Chart::of(&[
+                volume,
+                claim("data"),
+                config_map("settings", setting),
+                check,
+            ])
+        };
+        let data = || {
+            let mut claims = read(&cluster)?.claims.into_iter();
+            Ok(claims.find(|claim| claim.name == format!("{name}/data") && !claim.path.is_empty()))
+        };
+        let [old, new] = ["old", "new"].map(|setting| chart(setting, Behavior::Completes));
+        release.apply(&old)?;
+        send(&cluster, HOLD, &wait_for("the volume", data)?)?;
+        let problem = cluster.agent.fail(release.order(&new)?)?;
+        assert_eq!(problem.code, Code::VolumeMissing, "{problem}");
+        assert!(!cluster.api.all(VOLUMES).has(name)?);
+
+        let held = wait_for("the hold", data)?;
+        let path = format!("{ROOT}/{}.{LATER}", held.uid);
+        send(&cluster, RELEASE, &at(&held, "n1", &path))?;
+        release.apply(&new)?;
+        let failing = release.order(&chart("broken", Behavior::Fails))?;
+        cluster.agent.fail(failing)?;
+        release.apply(&new)?;
+        assert_eq!(release.setting()?, "new");
+        let volume = cluster.api.all(VOLUMES).get(name)?;
+        assert_eq!(volume["spec"]["hostPath"]["path"], path);
+    }
+    Ok(())
 }
 
 /// It fails closed, and its Service does not exist.

@@ -14,6 +14,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+pub const VOLUME_KIND: &str = "PersistentVolume";
 /// The coordinator releases a claim within this time if its data is there.
 const RELEASE_GRACE: Duration = Duration::from_secs(20);
 /// A pod that is not ready after this long is taken to wait for a pod of a held claim.
@@ -144,29 +145,50 @@ pub async fn without_managed_volumes(
     manifests: &[Manifest],
 ) -> Result<Vec<Manifest>, Problem> {
     let mut manifests = manifests.to_vec();
-    let has_volume = |manifest: &Manifest| {
-        documents(&manifest.yaml)
-            .iter()
-            .any(|text| volume_name(text).is_some())
-    };
+    let has_volume = |manifest: &Manifest| manifest.yaml.contains(VOLUME_KIND);
     if !manifests.iter().any(has_volume) {
         return Ok(manifests);
     }
     // A release creates the volume before it ends the hold.
     let holds = holds::all(api).await?;
     let mut volumes: Vec<PersistentVolume> = api.list(VOLUMES).await?;
-    volumes.retain(|volume| {
-        objects::is_provisioned_by_quorate(volume)
-            && volume.metadata.annotations.get(RELEASED_FROM).is_some()
-    });
+    volumes.retain(was_pointed_elsewhere);
+    if holds.is_empty() && volumes.is_empty() {
+        return Ok(manifests);
+    }
     let managed = holds.iter().map(|hold| &*hold.volume).chain(&volumes);
-    let managed = BTreeSet::from_iter(managed.map(|volume| &volume.metadata.name));
-    for manifest in &mut manifests {
-        let mut kept = documents(&manifest.yaml);
-        kept.retain(|text| volume_name(text).is_none_or(|name| !managed.contains(&name)));
-        manifest.yaml = kept.concat();
+    let managed = BTreeSet::from_iter(managed.map(|volume| volume.metadata.name.as_str()));
+    for manifest in manifests.iter_mut().filter(|it| has_volume(it)) {
+        let documents = documents(&manifest.yaml).into_iter();
+        manifest.yaml = documents.map(|text| without(text, &managed)).collect();
     }
     Ok(manifests)
+}
+
+pub fn was_pointed_elsewhere(volume: &PersistentVolume) -> bool {
+    objects::is_provisioned_by_quorate(volume)
+        && volume.metadata.annotations.get(RELEASED_FROM).is_some()
+}
+
+/// Fails if one of a chart's objects is a volume that is held.
+pub async fn ensure_none_among(api: &mut Api, objects: &[Value]) -> Result<(), Problem> {
+    let names = Vec::from_iter(objects.iter().filter_map(volume_name));
+    if names.is_empty() {
+        return Ok(());
+    }
+    let holds = holds::all(api).await?;
+    let Some(hold) = holds
+        .iter()
+        .find(|hold| names.contains(&hold.volume.metadata.name.as_str()))
+    else {
+        return Ok(());
+    };
+    let claim = hold.claim().qualified_name();
+    let what = format!("the chart cannot change while the claim {claim} waits for its data");
+    Err(Problem::new(Code::VolumeMissing, what)
+        .at(claim)
+        .because("Helm would create the chart's volume again, and pods would start without the data")
+        .next("quorate volume list says how to restore the data or accept an empty volume; then try again"))
 }
 
 /// Splits the text as kubectl does. Parsing it and writing it again could change what its scalars mean.
@@ -179,9 +201,40 @@ fn documents(yaml: &str) -> Vec<&str> {
         .collect()
 }
 
-fn volume_name(document: &str) -> Option<String> {
-    const KIND: &str = "PersistentVolume";
-    let object: Value = document.contains(KIND).then(|| from_yaml(document))?;
-    let name = object["metadata"]["name"].as_str()?;
-    (object["kind"] == KIND).then(|| name.to_owned())
+/// The document, or what is left of it without these volumes.
+fn without(document: &str, volumes: &BTreeSet<&str>) -> String {
+    let is_listed = |object: &Value| volume_name(object).is_some_and(|it| volumes.contains(it));
+    let mut object: Value = from_yaml(document);
+    if is_listed(&object) {
+        return String::new();
+    }
+    match object.get_mut("items").and_then(Value::as_array_mut) {
+        Some(items) if items.iter().all(is_listed) => String::new(),
+        Some(items) if items.iter().any(is_listed) => {
+            items.retain(|item| !is_listed(item));
+            format!("---\n{object}\n")
+        }
+        Some(_) | None => document.to_owned(),
+    }
+}
+
+fn volume_name(object: &Value) -> Option<&str> {
+    let name = object["metadata"]["name"].as_str();
+    name.filter(|_| object["kind"] == VOLUME_KIND)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_is_left_out_of_a_list_too() {
+        let volume = |name| format!("{{kind: PersistentVolume, metadata: {{name: {name}}}}}");
+        let (held, free) = (volume("held"), volume("free"));
+        let left = |text: &str| without(text, &BTreeSet::from(["held"]));
+        assert_eq!((left(&held), left(&free)), (String::new(), free.clone()));
+        assert_eq!(left(&format!("{{kind: List, items: [{held}]}}")), "");
+        let mixed = left(&format!("{{kind: List, items: [{held}, {free}]}}"));
+        assert!(mixed.contains("free") && !mixed.contains("held"), "{mixed}");
+    }
 }

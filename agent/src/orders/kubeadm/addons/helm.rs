@@ -288,6 +288,7 @@ impl<'a> Release<'a> {
         let target = self.revisions.content(api, to).await?.unwrap_or_default();
         let mut overrides = one_way::grown_claims(api, &target.objects).await?;
         overrides.extend(one_way::changed_crds(api, &target.objects).await?);
+        overrides.extend(one_way::restored_volumes(api, &target.objects).await?);
         if !overrides.is_empty() {
             let manifest = one_way::apply(&target.manifest, namespace, &overrides);
             self.revisions.replace_manifest(api, to, &manifest).await?;
@@ -364,6 +365,7 @@ impl<'a> Release<'a> {
                 "{object} keeps its size, because a claim cannot shrink"
             ));
         }
+        overrides.extend(one_way::restored_volumes(api, &next.objects).await?);
         if finishes_rollback {
             overrides.extend(one_way::changed_crds(api, &next.objects).await?);
         }

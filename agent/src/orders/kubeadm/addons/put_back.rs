@@ -1,7 +1,7 @@
 //! Creates the deleted objects of add-ons again.
 
 use super::helm::{Decision, Release};
-use super::{objects, objects_in, parse, pinned, pod_security, roll_out};
+use super::{held, objects, objects_in, parse, pinned, pod_security, roll_out};
 use crate::context::Context;
 use crate::kube::api::Api;
 use crate::kube::health::addons::recorded_addons;
@@ -73,6 +73,7 @@ pub async fn put_back(
         let yaml = objects::deleted(&mut api, all, names, lost).await?;
         files.push(Manifest { yaml, ..manifest });
     }
+    let files = held::without_managed_volumes(&mut api, &files).await?;
     let (new, old): (Vec<_>, Vec<_>) = workloads
         .into_iter()
         .partition(|workload| names.contains(&workload.to_string()));

@@ -1,9 +1,11 @@
-//! Adjusts what Helm applies for the objects that cannot go back: a claim does not shrink, and a narrower CRD loses stored fields.
+//! Adjusts what Helm applies for the objects that cannot go back: a claim does not shrink, a narrower CRD loses stored fields, and a
+//! restored volume has another directory.
 
 use super::crds;
 use crate::kube::api::Api;
-use crate::orders::kubeadm::addons::claims;
+use crate::kube::claims::objects::bytes;
 use crate::orders::kubeadm::addons::objects::{self, Locator};
+use crate::orders::kubeadm::addons::{claims, held};
 use quorate_proto::v1::Problem;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -24,11 +26,10 @@ pub struct Override {
 pub async fn grown_claims(api: &mut Api, wanted: &[Value]) -> Result<Vec<Override>, Problem> {
     let size = |claim: &Value| {
         let quantity = claim.pointer(SIZE)?;
-        bytes(
-            &quantity
-                .as_str()
-                .map_or(quantity.to_string(), str::to_owned),
-        )
+        let text = quantity
+            .as_str()
+            .map_or(quantity.to_string(), str::to_owned);
+        Some(bytes(&text)).filter(|size| *size > 0)
     };
     overrides(api, wanted, claims::KIND, SIZE, |wanted, live| {
         let has_grown = size(live)? > size(wanted)?;
@@ -41,6 +42,15 @@ pub async fn grown_claims(api: &mut Api, wanted: &[Value]) -> Result<Vec<Overrid
 pub async fn changed_crds(api: &mut Api, wanted: &[Value]) -> Result<Vec<Override>, Problem> {
     overrides(api, wanted, crds::KIND, VERSIONS, |wanted, live| {
         crds::lacks(wanted, live).then(|| crds::widened(live, wanted))
+    })
+    .await
+}
+
+/// Keeps each volume where quorate has pointed it. Fails if one is held, because Helm would give its claim back without the data.
+pub async fn restored_volumes(api: &mut Api, wanted: &[Value]) -> Result<Vec<Override>, Problem> {
+    held::ensure_none_among(api, wanted).await?;
+    overrides(api, wanted, held::VOLUME_KIND, "/spec", |_, live| {
+        held::was_pointed_elsewhere(&live.clone().into()).then(|| live["spec"].clone())
     })
     .await
 }
@@ -81,39 +91,4 @@ pub fn apply(manifest: &str, namespace: &str, overrides: &[Override]) -> String 
     let documents = manifest.split(objects::SEPARATOR);
     let documents = documents.map(|document| rewrite(document).unwrap_or(document.to_owned()));
     Vec::from_iter(documents).join(objects::SEPARATOR)
-}
-
-/// The value of a Kubernetes quantity, such as `1.5Gi`.
-fn bytes(quantity: &str) -> Option<f64> {
-    let number = quantity.trim_end_matches(char::is_alphabetic);
-    let unit = &quantity[number.len()..];
-    let (prefix, base) = match unit.strip_suffix('i') {
-        Some(prefix) => (prefix, 1024_f64),
-        None => (unit, 1000_f64),
-    };
-    let power = match prefix {
-        "m" => -1,
-        "" => 0,
-        "k" | "K" => 1,
-        "M" => 2,
-        "G" => 3,
-        "T" => 4,
-        "P" => 5,
-        "E" => 6,
-        _ => return None,
-    };
-    Some(number.parse::<f64>().ok()? * base.powi(power))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn quantities_are_compared_by_value() {
-        let ascending = ["1e3", "2k", "1Mi", "1G", "1Gi", "1.5Gi", "1Ti"].map(bytes);
-        assert!(ascending[0].is_some() && ascending.is_sorted());
-        assert_eq!(bytes("1024Mi"), bytes("1Gi"));
-        assert_eq!(bytes("big"), None);
-    }
 }
