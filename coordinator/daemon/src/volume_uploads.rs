@@ -13,7 +13,7 @@ use quorate_proto::v1::{
 };
 use quorate_setup::backup::blocking;
 use quorate_setup::backup::storage::Storage;
-use quorate_setup::backup::volumes::Catalog;
+use quorate_setup::backup::volumes::{Catalog, Entry};
 use quorate_spec::backups::Backups;
 use quorate_spec::settings::digest;
 use quorate_state::ClusterRecord;
@@ -27,6 +27,8 @@ use upload::Upload;
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause before a location that could not be read is tried again.
 const REREAD_AFTER_MS: u64 = 60_000;
+/// Members keep only a few snapshots, so claims that appear one after the other must not displace them all.
+const SNAPSHOT_PAUSE_MS: u64 = 3_600_000;
 /// How long a request waits for the backup of the cluster that has the claims.
 const CLUSTER_BACKUP_WAIT: Duration = Duration::from_secs(30 * 60);
 
@@ -44,6 +46,9 @@ struct Known {
     read_at: Time,
     /// How many attempts have failed in a row and when the last did, by the claim's UID.
     failed: BTreeMap<String, (u32, Time)>,
+    /// No backup of the cluster may have the claims or the add-ons that go with the newest data.
+    owes_snapshot: bool,
+    snapshot_at: Time,
 }
 
 impl VolumeUploads {
@@ -95,9 +100,15 @@ impl VolumeUploads {
                 .histories(record, group, now)
                 .any(|it| is_due(it, every_ms, now))
         });
+        let is_news = |it: History| it.taken.is_none() || it.addons_have_changed;
+        let mut groups = coverage.groups.iter();
+        let has_news = groups.any(|group| known.histories(record, group, now).any(is_news));
         let done = self.back_up(COORDINATOR, record, known, coverage).await;
-        if !done.backups.is_empty() {
+        known.owes_snapshot |= has_news && !done.backups.is_empty();
+        if known.owes_snapshot && now.0.abs_diff(known.snapshot_at.0) > SNAPSHOT_PAUSE_MS {
+            known.snapshot_at = now;
             self.snapshot(COORDINATOR, record).await?;
+            known.owes_snapshot = false;
         }
         Ok(())
     }
@@ -149,6 +160,8 @@ impl VolumeUploads {
                 catalog: None,
                 read_at: Time(0),
                 failed: BTreeMap::new(),
+                owes_snapshot: false,
+                snapshot_at: Time(0),
             }
         })
     }
@@ -199,7 +212,11 @@ impl VolumeUploads {
                 transfers: Arc::clone(&self.transfers),
                 settings: known.settings.clone(),
             };
-            let uploaded = upload.run(who, record, group, &coverage.claim_uids).await;
+            let uploaded = async {
+                let group = self.as_it_is_now(record, group).await?;
+                upload.run(who, record, &group, &coverage.claim_uids).await
+            };
+            let uploaded = uploaded.await;
             let failure = uploaded.as_ref().err().map(|cause| failure(group, cause));
             self.record_attempt(record, known, group, failure.as_ref());
             done.problems.extend(failure);
@@ -210,6 +227,16 @@ impl VolumeUploads {
             }
         }
         done
+    }
+
+    /// While earlier groups were uploaded, a volume may have got another directory.
+    async fn as_it_is_now(&self, record: &ClusterRecord, group: &Group) -> Result<Group, Problem> {
+        let names = Vec::from_iter(group.claims.iter().take(1).map(|claim| claim.name.clone()));
+        let coverage = self.engine.volume_coverage(record, &names).await?;
+        let is_free = |group: &Group| group.claims.iter().all(|claim| claim.hold.is_none());
+        coverage.groups.into_iter().find(is_free).ok_or_else(|| {
+            Problem::new(Code::VolumeInUse, "its volume is being replaced or is gone")
+        })
     }
 
     fn record_attempt(
@@ -305,7 +332,11 @@ impl Known {
                 .as_ref()?
                 .get(claim.uid.0.as_str())
                 .map(|stored| stored.entry);
-            let entry = entry.filter(|entry| entry.recipients == recipients);
+            let is_current = |entry: &&Entry| {
+                entry.recipients == recipients
+                    && entry.paths.get(&claim.uid.0) == claim.path.as_ref()
+            };
+            let entry = entry.filter(is_current);
             Some(History {
                 taken: entry.map(|entry| Time(entry.time_ms())),
                 addons_have_changed: entry.is_some_and(|entry| entry.addons != addons),

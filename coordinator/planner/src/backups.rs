@@ -100,7 +100,7 @@ pub fn groups(cx: Inputs<'_>, mounts: &[Mount]) -> Vec<Group> {
 /// What has become of a claim's backups.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct History {
-    /// The newest one for the current recipients.
+    /// The newest one for the current recipients, and of the directory that the volume has now.
     pub taken: Option<Time>,
     pub addons_have_changed: bool,
     /// How many attempts have failed since, and when the last did.

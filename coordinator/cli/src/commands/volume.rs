@@ -233,6 +233,7 @@ fn warnings(plan: &PlanSwitchResponse, chosen: &[Stored<'_>]) -> Vec<String> {
             "{claim} returns to its state at {time} (backup {}, {size})",
             entry.id
         ));
+        warnings.extend(crate::render::volumes::partly_consistent(backup));
         let others = entry.volumes.values().map(|other| &other.claim);
         let apart =
             others.filter(|other| plan.volumes.iter().all(|volume| volume.claim != **other));

@@ -3,9 +3,10 @@
 use crate::transfers::{Receiver, Transfers};
 use quorate_engine::Engine;
 use quorate_planner::backups::Group;
+use quorate_planner::model::Claim;
 use quorate_proto::v1::{Consistency, Problem, VolumeBackup};
 use quorate_setup::backup::storage::Storage;
-use quorate_setup::backup::volumes::{Catalog, Entry, FORMAT_VERSION};
+use quorate_setup::backup::volumes::{BY_COMMAND, Catalog, Entry, FORMAT_VERSION};
 use quorate_setup::backup::{archive, blocking};
 use quorate_spec::backups::Backups;
 use quorate_spec::settings::digest;
@@ -44,6 +45,7 @@ impl Upload {
         claim_uids: &BTreeSet<String>,
     ) -> Result<(Entry, Catalog), Problem> {
         let (engine, cluster) = (&*self.engine, record.name.as_str());
+        let path_of = |claim: &Claim| Some((claim.uid.0.clone(), claim.path.clone()?));
         let mut entry = Entry {
             format: FORMAT_VERSION,
             id: engine.shared.new_id().to_string(),
@@ -53,6 +55,7 @@ impl Upload {
             recipients: digest(&self.settings.recipients),
             addons: digest(&record.spec.manifests),
             volumes: BTreeMap::new(),
+            paths: group.claims.iter().filter_map(path_of).collect(),
         };
         // No pod pauses for a location that is not there.
         let (location, of) = (self.settings.location.clone(), entry.clone());
@@ -161,6 +164,6 @@ fn name_of(consistency: Consistency) -> &'static str {
         Consistency::Unspecified => "",
         Consistency::Idle => "idle",
         Consistency::Paused => "paused",
-        Consistency::Command => "command",
+        Consistency::Command => BY_COMMAND,
     }
 }

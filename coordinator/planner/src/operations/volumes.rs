@@ -25,17 +25,20 @@ impl Operation for VolumeCopy {
         if volumes.listing.known().is_none() {
             return Decision::wait([WaitReason::ClaimsUnknown]);
         }
-        let mut lacking = BTreeMap::<&NodeName, Vec<(Claim, Directory)>>::new();
+        let mut by_node = BTreeMap::<&NodeName, Vec<(Claim, Directory)>>::new();
         for claim in self.claims.iter().filter_map(|uid| volumes.claim(uid)) {
             let copy =
                 (cx.desired.volumes).directory(claim, Some(&self.id), DirectoryState::Copy, cx.now);
-            let node = claim.node.as_ref().filter(|_| can_be_copied(cx, claim));
-            if let Some(node) = node.filter(|node| volumes.directory(&copy.on(node)).is_none()) {
-                lacking.entry(node).or_default().push((claim.clone(), copy));
+            if let Some(node) = claim.node.as_ref().filter(|_| can_be_copied(cx, claim)) {
+                by_node.entry(node).or_default().push((claim.clone(), copy));
             }
         }
+        // If one copy is lacking, all are made again, because it would be of a later instant than the others.
+        by_node.retain(|node, copies| {
+            (copies.iter()).any(|(_, copy)| volumes.directory(&copy.on(node)).is_none())
+        });
         let mut decision = Decision::default();
-        for (node, copies) in lacking {
+        for (node, copies) in by_node {
             let node = node.clone();
             decision.merge(if cx.facts.is_running(StepKind::CopyVolumes, &node) {
                 Decision::wait([WaitReason::StepRunning(node)])

@@ -53,18 +53,34 @@ pub fn only_copies(cx: Inputs<'_>, removal: &Removal) -> BTreeSet<String> {
             && data(cx, claim) != Data::Missing
             && !is_carried(cx, removal, claim)
     });
+    // After etcd was rolled back, a claim may have no volume yet, or one that points to where its data used to be.
+    let lacks_data = |claim: &Claim| match claim.phase {
+        ClaimPhase::Unbound | ClaimPhase::Scheduled => true,
+        ClaimPhase::Bound | ClaimPhase::Retained => data(cx, claim) == Data::Missing,
+        ClaimPhase::Deleted => false,
+    };
     let unclaimed = volumes.directories().filter(|(node, directory)| {
         let claim = volumes.claim(&directory.claim_uid);
         **node == removal.node
             && directory.state == DirectoryState::InUse
-            && claim.is_none_or(|claim| claim.phase == ClaimPhase::Unbound)
+            && claim.is_none_or(lacks_data)
+            && user(cx, node, directory).is_none()
     });
-    let names = of_volumes.map(|claim| &claim.name);
-    let names = names.chain(unclaimed.map(|(_, directory)| &directory.claim));
+    let names = of_volumes.map(|claim| claim.name.clone());
+    let names = names.chain(unclaimed.map(|(_, directory)| name_of_unclaimed(cx, directory)));
     names
-        .filter(|name| !removal.lost_volumes.contains(*name))
-        .cloned()
+        .filter(|name| !removal.lost_volumes.contains(name))
         .collect()
+}
+
+/// Naming its loss must not give up the data of a later claim with the same name.
+fn name_of_unclaimed(cx: Inputs<'_>, directory: &Directory) -> String {
+    let (name, uid) = (&directory.claim, &directory.claim_uid);
+    let mut claims = cx.facts.volumes.claims().iter();
+    match claims.any(|claim| claim.name == *name && claim.uid != *uid) {
+        true => format!("{name}@{}", uid.0),
+        false => name.clone(),
+    }
 }
 
 /// Why the node may not leave yet.
@@ -80,7 +96,8 @@ pub fn removal_blocker(cx: Inputs<'_>, removal: &Removal) -> Option<WaitReason> 
             None => cx.desired.volumes.has_class,
         };
         let is_carrying = removal.carries_volumes && !removal.dead;
-        let waits = is_carrying || (may_have_volumes && !removal.without_storage);
+        let is_overridden = removal.without_storage && !cx.desired.volumes.has_class;
+        let waits = is_carrying || (may_have_volumes && !is_overridden);
         return waits.then_some(WaitReason::ClaimsUnknown);
     }
     let claims = Vec::from_iter(only_copies(cx, removal));

@@ -15,6 +15,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const FORMAT_VERSION: u32 = 1;
+/// The `consistency` of a copy that was made without a pause.
+pub const BY_COMMAND: &str = "command";
 /// An archive without an entry is left from an interrupted backup once it is older than any upload can be.
 const INTERRUPTED_AFTER_MS: u64 = 3 * 24 * 3_600_000;
 
@@ -32,6 +34,8 @@ pub struct Entry {
     pub addons: String,
     /// By the claim's UID.
     pub volumes: BTreeMap<String, VolumeBackup>,
+    /// The directories that were copied, by the claim's UID. A driver's volume has none.
+    pub paths: BTreeMap<String, String>,
 }
 
 /// The backup of one claim.

@@ -94,7 +94,11 @@ fn missing(volumes: &Volumes<'_>, claim: &Claim) -> Problem {
         .as_ref()
         .map(|it| it.location.to_string());
     let location = location.as_deref().unwrap_or("LOCATION");
-    Problem::new(Code::VolumeMissing, format!("the data of {name} is missing, so its pods wait"))
+    let effect = match claim.hold.as_ref().is_some_and(|hold| !hold.stopped) {
+        true => "and its pods may run without it, because something has created its volume again",
+        false => "so its pods wait",
+    };
+    Problem::new(Code::VolumeMissing, format!("the data of {name} is missing, {effect}"))
         .because(cause)
         .next(format!(
             "from a backup: quorate volume restore {name} --cluster {cluster} --from {location} --identity KEY\n\

@@ -103,6 +103,7 @@ pub fn refusals(
                     .next("run the command again"),
             );
         } else if !agent.can(Capability::Backups)
+            || (spec.has_kubernetes() && agent.report.iter().any(|it| it.volumes.is_none()))
             || (restore.flag_files && !agent.can(Capability::FlagFiles))
         {
             let problem = Problem::new(

@@ -300,6 +300,9 @@ fn side_effect_warnings(survey: &Survey<'_>, recovery: &Recovery) -> Vec<String>
     if let Some(removal) = survey.record.active.removal() {
         warnings.push(format!("the removal of {} is abandoned", removal.node));
     }
+    if spec.local_volumes.is_some() && !recovery.lost.is_empty() {
+        warnings.push("the volumes on the lost machines leave the cluster with them, and quorate volume list names them afterwards".to_owned());
+    }
     for node in &recovery.lost {
         warnings.push(format!(
             "{node} must never start again with its old data: with other lost members, it could serve the old cluster beside the new one"

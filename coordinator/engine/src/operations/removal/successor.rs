@@ -162,7 +162,17 @@ fn validated_name(name: &str) -> Result<String, Problem> {
     Err(Problem::new(Code::InvalidName, what).at(name))
 }
 
-/// Whether an earlier attempt added the replacement to the desired state, and it has not joined yet.
+/// Whether volumes may have kept an earlier replacement of the node from completing.
+fn may_have_volumes(shared: &Shared, record: &ClusterRecord, node: &str) -> bool {
+    let report = shared.agents.get(node).and_then(|agent| agent.report);
+    let disk = report.as_ref().and_then(|report| report.volumes.as_ref());
+    match disk.filter(|disk| disk.known) {
+        Some(disk) => !disk.directories.is_empty() || !disk.paths.is_empty(),
+        None => record.spec.local_volumes.is_some(),
+    }
+}
+
+/// Whether an earlier attempt added the replacement to the desired state, and it has yet to join or to get the volumes.
 fn is_already_pending(
     shared: &Shared,
     updated: &ClusterRecord,
@@ -174,9 +184,10 @@ fn is_already_pending(
     };
     let (new, old) = (&known.config, &old.config);
     let roles = |it: &NodeConfig| (it.member, it.worker, it.load_balancer, it.etcd);
-    let joined = has_joined(shared, updated, &new.name);
+    let is_done =
+        has_joined(shared, updated, &new.name) && !may_have_volumes(shared, updated, &old.name);
     let moved = !request.address.is_empty() && request.address != new.address;
-    if joined || moved || roles(new) != roles(old) {
+    if is_done || moved || roles(new) != roles(old) {
         return Err(Problem::new(
             Code::InvalidName,
             format!("{} is already in the cluster", new.name),

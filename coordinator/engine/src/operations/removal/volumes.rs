@@ -5,7 +5,7 @@ use crate::observe::{Observation, View};
 use crate::operations::pinned;
 use crate::shared::Shared;
 use quorate_planner::health::volumes::{Data, data};
-use quorate_planner::model::{Claim, ClaimPhase, Inputs, Removal, StepKind};
+use quorate_planner::model::{Claim, ClaimPhase, Inputs, Removal, StepKind, VolumeSource};
 use quorate_planner::safety::volumes::{carried, only_copies, successor};
 use quorate_proto::v1::{Code, Problem};
 use quorate_state::ClusterRecord;
@@ -85,6 +85,14 @@ pub fn warnings(
         warnings.push(format!(
             "the data of {} stays on the disk of {node}, and its pods cannot start until you restore it, accept an empty volume or delete the claim",
             names(&used)
+        ));
+    }
+    let of_others = used.iter().filter(|it| it.source == VolumeSource::Path);
+    let of_others = Vec::from_iter(of_others.copied());
+    if !of_others.is_empty() {
+        warnings.push(format!(
+            "on a new machine named {node}, the pods of {} can start with empty directories; restore their data before they are used",
+            names(&of_others)
         ));
     }
     if !released.is_empty() {

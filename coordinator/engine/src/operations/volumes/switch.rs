@@ -157,7 +157,8 @@ fn choose<'a>(
 }
 
 fn ensure_missing(cx: Inputs<'_>, claim: &Claim) -> Result<(), Problem> {
-    match data(cx, claim) == Data::Missing {
+    let is_dead = |node| cx.facts.out_of_service.contains_key(node);
+    match data(cx, claim) == Data::Missing || claim.node.as_ref().is_some_and(is_dead) {
         true => Ok(()),
         false => Err(refused(&claim.name, "its data is not known to be missing")
             .next("quorate volume list; to empty a volume that has data, delete its claim")),
@@ -189,17 +190,18 @@ fn ensure_stoppable(cx: Inputs<'_>, claim: &Claim) -> Result<(), Problem> {
             && !has_left(cx, node)
             && !cx.facts.out_of_service.contains_key(*node)
     };
-    match claim.node.as_ref().filter(may_run_unseen) {
-        None => Ok(()),
-        Some(node) => Err(refused(
-            &claim.name,
-            format!("{node} cannot be reached, and its pods may still run"),
-        )
-        .next(format!(
-            "if it will not come back: quorate node remove {node} --dead --lose-volume {}",
+    let Some(node) = claim.node.as_ref().filter(may_run_unseen) else {
+        return Ok(());
+    };
+    let command = match cx.desired.node(node) {
+        Some(_) => format!(
+            "quorate node remove {node} --dead --lose-volume {}",
             claim.name
-        ))),
-    }
+        ),
+        None => format!("kubectl delete node {node}"),
+    };
+    let what = format!("{node} cannot be reached, and its pods may still run");
+    Err(refused(&claim.name, what).next(format!("if it will not come back: {command}")))
 }
 
 /// The claim's own node, or else the worker with the fewest other volumes, so that the replicas of a database stay apart.

@@ -3,7 +3,7 @@
 use crate::commands::archives::{self, VolumeImport};
 use crate::connect::{Api, Client};
 use crate::failure::Outcome;
-use crate::render::volumes::explained;
+use crate::render::volumes::{explained, partly_consistent};
 use quorate_proto::v1::{ListVolumesRequest, VolumeLine, VolumeState};
 use quorate_setup::backup::blocking;
 use quorate_setup::backup::source::Source;
@@ -68,6 +68,8 @@ impl Volumes {
             format!("{claim} returns to its state at {time} ({size}, on {node}){misfit}")
         };
         let mut warnings = Vec::from_iter(self.placed().map(describe));
+        let backups = self.placed().map(|(stored, _)| stored.backup);
+        warnings.extend(backups.filter_map(partly_consistent));
         let has_data = |uid: &str| self.placed().any(|(stored, _)| stored.claim_uid == uid);
         let lacking = entry
             .claims
@@ -205,7 +207,7 @@ mod tests {
 
     #[test]
     fn the_volumes_of_different_machines_stay_apart() {
-        let text = "name: a\nversion: v1.33.4\nnodes:\n- {name: cp, roles: control-plane}\n- {name: w1, roles: worker}\n- {name: x, roles: worker}\n- {name: y, roles: worker}";
+        let text = "name: a\ndistribution: kubeadm\nversion: v1.33.4\nnodes:\n- {name: cp, roles: control-plane}\n- {name: w1, roles: worker}\n- {name: x, roles: worker}\n- {name: y, roles: worker}";
         let file = quorate_spec::file::parse(text).expect("a cluster file");
         let nodes = successors(["w2", "w1", "w3", "w2"].into_iter(), &file);
         let pairs = Vec::from_iter(nodes.iter().map(|(old, new)| format!("{old}>{new}")));
