@@ -53,7 +53,7 @@ fn one_field_gives_the_class(fleet: &Fleet) -> Result<()> {
     fleet.add_artifacts(&kit::busybox_image()?)?;
     let text = fleet
         .applied()?
-        .replace("{name: w1,", "{name: w1, labels: {database: 'yes'},");
+        .replacen("labels: {", "labels: {database: 'yes', ", 1);
     fleet.apply(&text, FORM)?;
     kubernetes::apply(
         n1,

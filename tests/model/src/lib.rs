@@ -5,6 +5,7 @@
 //! time passes and faults occur between them.
 
 mod adoption;
+mod disk;
 mod effects;
 pub mod etcd;
 mod execution;

@@ -3,9 +3,9 @@
 mod effects;
 mod report;
 
+use crate::disk::Disk;
 use crate::keys::{Keys, Rings};
 use crate::kubeadm::Kubeadm;
-use crate::volumes::Disk;
 use crate::wear::Wear;
 use quorate_proto::v1::{ConfigureLoadBalancer, LoadBalancerView, Markers, SnapshotInfo};
 use std::collections::{BTreeMap, BTreeSet};

@@ -9,20 +9,12 @@ mod objects;
 mod pods;
 mod snapshots;
 
-pub use disk::{Directory, Disk, DiskEffect};
+pub use crate::disk::{Content, Directory};
+pub use disk::DiskEffect;
 pub use ledger::Ledger;
 pub use objects::{ClaimEffect, ClaimObject, Objects, Volume, Workload};
 
 use std::collections::BTreeMap;
-
-/// The data in a directory.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Content {
-    /// The ID of the last write, which no other write has. An empty directory has 0.
-    pub write: u64,
-    /// A part is missing, or is of another instant than the rest.
-    pub is_partial: bool,
-}
 
 /// What is in neither the API nor a node.
 #[derive(Default)]

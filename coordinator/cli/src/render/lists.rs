@@ -123,7 +123,7 @@ impl Show for VerifySnapshotResponse {
                 text += "It suffices to rebuild the cluster.\n";
             }
             if self.decryption.is_some() {
-                text += "It has no data of volumes, and only those images of charts and applications that are among the artifacts.\n";
+                text += "It has only those images of charts and applications that are among the artifacts.\n";
             }
         }
         text

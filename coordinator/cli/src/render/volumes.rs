@@ -26,6 +26,7 @@ impl Show for ListVolumesResponse {
             .volumes
             .windows(2)
             .any(|pair| pair[0].cluster != pair[1].cluster);
+        let has_kept = self.volumes.iter().any(|it| it.kept_until_unix_ms != 0);
         let unless_zero = |value: i64, show: &dyn Fn(i64) -> String| {
             if value == 0 {
                 String::new()
@@ -33,14 +34,11 @@ impl Show for ListVolumesResponse {
                 show(value)
             }
         };
-        let table = Table::of(&self.volumes)
-            .optional("CLUSTER", |line| {
-                if has_several {
-                    line.cluster.as_str()
-                } else {
-                    ""
-                }
-            })
+        let mut table = Table::of(&self.volumes);
+        if has_several {
+            table = table.column("CLUSTER", |line| &line.cluster);
+        }
+        table = table
             .column("CLAIM", |line| &line.claim)
             .column("STATE", |line| Cell::state(&line.state))
             .column("NODE", |line| &line.node)
@@ -58,10 +56,13 @@ impl Show for ListVolumesResponse {
                     .as_ref()
                     .map(|it| style.when(it.taken_unix_ms))
                     .unwrap_or_default()
-            })
-            .optional("KEPT UNTIL", |line| {
+            });
+        if has_kept {
+            table = table.column("KEPT UNTIL", |line| {
                 unless_zero(line.kept_until_unix_ms, &rfc3339)
-            })
+            });
+        }
+        let table = table
             .wide("CLASS", |line| &line.storage_class)
             .wide("WORKLOADS", |line| line.workloads.join(", "))
             .wide("LOCAL COPIES", |line| {

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::Fleet;
 use quorate_tests::product::kubernetes::field;
+use quorate_tests::product::writer::Writer;
 use std::fs;
 use std::time::{Duration, Instant};
 
@@ -37,8 +38,9 @@ fn orders(host: &Host, text: &str) -> Vec<String> {
         .flatten()
         .flatten()
         .map(|file| file.path());
-    let has_text =
-        |path: &std::path::PathBuf| fs::read_to_string(path).is_ok_and(|it| it.replace([' ', '\n'], "").contains(text));
+    let has_text = |path: &std::path::PathBuf| {
+        fs::read_to_string(path).is_ok_and(|it| it.replace([' ', '\n'], "").contains(text))
+    };
     paths
         .filter(has_text)
         .map(|path| path.display().to_string())
@@ -86,16 +88,7 @@ pub fn in_a_backup(fleet: &Fleet) -> Result<()> {
         }
     }
 
-    let is_frozen = "grep -qsx FROZEN /sys/fs/cgroup/freezer/kubepods*/*/*/*/freezer.state";
-    let script = format!(
-        "until {is_frozen}; do :; done; pkill -KILL -f '^/usr/bin/quorate-agent (run|execute)'"
-    );
-    let mut killer = host.spawn(["sh", "-c", &script])?;
-    site::soon_says(fleet, "volume list", 0, &[])?;
-    says(fleet, &backup, 1, &["has failed"])?;
-    killer.wait(SOON)?;
-    writer.await_write(Duration::from_secs(15))?;
-
+    the_agent_stays_dead_in_the_pause(fleet, host, &writer)?;
     says(fleet, &backup, 0, &[DATA])?;
     eventually(SOON, "the copies to be deleted", || {
         let left = site::directories(host)?;
@@ -108,6 +101,22 @@ pub fn in_a_backup(fleet: &Fleet) -> Result<()> {
     );
     ensure!(container()? == before, "the database has restarted");
     ensure_intact(fleet, &writer.rows())
+}
+
+fn the_agent_stays_dead_in_the_pause(fleet: &Fleet, host: &Host, writer: &Writer) -> Result<()> {
+    let script =
+        "until grep -qsx FROZEN /sys/fs/cgroup/freezer/kubepods*/*/*/*/freezer.state; do :; done
+        pkill -KILL -f '^/usr/bin/quorate-agent (run|execute)'; systemctl stop quorate-agent";
+    let mut killer = host.spawn(["sh", "-c", script])?;
+    site::soon_says(fleet, "volume list", 0, &[])?;
+    let mut backup = fleet
+        .coordinator
+        .spawn(["quorate", "volume", "backup", DATA])?;
+    killer.wait(SOON)?;
+    let resumed = writer.await_write(Duration::from_secs(15));
+    sh(host, "systemctl start quorate-agent")?;
+    backup.wait(FORM)?;
+    resumed
 }
 
 /// The database has the data of the backup or its newer data, and never a part of either.

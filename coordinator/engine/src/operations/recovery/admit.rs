@@ -268,6 +268,9 @@ fn snapshot_warnings(survey: &Survey<'_>, snapshot: &SnapshotInfo) -> Vec<String
             0 => "fencing is off, so a stateful pod that has moved since the snapshot can run on two nodes for a while: stop such pods first",
             _ => "the pods that must not run twice are frozen until the restored API serves, and killed if the snapshot does not have them",
         }.to_owned());
+        if survey.record.spec.local_volumes.is_some() {
+            warnings.push("a volume that was created, moved or restored since the snapshot returns to its earlier directory or to none; the newer data stays on its node, and quorate volume list names it".to_owned());
+        }
         warnings.push("if the endpoint or loadBalancer.nodeLocal has changed since the snapshot, run quorate endpoint repair afterwards".to_owned());
     }
     warnings
