@@ -258,7 +258,12 @@ fn the_machine_is_replaced(fleet: &mut Fleet) -> Result<()> {
 fn the_machine_is_lost(fleet: &Fleet) -> Result<()> {
     let rows = site::back_up_under_writes(fleet)?;
     fleet.node("w3")?.power_cut()?;
-    soon_says(fleet, "node remove w3 --dead --dry-run", 5, &["only copy"])?;
+    soon_says(
+        fleet,
+        "node remove w3 --dead --dry-run",
+        5,
+        &["only copy", "1 error"],
+    )?;
     says(
         fleet,
         &format!("node remove w3 --dead --lose-volume {DATA} --yes"),
