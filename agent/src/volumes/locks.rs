@@ -1,7 +1,9 @@
 //! Locks on files and directories. The kernel releases them when their process ends, so they also tell whether it lives.
 
 use super::failure::{Limit, Result};
-use std::fs::{File, TryLockError};
+use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
+use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -14,14 +16,14 @@ pub struct Lock(File);
 impl Drop for Lock {
     /// A child process shares the descriptor until it has started its program, so closing it may not be enough.
     fn drop(&mut self) {
-        let _ = self.0.unlock();
+        let _ = flock(&self.0, FlockOperation::Unlock);
     }
 }
 
 /// Waits for the lock of something that exists.
 pub fn take(path: &Path, limit: &Limit) -> Result<Lock> {
     let file = File::open(path)?;
-    while !succeeded(file.try_lock())? {
+    while !try_lock(&file, FlockOperation::NonBlockingLockExclusive)? {
         limit.check()?;
         std::thread::sleep(POLL);
     }
@@ -34,13 +36,13 @@ pub fn is_held(path: &Path) -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         opened => Lock(opened?),
     };
-    Ok(!succeeded(probe.0.try_lock_shared())?)
+    Ok(!try_lock(&probe.0, FlockOperation::NonBlockingLockShared)?)
 }
 
-fn succeeded(attempt: std::result::Result<(), TryLockError>) -> io::Result<bool> {
-    match attempt {
+fn try_lock(file: &File, operation: FlockOperation) -> io::Result<bool> {
+    match flock(file, operation) {
         Ok(()) => Ok(true),
-        Err(TryLockError::WouldBlock) => Ok(false),
-        Err(TryLockError::Error(error)) => Err(error),
+        Err(Errno::WOULDBLOCK) => Ok(false),
+        Err(error) => Err(error.into()),
     }
 }
