@@ -90,7 +90,7 @@ fn undoes_a_migration(customer: &Customer) -> Result<()> {
 
 fn replaces_a_machine(customer: &Customer) -> Result<()> {
     let (n1, writer) = (customer.host("n1")?, start_writer(customer)?);
-    let line = sh(&n1, "quorate token create")?;
+    let line = sh(&n1, "quorate token create --install")?;
     sh(&customer.lab().host("n4")?, enrolling(&line)?)?;
     let replaced = customer.types("n1", "quorate node replace n3 n4 --yes --progress plain")?;
     ensure_says(&replaced, 0, &["moves to n4"])?;
