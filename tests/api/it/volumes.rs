@@ -86,6 +86,10 @@ fn await_phase(cluster: &Cluster, name: &str, phase: &str) -> Result<()> {
     wait_until(phase, || Ok(claims.get(name)?["status"]["phase"] == phase))
 }
 
+fn has_placeholder(cluster: &Cluster, volume: &str) -> Result<bool> {
+    Ok(cluster.api.all(VOLUMES).get(volume)?["spec"]["local"]["path"] == "/nonexistent")
+}
+
 /// It has the name of its claim.
 fn user_of(name: &str) -> Value {
     let mut user = deployment(name, Behavior::Serves);
@@ -379,7 +383,7 @@ fn a_chart_leaves_its_own_volume_held_and_then_where_it_was_restored() -> Result
         send(&cluster, HOLD, &wait_for("the volume", data)?)?;
         let problem = cluster.agent.fail(release.order(&new)?)?;
         assert_eq!(problem.code, Code::VolumeMissing, "{problem}");
-        assert!(!cluster.api.all(VOLUMES).has(name)?);
+        assert!(has_placeholder(&cluster, name)?);
 
         let held = wait_for("the hold", data)?;
         let path = format!("{ROOT}/{}.{LATER}", held.uid);
@@ -452,7 +456,13 @@ fn a_restored_cluster_holds_its_local_volumes_and_applies_its_addons_without_the
     };
     apply(&objects)?;
     assert_eq!(running_pod(&cluster, "db")?, None);
-    assert!(!cluster.api.all(VOLUMES).has("db")?);
+
+    // As Argo CD would, which knows nothing of the hold.
+    let volumes = cluster.api.all(VOLUMES);
+    assert!(volumes.create(&objects[0]).is_err());
+    assert!(volumes.patch("db", &objects[0]).is_err());
+    assert!(has_placeholder(&cluster, "db")?);
+    assert!(listed(&cluster, "db")?.hold.is_some_and(|it| it.stopped));
 
     let held = listed(&cluster, "db")?;
     let path = format!("{ROOT}/{}.{LATER}", held.uid);

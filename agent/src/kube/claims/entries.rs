@@ -1,6 +1,6 @@
 //! Pairs claims with their volumes and holds. Pure.
 
-use super::holds::Record;
+use super::holds::{Record, is_placeholder};
 use super::objects::{self, NODE};
 use crate::kube::types::{
     PersistentVolume, ReclaimPolicy, StorageClass, StoragePhase, VolumeClaim,
@@ -33,7 +33,7 @@ impl Objects {
                 .get(name)
                 .is_some_and(|live| hold.has_ended_with(live))
             {
-                let has_volume = volumes.remove(name).is_some();
+                let has_volume = volumes.remove(name).is_some_and(|it| !is_placeholder(it));
                 entries.push(self.held(hold, unpaired.remove(uid), has_volume));
             }
         }
@@ -63,7 +63,7 @@ impl Objects {
             hold: Some(Hold {
                 id: hold.id.clone(),
                 after_restore: hold.after_restore,
-                // Something else may have created the volume again.
+                // Something else may have replaced the placeholder.
                 stopped: hold.stopped && !has_volume,
             }),
             ..self.of_volume(&hold.volume, claim, phase)

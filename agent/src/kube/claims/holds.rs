@@ -1,7 +1,7 @@
 //! The record of a hold: a ConfigMap with the volume of a claim. It is in kube-system, because whoever can write it chooses a path on
-//! a node.
+//! a node. A placeholder has the volume's name meanwhile, so that no other controller can create the volume again.
 
-use super::objects::volume_path;
+use super::objects::{VOLUMES, volume_path};
 use crate::json::Verbatim;
 use crate::kube::api::{Api, conflict, percent_encode};
 use crate::kube::types::{ConfigMap, Metadata, PersistentVolume};
@@ -76,6 +76,31 @@ impl Record {
         latest.is_some() && latest != earlier
     }
 
+    /// No pod can mount it, because it belongs to another claim, which does not exist, and fits no node.
+    pub fn placeholder(&self) -> Value {
+        let mut metadata = Metadata::own(&self.volume.metadata.name);
+        metadata["labels"][LABEL] = json!("true");
+        let no_node = json!({"key": LABEL, "operator": "Exists"});
+        let spec = json!({
+            "claimRef": {"namespace": "kube-system", "name": name(&self.claim().uid)},
+            "persistentVolumeReclaimPolicy": "Retain",
+            "capacity": {"storage": self.volume.spec.capacity.text("storage")},
+            "accessModes": ["ReadWriteOnce"],
+            "local": {"path": "/nonexistent"},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [no_node]}]}},
+        });
+        json!({"metadata": metadata, "spec": spec})
+    }
+
+    /// Does nothing if a volume has the name. Returns false if the record is gone: the name may then be free because of a later hold.
+    pub async fn create_volume(&self, api: &mut Api, volume: &Value) -> Result<bool, Problem> {
+        let current = of_claim(api, &self.claim().uid).await?;
+        if current.is_none_or(|current| current.id != self.id) {
+            return Ok(false);
+        }
+        api.create(VOLUMES, volume).await.map(|_| true)
+    }
+
     /// Does nothing if the record is gone.
     pub async fn set(&self, api: &mut Api, flag: Flag) -> Result<(), Problem> {
         let patch = |live: &ConfigMap| {
@@ -91,6 +116,10 @@ impl Record {
         let path = path(&self.claim().uid);
         api.delete_with_options(&path, &options).await.map(drop)
     }
+}
+
+pub fn is_placeholder(volume: &PersistentVolume) -> bool {
+    volume.metadata.labels.get(LABEL).is_some()
 }
 
 fn name(claim_uid: &str) -> String {

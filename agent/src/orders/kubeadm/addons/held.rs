@@ -138,8 +138,7 @@ async fn awaited_claims(api: &mut Api) -> Result<Vec<Metadata>, Problem> {
         .collect())
 }
 
-/// Leaves out the volumes that are held, which would give their claims back without data, and those that quorate has pointed at another
-/// directory, which the API server would refuse to change.
+/// Leaves out the volumes that are held or that quorate has pointed at another directory. The API server would refuse to change them.
 pub async fn without_managed_volumes(
     api: &mut Api,
     manifests: &[Manifest],
@@ -187,7 +186,7 @@ pub async fn ensure_none_among(api: &mut Api, objects: &[Value]) -> Result<(), P
     let what = format!("the chart cannot change while the claim {claim} waits for its data");
     Err(Problem::new(Code::VolumeMissing, what)
         .at(claim)
-        .because("Helm would create the chart's volume again, and pods would start without the data")
+        .because("the chart defines the claim's volume, which is set aside so that no pod starts without the data")
         .next("quorate volume list says how to restore the data or accept an empty volume; then try again"))
 }
 

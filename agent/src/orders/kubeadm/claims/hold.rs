@@ -1,4 +1,4 @@
-//! Keeps every pod off a claim by setting its volume aside. The scheduler places no pod on a claim whose volume is missing, and the
+//! Keeps every pod off a claim by putting a placeholder in the place of its volume. The scheduler places no pod on such a claim, and the
 //! kubelet, which asks the API server for the volume, starts none.
 
 use super::problems::Problems;
@@ -6,7 +6,7 @@ use super::users;
 use crate::context::Context;
 use crate::json::Verbatim;
 use crate::kube::api::{ATTEMPTS, Api, conflict};
-use crate::kube::claims::holds::{self, Flag, Record};
+use crate::kube::claims::holds::{self, Flag, Record, is_placeholder};
 use crate::kube::claims::objects;
 use crate::kube::types::{PersistentVolume, VolumeClaim};
 use quorate_proto::v1::{Claim, Code, Problem};
@@ -60,12 +60,12 @@ async fn target(api: &mut Api, item: &Claim) -> Result<Option<Target>, Problem> 
     Ok(Some(Target::Unheld(volume)))
 }
 
-/// Removes all the volumes first, so that a pod with several of them is stopped once.
+/// Sets all the volumes aside first, so that a pod with several of them is stopped once.
 pub async fn finish(context: &Context, api: &mut Api, records: &[Record]) -> Result<(), Problem> {
     let mut problems = Problems::default();
     let mut held = Vec::new();
     for record in records {
-        if problems.note(remove_volume(api, record).await) == Some(true) {
+        if problems.note(set_aside(api, record).await) == Some(true) {
             held.push(record);
         }
     }
@@ -85,8 +85,27 @@ pub async fn finish(context: &Context, api: &mut Api, records: &[Record]) -> Res
     problems.first()
 }
 
-/// Returns false if the hold has ended meanwhile.
-pub async fn remove_volume(api: &mut Api, record: &Record) -> Result<bool, Problem> {
+/// Replaces the volume with the placeholder. Returns false if the hold has ended meanwhile.
+pub async fn set_aside(api: &mut Api, record: &Record) -> Result<bool, Problem> {
+    let path = record.volume_path();
+    for _ in 0..ATTEMPTS {
+        let live: PersistentVolume = api.get_or_empty(&path).await?;
+        if is_placeholder(&live) && !live.metadata.is_terminating() {
+            return Ok(true);
+        }
+        if !replace_volume(api, record, &record.placeholder()).await? {
+            return Ok(false);
+        }
+    }
+    Err(conflict(&path))
+}
+
+/// Something else may take the name in between, so the caller checks the result. Returns false if the hold has ended meanwhile.
+pub async fn replace_volume(api: &mut Api, record: &Record, new: &Value) -> Result<bool, Problem> {
+    Ok(remove_volume(api, record).await? && record.create_volume(api, new).await?)
+}
+
+async fn remove_volume(api: &mut Api, record: &Record) -> Result<bool, Problem> {
     let path = record.volume_path();
     for _ in 0..MAX_WRITES {
         let Some(object) = api.get::<Value>(&path).await? else {

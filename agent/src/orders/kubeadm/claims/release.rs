@@ -5,8 +5,8 @@ use super::own_volume::OwnVolume;
 use super::problems::Problems;
 use crate::context::{Context, malformed};
 use crate::kube::api::{ATTEMPTS, Api, conflict};
-use crate::kube::claims::holds::{self, RELEASED_FROM, Record};
-use crate::kube::claims::objects::{self, VOLUMES};
+use crate::kube::claims::holds::{self, RELEASED_FROM, Record, is_placeholder};
+use crate::kube::claims::objects;
 use crate::kube::types::{PersistentVolume, StoragePhase, VolumeClaim};
 use quorate_proto::v1::{Claim, Problem};
 use serde_json::{Value, json};
@@ -79,10 +79,7 @@ async fn put_back(api: &mut Api, record: &Record) -> Result<(), Problem> {
     for _ in 0..ATTEMPTS {
         match api.get::<PersistentVolume>(&path).await? {
             Some(live) if record.has_ended_with(&live) => return record.delete(api).await,
-            Some(live) if live.metadata.is_terminating() => {
-                hold::remove_volume(api, record).await?;
-            }
-            Some(live) => {
+            Some(live) if !is_placeholder(&live) && !live.metadata.is_terminating() => {
                 let mut patch = json!({"metadata": {"annotations": {RELEASED_FROM: record.id}}});
                 // A volume that something else has created keeps its own policy.
                 if live.metadata.uid == record.volume.metadata.uid {
@@ -91,10 +88,10 @@ async fn put_back(api: &mut Api, record: &Record) -> Result<(), Problem> {
                 api.merge(&path, &live.metadata.unless_changed(patch))
                     .await?;
             }
-            None => {
+            Some(_) | None => {
                 let metadata = GIVEN_METADATA.map(|key| (key, saved["metadata"][key].clone()));
                 let volume = json!({"metadata": Value::from_iter(metadata), "spec": saved["spec"]});
-                create(api, record, volume).await?;
+                return end_with(api, record, volume).await;
             }
         }
     }
@@ -135,22 +132,18 @@ async fn point_at(api: &mut Api, record: &Record, item: &Claim) -> Result<(), Pr
     for (key, value) in annotations.filter(|(key, _)| key.contains("helm.sh/")) {
         object["metadata"]["annotations"][key] = json!(value);
     }
-    create(api, record, object).await?;
-    let live: PersistentVolume = api.get_or_empty(&record.volume_path()).await?;
-    match record.has_ended_with(&live) {
-        true => record.delete(api).await,
-        false => Err(conflict(&record.volume_path())),
-    }
+    end_with(api, record, object).await
 }
 
-/// Does nothing if the volume exists, or if the record is gone: the volume may then be missing because of a later hold.
-async fn create(api: &mut Api, record: &Record, mut volume: Value) -> Result<(), Problem> {
-    let current = holds::of_claim(api, &record.claim().uid).await?;
-    if current.is_some_and(|current| current.id == record.id) {
-        volume["metadata"]["annotations"][RELEASED_FROM] = json!(record.id);
-        api.create(VOLUMES, &volume).await?;
+/// Gives the name to this volume, and deletes the record. Does nothing if another delivery of the order has ended the hold.
+async fn end_with(api: &mut Api, record: &Record, mut volume: Value) -> Result<(), Problem> {
+    volume["metadata"]["annotations"][RELEASED_FROM] = json!(record.id);
+    for _ in 0..ATTEMPTS {
+        if !hold::replace_volume(api, record, &volume).await? {
+            return record.delete(api).await;
+        }
     }
-    Ok(())
+    Err(conflict(&record.volume_path()))
 }
 
 /// A new volume does not make the controller manager look at a Lost claim, and a change of the claim does. The claim's new phase then

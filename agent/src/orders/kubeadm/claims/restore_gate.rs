@@ -69,7 +69,7 @@ async fn hold_all(api: &mut Api) -> Result<usize, Problem> {
         for flag in FLAGS {
             record.set(api, flag).await?;
         }
-        hold::remove_volume(api, record).await?;
+        hold::set_aside(api, record).await?;
     }
     Ok(records.len())
 }

@@ -2,10 +2,10 @@
 
 use crate::context::Context;
 use crate::kube::api::Api;
-use crate::kube::claims::holds::Record;
+use crate::kube::claims::holds::{Record, is_placeholder};
 use crate::kube::claims::objects;
 use crate::kube::objects::pods::is_force_deleted;
-use crate::kube::types::{Metadata, Object, Pod};
+use crate::kube::types::{Metadata, Object, PersistentVolume, Pod};
 use quorate_proto::v1::{Code, Problem};
 use serde_json::json;
 use std::time::Duration;
@@ -49,7 +49,7 @@ pub async fn ensure_replaceable(api: &mut Api, claim: &Metadata) -> Result<(), P
         )))
 }
 
-/// Deletes the pods of a claim whose volume is gone, and returns them. A pod that gets a node later cannot mount the claim.
+/// Deletes the pods of a claim whose volume is set aside, and returns them. A pod that gets a node later cannot mount the claim.
 ///
 /// An eviction could be refused for ever, because no replacement becomes ready during the hold.
 pub async fn stop(context: &Context, api: &mut Api, record: &Record) -> Result<Vec<Pod>, Problem> {
@@ -62,7 +62,8 @@ pub async fn stop(context: &Context, api: &mut Api, record: &Record) -> Result<V
     let live: Object = api
         .get_or_empty(&objects::claim_path(&claim.qualified_name()))
         .await?;
-    if live.metadata.uid != claim.uid || api.exists(&record.volume_path()).await? {
+    let volume = api.get::<PersistentVolume>(&record.volume_path()).await?;
+    if live.metadata.uid != claim.uid || volume.is_some_and(|it| !is_placeholder(&it)) {
         return Ok(Vec::new());
     }
     for pod in pods.iter().filter(|pod| !pod.metadata.is_terminating()) {
