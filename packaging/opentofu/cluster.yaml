@@ -19,6 +19,8 @@ kubernetes:
       sha256: e875824be2f552b45711dbda91af81b17eb961d00025d914d9fef18fad8f09c0
 deadNodes:
   policy: fence
+storage:
+  local: {}
 security:
   profile: default
   podSecurity: baseline
