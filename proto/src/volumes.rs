@@ -53,6 +53,13 @@ impl std::fmt::Display for DirectoryPath<'_> {
     }
 }
 
+/// The warning for a copy with the consistency `command`.
+pub fn partly_consistent(claim: &str) -> String {
+    format!(
+        "{claim} was copied while its pod ran, so only what its backup command has written is consistent; load that afterwards"
+    )
+}
+
 fn is_ulid(text: &str) -> bool {
     Ulid::from_string(text).is_ok()
 }

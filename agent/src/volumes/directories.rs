@@ -45,6 +45,12 @@ impl Record {
     fn state(&self) -> DirectoryState {
         DirectoryState::from_str_name(&self.state).unwrap_or_default()
     }
+
+    fn consistency(&self) -> Consistency {
+        let name = self.consistency.as_deref();
+        name.and_then(Consistency::from_str_name)
+            .unwrap_or_default()
+    }
 }
 
 /// The place of a directory, which may not exist.
@@ -105,10 +111,8 @@ impl Directory {
     /// How a whole copy was made.
     pub fn copied(&self) -> Result<Copied> {
         let record = self.record()?.unwrap_or_default();
-        let consistency = record.consistency.as_deref();
-        let consistency = consistency.and_then(Consistency::from_str_name);
         Ok(Copied {
-            consistency: consistency.unwrap_or_default().into(),
+            consistency: record.consistency().into(),
             paused_ms: record.paused_ms.unwrap_or_default(),
         })
     }
@@ -235,6 +239,7 @@ impl Directory {
         };
         Ok(Some(VolumeDirectory {
             path: self.name.clone(),
+            consistency: record.consistency().into(),
             claim: record.claim,
             claim_uid: record.claim_uid,
             state: state.into(),

@@ -28,7 +28,7 @@ pub fn directory(id: Option<u8>, state: DirectoryState) -> VolumeDirectory {
         claim_uid: UID.to_owned(),
         state: state.into(),
         since_unix_ms: 1,
-        used_bytes: None,
+        ..VolumeDirectory::default()
     }
 }
 

@@ -6,6 +6,7 @@ use quorate_proto::v1::{
     BackUpVolumesResponse, ListVolumesResponse, PlanSwitchResponse, Problem, VolumeBackup,
     VolumeLine,
 };
+use quorate_proto::volumes;
 use quorate_setup::backup::volumes::BY_COMMAND;
 use quorate_text::units::{bytes, rfc3339};
 use quorate_text::{Cell, Style, Table, clean, one_line};
@@ -99,12 +100,7 @@ pub fn explained(problems: &[Problem]) -> String {
 
 /// The warning for a restore of this backup, if it needs one.
 pub fn partly_consistent(backup: &VolumeBackup) -> Option<String> {
-    (backup.consistency == BY_COMMAND).then(|| {
-        format!(
-            "{} was copied while its pod ran, so only what its backup command has written is consistent; load that afterwards",
-            backup.claim
-        )
-    })
+    (backup.consistency == BY_COMMAND).then(|| volumes::partly_consistent(&backup.claim))
 }
 
 fn below(problems: &[Problem]) -> String {

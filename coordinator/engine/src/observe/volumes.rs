@@ -157,6 +157,7 @@ fn directory_of(directory: &v1::VolumeDirectory) -> Option<Directory> {
         state,
         since: Time(directory.since_unix_ms.unsigned_abs()),
         used_bytes: directory.used_bytes,
+        is_unpaused_copy: directory.consistency() == v1::Consistency::Command,
     })
 }
 

@@ -26,7 +26,7 @@ async fn a_restore_replaces_only_a_cluster_that_is_lost() {
             cluster_id: cluster_id.into(),
             snapshot: SNAPSHOT.into(),
             key_rotation: PAUSED.into(),
-            flag_files: false,
+            ..Restore::default()
         }),
         ..plan_request(file_of(NEW))
     };

@@ -53,7 +53,7 @@ fn after_restore(cx: Inputs<'_>, claim: &Claim) -> Data {
     let nodes = Vec::from_iter(cx.desired.workload_nodes().map(|node| &node.name));
     let may_report =
         |node: &&NodeName| cx.facts.node(node).enrolled && !volumes.unable.contains(*node);
-    // If something else has created the volume again, a pod may have filled the path since.
+    // If something else has replaced the placeholder, a pod may have filled the path since.
     let is_untouched = claim.hold.as_ref().is_some_and(|hold| hold.stopped);
     let contents = |node: &NodeName| {
         let path = claim.path.clone().filter(|_| is_untouched)?;

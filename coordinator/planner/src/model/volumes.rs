@@ -126,6 +126,8 @@ pub struct Directory {
     pub state: DirectoryState,
     pub since: Time,
     pub used_bytes: Option<u64>,
+    /// Its pod ran while it was copied, so only what the pod's own command has written is consistent.
+    pub is_unpaused_copy: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -277,6 +279,7 @@ impl DesiredVolumes {
             state,
             since,
             used_bytes: None,
+            is_unpaused_copy: false,
         }
     }
 }

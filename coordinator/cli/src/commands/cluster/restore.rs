@@ -123,11 +123,13 @@ pub async fn restore(
         secrets::ensure_readable(&contents, &lost, &file, &request.attachments).map_err(refused)?;
     apply::download_addons(api, &mut request).await?;
     let snapshot = &source.entry.snapshot;
+    let volumes = Volumes::read(&source, &file).await?;
     request.restore = Some(Restore {
         cluster_id: source.entry.cluster_id.clone(),
         snapshot: snapshot.id.clone(),
         flag_files: !contents.flag_files.is_empty(),
         key_rotation: stored.key_rotation,
+        local_claims: volumes.are_known_to_exist(),
     });
 
     let mut plan = api.long(Client::plan, request.clone()).await?;
@@ -145,7 +147,6 @@ pub async fn restore(
         &file,
         &texts(&request, &contents, addons),
     ));
-    let volumes = Volumes::read(&source, &file).await?;
     plan.warnings.extend(volumes.warnings());
     change.present_plan(&plan, &plan.refusals)?;
     let state = format!(

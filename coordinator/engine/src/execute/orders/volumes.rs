@@ -134,5 +134,6 @@ pub fn directory(directory: &Directory) -> v1::VolumeDirectory {
         state: state.into(),
         since_unix_ms: i64::try_from(directory.since.0).unwrap_or(i64::MAX),
         used_bytes: directory.used_bytes,
+        ..v1::VolumeDirectory::default()
     }
 }

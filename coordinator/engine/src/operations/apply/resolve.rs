@@ -140,7 +140,7 @@ pub fn evaluate(
     let mut record = match (existing.clone(), restores) {
         (_, Some(it)) => {
             refusals.extend(restore::refusals(shared, it, &spec, lost.as_ref()));
-            warnings.extend(restore::warnings(it, &spec, lost.as_ref()));
+            warnings.extend(restore::warnings(shared, it, &spec, lost.as_ref()));
             restore::record(shared, it, spec, lost.as_ref())
         }
         (Some(old), None) => ClusterRecord {

@@ -103,7 +103,7 @@ pub fn refusals(
                     .next("run the command again"),
             );
         } else if !agent.can(Capability::Backups)
-            || (spec.has_kubernetes() && agent.report.iter().any(|it| it.volumes.is_none()))
+            || (restore.local_claims && predates_volumes(&agent))
             || (restore.flag_files && !agent.can(Capability::FlagFiles))
         {
             let problem = Problem::new(
@@ -114,6 +114,27 @@ pub fn refusals(
         }
     }
     refusals
+}
+
+fn predates_volumes(agent: &AgentState) -> bool {
+    agent.report.iter().any(|report| report.volumes.is_none())
+}
+
+/// Such agents restore a cluster as they always have, which is right unless the backup has claims that it does not list.
+fn old_agents_warning(shared: &Shared, spec: &Spec) -> Option<String> {
+    let mut names = Vec::from_iter(spec.nodes.iter().map(|node| &node.config.name));
+    names.retain(|name| {
+        shared
+            .connected(name)
+            .as_ref()
+            .is_some_and(predates_volumes)
+    });
+    (spec.has_kubernetes() && !names.is_empty()).then(|| {
+        format!(
+            "the agents on {} are older than 0.5.0, so a pod with a local or hostPath volume may start on an empty one; if the cluster has such volumes, upgrade the agents first",
+            named(&names)
+        )
+    })
 }
 
 /// The keys in the backup include the new ones, and every server gets them. The request that continues the rotation chooses its nodes.
@@ -127,7 +148,12 @@ fn key_rotation(restore: &Restore) -> Option<KeyRotation> {
     })
 }
 
-pub fn warnings(restore: &Restore, spec: &Spec, lost: Option<&ClusterRecord>) -> Vec<String> {
+pub fn warnings(
+    shared: &Shared,
+    restore: &Restore,
+    spec: &Spec,
+    lost: Option<&ClusterRecord>,
+) -> Vec<String> {
     let mut warnings = vec!["the lost machines must never start again: they would serve the same cluster beside the restored one".to_owned()];
     let former = lost
         .iter()
@@ -140,6 +166,7 @@ pub fn warnings(restore: &Restore, spec: &Spec, lost: Option<&ClusterRecord>) ->
             named(&former)
         )
     }));
+    warnings.extend(old_agents_warning(shared, spec));
     warnings.extend(key_rotation(restore).map(|_| {
         "the backup is from an unfinished key rotation; after the restore, quorate status says how to continue it".to_owned()
     }));

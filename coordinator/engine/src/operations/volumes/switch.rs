@@ -14,7 +14,7 @@ use quorate_proto::v1::{
     ApplyResponse, ClaimUser, Code, PlanSwitchResponse, Problem, SwitchVolumesRequest,
     SwitchedVolume,
 };
-use quorate_proto::volumes::DirectoryPath;
+use quorate_proto::volumes::{DirectoryPath, partly_consistent};
 use quorate_state::{ClusterRecord, OperationKind};
 use quorate_text::names::named;
 use quorate_text::units::{duration, rfc3339};
@@ -363,6 +363,10 @@ fn warnings(cx: Inputs<'_>, users: &[ClaimUser], choices: &[Choice<'_>]) -> Vec<
             (!others.is_empty()).then(|| format!("the data of {} stays as it is", named(&others))),
         );
     }
+    let unpaused = choices
+        .iter()
+        .filter(|it| it.copy.is_some_and(|copy| copy.is_unpaused_copy));
+    warnings.extend(unpaused.map(|it| partly_consistent(&it.claim.name)));
     let keep = duration(Duration::from_millis(cx.desired.volumes.keep_ms));
     for Choice { claim, to, .. } in choices {
         let name = &claim.name;

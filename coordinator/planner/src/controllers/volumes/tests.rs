@@ -79,6 +79,7 @@ fn put(facts: &mut Facts, node: &str, file: &str, state: DirectoryState) -> Dire
         state,
         since: NOW,
         used_bytes: None,
+        is_unpaused_copy: false,
     };
     let directories = &mut disk(facts, node).directories;
     directories.retain(|it| it.path != directory.path);

@@ -50,6 +50,12 @@ impl Volumes {
         stored.filter_map(|stored| Some((stored, self.nodes.get(old_node(&self.source, &stored))?)))
     }
 
+    /// A backup of version 0.4.0 or earlier does not list its claims.
+    pub fn are_known_to_exist(&self) -> bool {
+        let mut claims = self.source.entry.claims.iter().flatten();
+        claims.any(|claim| claim.is_on_disk) || self.placed().next().is_some()
+    }
+
     pub fn warnings(&self) -> Vec<String> {
         let entry = &self.source.entry;
         let describe = |(stored, node): (Stored<'_>, &String)| {
