@@ -1,12 +1,13 @@
 //! A cluster that an earlier release has formed goes on with this one. `QUORATE_RELEASED` names the folder of that release's packages.
 
-use crate::support::backups::{Offsite, SECRET_KEY, back_up};
+use crate::support::backups::{Offsite, SECRET_KEY, back_up, restore};
 use crate::support::coordinators;
 use crate::support::expect::{all_ready, ensure_voters, says_nothing_to_do};
 use crate::support::fleets::{CLUSTER, FORM, SOON, released_packages};
 use crate::support::nodes::node_command;
 use anyhow::{Result, ensure};
-use quorate_tests::lab::{Host, Lab};
+use quorate_tests::kit;
+use quorate_tests::lab::{Host, Lab, eventually};
 use quorate_tests::product::packages::packages;
 use quorate_tests::product::{Fleet, kubernetes, workload};
 use quorate_tests::runner::Steps;
@@ -14,6 +15,7 @@ use quorate_tests::steps;
 
 /// The processes that the upgrade must not restart, in a file on the coordinator's host.
 const PROCESSES: &str = "/root/processes";
+const HOST_PATH_USER: &str = include_str!("volumes/cache.yaml");
 
 /// One agent is upgraded before the coordinator and the others after it. The coordinator is upgraded in the middle of an operation.
 pub fn a_cluster_of_an_earlier_release_goes_on() -> Steps<Fleet> {
@@ -121,9 +123,17 @@ fn kubectl(fleet: &Fleet, words: &str) -> Result<String> {
     kubernetes::kubectl(fleet.node("n1")?, &Vec::from_iter(words.split(' ')))
 }
 
+fn await_cache(fleet: &Fleet) -> Result<()> {
+    eventually(2 * SOON, "the pod with the volume", || {
+        kubectl(fleet, "rollout status --timeout=9s deployment/cache").map(Some)
+    })
+    .map(drop)
+}
+
 fn the_earlier_release_forms_and_backs_up(fleet: &Fleet) -> Result<()> {
     let offsite = Offsite::start(fleet)?;
     offsite.create_bucket()?;
+    fleet.add_artifacts(&kit::busybox_image()?)?;
     let text = kubernetes::file_at(fleet, CLUSTER, None, &["n1"], &[], &[])?;
     let backups = offsite.section(fleet, SECRET_KEY)?;
     fleet.apply(&format!("{text}security: {{}}\n{backups}"), FORM)?;
@@ -131,12 +141,26 @@ fn the_earlier_release_forms_and_backs_up(fleet: &Fleet) -> Result<()> {
         fleet,
         "create secret generic precious --from-literal=word=survivor",
     )?;
+    let n1 = fleet.node("n1")?;
+    kubernetes::apply(n1, &HOST_PATH_USER.replace("BUSYBOX", kit::BUSYBOX))?;
+    await_cache(fleet)?;
     back_up(fleet).map(drop)
 }
 
 fn this_release_restores_the_site(fleet: &mut Fleet) -> Result<()> {
     fleet.packages = packages()?.clone();
-    Offsite::of(fleet)?.rebuild(fleet, "")?;
+    let offsite = Offsite::of(fleet)?;
+    offsite.replace_machines(fleet)?;
+    let texts = [
+        "does not list its claims",
+        "the data of default/cache is missing",
+    ];
+    offsite.with_backup(fleet, &restore(""), 0, &texts)?;
+    let has_started = fleet.node("n1")?.has("/opt/cache")?;
+    ensure!(!has_started, "a pod has started on an empty volume");
+    fleet.quorate(&["volume", "accept-empty", "default/cache", "--yes"])?;
+    await_cache(fleet)?;
+    fleet.wait_health(CLUSTER, "healthy", SOON)?;
     let word = kubectl(
         fleet,
         "get secret precious -o template={{.data.word|base64decode}}",

@@ -2,6 +2,7 @@
 
 mod benchmark;
 mod crashes;
+mod limits;
 mod site;
 
 use crate::support::backups::{Offsite, SECRET_KEY};
@@ -26,6 +27,10 @@ pub fn data_outlives_machines_and_the_site() -> Steps<Fleet> {
             a_failed_command_fails_the_backup,
             crashes::in_a_backup,
             crashes::in_a_restore,
+            limits::a_full_disk_fails_the_backup,
+            limits::a_pause_that_cannot_fit_fails_the_backup,
+            limits::a_volume_threatens_etcds_disk,
+            limits::a_restore_outlasts_a_stalled_etcd,
             deleted_data_stays_for_a_while,
         ])
         .chain(steps![
@@ -55,10 +60,12 @@ fn one_field_gives_the_class(fleet: &Fleet) -> Result<()> {
         .applied()?
         .replacen("labels: {", "labels: {database: 'yes', ", 1);
     fleet.apply(&text, FORM)?;
-    kubernetes::apply(
-        n1,
-        &include_str!("volumes/workloads.yaml").replace("BUSYBOX", kit::BUSYBOX),
-    )?;
+    for objects in [
+        include_str!("volumes/workloads.yaml"),
+        include_str!("volumes/cache.yaml"),
+    ] {
+        kubernetes::apply(n1, &objects.replace("BUSYBOX", kit::BUSYBOX))?;
+    }
     soon_says(
         fleet,
         "status",

@@ -106,14 +106,18 @@ impl Offsite {
         .map(drop)
     }
 
-    fn endpoint(&self) -> String {
+    pub fn ca(&self) -> Result<String> {
+        self.host.read_text(CA_FILE)
+    }
+
+    pub fn endpoint(&self) -> String {
         format!("https://{}:8333", self.host.ip())
     }
 
     /// The `backups` section.
     pub fn section(&self, fleet: &Fleet, secret_key: &str) -> Result<String> {
         fleet.write_file("s3-key", secret_key)?;
-        fleet.write_file("s3.crt", &self.host.read_text(CA_FILE)?)?;
+        fleet.write_file("s3.crt", &self.ca()?)?;
         let s3 = format!(
             "{{endpoint: '{}', accessKeyID: quorate, secretAccessKeyFile: s3-key, ca: s3.crt}}",
             self.endpoint()

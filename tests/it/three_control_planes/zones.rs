@@ -19,6 +19,11 @@ use std::ops::Range;
 use std::time::Instant;
 
 const ALL: [&str; 7] = ["n1", "n2", "n3", "w1", "w2", "w3", "w4"];
+/// It has the annotation that the scheduler would add for its first pod.
+const SCHEDULED_CLAIM: &str = "apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data, annotations: {volume.kubernetes.io/selected-node: w1}}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}";
 
 pub fn opentofu_grows_a_cluster_to_three_zones_and_back() -> Steps<Fleet> {
     Steps::on(cloud::open).chain(steps![
@@ -205,7 +210,15 @@ fn fewer_workers(fleet: &mut Fleet) -> Result<()> {
 fn destroy(fleet: &mut Fleet) -> Result<()> {
     let confirmed = "QUORATE_DESTROY=prod tofu destroy";
     ensure_says(&cloud::run(fleet, "tofu destroy")?, 1, &[confirmed])?;
-    ensure_says(&cloud::run(fleet, confirmed)?, 0, &[])?;
+    kubernetes::apply(fleet.node("n1")?, SCHEDULED_CLAIM)?;
+    eventually(SOON, "the volume", || {
+        let listed = fleet.quorate(&["volume", "list"])?;
+        Ok(listed.contains("bound").then_some(()))
+    })?;
+    let named = "QUORATE_DESTROY=prod QUORATE_LOSE_VOLUMES='default/data' tofu destroy";
+    ensure_says(&cloud::run(fleet, confirmed)?, 1, &[named])?;
+    all_ready(fleet, &["n1", "w1", "w2"])?;
+    ensure_says(&cloud::run(fleet, named)?, 0, &[])?;
     ensure!(fleet.nodes.is_empty(), "a machine is left over");
     let listed = fleet.json(&["nodes"])?;
     let mut agents = listed["nodes"].as_array().into_iter().flatten();

@@ -1,6 +1,7 @@
 //! A customer with one machine sets up backups in the console, undoes a failed migration, and then loses the machine.
 
 use super::{Customer, FIRST_NOTE, HEADING};
+use crate::support::backups::{LOCATION, Offsite, SECRET_KEY};
 use crate::support::expect::ensure_says;
 use crate::support::fleets::{FORM, SOON, sh};
 use crate::support::vendor::{PASSWORD, Release, database, installer};
@@ -17,7 +18,12 @@ const LAST_NOTE: &str = "Written before the loss";
 pub fn data_outlasts_a_migration_and_the_site() -> Steps<Customer> {
     Steps::on(|| Customer::on(Fleet::of_hosts(Lab::open()?, &["n1", "n2"])?))
         .prepare(steps![chooses_the_directory, sets_up_backups])
-        .chain(steps![undoes_a_migration, restores_with_the_same_file])
+        .each(steps![tries_a_bucket])
+        .chain(steps![
+            undoes_a_migration,
+            restores_with_the_same_file,
+            updates_without_room
+        ])
 }
 
 pub(super) fn location() -> String {
@@ -78,6 +84,38 @@ fn sets_up_backups(customer: &Customer) -> Result<()> {
     Ok(std::fs::write(customer.lab().storage().join(KEY), key)?)
 }
 
+/// The first secret key is wrong. Afterwards the backups go to the directory again.
+fn tries_a_bucket(customer: &Customer) -> Result<()> {
+    let offsite = Offsite::start(&customer.fleet)?;
+    offsite.create_bucket()?;
+    let browser = customer.signs_in()?;
+    browser.open("/application/backups")?;
+    browser.fill("location", LOCATION)?;
+    browser.fill("endpoint", &offsite.endpoint())?;
+    browser.fill("access_key_id", "quorate")?;
+    browser.fill("secret_access_key", "wrong")?;
+    browser.fill("ca_pem", &offsite.ca()?)?;
+    browser.click("Save")?;
+    customer.page("wrong-secret", "main .bad", "SignatureDoesNotMatch")?;
+    browser.fill("secret_access_key", SECRET_KEY)?;
+    browser.click("Save")?;
+    browser.shows("#backups", LOCATION, FORM)?;
+    eventually(FORM, "the data in the bucket", || {
+        let listed = offsite.curl("", "backups?prefix=site-a/notes/volumes/")?;
+        Ok(listed.contains(".json").then_some(()))
+    })?;
+    browser.open("/clusters/notes")?;
+    customer.page("cluster-volumes", "#volumes", "notes/")?;
+
+    browser.open("/application/backups")?;
+    let shown = customer.page("bucket", "#backups", LOCATION)?;
+    ensure!(!shown.contains(SECRET_KEY), "it shows the secret key");
+    browser.fill("location", &location())?;
+    browser.click("Save")?;
+    browser.shows("#backups", &location(), FORM)?;
+    offsite.host.down()
+}
+
 /// The second attempt copies the damaged data, which must not become the default.
 fn undoes_a_migration(customer: &Customer) -> Result<()> {
     let (file, n1) = (
@@ -91,8 +129,10 @@ fn undoes_a_migration(customer: &Customer) -> Result<()> {
         database::notes(&n1).is_err(),
         "the migration has done no damage"
     );
-    let plan = customer.types("n1", "quorate application revert-data --dry-run")?;
-    ensure_says(&plan, 0, &["is lost"])?;
+    for command in ["application revert-data", "volume revert"] {
+        let plan = customer.types("n1", &format!("quorate {command} --dry-run"))?;
+        ensure_says(&plan, 0, &["is lost"])?;
+    }
 
     let browser = customer.signs_in()?;
     browser.click("Review the return")?;
@@ -143,4 +183,19 @@ fn restores_with_the_same_file(customer: &Customer) -> Result<()> {
         ensure_says(&status, 0, &["Smith & <Sons>", &location()]).map(Some)
     })?;
     writes(customer, "n2", "Written after the restore")
+}
+
+/// The volumes get a disk of which a quarter is free. The update goes on, and offers no copy when it has failed.
+fn updates_without_room(customer: &Customer) -> Result<()> {
+    let n2 = customer.host("n2")?;
+    let shrink = format!(
+        "mount -t tmpfs small /mnt; cp -a {DIRECTORY}/. /mnt
+        mount -o remount,size=$(($(du -sm /mnt | cut -f1) * 4 / 3))m /mnt; mount --bind /mnt {DIRECTORY}"
+    );
+    sh(&n2, &shrink)?;
+    let file = installer(customer.lab(), Release::Damaging)?;
+    let update = customer.types("n2", &format!("./{file} --yes"))?;
+    ensure_says(&update, 1, &["no local copy", "room"])?;
+    ensure!(!update.printed().contains("revert-data"));
+    Ok(())
 }

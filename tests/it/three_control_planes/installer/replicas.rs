@@ -108,7 +108,7 @@ fn enrolling(printed: &str) -> Result<&str> {
 
 fn loses_the_site(customer: &Customer) -> Result<()> {
     let (lab, location, writer) = (customer.lab(), location(), start_writer(customer)?);
-    let rows = writer.rows();
+    let notes = database::notes(&customer.host("n1")?)?;
     let line = format!(
         "mkdir -m 777 {location}; quorate application backups {location} --key {KEY} --yes; quorate volume backup"
     );
@@ -132,5 +132,8 @@ fn loses_the_site(customer: &Customer) -> Result<()> {
     anyhow::ensure!(code? == 0, "the restore has failed");
     writer.await_write(FORM)?;
     await_recovery(&hosts[0])?;
-    ensure_intact(&hosts[0], &rows)
+    let back = database::notes(&hosts[0])?;
+    let lost = Vec::from_iter(notes.iter().filter(|note| !back.contains(note)));
+    anyhow::ensure!(lost.is_empty(), "these notes are lost: {lost:?}");
+    database::check(&hosts[0])
 }

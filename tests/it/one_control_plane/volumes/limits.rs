@@ -1,0 +1,106 @@
+//! Backups and restores that meet a limit: a full disk, a pause that is too short, and an API server that does not answer.
+
+use super::site::{self, DATA, ensure_intact, exec, says, soon_says, start_writer};
+use crate::support::backups::Offsite;
+use crate::support::fleets::{FORM, SOON, edit, sh};
+use anyhow::{Result, ensure};
+use quorate_tests::kit::BUSYBOX;
+use quorate_tests::product::Fleet;
+use quorate_tests::product::kubernetes::{self, field, kubectl};
+
+const DIRECTORY: &str = "/var/lib/quorate-volumes";
+
+/// Changes when a pod or a container is replaced.
+fn containers(fleet: &Fleet) -> Result<String> {
+    let columns = "custom-columns=:metadata.uid,:status.containerStatuses[*].containerID";
+    kubectl(fleet.node("n1")?, &["get", "pods", "-o", columns])
+}
+
+pub fn a_full_disk_fails_the_backup(fleet: &Fleet) -> Result<()> {
+    let (w2, before) = (fleet.node("w2")?, containers(fleet)?);
+    sh(w2, &format!("mount -t tmpfs -o size=2m small {DIRECTORY}"))?;
+    let failed = says(fleet, "volume backup files", 1, &["has no room"])
+        .and_then(|()| soon_says(fleet, "status", 0, &["default/files has failed"]));
+    let left = site::directories(w2);
+    sh(w2, &format!("umount --lazy {DIRECTORY}"))?;
+    failed?;
+    ensure!(left?.is_empty(), "a part of the copy is left");
+    says(fleet, "volume backup files", 0, &[])?;
+    ensure!(containers(fleet)? == before, "a pod has restarted");
+    Ok(())
+}
+
+/// Each pass has to read a file whose time keeps changing, and no machine reads this one in a second.
+pub fn a_pause_that_cannot_fit_fails_the_backup(fleet: &Fleet) -> Result<()> {
+    let (text, before) = (fleet.applied()?, containers(fleet)?);
+    fleet.apply(
+        &edit(&text, "every: 24h", "every: 24h, maxPause: 1s")?,
+        FORM,
+    )?;
+    let busy = "head -c 4G /dev/zero >/data/busy
+        (while touch -c /data/busy && [ -e /data/busy ]; do sleep 0.1; done) >/dev/null 2>&1 &";
+    exec(fleet, "db-0", busy)?;
+    let writer = start_writer(fleet)?;
+    let failed = says(
+        fleet,
+        &format!("volume backup {DATA}"),
+        1,
+        &["needs a longer pause", "raise backups.volumes.maxPause"],
+    );
+    exec(fleet, "db-0", "rm /data/busy")?;
+    fleet.apply(&text, FORM)?;
+    failed?;
+    println!("writes paused for {:.1?}", writer.longest_gap());
+    says(fleet, &format!("volume backup {DATA}"), 0, &["paused"])?;
+    ensure!(containers(fleet)? == before, "a pod has restarted");
+    ensure_intact(fleet, &writer.rows())
+}
+
+pub fn a_volume_threatens_etcds_disk(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    let objects = include_str!("beside_etcd.yaml").replace("BUSYBOX", BUSYBOX);
+    kubernetes::apply(n1, &objects)?;
+    let warning = ["default/huge may grow by", "also has etcd's data"];
+    soon_says(fleet, "status", 0, &warning)?;
+    let metrics = sh(
+        &fleet.coordinator,
+        "curl -sSf http://127.0.0.1:7446/metrics",
+    )?;
+    for parts in [
+        ["quorate_volume_problem", "default/huge", "volume-disk-low"],
+        ["quorate_volume_used_bytes", DATA, "w1"],
+        ["quorate_volume_backup_timestamp_seconds", DATA, "w1"],
+    ] {
+        let is_meant = |line: &&str| parts.iter().all(|part| line.contains(part));
+        let line = metrics.lines().find(is_meant);
+        ensure!(
+            line.is_some_and(|it| !it.ends_with(" 0")),
+            "{parts:?}: {metrics}"
+        );
+    }
+    kubectl(n1, &["delete", "pod/huge", "pvc/huge", "--wait=false"]).map(drop)
+}
+
+/// The database returns to an older backup on another node. Meanwhile etcd stops for longer than its clients wait.
+pub fn a_restore_outlasts_a_stalled_etcd(fleet: &Fleet) -> Result<()> {
+    let (n1, offsite) = (fleet.node("n1")?, Offsite::of(fleet)?);
+    let rows = site::back_up_under_writes(fleet)?;
+    let older = site::volume(fleet, DATA)?["newest_backup"]["id"].take();
+    let older = older.as_str().unwrap_or_default();
+    exec(fleet, "db-0", "psql -c 'DELETE FROM rows'")?;
+    says(fleet, &format!("volume backup {DATA}"), 0, &[])?;
+
+    kubectl(n1, &["label", "node", "w2", "database=yes"])?;
+    let stall = "until kubectl get pv -l quorate.dev/hold -o name | grep -q .; do :; done
+        pkill -STOP -x etcd; sleep 40; pkill -CONT -x etcd";
+    let mut stall = n1.spawn(["sh", "-c", stall])?;
+    let words = format!("volume restore {DATA} --backup {older} --node w2 --yes --progress plain");
+    offsite.with_backup(fleet, &words, 0, &[])?;
+    stall.wait(SOON)?;
+    ensure_intact(fleet, &rows)?;
+    ensure!(field(n1, "pod/db-0", ".spec.nodeName")? == "w2");
+
+    kubectl(n1, &["label", "node", "w2", "database-"])?;
+    site::restore(fleet, &format!("--backup {older} --node w1"))?;
+    ensure_intact(fleet, &rows)
+}
