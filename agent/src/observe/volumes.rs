@@ -1,4 +1,4 @@
-//! Reports the directories and the paths of volumes. They are read anew for each report, on other threads, because a mount can hang.
+//! Reports the directories and the paths of volumes. They are read again for each report, on other threads, because a mount can hang.
 
 mod survey;
 mod usage;

@@ -62,7 +62,7 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// `target` is empty, and nobody else writes it.
+    /// `target` is empty, and nothing else writes it.
     pub fn new(source: Folder, target: &Folder) -> Result<Self> {
         Ok(Mirror {
             source,

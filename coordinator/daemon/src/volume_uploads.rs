@@ -39,7 +39,7 @@ pub struct VolumeUploads {
     clusters: Mutex<BTreeMap<String, Known>>,
 }
 
-/// What is known about a cluster's backups. It starts anew when the settings change.
+/// What is known about a cluster's backups. It is reset when the settings change.
 struct Known {
     settings: Backups,
     catalog: Option<Catalog>,

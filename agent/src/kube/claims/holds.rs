@@ -1,4 +1,4 @@
-//! The record of a hold: a ConfigMap with the volume of a claim. It is in kube-system, because whoever can write it chooses a path on
+//! The record of a hold: a ConfigMap with the volume of a claim. It is in kube-system, because its writer chooses a path on
 //! a node. A placeholder has the volume's name meanwhile, so that no other controller can create the volume again.
 
 use super::objects::{VOLUMES, volume_path};

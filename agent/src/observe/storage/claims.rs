@@ -53,9 +53,9 @@ impl ClaimCache {
         }
         let last = self.last.as_ref();
         if self.task.is_none() && last.is_none_or(|last| last.began.elapsed() >= last.rest) {
-            let patience = last.map_or(WAIT_AFTER_ORDER, |_| WAIT);
+            let wait = last.map_or(WAIT_AFTER_ORDER, |_| WAIT);
             let task = self.task.insert(AbortOnDropHandle::new(tokio::spawn(read)));
-            if let Ok(reading) = tokio::time::timeout(patience, task).await {
+            if let Ok(reading) = tokio::time::timeout(wait, task).await {
                 self.task = None;
                 self.last = reading.ok();
             }

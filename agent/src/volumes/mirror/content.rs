@@ -94,7 +94,7 @@ impl Copier<'_> {
     }
 }
 
-/// Whoever is the last to hold the files sets the attributes, which a write would change again.
+/// The last thread that holds the files sets the attributes, which a write would change again.
 fn finish(pair: Arc<Pair>) -> Result<()> {
     match Arc::into_inner(pair) {
         Some(pair) => pair.attributes.apply(&Subject::Open(&pair.target)),

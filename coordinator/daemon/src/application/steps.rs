@@ -81,7 +81,7 @@ impl Application {
                 let mut state = self.load()?;
                 match outcome {
                     Outcome::Succeeded => {
-                        // Whoever cancels the copy has not asked for an update without one.
+                        // A person who cancels the copy has not asked for an update without one.
                         let cancelled_by =
                             operation.as_ref().and_then(|it| it.cancelled_by.as_deref());
                         let is_copy = state.change.progress.step() == Some(Step::KeepData);

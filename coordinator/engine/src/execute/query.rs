@@ -41,7 +41,7 @@ pub async fn send(shared: &Shared, node: &str, order: Order) -> Result<OrderResu
     succeeded(shared.query(node, order).await?.result.unwrap_or_default())
 }
 
-/// Like [`send`], for an order that may take hours. It fails soon after the node has gone, and the order is cancelled when nobody waits
+/// Like [`send`], for an order that may take hours. It fails soon after the node has gone, and the order is cancelled when no caller waits
 /// for it any more.
 pub async fn lasting(shared: &Shared, node: &str, order: Order) -> Result<OrderResult, Problem> {
     let mut unanswered = Unanswered {

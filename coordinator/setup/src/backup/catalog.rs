@@ -77,7 +77,7 @@ impl Entry {
         time_ms(&self.snapshot.id).unwrap_or_default()
     }
 
-    /// Whoever can write to the location chooses these values, and they become paths.
+    /// Anyone who can write to the location chooses these values, and they become paths.
     fn is_plain(&self) -> bool {
         let mut digests = self.artifacts.iter().chain([&self.recipients]);
         digests.all(|it| !it.is_empty() && it.bytes().all(|b| b.is_ascii_hexdigit()))

@@ -15,7 +15,7 @@ pub fn generate(application: &str) -> Key {
     let identity = age::x25519::Identity::generate();
     let (recipient, secret) = (identity.to_public().to_string(), identity.to_string());
     let file = Zeroizing::new(format!(
-        "# The key of the backups of {application}. Keep it away from the site. Nobody can read them without it.\n\
+        "# The key of the backups of {application}. Keep it away from the site. They cannot be read without it.\n\
          # To restore a lost site: sudo sh INSTALLER --restore-from LOCATION --identity THIS-FILE\n\
          # public key: {recipient}\n{}\n",
         secret.expose_secret()

@@ -103,14 +103,14 @@ impl<'a> HeldClaims<'a> {
 
     /// Kubernetes does not know which workload needs which, so any failure counts that another pod's absence can explain.
     fn may_depend_on_others(&self, rollout: &Rollout) -> bool {
-        let patience = DEPENDENT_AFTER.min(self.timeout / 2).as_secs() as i64;
+        let min_age = DEPENDENT_AFTER.min(self.timeout / 2).as_secs() as i64;
         let may_depend = |pod: &PodHealth| match &pod.state {
             State::Failing(failure) => {
                 ![FailureKind::Image, FailureKind::Sandbox].contains(&failure.kind)
             }
-            State::Running { ready: false } => pod.age >= patience,
+            State::Running { ready: false } => pod.age >= min_age,
             // Its provisioner may have a held claim.
-            State::Unschedulable(_) => pod.age >= patience && !pod.claims.is_empty(),
+            State::Unschedulable(_) => pod.age >= min_age && !pod.claims.is_empty(),
             State::Creating | State::Running { ready: true } | State::Ready => false,
         };
         rollout.pods.iter().any(may_depend)

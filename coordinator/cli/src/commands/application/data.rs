@@ -70,7 +70,7 @@ pub async fn set_backups(
     if let Some((path, key)) = key {
         files::write_private(&path, key.file.as_bytes(), false)?;
         api.streams.alert(&format!(
-            "{} is the only copy of the key. Move it away from the site: nobody can restore the backups without it.",
+            "{} is the only copy of the key. Move it away from the site: the backups cannot be restored without it.",
             path.display()
         ));
     }

@@ -1,6 +1,6 @@
 //! Writes to a directory that coordinators with different user IDs may share.
 //!
-//! Whoever may write to the location gets access to a cluster's directory in it. That directory alone decides, and what is in it is open:
+//! Anyone who may write to the location gets access to a cluster's directory in it. That directory alone decides, and what is in it is open:
 //! the service may neither change a file's group nor pass it on with the setgid bit.
 
 use super::Fill;
@@ -12,7 +12,7 @@ use std::path::Path;
 
 const PRIVATE: u32 = 0o700;
 const OPEN: u32 = 0o777;
-/// Without it, whoever may write to the location can replace a cluster's directory, so opening that gives nothing away.
+/// Without it, anyone who may write to the location can replace a cluster's directory, so opening that gives nothing away.
 const STICKY: u32 = 0o1000;
 const READABLE: u32 = 0o644;
 
