@@ -1,6 +1,7 @@
 //! An S3 client. It uses only the credentials that it is given, and follows no redirect.
 
 use super::Fill;
+use bytes::Bytes;
 use data_encoding::BASE64;
 use md5::{Digest, Md5};
 use quorate_spec::backups;
@@ -9,6 +10,7 @@ use reqwest::{Certificate, Method, StatusCode, Url, header, redirect};
 use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
 use rusty_s3::{Credentials, S3Action, UrlStyle};
 use std::io::{self, Error, ErrorKind, Read, Write};
+use std::thread::{Scope, ScopedJoinHandle};
 use std::time::Duration;
 
 /// S3 allows 10,000 parts. They double in size after each 2,000, so a file can have 484 GiB, and only a large one takes much memory.
@@ -116,23 +118,46 @@ impl Bucket {
     }
 
     pub fn put(&self, name: &str, fill: Fill<'_>) -> io::Result<()> {
-        let mut upload = Upload {
-            to: self,
-            key: self.key(name),
-            buffer: Vec::new(),
-            id: None,
-            etags: Vec::new(),
-        };
-        let done = fill(&mut upload).and_then(|()| upload.finish());
-        if let (Err(_), Some(id)) = (&done, &upload.id) {
+        let key = self.key(name);
+        // The scope waits for the last part, which must not arrive after the abort.
+        let (done, id) = std::thread::scope(|scope| {
+            let mut upload = Upload {
+                to: self,
+                key: &key,
+                scope,
+                buffer: Vec::new(),
+                id: None,
+                sending: None,
+                etags: Vec::new(),
+            };
+            let done = fill(&mut upload).and_then(|()| upload.finish());
+            (done, upload.id)
+        });
+        if let (Err(_), Some(id)) = (&done, &id) {
             // The first error is the one that matters.
             let _ = self.send(
-                self.bucket
-                    .abort_multipart_upload(self.login(), &upload.key, id),
+                self.bucket.abort_multipart_upload(self.login(), &key, id),
                 None,
             );
         }
         done
+    }
+
+    fn begin_upload(&self, key: &str) -> io::Result<String> {
+        let action = self.bucket.create_multipart_upload(self.login(), key);
+        let created = self.send(action, Some(Vec::new().into()))?;
+        let created = document(created, "InitiateMultipartUploadResult")?;
+        let created = CreateMultipartUpload::parse_response(&created).map_err(unexpected)?;
+        Ok(created.upload_id().to_owned())
+    }
+
+    /// Returns the part's ETag.
+    fn upload_part(&self, key: &str, id: &str, number: u16, part: Body) -> io::Result<String> {
+        let action = self.bucket.upload_part(self.login(), key, number, id);
+        let response = self.send(action, Some(part))?;
+        let etag = response.headers().get(header::ETAG);
+        let etag = etag.and_then(|it| it.to_str().ok()).map(str::to_owned);
+        etag.ok_or(Error::other("the response has no ETag"))
     }
 
     fn key(&self, name: &str) -> String {
@@ -143,28 +168,22 @@ impl Bucket {
         Some(&self.credentials)
     }
 
-    fn send<'a, A: S3Action<'a>>(
-        &self,
-        mut action: A,
-        body: Option<&[u8]>,
-    ) -> io::Result<Response> {
+    fn send<'a, A: S3Action<'a>>(&self, mut action: A, body: Option<Body>) -> io::Result<Response> {
         let method: Method = A::METHOD.to_str().parse().map_err(Error::other)?;
-        // The store checks the content against it, and requires it in a bucket with object lock.
-        let md5 = body.map(|it| BASE64.encode(&Md5::digest(it)));
-        if let Some(md5) = &md5 {
-            action.headers_mut().insert("content-md5", md5.clone());
+        if let Some(body) = &body {
+            action.headers_mut().insert("content-md5", body.md5.clone());
         }
         let mut pauses = RETRY_SECONDS.into_iter();
         loop {
             let mut request = self
                 .client
                 .request(method.clone(), action.sign(SIGNATURE_VALIDITY));
-            if let Some((body, md5)) = body.zip(md5.as_ref()) {
+            if let Some(Body { content, md5 }) = &body {
                 // Some stores require the length of an empty body too.
                 request = request
-                    .header(header::CONTENT_LENGTH, body.len())
+                    .header(header::CONTENT_LENGTH, content.len())
                     .header("content-md5", md5)
-                    .body(body.to_vec());
+                    .body(content.clone());
             }
             let (may_pass, error) = match request.send() {
                 Ok(response) if response.status().is_success() => return Ok(response),
@@ -180,70 +199,80 @@ impl Bucket {
     }
 }
 
-/// Sends a small file in one request, and a larger one in parts.
-struct Upload<'a> {
+struct Body {
+    content: Bytes,
+    /// The store checks the content against it, and requires it in a bucket with object lock.
+    md5: String,
+}
+
+impl From<Vec<u8>> for Body {
+    fn from(content: Vec<u8>) -> Self {
+        Body {
+            md5: BASE64.encode(&Md5::digest(&content)),
+            content: content.into(),
+        }
+    }
+}
+
+/// Sends a small file in one request, and a larger one in parts. A thread sends one part while the next is filled.
+struct Upload<'scope, 'a> {
     to: &'a Bucket,
-    key: String,
+    key: &'a str,
+    scope: &'scope Scope<'scope, 'a>,
     buffer: Vec<u8>,
     id: Option<String>,
+    sending: Option<ScopedJoinHandle<'scope, io::Result<String>>>,
     etags: Vec<String>,
 }
 
-impl Upload<'_> {
+impl Upload<'_, '_> {
+    /// The size of the part that is being filled.
+    fn part_bytes(&self) -> usize {
+        let earlier = self.etags.len() + usize::from(self.sending.is_some());
+        FIRST_PART_BYTES << (earlier / PARTS_OF_ONE_SIZE).min(MAX_DOUBLINGS)
+    }
+
     fn send_part(&mut self) -> io::Result<()> {
-        let (to, credentials) = (self.to, self.to.login());
+        let (to, key) = (self.to, self.key);
         let id = match &self.id {
-            Some(id) => id,
-            None => {
-                let created = to.send(
-                    to.bucket.create_multipart_upload(credentials, &self.key),
-                    Some(&[]),
-                )?;
-                let created = CreateMultipartUpload::parse_response(&document(
-                    created,
-                    "InitiateMultipartUploadResult",
-                )?)
-                .map_err(unexpected)?;
-                self.id.insert(created.upload_id().to_owned())
-            }
+            Some(id) => id.clone(),
+            None => self.id.insert(to.begin_upload(key)?).clone(),
         };
+        let part = Body::from(std::mem::take(&mut self.buffer));
+        self.await_part()?;
         let number = u16::try_from(self.etags.len() + 1).map_err(Error::other)?;
-        let response = to.send(
-            to.bucket.upload_part(credentials, &self.key, number, id),
-            Some(&self.buffer),
-        )?;
-        let etag = response
-            .headers()
-            .get(header::ETAG)
-            .and_then(|it| it.to_str().ok());
-        self.etags.push(
-            etag.ok_or(Error::other("the response has no ETag"))?
-                .to_owned(),
-        );
-        self.buffer.clear();
+        let send = move || to.upload_part(key, &id, number, part);
+        self.sending = Some(self.scope.spawn(send));
+        Ok(())
+    }
+
+    fn await_part(&mut self) -> io::Result<()> {
+        if let Some(thread) = self.sending.take() {
+            let sent = thread.join();
+            let etag = sent.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+            self.etags.push(etag);
+        }
         Ok(())
     }
 
     fn finish(&mut self) -> io::Result<()> {
         let (to, credentials) = (self.to, self.to.login());
         let Some(id) = self.id.clone() else {
-            return to
-                .send(
-                    to.bucket.put_object(credentials, &self.key),
-                    Some(&self.buffer),
-                )
-                .map(drop);
+            let whole = Body::from(std::mem::take(&mut self.buffer));
+            let action = to.bucket.put_object(credentials, self.key);
+            return to.send(action, Some(whole)).map(drop);
         };
         self.send_part()?;
+        self.await_part()?;
         let action = to.bucket.complete_multipart_upload(
             credentials,
-            &self.key,
+            self.key,
             &id,
             self.etags.iter().map(String::as_str),
         );
-        let body = action.clone().body();
+        let body = action.clone().body().into_bytes();
         // This call can fail after it has sent the status 200.
-        let answer = text(to.send(action, Some(body.as_bytes()))?)?;
+        let answer = text(to.send(action, Some(body.into()))?)?;
         match answer.contains("<Error>") {
             true => Err(Error::other(reason(&answer))),
             false => Ok(()),
@@ -251,15 +280,13 @@ impl Upload<'_> {
     }
 }
 
-impl Write for Upload<'_> {
+impl Write for Upload<'_, '_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let part_bytes = |sent: &[String]| {
-            FIRST_PART_BYTES << (sent.len() / PARTS_OF_ONE_SIZE).min(MAX_DOUBLINGS)
-        };
-        if self.buffer.len() == part_bytes(&self.etags) && !bytes.is_empty() {
+        if self.buffer.len() == self.part_bytes() && !bytes.is_empty() {
             self.send_part()?;
+            self.buffer.reserve_exact(self.part_bytes());
         }
-        let taken = bytes.len().min(part_bytes(&self.etags) - self.buffer.len());
+        let taken = bytes.len().min(self.part_bytes() - self.buffer.len());
         self.buffer.extend_from_slice(&bytes[..taken]);
         Ok(taken)
     }
