@@ -3,14 +3,16 @@
 
 use super::authorize::Authorized;
 use super::connection::{Connection, Peer};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http2::Builder;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use quorate_planner::model::VOLUME_SECONDS;
 use quorate_proto::limits::{KEEPALIVE_INTERVAL_SECONDS, KEEPALIVE_TIMEOUT_SECONDS};
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::body::Body;
@@ -20,12 +22,20 @@ use tower::Service;
 /// Concurrent calls per connection: a session, some downloads and a renewal.
 const MAX_STREAMS: u32 = 64;
 const MAX_HEADER_BYTES: u32 = 16 * 1024;
+/// These calls take as long as a volume needs to be sent, and cannot resume. A connection stays open for them.
+const LENGTHY: [&str; 4] = [
+    "/quorate.v1.Agent/SendSnapshot",
+    "/quorate.v1.Agent/ReceiveVolume",
+    "/quorate.v1.Operator/BackUpVolumes",
+    "/quorate.v1.Operator/ImportVolume",
+];
+const MAX_OVERTIME: Duration = Duration::from_secs(VOLUME_SECONDS as u64);
 
 #[derive(Clone, Copy)]
 pub struct ConnectionSettings {
     /// After this time the client is sent a GOAWAY.
     pub age: Duration,
-    /// The time that running calls get after the GOAWAY.
+    /// The time that running calls get after the GOAWAY, or after the last lengthy call.
     pub grace: Duration,
     /// The receive window of a stream. That of a connection is twice as large.
     pub window: u32,
@@ -72,7 +82,12 @@ fn serve_connection(
     settings: ConnectionSettings,
     shutdown: CancellationToken,
 ) -> impl Future<Output = ()> + use<> {
-    let calls = Calls { services, peer };
+    let lengthy = TaskTracker::new();
+    let calls = Calls {
+        services,
+        peer,
+        lengthy: lengthy.clone(),
+    };
     let mut served = Box::pin(builder.serve_connection(TokioIo::new(stream), calls));
     async move {
         let _permit = permit;
@@ -81,8 +96,15 @@ fn serve_connection(
             Ok(Some(Err(error))) => return tracing::debug!(%error, "a connection failed"),
             Ok(None) | Err(_) => served.as_mut().graceful_shutdown(),
         }
-        if timeout(settings.grace, served).await.is_err() {
-            tracing::debug!("closed a connection whose calls did not finish in time");
+        lengthy.close();
+        // Boxed, because few connections get this far at once.
+        let time_is_up = Box::pin(async {
+            let _ = timeout(MAX_OVERTIME, shutdown.run_until_cancelled(lengthy.wait())).await;
+            sleep(settings.grace).await;
+        });
+        tokio::select! {
+            _ = served => {}
+            () = time_is_up => tracing::debug!("closed a connection whose calls did not finish in time"),
         }
     }
 }
@@ -91,6 +113,7 @@ fn serve_connection(
 struct Calls {
     services: Authorized<Routes>,
     peer: Peer,
+    lengthy: TaskTracker,
 }
 
 impl hyper::service::Service<http::Request<Incoming>> for Calls {
@@ -100,7 +123,22 @@ impl hyper::service::Service<http::Request<Incoming>> for Calls {
 
     fn call(&self, mut request: http::Request<Incoming>) -> Self::Future {
         request.extensions_mut().insert(self.peer.clone());
+        let is_lengthy = LENGTHY.contains(&request.uri().path());
         // Routes are always ready.
-        self.services.clone().call(request.map(Body::new))
+        let call = self.services.clone().call(request.map(Body::new));
+        if !is_lengthy {
+            return call;
+        }
+        // The call runs until its response has been sent.
+        let running = self.lengthy.token();
+        Box::pin(async move {
+            let keep_running = move |frame| {
+                let _running = &running;
+                frame
+            };
+            Ok(call
+                .await?
+                .map(|body| Body::new(body.map_frame(keep_running))))
+        })
     }
 }

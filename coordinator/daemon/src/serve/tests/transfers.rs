@@ -1,10 +1,13 @@
-//! Tests of artifact uploads and downloads.
+//! Tests of uploads and downloads.
 
+use crate::server::MAX_AGE;
 use crate::testing::*;
 use quorate_artifacts::testing::header_of;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::add_artifact_request::Part;
 use quorate_proto::v1::*;
+use std::time::Duration;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
 fn content() -> Vec<u8> {
@@ -65,4 +68,26 @@ async fn an_upload_without_a_header_is_refused() {
     let headless = upload_part(Part::Data(content()));
     let refused = operator.add_artifact(tokio_stream::iter([headless])).await;
     assert_eq!(refused.unwrap_err().code(), Code::InvalidArgument);
+}
+
+#[tokio::test]
+async fn an_old_connection_stays_open_only_for_a_volume() {
+    let env = TestEnv::new().await;
+    let (mut first, mut second) = (env.as_admin().await, env.as_admin().await);
+    let (volume, parts) = tokio::sync::mpsc::channel(1);
+    let lengthy =
+        tokio::spawn(async move { first.import_volume(ReceiverStream::new(parts)).await });
+    let other = tokio::spawn(async move { second.add_artifact(tokio_stream::pending()).await });
+    for _ in 0..2 {
+        // The connections answer their pings meanwhile.
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        tokio::time::pause();
+        tokio::time::advance(MAX_AGE).await;
+        tokio::time::resume();
+    }
+    other.await.unwrap().unwrap_err();
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    drop(volume);
+    let answer = lengthy.await.unwrap().unwrap_err();
+    assert!(answer.message().contains("its header"), "{answer}");
 }
