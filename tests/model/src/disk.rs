@@ -15,6 +15,8 @@ const FREE_BYTES: u64 = 100 << 30;
 pub struct Disk {
     /// The node was removed from the cluster. The user of the model sets it, or deletes the node.
     pub has_left: bool,
+    /// The node's agent is from before version 0.5.0.
+    pub is_unreported: bool,
     /// The directories that have their final name, by path.
     pub directories: BTreeMap<String, Directory>,
     /// Those that are being filled or deleted, or whose order was interrupted.
