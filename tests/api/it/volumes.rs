@@ -459,8 +459,9 @@ fn a_restored_cluster_holds_its_local_volumes_and_applies_its_addons_without_the
 
     // As Argo CD would, which knows nothing of the hold.
     let volumes = cluster.api.all(VOLUMES);
-    assert!(volumes.create(&objects[0]).is_err());
     assert!(volumes.patch("db", &objects[0]).is_err());
+    volumes.delete("db")?;
+    assert!(volumes.create(&objects[0]).is_err());
     assert!(has_placeholder(&cluster, "db")?);
     assert!(listed(&cluster, "db")?.hold.is_some_and(|it| it.stopped));
 

@@ -76,10 +76,12 @@ impl Record {
         latest.is_some() && latest != earlier
     }
 
-    /// No pod can mount it, because it belongs to another claim, which does not exist, and fits no node.
+    /// No pod can mount it, because it belongs to another claim, which does not exist, and fits no node. Its finalizer keeps it from a
+    /// controller that deletes what it cannot change.
     pub fn placeholder(&self) -> Value {
         let mut metadata = Metadata::own(&self.volume.metadata.name);
         metadata["labels"][LABEL] = json!("true");
+        metadata["finalizers"] = json!([LABEL]);
         let no_node = json!({"key": LABEL, "operator": "Exists"});
         let spec = json!({
             "claimRef": {"namespace": "kube-system", "name": name(&self.claim().uid)},

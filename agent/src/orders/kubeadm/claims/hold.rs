@@ -90,7 +90,7 @@ pub async fn set_aside(api: &mut Api, record: &Record) -> Result<bool, Problem> 
     let path = record.volume_path();
     for _ in 0..ATTEMPTS {
         let live: PersistentVolume = api.get_or_empty(&path).await?;
-        if is_placeholder(&live) && !live.metadata.is_terminating() {
+        if is_placeholder(&live) {
             return Ok(true);
         }
         if !replace_volume(api, record, &record.placeholder()).await? {
