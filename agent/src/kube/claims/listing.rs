@@ -6,7 +6,7 @@ use super::objects::{self, CLAIMS, CLASSES, NODE, VOLUMES};
 use crate::kube::api::{Api, cached, percent_encode};
 use crate::kube::objects::nodes::NODES;
 use crate::kube::types::{Object, PersistentVolume, StorageClass, VolumeClaim};
-use quorate_proto::v1::{ClaimListing, LocalClass, Problem};
+use quorate_proto::v1::{Claim, ClaimListing, ClaimPhase, LocalClass, Problem, VolumeSource};
 use quorate_proto::volumes::{CLASS, MAX_CLAIMS, PROVISIONER};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,9 +21,6 @@ pub async fn read(
     // A claim is older than its volume. So a volume's claim that this list lacks has been deleted.
     let claims: Vec<VolumeClaim> = api.list_strictly(CLAIMS).await?;
     let count = claims.len() + volumes.len() + earlier_holds.len();
-    if claims.len() > MAX_CLAIMS {
-        return Ok((None, count));
-    }
     let holds = earlier_holds.into_iter().chain(holds::all(api).await?);
     let mut all = Objects {
         claims,
@@ -36,7 +33,7 @@ pub async fn read(
     add_node_names(api, &mut all, nodes).await?;
     let is_other_default = |class: &StorageClass| !is_own(class) && objects::is_default(class);
     let listing = ClaimListing {
-        claims: all.entries(),
+        claims: shortened(all.entries()),
         local_class: local_class(&all.classes).into(),
         other_default: all.classes.iter().any(is_other_default),
     };
@@ -44,6 +41,16 @@ pub async fn read(
         Some(listing).filter(|listing| listing.claims.len() <= MAX_CLAIMS),
         count,
     ))
+}
+
+/// A list that is too long leaves out the claims on network storage, for which quorate does nothing.
+fn shortened(mut claims: Vec<Claim>) -> Vec<Claim> {
+    if claims.len() > MAX_CLAIMS {
+        claims.retain(|it| {
+            it.source() != VolumeSource::Unspecified || it.phase() != ClaimPhase::Bound
+        });
+    }
+    claims
 }
 
 fn is_own(class: &StorageClass) -> bool {
@@ -100,4 +107,26 @@ async fn add_node_names(api: &mut Api, all: &mut Objects, nodes: &[String]) -> R
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_claims_on_network_storage_hide_no_other() {
+        let claim = |source: VolumeSource, phase: ClaimPhase| Claim {
+            source: source.into(),
+            phase: phase.into(),
+            ..Claim::default()
+        };
+        let own = [
+            claim(VolumeSource::Path, ClaimPhase::Bound),
+            claim(VolumeSource::Unspecified, ClaimPhase::Scheduled),
+        ];
+        let mut claims = vec![claim(VolumeSource::Unspecified, ClaimPhase::Bound); MAX_CLAIMS];
+        assert_eq!(shortened(claims.clone()), claims);
+        claims.extend(own.clone());
+        assert_eq!(shortened(claims), own);
+    }
 }
