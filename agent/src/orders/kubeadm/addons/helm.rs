@@ -19,6 +19,7 @@ pub use decide::Decision;
 pub use program::POST_RENDER;
 pub use revisions::Revisions;
 
+use super::held::VOLUME_KIND;
 use super::{claims, data, hooks, objects, rollouts};
 use crate::context::{Context, malformed};
 use crate::host::files;
@@ -352,8 +353,10 @@ impl<'a> Release<'a> {
     ) -> Result<Vec<Override>, Problem> {
         let finishes_rollback = command == Command::UpgradeWithoutHooks;
         let is_near = |claim: &claims::Claim| claim.metadata.namespace == self.revisions.namespace;
-        let has_hooks = !self.revisions.newest_content(api).await?.hooks.is_empty();
-        if !finishes_rollback && !has_hooks && !claims::all(api).await?.iter().any(is_near) {
+        let last = self.revisions.newest_content(api).await?;
+        let has_volume = last.objects.iter().any(|it| it["kind"] == VOLUME_KIND);
+        let needs_a_look = finishes_rollback || has_volume || !last.hooks.is_empty();
+        if !needs_a_look && !claims::all(api).await?.iter().any(is_near) {
             return Ok(Vec::new());
         }
         let next = self.dry_run(program, command).await?;
