@@ -6,7 +6,8 @@ name=${*: -1}
 listed() { find "$1" -type f -name "$2" -printf '%f\n' | jq -Rn '[{name: inputs}]'; }
 # Each word of $VOLUMES is CLAIM:STATE:NODE. quorate has not made those in the namespace `other`.
 volumes() {
-    jq -n '{volumes: [env.VOLUMES // "" | scan("\\S+") / ":" | {claim: .[0], state: .[1], node: .[2], provisioned: (.[0] | startswith("other/") | not)}],
+    jq -n '{volumes: [env.VOLUMES // "" | scan("\\S+") / ":" | {claim: .[0], state: .[1], node: .[2], provisioned: (.[0] | startswith("other/") | not)}
+        | .loss = if .provisioned and .state != "deleted" then .claim else "" end],
         unknown: [env.UNREADABLE // empty | {what: .}]}'
 }
 record() { [ "$*" != "${FAIL:-}" ] || exit 5; echo "$*" >>calls; }

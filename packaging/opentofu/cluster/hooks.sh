@@ -117,7 +117,7 @@ unnamed_losses() {
     has_class=$(quorate cluster export -- "$CLUSTER" | has_local_class)
     named=$(named_losses)
     jq -er --arg node "${1:-}" --arg named "$named" --arg unknown "$UNKNOWN" --argjson has_class "$has_class" '
-        [.volumes[]? | select(.provisioned and (.state | IN("pending", "missing", "deleted") | not) and ($node == "" or .node == $node)).claim]
+        [.volumes[]? | select(.loss != "" and ($node == "" or .node == $node)).loss // empty]
         + [select($has_class and (.unknown | length > 0)) | $unknown]
         | unique - ($named / "\n") | join(" ")' <<<"$listing"
 }

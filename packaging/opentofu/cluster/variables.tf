@@ -42,7 +42,7 @@ variable "lose_volumes" {
   type        = list(string)
   default     = []
   validation {
-    condition     = alltrue([for claim in var.lose_volumes : can(regex("^[a-z0-9-]+/[a-z0-9.-]+$", claim))])
+    condition     = alltrue([for claim in var.lose_volumes : can(regex("^[a-z0-9-]+/[a-z0-9.-]+(@[a-f0-9-]+)?$", claim))])
     error_message = "Each entry must be NAMESPACE/CLAIM, as in `quorate volume list`."
   }
 }

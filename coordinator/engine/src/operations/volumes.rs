@@ -9,9 +9,25 @@ use super::operation::{
 use super::refusals::retry_later;
 use crate::execute::LoopState;
 use crate::observe::View;
-use quorate_planner::model::{ActiveOperation, Decision, StepKind, VolumeCopy, VolumeSwitch};
+use quorate_planner::model::{
+    ActiveOperation, Claim, Decision, Inputs, StepKind, VolumeCopy, VolumeSwitch,
+};
+use quorate_planner::safety::volumes::sharers;
 use quorate_proto::v1::Problem;
 use quorate_state::ClusterRecord;
+use quorate_text::names::named;
+
+/// The warning for a claim that gets another directory, if it needs one.
+pub fn split_warning(cx: Inputs<'_>, claim: &Claim) -> Option<String> {
+    let others = Vec::from_iter(sharers(cx, claim).iter().map(|it| &it.name));
+    (!others.is_empty()).then(|| {
+        format!(
+            "{} gets a directory of its own, and no longer shares its files with {}",
+            claim.name,
+            named(&others)
+        )
+    })
+}
 
 impl Operation for VolumeCopy {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {

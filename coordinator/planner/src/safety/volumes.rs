@@ -1,11 +1,12 @@
 //! What becomes of the volumes on a node that leaves the cluster, and when a directory may be deleted.
 
-use crate::health::volumes::{Data, data};
+use crate::health::volumes::{Data, data, has_left};
 use crate::model::{
-    Claim, ClaimPhase, Directory, DirectoryState, Inputs, NodeName, PathContent, Removal, Time,
-    VolumeSource, WaitReason,
+    Claim, ClaimPhase, ClaimUid, Directory, DirectoryState, Inputs, NodeName, PathContent, Removal,
+    Time, VolumeSource, WaitReason,
 };
 use std::collections::BTreeSet;
+use std::path::Path;
 
 /// A copy or an import may wait this long for a person, however soon the data of deleted claims goes.
 const MIN_UNUSED_MS: u64 = 24 * 3_600_000;
@@ -46,41 +47,71 @@ pub fn only_copies(cx: Inputs<'_>, removal: &Removal) -> BTreeSet<String> {
     if removal.rejoin.is_some() || volumes.listing.known().is_none() {
         return BTreeSet::new();
     }
-    let of_volumes = volumes.claims().iter().filter(|claim| {
-        claim.source == VolumeSource::Own
-            && claim.is_on(&removal.node)
-            && claim.phase != ClaimPhase::Deleted
-            && data(cx, claim) != Data::Missing
-            && !is_carried(cx, removal, claim)
-    });
-    // After etcd was rolled back, a claim may have no volume yet, or one that points to where its data used to be.
-    let lacks_data = |claim: &Claim| match claim.phase {
-        ClaimPhase::Unbound | ClaimPhase::Scheduled => true,
-        ClaimPhase::Bound | ClaimPhase::Retained => data(cx, claim) == Data::Missing,
-        ClaimPhase::Deleted => false,
-    };
-    let unclaimed = volumes.directories().filter(|(node, directory)| {
-        let claim = volumes.claim(&directory.claim_uid);
-        **node == removal.node
-            && directory.state == DirectoryState::InUse
-            && claim.is_none_or(lacks_data)
-            && user(cx, node, directory).is_none()
-    });
-    let names = of_volumes.map(|claim| claim.name.clone());
-    let names = names.chain(unclaimed.map(|(_, directory)| name_of_unclaimed(cx, directory)));
+    let staying = volumes
+        .claims()
+        .iter()
+        .filter(|claim| claim.is_on(&removal.node) && !is_carried(cx, removal, claim));
+    let directories = volumes
+        .directories()
+        .filter(|(node, _)| **node == removal.node);
+    let names = staying.filter_map(|claim| loss_of_volume(cx, claim));
+    let names = names.chain(directories.filter_map(|(node, it)| loss_of_directory(cx, node, it)));
     names
         .filter(|name| !removal.lost_volumes.contains(name))
         .collect()
 }
 
-/// Naming its loss must not give up the data of a later claim with the same name.
-fn name_of_unclaimed(cx: Inputs<'_>, directory: &Directory) -> String {
-    let (name, uid) = (&directory.claim, &directory.claim_uid);
-    let mut claims = cx.facts.volumes.claims().iter();
-    match claims.any(|claim| claim.name == *name && claim.uid != *uid) {
+/// The name by which a person gives up the volume. `None` if no data in a directory of quorate's goes with its node.
+pub fn loss_of_volume(cx: Inputs<'_>, claim: &Claim) -> Option<String> {
+    // Any other missing directory may be on a disk that is not mounted.
+    let is_gone = claim.node.as_ref().is_some_and(|node| has_left(cx, node))
+        || (claim.awaits_restore() && data(cx, claim) == Data::Missing);
+    let has_data =
+        claim.source == VolumeSource::Own && claim.phase != ClaimPhase::Deleted && !is_gone;
+    has_data.then(|| loss_name(cx, &claim.name, &claim.uid))
+}
+
+/// Like [`loss_of_volume`], for a directory that no volume points to and that may be all that is left of a claim's data.
+pub fn loss_of_directory(cx: Inputs<'_>, node: &NodeName, directory: &Directory) -> Option<String> {
+    let was_in_use = directory.state == DirectoryState::InUse;
+    // After etcd was rolled back, a claim may have no volume yet, or one that points to where its data used to be.
+    let is_last = |claim: &Claim| match claim.phase {
+        ClaimPhase::Unbound | ClaimPhase::Scheduled => was_in_use,
+        ClaimPhase::Bound | ClaimPhase::Retained => {
+            directory.state != DirectoryState::Abandoned && data(cx, claim) == Data::Missing
+        }
+        ClaimPhase::Deleted => false,
+    };
+    let claim = cx.facts.volumes.claim(&directory.claim_uid);
+    (claim.map_or(was_in_use, is_last) && user(cx, node, directory).is_none())
+        .then(|| loss_name(cx, &directory.claim, &directory.claim_uid))
+}
+
+/// Naming the loss of a former claim must not give up the data of a later one with the same name.
+fn loss_name(cx: Inputs<'_>, name: &str, uid: &ClaimUid) -> String {
+    let volumes = &cx.facts.volumes;
+    let is_former = volumes
+        .claim(uid)
+        .is_none_or(|it| it.phase == ClaimPhase::Retained);
+    let mut claims = volumes.claims().iter();
+    match is_former && claims.any(|claim| claim.name == name && claim.uid != *uid) {
         true => format!("{name}@{}", uid.0),
-        false => name.clone(),
+        false => name.to_owned(),
     }
+}
+
+/// The other claims whose directory is, contains or lies in that of this claim. They no longer share files once it has moved.
+pub fn sharers<'a>(cx: Inputs<'a>, claim: &Claim) -> Vec<&'a Claim> {
+    let overlaps = |other: &&Claim| {
+        let paths = claim.path.as_ref().zip(other.path.as_ref());
+        let is_nested =
+            |(a, b): (&String, &String)| Path::new(a).starts_with(b) || Path::new(b).starts_with(a);
+        other.uid != claim.uid
+            && other.phase == ClaimPhase::Bound
+            && other.node == claim.node
+            && paths.is_some_and(is_nested)
+    };
+    cx.facts.volumes.claims().iter().filter(overlaps).collect()
 }
 
 /// Why the node may not leave yet.

@@ -9,7 +9,7 @@ use quorate_planner::health::volumes::{Data, data};
 use quorate_planner::model::{
     Claim, ClaimPhase, Directory, DirectoryState, Inputs, NodeName, Place, Time, VolumeSource,
 };
-use quorate_planner::safety::volumes::{expiry, user};
+use quorate_planner::safety::volumes::{expiry, loss_of_directory, loss_of_volume, user};
 use quorate_proto::v1::{ClaimUser, FileSystem, LocalCopy, VolumeDisk, VolumeLine, VolumeState};
 use quorate_proto::volumes::DirectoryPath;
 use quorate_state::ClusterRecord;
@@ -121,9 +121,17 @@ impl<'a> Volumes<'a> {
                 .and_then(|it| expiry(self.cx, it))
                 .map_or(0, unix_ms),
             problems: Vec::new(),
+            loss: self.loss(claim).unwrap_or_default(),
             node: place.map(|place| place.node.0).unwrap_or_default(),
             path: claim.path.clone().unwrap_or_default(),
         }
+    }
+
+    fn loss(&self, claim: &Claim) -> Option<String> {
+        let directories = self.cx.facts.volumes.directories();
+        let mut own = directories.filter(|(_, it)| it.claim_uid == claim.uid);
+        loss_of_volume(self.cx, claim)
+            .or_else(|| own.find_map(|(node, it)| loss_of_directory(self.cx, node, it)))
     }
 
     fn copies(&self, claim: &Claim) -> Vec<LocalCopy> {
@@ -156,6 +164,7 @@ impl<'a> Volumes<'a> {
             provisioned: true,
             used_bytes: directory.used_bytes,
             kept_until_unix_ms: kept_until.map_or(0, unix_ms),
+            loss: loss_of_directory(self.cx, node, directory).unwrap_or_default(),
             ..VolumeLine::default()
         }
     }

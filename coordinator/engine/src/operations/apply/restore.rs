@@ -131,7 +131,7 @@ fn old_agents_warning(shared: &Shared, spec: &Spec) -> Option<String> {
     });
     (spec.has_kubernetes() && !names.is_empty()).then(|| {
         format!(
-            "the agents on {} are older than 0.5.0, so a pod with a local or hostPath volume may start on an empty one; if the cluster has such volumes, upgrade the agents first",
+            "the agents on {} are older than 0.5.0, so a pod with a local or hostPath volume may start on an empty one, or wait although its data is there; if the cluster has such volumes, upgrade the agents first",
             named(&names)
         )
     })

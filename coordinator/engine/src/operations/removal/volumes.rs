@@ -3,6 +3,7 @@
 use super::command;
 use crate::observe::{Observation, View};
 use crate::operations::pinned;
+use crate::operations::volumes::split_warning;
 use crate::shared::Shared;
 use quorate_planner::health::volumes::{Data, data};
 use quorate_planner::model::{Claim, ClaimPhase, Inputs, Removal, StepKind, VolumeSource};
@@ -33,7 +34,17 @@ pub fn refusals(cx: Inputs<'_>, removal: &Removal) -> Vec<Problem> {
             ),
         };
         let what = format!("{node} has the only copy of {}", named(&claims));
-        refusals.push(Problem::new(Code::RefusedVolume, what).at(node).next(next));
+        let mut problem = Problem::new(Code::RefusedVolume, what).at(node).next(next);
+        let is_absent = |it: &&Claim| {
+            it.is_on(&removal.node) && claims.contains(&it.name) && data(cx, it) == Data::Missing
+        };
+        if let Some(claim) = cx.facts.volumes.claims().iter().find(is_absent) {
+            let path = claim.path.as_deref().unwrap_or_default();
+            problem = problem.because(format!(
+                "{path} is missing, and may be on a disk that is not mounted"
+            ));
+        }
+        refusals.push(problem);
     }
     if let Some((new, _)) = successor(removal)
         && cx.facts.volumes.unable.contains(new)
@@ -75,6 +86,7 @@ pub fn warnings(
             names(&moving)
         ));
     }
+    warnings.extend(moving.iter().filter_map(|claim| split_warning(cx, claim)));
     let stays = |claim: &&Claim| {
         claim.is_on(node) && !moving.contains(claim) && data(cx, claim) != Data::Missing
     };

@@ -158,6 +158,17 @@ fn choose<'a>(
 
 fn ensure_missing(cx: Inputs<'_>, claim: &Claim) -> Result<(), Problem> {
     let is_dead = |node| cx.facts.out_of_service.contains_key(node);
+    let may_have_it = |node: &&NodeName| match &claim.node {
+        Some(own) => own == *node,
+        None => cx.desired.node(node).is_some(),
+    };
+    let mut unable = cx.facts.volumes.unable.iter();
+    if let Some(node) = unable.find(may_have_it).filter(|_| claim.awaits_restore()) {
+        let what = format!("the agent on {node} is too old to say whether that node has its data");
+        return Err(
+            refused(&claim.name, what).next("upgrade the quorate-agent package on the node")
+        );
+    }
     match data(cx, claim) == Data::Missing || claim.node.as_ref().is_some_and(is_dead) {
         true => Ok(()),
         false => Err(refused(&claim.name, "its data is not known to be missing")
@@ -367,6 +378,8 @@ fn warnings(cx: Inputs<'_>, users: &[ClaimUser], choices: &[Choice<'_>]) -> Vec<
         .iter()
         .filter(|it| it.copy.is_some_and(|copy| copy.is_unpaused_copy));
     warnings.extend(unpaused.map(|it| partly_consistent(&it.claim.name)));
+    let moving = choices.iter().filter(|it| it.to != MoveTarget::AsItIs);
+    warnings.extend(moving.filter_map(|it| super::split_warning(cx, it.claim)));
     let keep = duration(Duration::from_millis(cx.desired.volumes.keep_ms));
     for Choice { claim, to, .. } in choices {
         let name = &claim.name;

@@ -4,7 +4,7 @@ mod backups;
 
 use crate::health::volumes::{Data, data};
 use crate::model::*;
-use crate::safety::volumes::{may_delete, only_copies, removal_blocker};
+use crate::safety::volumes::{may_delete, only_copies, removal_blocker, sharers};
 use crate::testing::*;
 use DirectoryState::*;
 
@@ -91,6 +91,14 @@ fn lose_directory(facts: &mut Facts) {
     disk(facts, "n2").directories.clear();
 }
 
+fn await_restore(facts: &mut Facts) {
+    lose_directory(facts);
+    db(facts).hold = Some(Hold {
+        after_restore: true,
+        ..Hold::default()
+    });
+}
+
 fn make_host_path(facts: &mut Facts, contents: &[(&str, PathContent)]) {
     lose_directory(facts);
     (db(facts).source, db(facts).path) = (VolumeSource::Path, Some(OTHER_PATH.to_owned()));
@@ -163,7 +171,7 @@ fn replace(removal: &mut Removal) {
 #[test]
 fn a_removal_counts_the_data_that_is_neither_carried_nor_given_up() {
     type Change = fn(&mut Facts, &mut Removal);
-    let cases: [(&str, Change, bool); 13] = [
+    let cases: [(&str, Change, bool); 15] = [
         ("bound", |_, _| {}, true),
         (
             "retained",
@@ -181,7 +189,6 @@ fn a_removal_counts_the_data_that_is_neither_carried_nor_given_up() {
             |facts, _| {
                 (db(facts).phase, db(facts).source) =
                     (ClaimPhase::Scheduled, VolumeSource::Elsewhere);
-                db(facts).path = None;
                 db(facts).path = None;
             },
             true,
@@ -218,7 +225,20 @@ fn a_removal_counts_the_data_that_is_neither_carried_nor_given_up() {
             |facts, _| db(facts).phase = ClaimPhase::Deleted,
             false,
         ),
-        ("missing", |facts, _| lose_directory(facts), false),
+        (
+            "on a disk that is not mounted",
+            |facts, _| lose_directory(facts),
+            true,
+        ),
+        ("not restored", |facts, _| await_restore(facts), false),
+        (
+            "only a copy is left",
+            |facts, _| {
+                await_restore(facts);
+                put(facts, "n2", "db.ID", Copy);
+            },
+            true,
+        ),
         (
             "the machine rejoins",
             |_, removal| removal.rejoin = Some(Rejoin::Member),
@@ -246,6 +266,30 @@ fn an_earlier_claim_with_the_same_name_does_not_stop_the_carry() {
     );
     db(&mut facts).path = Some(put(&mut facts, "n2", "later", InUse).path);
     assert_eq!(counted(&facts), ["db@db"]);
+    claims(&mut facts).push(Claim {
+        phase: ClaimPhase::Retained,
+        ..claim_on("n2", "db")
+    });
+    assert_eq!(counted(&facts), ["db@db"]);
+}
+
+#[test]
+fn claims_share_files_if_one_path_lies_in_the_other_on_one_node() {
+    for (node, path, expected) in [
+        ("n2", "/data/db", 1),
+        ("n2", "/data", 1),
+        ("n2", "/data/db2", 0),
+        ("n3", "/data/db", 0),
+    ] {
+        let (mut facts, desired) = cluster();
+        make_host_path(&mut facts, &[]);
+        claims(&mut facts).push(Claim {
+            path: Some(path.to_owned()),
+            ..claim_on(node, "other")
+        });
+        let found = sharers(inputs(&facts, &desired, NOW), &facts.volumes.claims()[0]);
+        assert_eq!(found.len(), expected, "{node} {path}");
+    }
 }
 
 #[test]

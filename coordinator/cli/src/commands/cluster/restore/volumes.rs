@@ -91,7 +91,7 @@ impl Volumes {
             ));
         } else if entry.claims.is_none() && self.has_kubernetes {
             warnings.push(format!(
-                "the backup does not list its claims; for any other one on a node's disk, {waits}"
+                "the backup does not list its claims; for any other one on a node's disk, and with agents of version 0.5.0 or later, {waits}"
             ));
         }
         warnings.extend(
