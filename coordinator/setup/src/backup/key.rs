@@ -1,7 +1,11 @@
-//! Generates the key of an application's backups, for a customer who has no `age-keygen`.
+//! Reads the key of backups, and generates one for an application's customer, who has no `age-keygen`.
 
 use age::secrecy::ExposeSecret;
+use age::{Identity, IdentityFile};
+use std::io::{self, Read};
 use zeroize::Zeroizing;
+
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 pub struct Key {
     /// The public key.
@@ -21,4 +25,26 @@ pub fn generate(application: &str) -> Key {
         secret.expose_secret()
     ));
     Key { recipient, file }
+}
+
+/// Also takes a file that an editor or a password manager has given a byte order mark or spaces.
+pub fn read(file: impl Read) -> io::Result<Vec<Box<dyn Identity + Send + Sync>>> {
+    let text = Zeroizing::new(io::read_to_string(file.take(MAX_FILE_BYTES))?);
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let tidy = Zeroizing::new(Vec::from_iter(lines).join("\n"));
+    let identities = IdentityFile::from_buffer(tidy.as_bytes())?.into_identities();
+    identities.map_err(io::Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_read_as_an_editor_has_saved_it() {
+        let file = generate("notes").file;
+        let saved = format!("\u{feff}{}", file.replace('\n', " \r\n\t"));
+        assert_eq!(read(saved.as_bytes()).unwrap().len(), 1);
+        assert!(read(&b"AGE-SECRET-KEY-1CUT"[..]).is_err());
+    }
 }

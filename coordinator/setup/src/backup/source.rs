@@ -2,10 +2,11 @@
 
 use super::archive::{self, Contents, Verified};
 use super::catalog::{Catalog, Entry};
+use super::key;
 use super::storage::Storage;
 use super::volumes;
 use crate::init::with_owner;
-use age::{DecryptError, Decryptor, Identity, IdentityFile};
+use age::{DecryptError, Decryptor, Identity};
 use quorate_artifacts::MAX_ARTIFACT_BYTES;
 use quorate_proto::v1::{Code, Problem};
 use quorate_spec::backups::Location;
@@ -118,11 +119,7 @@ impl Vault {
                 .because(cause)
                 .next("give the file that age-keygen has written; decrypt it first if it has a passphrase")
         };
-        let file = std::fs::File::open(identity)
-            .and_then(|it| IdentityFile::from_buffer(io::BufReader::new(it)));
-        let identities = file
-            .map_err(|error| unusable(error.to_string()))?
-            .into_identities();
+        let identities = std::fs::File::open(identity).and_then(key::read);
         let identities = identities.map_err(|error| unusable(error.to_string()))?;
         let storage = Storage::open(location)?;
         Ok(Vault {
