@@ -73,6 +73,8 @@ fn one_field_gives_the_class(fleet: &Fleet) -> Result<()> {
         &["gets no volume", "storage: {local: {}}"],
     )?;
     fleet.apply(&(text + STORAGE), FORM)?;
+    // The scheduler may otherwise try the pod again only after five minutes, as docs/volumes.md says.
+    kubectl(n1, &["delete", "pod/db-0"])?;
     timed("the database's start", || {
         await_ready(fleet, "statefulset/db")
     })?;

@@ -42,7 +42,7 @@ pub fn pause_under_pgbench(fleet: &Fleet) -> Result<()> {
     exec(
         fleet,
         "db-0",
-        "pkill pgbench; sleep 1; pgbench --initialize --quiet",
+        "killall pgbench; sleep 1; pgbench --initialize --quiet",
     )
     .map(drop)
 }

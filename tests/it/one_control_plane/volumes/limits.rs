@@ -37,7 +37,7 @@ pub fn a_pause_that_cannot_fit_fails_the_backup(fleet: &Fleet) -> Result<()> {
         &edit(&text, "every: 24h", "every: 24h, maxPause: 1s")?,
         FORM,
     )?;
-    let busy = "head -c 4G /dev/zero >/data/busy
+    let busy = "dd if=/dev/zero of=/data/busy bs=1M count=4096
         (while touch -c /data/busy && [ -e /data/busy ]; do sleep 0.1; done) >/dev/null 2>&1 &";
     exec(fleet, "db-0", busy)?;
     let writer = start_writer(fleet)?;
