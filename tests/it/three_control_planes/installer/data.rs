@@ -101,7 +101,7 @@ fn tries_a_bucket(customer: &Customer) -> Result<()> {
     browser.click("Save")?;
     browser.shows("#backups", LOCATION, FORM)?;
     eventually(FORM, "the data in the bucket", || {
-        let listed = offsite.curl("", "backups?prefix=site-a/notes/volumes/")?;
+        let listed = offsite.curl("", "backups?prefix=site-a%2Fnotes%2Fvolumes")?;
         Ok(listed.contains(".json").then_some(()))
     })?;
     browser.open("/clusters/notes")?;
