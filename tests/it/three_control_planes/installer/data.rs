@@ -188,8 +188,9 @@ fn restores_with_the_same_file(customer: &Customer) -> Result<()> {
 /// The volumes get a disk of which a quarter is free. The update goes on, and offers no copy when it has failed.
 fn updates_without_room(customer: &Customer) -> Result<()> {
     let n2 = customer.host("n2")?;
+    // The copy for a running backup would count as used, and leave room when it goes.
     let shrink = format!(
-        "mount -t tmpfs small /mnt; cp -a {DIRECTORY}/. /mnt
+        "quorate volume backup; mount -t tmpfs small /mnt; cp -a {DIRECTORY}/. /mnt
         mount -o remount,size=$(($(du -sm /mnt | cut -f1) * 4 / 3))m /mnt; mount --bind /mnt {DIRECTORY}"
     );
     sh(&n2, &shrink)?;
