@@ -41,7 +41,7 @@ impl Offsite {
             &host,
             &format!("{certificate} -keyout /root/s3.key -out {CA_FILE}"),
         )?;
-        let flags = "-s3 -s3.config=/etc/s3.json -s3.key.file=/root/s3.key -s3.cert.file=/root/s3.crt -dir=/srv -master.telemetry=false -master.volumeSizeLimitMB=1024 -volume.max=20";
+        let flags = "-s3 -s3.config=/etc/s3.json -s3.key.file=/root/s3.key -s3.cert.file=/root/s3.crt -dir=/srv -master.telemetry=false -master.volumeSizeLimitMB=1024 -volume.max=60";
         sh(
             &host,
             &format!(

@@ -8,7 +8,8 @@ use quorate_tests::lab::Host;
 use quorate_tests::product::Fleet;
 use std::time::{Duration, Instant};
 
-const PAIRS: usize = 3;
+const PAUSES: usize = 3;
+const PAIRS: usize = 2;
 /// Prints the largest resident size, in KiB, that a process of the agent's orders or the coordinator has had until `/run/stop` exists.
 const WATCH_MEMORY: &str = "rm -f /run/stop; until [ -e /run/stop ]; do sleep 0.5
     for pid in $(pgrep -f '^/usr/bin/quorate(-agent execute| serve)'); do grep -s RssAnon /proc/$pid/status; done
@@ -31,7 +32,7 @@ pub fn pause_under_pgbench(fleet: &Fleet) -> Result<()> {
         "--time=1200",
     ];
     let mut load = fleet.node("n1")?.spawn(pgbench)?;
-    for _ in 0..PAIRS {
+    for _ in 0..PAUSES {
         says(fleet, &format!("volume backup {DATA}"), 0, &["paused"])?;
     }
     ensure!(
@@ -43,8 +44,8 @@ pub fn pause_under_pgbench(fleet: &Fleet) -> Result<()> {
         fleet,
         "db-0",
         "killall pgbench; sleep 1; pgbench --initialize --quiet",
-    )
-    .map(drop)
+    )?;
+    Offsite::of(fleet)?.delete_volume_backups()
 }
 
 pub fn large_files(fleet: &Fleet) -> Result<()> {
@@ -58,7 +59,7 @@ pub fn small_files(fleet: &Fleet) -> Result<()> {
     )
 }
 
-/// `fill` writes the files. A backup's time ends when its entry is at the location, before the backup of the cluster that follows.
+/// `fill` writes the files. A backup's time ends when it is listed, before the backup of the cluster that follows.
 fn compare(fleet: &Fleet, fill: &str) -> Result<()> {
     let (offsite, w2) = (Offsite::of(fleet)?, fleet.node("w2")?);
     w2.install_folder(&fleet.lab.debs(&["age"])?)?;
