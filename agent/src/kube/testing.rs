@@ -213,11 +213,11 @@ fn collection(
     Some((200, json!({"metadata": {}, "items": items})))
 }
 
-/// Whether the delete options or the patch name a different UID.
+/// Whether the delete options or the patch name a different UID. The fake gives none to what is created.
 fn uid_differs(object: &Value, body: &Value) -> bool {
     let wanted = [&body["preconditions"]["uid"], &body["metadata"]["uid"]];
     let mut wanted = wanted.into_iter().filter(|it| !it.is_null());
-    wanted.any(|it| *it != object["metadata"]["uid"])
+    wanted.any(|it| *it != object["metadata"]["uid"].as_str().unwrap_or_default())
 }
 
 fn change(object: &mut Value, patch: &Value) -> (u16, Value) {

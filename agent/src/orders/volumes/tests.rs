@@ -108,6 +108,10 @@ pub fn an_interrupted_fill_is_abandoned_and_a_whole_one_is_kept() {
         volumes: volumes.to_vec(),
         max_pause_ms: 1,
     };
+    let wanted = wanted.map(|directory| VolumeDirectory {
+        consistency: Consistency::Idle.into(),
+        ..directory
+    });
     for effect in 0.. {
         let (_root, context) = temp_context();
         let (paths, source) = (&context.paths, context.paths.at("/source"));
