@@ -9,9 +9,11 @@ use quorate_store::{Key, Store, Transaction};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fs;
-use std::net::TcpListener;
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, SystemTime};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -134,8 +136,11 @@ fn install(release: &Release, verb: &str, address: &str) -> Result<Command> {
 }
 
 /// Stays below the ports that Linux gives to clients, which could take the port before the coordinator listens.
+/// It hands out no port twice, and binds none: a child process of another test could inherit the socket for a moment.
 fn free_address() -> Result<String> {
-    let mut all = (0..50).map(|_| format!("127.0.0.1:{}", rand::random_range(20_000..30_000)));
-    let free = all.find(|address| TcpListener::bind(address).is_ok());
+    static NEXT: LazyLock<AtomicU16> =
+        LazyLock::new(|| AtomicU16::new(rand::random_range(20_000..30_000)));
+    let mut all = (0..50).map(|_| format!("127.0.0.1:{}", NEXT.fetch_add(1, Ordering::Relaxed)));
+    let free = all.find(|address| TcpStream::connect(address).is_err());
     free.context("no free port")
 }
