@@ -78,12 +78,13 @@ impl Owner {
                 async |engine: &quorate_engine::Engine| engine.remove_node(WHO, sent).await;
             let answer = self.operate(!is_dead, removal).await;
             // A removal that may have gone too far outlasts its operation, and keeps its holds until it is continued.
-            let is_over = self.await_record(|_| true).await.active.removal().is_none();
+            let record = self.await_record(|_| true).await;
+            let is_undone = record.active.removal().is_none() && record.spec.node(&node).is_some();
             match answer {
                 Answer::Refused(problem) if problem.code == Code::RefusedVolume => {
                     self.give_up(&mut request, &problem);
                 }
-                Answer::Ended(OperationState::Cancelled) if is_over => {
+                Answer::Ended(OperationState::Cancelled) if is_undone => {
                     self.count("a removal is cancelled, and the node's pods return");
                     self.await_releases().await;
                     self.meet(Goal::Uncordon(node.clone())).await;
