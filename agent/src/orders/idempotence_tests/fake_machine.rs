@@ -225,7 +225,7 @@ impl Machine {
                     .map(|it| format!("{it} manifest sha256:0b"));
                 format!("REF TYPE DIGEST\n{}", lines(rows))
             }
-            ["images", "import", archive] => {
+            ["images", "import", "--local", archive] | ["images", "import", archive] => {
                 let tags = fs::read_to_string(archive).expect("an archive");
                 for tag in tags.lines() {
                     self.images.entry(tag.to_owned()).or_default();

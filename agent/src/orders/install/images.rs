@@ -374,13 +374,24 @@ async fn import(
     };
     let _copies = TempFiles(&path);
     let plain = decompressed(&path).await.map_err(failed)?;
-    ctr(&["images", "import"])
-        .args(snapshotter.map(|name| format!("--snapshotter={name}")))
-        .arg(plain.as_ref().unwrap_or(&path).display().to_string())
-        .timeout(IMPORT_TIMEOUT)
-        .ok()
-        .await
-        .map_err(failed)?;
+    let archive = plain.as_ref().unwrap_or(&path).display().to_string();
+    let run = |options: &[&str]| {
+        ctr(&["images", "import"])
+            .args(options.iter().copied())
+            .args(
+                snapshotter
+                    .iter()
+                    .map(|name| format!("--snapshotter={name}")),
+            )
+            .arg(&archive)
+            .timeout(IMPORT_TIMEOUT)
+            .ok()
+    };
+    // By default, containerd 2 imports through its transfer service, which takes twice the CPU time. Only that service accepts an
+    // index whose other platforms are missing, and containerd 1.6 lacks the option.
+    if run(&["--local"]).await.is_err() {
+        run(&[]).await.map_err(failed)?;
+    }
     Ok(name)
 }
 

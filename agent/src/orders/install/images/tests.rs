@@ -106,3 +106,14 @@ async fn a_failed_import_leaves_only_the_archive() {
     assert_eq!(imported.unwrap_err().code, "image-import");
     assert_eq!(files::entries(folder.path()).unwrap(), ["archive"]);
 }
+
+#[tokio::test]
+async fn an_archive_that_a_local_import_refuses_goes_to_the_transfer_service() {
+    use crate::host::tool::Output;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("archive");
+    std::fs::write(&file, "layers").unwrap();
+    let play = |words: &[&str], _: &str| (!words.contains(&"--local")).then(Output::default);
+    let imported = with_programs(play, import("pause".into(), file, None)).await;
+    assert_eq!(imported.unwrap(), "pause");
+}
