@@ -205,6 +205,31 @@ async fn wait_ready(context: &Context) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::tool::Output;
+    use crate::orders::testing::{context_on, member, with_programs};
+    use crate::testing::temp_root::temp_paths;
+    use std::cell::RefCell;
+    use std::rc::Rc;
+
+    #[tokio::test]
+    async fn a_member_keeps_containerd_2_while_its_quorum_is_unknown() {
+        let (_root, paths) = temp_paths();
+        let context = context_on(&paths, member());
+        let mut rollback = Rollback::open(&paths, Part::Node).unwrap();
+        rollback.record.packages = [("containerd".into(), "1.7.24".into())].into();
+        let programs = Rc::new(RefCell::new(Vec::new()));
+        let started = programs.clone();
+        let play = move |words: &[&str], _: &str| {
+            started.borrow_mut().push(words[0].to_owned());
+            (words == ["containerd", "--version"]).then(|| Output {
+                stdout: "containerd containerd.io 2.1.9 x".into(),
+                ..Output::default()
+            })
+        };
+        let undone = with_programs(play, undo(&context, &rollback)).await;
+        assert!(undone.is_err());
+        assert_eq!(*programs.borrow(), ["containerd", "ctr"]);
+    }
 
     #[test]
     fn only_another_minor_version_recreates_the_static_pods() {

@@ -11,7 +11,9 @@ use quorate_proto::coordinators::machine;
 use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::releases;
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Adopt, ArtifactRef, Install, NodeConfig, OwnPort, Preflight};
+use quorate_proto::v1::{
+    Adopt, ArtifactRef, ClusterConfig, Install, NodeConfig, OwnPort, Preflight,
+};
 use quorate_spec::{SpecNode, access, apt};
 use quorate_state::desired::{self, PROGRAMS};
 use quorate_state::{images, load_balancer};
@@ -174,15 +176,6 @@ impl OrderBuilder<'_> {
         if node.config.coordinator && self.shared.cluster_of(machine(&node.config.name)).is_none() {
             chosen.retain(|artifact| artifact.operator.is_empty());
         }
-        if self.would_give_up_containerd(node) {
-            chosen.retain(|artifact| !artifact.version.ends_with(releases::PINNED_REVISION));
-        }
-        chosen
-    }
-
-    /// An earlier agent installs any newer package, also where its own containerd suffices.
-    fn would_give_up_containerd(&self, node: &SpecNode) -> bool {
-        let cluster = &self.record.spec.cluster;
         let agent = self
             .shared
             .agents
@@ -191,12 +184,13 @@ impl OrderBuilder<'_> {
         let own = agent
             .host()
             .and_then(|host| host.versions.get("containerd"));
-        let own = own.and_then(|version| releases::parse_version(version));
-        let versions = releases::Minor::parse(&cluster.version).zip(own);
-        !agent.can(Capability::KeepContainerd)
-            && cluster.containerd_version.is_empty()
-            && versions
-                .is_some_and(|(kubernetes, own)| releases::accepts_containerd(kubernetes, own))
+        // An earlier agent installs any newer package, also where its own containerd suffices.
+        if !agent.can(Capability::KeepContainerd)
+            && own.is_some_and(|own| containerd_suffices(&self.record.spec.cluster, own))
+        {
+            chosen.retain(|artifact| !artifact.version.ends_with(releases::PINNED_REVISION));
+        }
+        chosen
     }
 
     fn peer(&self, name: &str) -> Peer {
@@ -277,6 +271,43 @@ impl OrderBuilder<'_> {
             sealed_access: !images_only && access::for_node(spec, &node.config).is_some(),
             packages_digest: markers.packages.0.clone(),
             ..Install::default()
+        }
+    }
+}
+
+/// Whether a node may keep the containerd of this version.
+fn containerd_suffices(cluster: &ClusterConfig, version: &str) -> bool {
+    let Some(kubernetes) = releases::Minor::parse(&cluster.version) else {
+        return false;
+    };
+    let is_accepted = |own| releases::accepts_containerd(kubernetes, own);
+    cluster.containerd_version.is_empty()
+        && releases::parse_version(version).is_some_and(is_accepted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_containerd_suffices_until_kubernetes_or_the_file_needs_another() {
+        for (kubernetes, asked, own, expected) in [
+            ("v1.36.1", "", "1.7.24", true),
+            ("v1.38.0", "", "1.7.24", false),
+            ("v1.38.0", "", "2.1.9", true),
+            ("v1.36.1", "2.3.4", "1.7.24", false),
+            ("v1.36.1", "", "", false),
+        ] {
+            let cluster = ClusterConfig {
+                version: kubernetes.into(),
+                containerd_version: asked.into(),
+                ..ClusterConfig::default()
+            };
+            assert_eq!(
+                containerd_suffices(&cluster, own),
+                expected,
+                "{kubernetes} {asked} {own}"
+            );
         }
     }
 }
