@@ -1,7 +1,11 @@
 //! The names of kubeadm's files on a node.
 
 /// Where the kubelet's flags are set.
-pub const KUBELET_FLAGS: [&str; 2] = ["/var/lib/kubelet/kubeadm-flags.env", "/etc/default/kubelet"];
+pub const KUBELET_FLAGS: [&str; 2] = [
+    "/var/lib/kubelet/kubeadm-flags.env",
+    ADMINISTRATORS_KUBELET_FLAGS,
+];
+pub const ADMINISTRATORS_KUBELET_FLAGS: &str = "/etc/default/kubelet";
 
 pub const ETCD_DATA: &str = "/var/lib/etcd";
 

@@ -5,16 +5,15 @@ use super::stop;
 use crate::containerd::containers::{self, Stage};
 use crate::context::{Context, malformed};
 use crate::etcd::EtcdClient;
-use crate::host::{files, service};
+use crate::host::{backups, files, service};
 use crate::kube::api::Api;
 use crate::kube::endpoint::KUBECONFIGS;
 use crate::kube::kubeconfig::split_url;
 use crate::kube::objects::nodes::pods_path;
 use crate::kube::types::Pod;
 use crate::kubeadm::config::Config;
-use crate::kubeadm::layout::{KUBELET_FLAGS, STATIC_PODS};
+use crate::kubeadm::layout::{ADMINISTRATORS_KUBELET_FLAGS, KUBELET_FLAGS, STATIC_PODS};
 use crate::kubeadm::{baseline, etcd_manifest, kubelet, root_kubeconfig};
-use crate::paths::Paths;
 use quorate_proto::moves::{self, Moves};
 use quorate_proto::v1::Problem;
 use zeroize::Zeroizing;
@@ -44,7 +43,10 @@ pub async fn change_files(
     let peer_url = etcd_manifest::local_member(&manifest)?.peer_url;
     let in_manifest = split_url(&peer_url).map(|(host, _)| host);
     let earlier = in_manifest.into_iter().chain([previous.to_owned()]);
-    rewrite(paths, &Moves::from_iter(earlier.map(|old| (old, address))))?;
+    rewrite(
+        context,
+        &Moves::from_iter(earlier.map(|old| (old, address))),
+    )?;
     root_kubeconfig::refresh(context);
     reconfigure::serving_certificates(context, config, Role::Bootstrap).await?;
     reconfigure::record(context, config)?;
@@ -52,7 +54,8 @@ pub async fn change_files(
 }
 
 /// etcd's manifest comes last, because it tells a later attempt which address is left.
-fn rewrite(paths: &Paths, moves: &Moves) -> Result<(), Problem> {
+fn rewrite(context: &Context, moves: &Moves) -> Result<(), Problem> {
+    let paths = &context.paths;
     let mut generated = baseline::load(paths)?;
     for text in generated.values_mut() {
         *text = moves::apply(text, moves);
@@ -72,9 +75,13 @@ fn rewrite(paths: &Paths, moves: &Moves) -> Result<(), Problem> {
             continue;
         };
         let moved = Zeroizing::new(moves::apply(&text, moves));
-        if moved != text {
-            files::write_like(&file, &file, moved.as_bytes())?;
+        if moved == text {
+            continue;
         }
+        if file == paths.at(ADMINISTRATORS_KUBELET_FLAGS) {
+            backups::back_up(context, &file)?;
+        }
+        files::write_like(&file, &file, moved.as_bytes())?;
     }
     Ok(())
 }
@@ -109,7 +116,7 @@ fn is_replaced(pod: &Pod) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::orders::testing::write_file;
+    use crate::orders::testing::{context_at, write_file};
     use crate::testing::temp_root::{mode, temp_paths};
     use serde_json::json;
 
@@ -120,13 +127,18 @@ mod tests {
         let text =
             |own| format!("KUBELET_KUBEADM_ARGS=\"--node-ip={own} --cluster-dns=10.0.0.10\"\n");
         write_file(&flags, &text("10.0.0.1"), 0o640);
+        let administrators = paths.at(ADMINISTRATORS_KUBELET_FLAGS);
+        write_file(&administrators, "10.0.0.1", 0o644);
         baseline::store_written(&paths, &["kubeadm-flags.env"]).unwrap();
         let moves = Moves::from([("10.0.0.1".to_owned(), [10, 0, 0, 12].into())]);
         for _ in 0..2 {
-            rewrite(&paths, &moves).unwrap();
+            rewrite(&context_at(&paths), &moves).unwrap();
             assert_eq!(files::read_text(&flags).unwrap(), text("10.0.0.12"));
         }
         assert_eq!(mode(&flags), 0o640);
+        let copy = backups::BackupKind::Permanent.path(&administrators, 1);
+        assert_eq!(files::read_text(&administrators).unwrap(), "10.0.0.12");
+        assert_eq!(files::read_text(&copy).unwrap(), "10.0.0.1");
         let edits = baseline::edits(&paths, &baseline::load(&paths).unwrap());
         assert_eq!(edits, Ok(Vec::new()));
     }
