@@ -61,7 +61,7 @@ pub fn location(text: &str) -> Result<Location, Problem> {
         match field {
             "backups.location" => problem.at("--from").next("write s3://BUCKET/PREFIX, or the path of a directory"),
             "backups.s3" => problem.because("there are no credentials").next(
-                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL unless the bucket is at AWS; to keep them, run sudo --preserve-env=AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY,AWS_SESSION_TOKEN,AWS_ENDPOINT_URL,AWS_ENDPOINT_URL_S3,AWS_REGION,AWS_DEFAULT_REGION,AWS_CA_BUNDLE",
+                "in root's shell, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL unless the bucket is at AWS; or pass them from your own shell with sudo --preserve-env=AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY,AWS_SESSION_TOKEN,AWS_ENDPOINT_URL,AWS_ENDPOINT_URL_S3,AWS_REGION,AWS_DEFAULT_REGION,AWS_CA_BUNDLE",
             ),
             "backups.s3.endpoint" => problem.at("AWS_ENDPOINT_URL").because(what),
             "backups.s3.region" => problem.at("AWS_REGION").because(what),
