@@ -43,6 +43,7 @@ pub fn a_formed_cluster_is_as_its_file_says_and_takes_ordinary_inputs() -> Steps
             drains::a_pod_without_a_controller,
             drains::a_drain_waits_for_a_budget,
             packages::a_further_package_reaches_running_nodes,
+            addons::calico_is_told_to_use_the_nodes_address,
             addons::helm_4_upgrades_an_edited_object,
             network::a_node_has_both_families,
             network::a_foreign_dns_address_is_a_warning,
