@@ -194,7 +194,7 @@ pub async fn ensure_imported(
     let needed = outdated(archives, &recorded, &before);
     let mut skipped = BTreeSet::new();
     for batch in needed.chunk_by(|one, next| one.pushed.is_none() && next.pushed.is_none()) {
-        match import_all(context, batch, fetches).await {
+        match import_all(context, batch, &before, fetches).await {
             // The holder of a push token must not be able to stop a join, an upgrade or the other imports.
             Err(problem) if batch[0].pushed.is_some() && problem.code == Code::ImageImport => {
                 context.warn(format!(
@@ -278,6 +278,7 @@ fn record(paths: &Paths, imports: &Imports) -> Result<(), Problem> {
 async fn import_all(
     context: &Context,
     needed: &[ArtifactRef],
+    listed: &ImageDigests,
     fetches: &mut Downloads,
 ) -> Result<(), Problem> {
     let config = host_config::current(&context.paths);
@@ -303,7 +304,11 @@ async fn import_all(
         };
         wait(context, &mut running, beside).await?;
         tags.extend(&archive.images);
-        let import = import(archive.name.clone(), path, snapshotter.clone());
+        let route = match overlaps {
+            true => Route::Default,
+            false => Route::of(archive, listed),
+        };
+        let import = import(archive.name.clone(), path, snapshotter.clone(), route);
         let paths = context.paths.clone();
         let import = async move { writeback::during(&paths, import).await };
         running
@@ -360,11 +365,31 @@ async fn wait(context: &Context, running: &mut Running<'_>, left: usize) -> Resu
     Ok(())
 }
 
+/// How an archive reaches containerd.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Route {
+    /// It takes half the CPU time of containerd 2's transfer service, but moves a tag before it knows that the image can be unpacked.
+    Local,
+    Default,
+}
+
+impl Route {
+    fn of(archive: &ArtifactRef, listed: &ImageDigests) -> Self {
+        let is_new = |tag: &String| !listed.contains_key(tag);
+        let has_only_new_tags = !archive.images.is_empty() && archive.images.iter().all(is_new);
+        match has_only_new_tags && archive.pushed.is_none() {
+            true => Route::Local,
+            false => Route::Default,
+        }
+    }
+}
+
 /// Returns the name of the archive.
 async fn import(
     name: String,
     path: PathBuf,
     snapshotter: Option<String>,
+    route: Route,
 ) -> Result<String, Problem> {
     let failed = |problem: Problem| {
         Problem { code: Code::ImageImport.into(), ..problem }
@@ -387,9 +412,8 @@ async fn import(
             .timeout(IMPORT_TIMEOUT)
             .ok()
     };
-    // By default, containerd 2 imports through its transfer service, which takes twice the CPU time. Only that service accepts an
-    // index whose other platforms are missing, and containerd 1.6 lacks the option.
-    if run(&["--local"]).await.is_err() {
+    // containerd 1.6 lacks the option, and only the transfer service accepts an index whose other platforms are missing.
+    if route == Route::Default || run(&["--local"]).await.is_err() {
         run(&[]).await.map_err(failed)?;
     }
     Ok(name)

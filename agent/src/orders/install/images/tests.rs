@@ -102,7 +102,7 @@ async fn a_failed_import_leaves_only_the_archive() {
     std::fs::write(&file, [0x1f_u8, 0x8b]).unwrap();
     std::fs::write(file.with_extension("plain"), "layers").unwrap();
     let play = |words: &[&str], _: &str| words.contains(&"gzip").then(Output::default);
-    let imported = with_programs(play, import("pause".into(), file, None)).await;
+    let imported = with_programs(play, import("pause".into(), file, None, Route::Local)).await;
     assert_eq!(imported.unwrap_err().code, "image-import");
     assert_eq!(files::entries(folder.path()).unwrap(), ["archive"]);
 }
@@ -114,6 +114,15 @@ async fn an_archive_that_a_local_import_refuses_goes_to_the_transfer_service() {
     let file = folder.path().join("archive");
     std::fs::write(&file, "layers").unwrap();
     let play = |words: &[&str], _: &str| (!words.contains(&"--local")).then(Output::default);
-    let imported = with_programs(play, import("pause".into(), file, None)).await;
+    let imported = with_programs(play, import("pause".into(), file, None, Route::Local)).await;
     assert_eq!(imported.unwrap(), "pause");
+}
+
+#[test]
+fn only_new_tags_are_imported_locally() {
+    let listed = ImageDigests::from([("r/web:1".into(), "1".into())]);
+    let route = |tags: &[&str]| Route::of(&archive("a", tags), &listed);
+    assert_eq!(route(&["r/web:2"]), Route::Local);
+    assert_eq!(route(&["r/web:2", "r/web:1"]), Route::Default);
+    assert_eq!(route(&[]), Route::Default);
 }
