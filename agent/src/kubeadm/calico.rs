@@ -83,14 +83,14 @@ fn set_detection(installation: &mut Value) -> bool {
 /// Whether a Calico runs that finds its address in another way, which may have been set by hand. The method could move it to another
 /// network, one node after the other.
 pub fn runs_without_method(daemon_sets: &[WorkloadObject]) -> bool {
-    let [(_, ipv4), _] = VARIABLES;
-    let all = daemon_sets
+    let is_pinned = |container: &Container| {
+        let mut methods = VARIABLES.iter().map(|(_, method)| value(container, method));
+        methods.any(|method| method == Some(METHOD)) && open_methods(container).is_empty()
+    };
+    let mut containers = daemon_sets
         .iter()
-        .flat_map(|it| &it.spec.template.spec.containers);
-    all.filter(|container| is_calico(container))
-        .any(|container| {
-            value(container, ipv4) != Some(METHOD) || !open_methods(container).is_empty()
-        })
+        .flat_map(|daemon_set| &daemon_set.spec.template.spec.containers);
+    containers.any(|container| is_calico(container) && !is_pinned(container))
 }
 
 pub fn in_manifest(yaml: &str) -> String {
@@ -165,6 +165,16 @@ mod tests {
                 parsed(&daemon_set(&live, USUAL)).into()
             ]));
         }
+    }
+
+    #[test]
+    fn the_method_for_ipv6_stays_beside_the_users_own_for_ipv4() {
+        let variables = format!(
+            "{DETECTS}, {{name: IP_AUTODETECTION_METHOD, value: interface=eth1}}, {{name: IP6, value: autodetect}}"
+        );
+        let applied = in_manifest(&daemon_set(&variables, USUAL));
+        assert!(applied.contains(VARIABLES[1].1), "{applied}");
+        assert!(!runs_without_method(&[parsed(&applied).into()]));
     }
 
     #[test]
