@@ -53,6 +53,18 @@ impl HostConfig {
             .all(|file| leaves(file.as_table()) != leaves(&self.main))
     }
 
+    /// Names a setting of the host or of a drop-in that works today, and would be ignored by containerd 2.
+    pub fn lost_with_version_2(&self, drop_ins: &BTreeMap<String, String>) -> Option<Problem> {
+        let mut all = self.flatten(&self.imports, Generation::One.config_version());
+        for drop_in in drop_ins
+            .values()
+            .flat_map(|text| text.parse::<DocumentMut>())
+        {
+            merge(&mut all, drop_in.as_table());
+        }
+        Some(tls_is_ignored(&registries_with_tls(&all, CRI_V1).pop()?))
+    }
+
     /// The host's settings that quorate's override, as `key = value`, apart from those that every default file has.
     pub fn overridden_settings(&self, generation: Generation) -> Vec<String> {
         let mut file = self.flatten(&self.imports, generation.config_version());
@@ -90,6 +102,11 @@ pub fn render(
         let drop_in = text
             .parse::<DocumentMut>()
             .map_err(|error| refused(name, format!("it is not valid TOML: {}", error.message())))?;
+        if generation != Generation::One
+            && let Some(registry) = registries_with_tls(drop_in.as_table(), CRI_V1).pop()
+        {
+            return Err(tls_is_ignored(&registry).at(name));
+        }
         let drop_in = for_generation(drop_in.into_table(), generation);
         validate_drop_in(generation, name, &drop_in)?;
         merge(&mut above, &drop_in);
@@ -182,6 +199,22 @@ fn refused(name: &str, reason: String) -> Problem {
     )
     .at(name)
     .next("correct it in the cluster file and apply again")
+}
+
+/// The registries that have a `tls` table under this plugin.
+fn registries_with_tls(file: &Table, plugin: &str) -> Vec<String> {
+    let configs = ["plugins", plugin, "registry", "configs"];
+    let mut names = names_below(file, &configs);
+    names.retain(|name| get(file, &[&configs[..], &[name, "tls"]].concat()).is_some());
+    names
+}
+
+fn tls_is_ignored(registry: &str) -> Problem {
+    Problem::new(
+        Code::ContainerdConfig,
+        format!("containerd 2 ignores registry.configs.{registry:?}.tls, so pulls from that registry would fail"),
+    )
+    .next("remove that table, and give the registry's CA under registries in the cluster file, or put the settings into its hosts.toml")
 }
 
 /// Converts a drop-in for containerd 1, because a cluster's newer nodes may have containerd 2.

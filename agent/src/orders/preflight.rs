@@ -62,6 +62,7 @@ pub async fn check_update(context: &Context, install: &Install) -> Result<Vec<Fi
         ..Preflight::default()
     };
     let mut findings = software::check(paths, role, cluster, &action).await;
+    findings.extend(software::check_containerd_2(paths, cluster, install).await);
     findings.extend(system::check(
         context,
         role,

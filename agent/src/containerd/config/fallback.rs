@@ -19,10 +19,8 @@ pub(super) fn fallback_settings(file: &Table, settings: &Settings) -> Table {
     let local_pull = ["plugins", plugin, "use_local_image_pull"];
     let has_transfer = settings.generation.is_2_1_or_later();
     // containerd refuses these beside a config_path.
-    let configs = registry("configs");
-    let has_tls = |name: &String| get(file, &[&configs[..], &[name, "tls"]].concat()).is_some();
     let is_inline = !names_below(file, &registry("mirrors")).is_empty()
-        || names_below(file, &configs).iter().any(has_tls);
+        || !super::registries_with_tls(file, plugin).is_empty();
     // The transfer service reads only one folder, and local pulls ignore its settings.
     let transfer = get(file, &["plugins", TRANSFER])
         .and_then(Item::as_table_like)

@@ -236,3 +236,15 @@ fn the_fallback_comes_first_unless_it_would_override_a_setting() {
         );
     }
 }
+
+#[test]
+fn tls_settings_that_containerd_2_would_ignore_are_refused() {
+    let tls = format!("[plugins.'{CRI_V1}'.registry.configs.'reg.example'.tls]\nca_file = '/ca'");
+    let files = drop_ins(&[("own", tls.as_str())]);
+    assert!(render(&settings("1.7.24"), &files).is_ok());
+    let refusal = render(&settings("2.3.4"), &files).unwrap_err();
+    assert!(refusal.what.contains("reg.example"), "{refusal}");
+    let host = HostConfig::default();
+    assert!(host.lost_with_version_2(&files).is_some());
+    assert_eq!(host.lost_with_version_2(&BTreeMap::new()), None);
+}

@@ -16,7 +16,7 @@ use crate::orders::install::packages::required;
 use crate::paths::Paths;
 use quorate_proto::debian::version::compare;
 use quorate_proto::releases::{self, CONTAINERD_2_ONLY, Minor, OLDEST_CONTAINERD, Version, dotted};
-use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, Preflight, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, Install, Preflight, Problem};
 use std::cmp::Ordering;
 
 /// A kubelet may be this many minor versions older than the API server.
@@ -61,6 +61,21 @@ pub async fn check(
         );
     }
     findings
+}
+
+/// Fails an update that brings containerd 2 to a node whose settings need version 1, before the node is drained.
+pub async fn check_containerd_2(
+    paths: &Paths,
+    cluster: &ClusterConfig,
+    install: &Install,
+) -> Option<Finding> {
+    let host = host_config::load(paths).ok()?;
+    let lost = host.lost_with_version_2(&install.containerd.as_ref()?.drop_ins)?;
+    let installed = Installed::read().await.ok()?;
+    let offer = Available::new(&installed, &install.artifacts, install.apt.is_some());
+    let (current, ..) = version_of("containerd", 2).await?;
+    let (future, ..) = future_containerd(cluster, &offer).await?;
+    (current < 2 && future >= 2).then(|| fatal(CheckName::ContainerdConfig, lost))
 }
 
 async fn check_packages(
