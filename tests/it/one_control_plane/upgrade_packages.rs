@@ -35,6 +35,7 @@ pub fn debians_containerd_stays_until_the_file_asks_for_the_pinned_one() -> Step
         form,
         keeps_containerd_beside_the_pinned_one,
         takes_the_pinned_containerd,
+        returns_to_debians_containerd,
     ])
 }
 
@@ -170,6 +171,25 @@ fn takes_the_pinned_containerd(fleet: &Fleet) -> Result<()> {
         )?;
     }
     Ok(())
+}
+
+fn returns_to_debians_containerd(fleet: &Fleet) -> Result<()> {
+    let pinned = kit::containerd::version_in(&kit::containerd::packages()?)?;
+    let n1 = fleet.node("n1")?;
+    kubernetes::kubectl(n1, &["delete", "pod/client", "--now"])?;
+    fleet.apply(&edit(&fleet.applied()?, &pinned, DEBIANS)?, FORM)?;
+    all_ready(fleet, &NODES)?;
+    let steps = fleet.quorate(&["operation", "show", &fleet.newest_operation()?])?;
+    ensure!(steps.contains("drain"), "{steps}");
+    let versions = n1.ok(["ctr", "version"])?;
+    ensure!(versions.matches(DEBIANS).count() >= 2, "{versions}");
+    // Only an etcd that is asked to stop says so.
+    sh(
+        n1,
+        "grep -rq 'received signal; shutting down' /var/log/pods/kube-system_etcd-*",
+    )?;
+    workload::deploy(n1)?;
+    workload::answer(n1)
 }
 
 fn changes_containerd(fleet: &Fleet, text: &str, version: &str) -> Result<()> {

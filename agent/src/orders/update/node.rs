@@ -66,11 +66,23 @@ async fn update(
         rollback.keep(&file)?;
     }
     node_files::update(context, order.files.as_ref(), rollback)?;
+    let kills_static_pods =
+        kills_static_pods(context, &context.cluster()?.containerd_version).await?;
+    if kills_static_pods {
+        // Keeping the packages takes a while, in which the control plane can still serve.
+        software::keep(context, install, Scope::All, rollback).await?;
+        wait_until_etcd_may_stop(context).await?;
+        Box::pin(stop_static_pods(context)).await?;
+    }
     software::install(context, install, Scope::All, rollback).await?;
     // Not every package restarts its service.
     let mut packages = rollback.record.packages.keys();
     if packages.any(|it| it.starts_with("containerd")) {
         service::restart(containerd::UNIT).await?;
+    }
+    if kills_static_pods {
+        service::start(kubelet::UNIT).await?;
+        wait::api_ready(context).await?;
     }
     let generated = baseline::kubelet(context, &config, node.member).await?;
     for (name, text) in &generated {
@@ -90,8 +102,10 @@ async fn update(
 }
 
 async fn undo(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
-    let kills_containers = goes_back_to_containerd_1(rollback).await;
-    if kills_containers && context.node()?.member {
+    let mut packages = rollback.record.packages.iter();
+    let previous = packages.find(|(name, _)| name.starts_with("containerd"));
+    let previous = previous.map_or("", |(_, version)| version);
+    if kills_static_pods(context, previous).await? {
         // The rollback ends this etcd member, so it must not go on while the quorum needs that.
         if containers::is_running("etcd").await != Ok(false) {
             wait_until_etcd_may_stop(context).await?;
@@ -101,24 +115,29 @@ async fn undo(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
             context.warn(problem);
         }
     }
+    let restored = restore_software(context, rollback).await;
+    // Whatever containerd is left, the static pods must run again.
+    restored.and(service::start(kubelet::UNIT).await)?;
+    restart_kubelet_if_affected(context, rollback).await
+}
+
+async fn restore_software(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
     rollback.restore_files()?;
     software::restore(context, rollback).await?;
     service::daemon_reload().await?;
     // An interrupted rollback cannot know which configuration containerd runs with.
-    service::restart(containerd::UNIT).await?;
-    service::start(kubelet::UNIT).await?;
-    restart_kubelet_if_affected(context, rollback).await
+    service::restart(containerd::UNIT).await
 }
 
-/// containerd 1 cannot load the containers that version 2 has started, and kills them. Containers survive any other restart.
-async fn goes_back_to_containerd_1(rollback: &Rollback) -> bool {
-    let mut packages = rollback.record.packages.iter();
-    let previous = packages.find(|(name, _)| name.starts_with("containerd"));
-    let previous = previous.and_then(|(_, version)| Minor::parse(version));
-    previous.is_some_and(|Minor(major, _)| major < 2)
+/// Whether this version of containerd would end the node's static pods. containerd 1 cannot load the containers that version 2 has
+/// started, and kills them. Containers survive any other restart.
+async fn kills_static_pods(context: &Context, next_version: &str) -> Result<bool, Problem> {
+    let is_version_1 = Minor::parse(next_version).is_some_and(|Minor(major, _)| major < 2);
+    Ok(is_version_1
+        && context.node()?.member
         && runtime::generation()
             .await
-            .is_ok_and(|now| now != Generation::One)
+            .is_ok_and(|now| now != Generation::One))
 }
 
 async fn restart_kubelet_if_affected(
@@ -229,6 +248,24 @@ mod tests {
         let undone = with_programs(play, undo(&context, &rollback)).await;
         assert!(undone.is_err());
         assert_eq!(*programs.borrow(), ["containerd", "ctr"]);
+    }
+
+    #[tokio::test]
+    async fn the_kubelet_is_started_although_the_packages_cannot_be_restored() {
+        let (_root, paths) = temp_paths();
+        let context = context_on(&paths, member());
+        let mut rollback = Rollback::open(&paths, Part::Node).unwrap();
+        rollback.record.packages = [("kubelet".into(), "1.32.3".into())].into();
+        let commands = Rc::new(RefCell::new(Vec::new()));
+        let started = commands.clone();
+        let play = move |words: &[&str], _: &str| {
+            started.borrow_mut().push(words.join(" "));
+            (words[0] == "systemctl").then(Output::default)
+        };
+        let undone = with_programs(play, undo(&context, &rollback)).await;
+        assert!(undone.is_err());
+        let starts_kubelet = |line: &String| line.contains(" start ") && line.contains("kubelet");
+        assert!(commands.borrow().iter().any(starts_kubelet), "{commands:?}");
     }
 
     #[test]

@@ -34,12 +34,9 @@ pub async fn repair(context: &Context, broken: &[String]) -> Result<(), Problem>
             broken.join(", ")
         ),
     });
-    let _held = acquire_lock(&context.paths.at(FRONTEND), LOCK_WAIT).await?;
-    Tool::new("dpkg")
-        .args(["--force-confold", "--force-confdef", "--configure", "-a"])
-        .env("DEBIAN_FRONTEND", "noninteractive")
-        // Tells dpkg that the caller holds the frontend lock.
-        .env("DPKG_FRONTEND_LOCKED", "1")
+    let _held = lock(context).await?;
+    locked_dpkg()
+        .args(["--configure", "-a"])
         .timeout(CONFIGURE_TIMEOUT)
         .ok()
         .await
@@ -52,6 +49,20 @@ pub async fn repair(context: &Context, broken: &[String]) -> Result<(), Problem>
             .next("run `dpkg --configure -a` on the node and fix the errors that it reports")
         })?;
     Ok(())
+}
+
+/// Waits for other package managers, and excludes them until the file is dropped.
+pub async fn lock(context: &Context) -> Result<File, Problem> {
+    acquire_lock(&context.paths.at(FRONTEND), LOCK_WAIT).await
+}
+
+/// dpkg without questions, for a caller that holds the [`lock`].
+pub fn locked_dpkg() -> Tool<'static> {
+    Tool::new("dpkg")
+        .args(["--force-confold", "--force-confdef"])
+        .env("DEBIAN_FRONTEND", "noninteractive")
+        .env("NEEDRESTART_SUSPEND", "1")
+        .env("DPKG_FRONTEND_LOCKED", "1")
 }
 
 fn interrupted(updates: &Path) -> bool {

@@ -61,11 +61,10 @@ pub async fn restore(context: &Context, rollback: &Rollback) -> Result<(), Probl
         }
     }
     if !debs.is_empty() {
-        Tool::new("dpkg")
-            .args(["--force-confold", "--force-confdef", "--install"])
+        let _held = dpkg_repair::lock(context).await?;
+        dpkg_repair::locked_dpkg()
+            .arg("--install")
             .args(debs)
-            .env("DEBIAN_FRONTEND", "noninteractive")
-            .env("NEEDRESTART_SUSPEND", "1")
             .timeout(context.time_left())
             .ok()
             .await?;
