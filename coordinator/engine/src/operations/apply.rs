@@ -5,6 +5,7 @@ mod adopted;
 pub mod advance;
 mod architectures;
 mod changes;
+mod containerd;
 pub mod describe;
 mod dropped;
 mod entrances;

@@ -234,6 +234,56 @@ async fn a_version_of_containerd_touches_no_static_pod() {
     assert!(plan_file(&engine, file).await.nothing_to_do);
 }
 
+/// Returns the cluster with the file that asks for `wanted`.
+async fn with_containerd(running: &str, wanted: &str) -> (Cluster, String) {
+    let formed = formed(1).await;
+    edit_nodes(&formed.0, &NODES[..4], |node| {
+        node.host.versions = [("containerd".into(), running.into())].into();
+    });
+    sleep_secs(90).await;
+    let section = format!("kubernetes: {{containerd: {{version: {wanted}}}}}\n");
+    (formed, cluster(OLD, 1, &section))
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_node_that_gets_another_major_version_of_containerd_is_drained() {
+    for (running, wanted, drains) in [
+        ("1.7.24", "2.3.4", 4),
+        ("2.3.4", "1.7.24", 4),
+        ("2.3.4", "2.3.4", 0),
+    ] {
+        let ((world, _, engine), file) = with_containerd(running, wanted).await;
+        converge(&engine, file).await;
+        assert_eq!(
+            count_orders(&world, "drain-node"),
+            drains,
+            "{running} to {wanted}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_change_of_containerd_still_drains() {
+    let ((world, _, engine), file) = with_containerd("1.7.24", "2.3.4").await;
+    edit_nodes(&world, &NODES[..4], |node| {
+        node.refuses = Some("update-node")
+    });
+    fail_to_converge(&engine, file.clone()).await;
+    edit_nodes(&world, &NODES[..4], |node| node.refuses = None);
+    sleep_secs(30).await;
+    world.state().done.clear();
+    converge(&engine, file).await;
+    assert_eq!(count_orders(&world, "drain-node"), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_earlier_agent_gets_no_other_major_version_of_containerd() {
+    let ((world, _, engine), file) = with_containerd("1.7.24", "2.3.4").await;
+    edit_node(&world, "n2", |node| node.protocol = Some(12));
+    let refusals = plan_file(&engine, file).await.refusals;
+    assert_eq!(refusals[0].code, Code::RefusedAgentTooOld, "{refusals:?}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_node_is_uncordoned_after_its_update_has_failed() {
     let (world, _, engine) = formed(1).await;

@@ -140,7 +140,10 @@ impl Capability {
             Self::VerifyForRecovery => (12, "verify a snapshot for a recovery"),
             Self::Entrances => (13, "publish Services or the HTTPS certificate"),
             Self::Readdress => (13, "follow a changed address"),
-            Self::KeepContainerd => (13, "keep its own containerd beside the pinned one"),
+            Self::KeepContainerd => (
+                13,
+                "keep its containerd, or change its major version safely",
+            ),
         }
     }
 }

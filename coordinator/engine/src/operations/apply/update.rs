@@ -1,7 +1,6 @@
 //! Decides what a changed cluster file means for the running nodes: whether it can be rolled out, and how.
 
-use super::etcd;
-use super::skew;
+use super::{containerd, etcd, skew};
 use crate::observe::versions::{self, Running, Versions};
 use crate::operations::admission::Admission;
 use crate::operations::refusals::{agent_too_old, wrong_version};
@@ -94,7 +93,13 @@ pub fn begin(
     refusals.extend(patched.filter_map(|it| agent_too_old(facts, &it, Capability::UpdateEtcd)));
     warnings.extend(consequences(&record.spec, &work, &from));
 
-    let drains = drains(old, &record.spec, &running);
+    let mut new_containerd = containerd::major_changes(&old.spec, &record.spec, &agents);
+    new_containerd.retain(|node| work.nodes.contains(&NodeName(node.clone())));
+    // An earlier agent would let containerd 1 kill the static pods.
+    let unable =
+        |node: &String| agent_too_old(facts, &NodeName(node.clone()), Capability::KeepContainerd);
+    refusals.extend(new_containerd.iter().filter_map(unable));
+    let drains = drains(old, &record.spec, &running, &new_containerd);
     let new = record.spec.nodes.iter().filter(|it| !has_joined(it));
     let update = &mut record.update;
     update.joining = new.map(|it| it.config.name.clone()).collect();
@@ -130,15 +135,18 @@ fn keep_documents(old: &ClusterRecord, record: &mut ClusterRecord) {
     record.update.earlier_documents = BTreeSet::from_iter(used.cloned()).into_iter().collect();
 }
 
-/// The nodes whose kubelet changes its minor version, or all if the file names another major version of containerd. The pods of the only node have nowhere to go.
-fn drains(old: &ClusterRecord, spec: &Spec, running: &Versions) -> BTreeSet<String> {
+/// The nodes whose kubelet changes its minor version, and those that get a `new_containerd`. The pods of the only node have nowhere to go.
+fn drains(
+    old: &ClusterRecord,
+    spec: &Spec,
+    running: &Versions,
+    new_containerd: &BTreeSet<String>,
+) -> BTreeSet<String> {
     let wanted = Minor::parse(&spec.cluster.version);
     let reported = running.kubelets.iter().map(|it| (&it.node, &it.version));
     let reported: std::collections::BTreeMap<_, _> = reported.collect();
     let nodes = old.spec.nodes.iter().map(|it| &it.config);
     let nodes: Vec<_> = nodes.filter(|it| spec.has_kubelet(it)).collect();
-    let major = |spec: &Spec| Minor::parse(&spec.cluster.containerd_version).map(|it| it.0);
-    let changes_containerd = major(spec).is_some_and(|new| new != major(&old.spec).unwrap_or(1));
     let changes = |name: &&String| {
         let interrupted =
             old.update.uncertain_nodes.contains(*name) && old.update.drains.contains(*name);
@@ -146,7 +154,8 @@ fn drains(old: &ClusterRecord, spec: &Spec, running: &Versions) -> BTreeSet<Stri
             .get(*name)
             .copied()
             .unwrap_or(&old.spec.cluster.version);
-        nodes.len() > 1 && (interrupted || changes_containerd || Minor::parse(version) != wanted)
+        nodes.len() > 1
+            && (interrupted || new_containerd.contains(*name) || Minor::parse(version) != wanted)
     };
     nodes
         .iter()
