@@ -281,7 +281,7 @@ async fn an_earlier_agent_gets_no_other_major_version_of_containerd() {
     let ((world, _, engine), file) = with_containerd("1.7.24", "2.3.4").await;
     edit_node(&world, "n2", |node| node.protocol = Some(12));
     let refusals = plan_file(&engine, file).await.refusals;
-    assert_eq!(refusals[0].code, Code::RefusedAgentTooOld, "{refusals:?}");
+    assert_eq!(refusals[0].code, "refused-agent-too-old", "{refusals:?}");
 }
 
 #[tokio::test(start_paused = true)]
