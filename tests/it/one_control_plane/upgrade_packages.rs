@@ -189,7 +189,7 @@ fn returns_to_debians_containerd(fleet: &Fleet) -> Result<()> {
         "grep -rq 'received signal; shutting down' /var/log/pods/kube-system_etcd-*",
     )?;
     workload::deploy(n1)?;
-    workload::answer(n1)
+    workload::answer(n1).map(drop)
 }
 
 fn changes_containerd(fleet: &Fleet, text: &str, version: &str) -> Result<()> {
