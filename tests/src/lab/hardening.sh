@@ -2,7 +2,7 @@
 # Hardens a host as far as a container can follow the first level of the CIS benchmark for Debian. hardening.rs runs it.
 set -eu
 
-# Debian's cloud images lack them. They have all other packages of a fresh host.
+# Debian's cloud images lack them. By their build configuration, they have all other packages of a fresh host.
 dpkg --purge nftables libnftables1
 
 cat >/etc/sysctl.d/60-cis.conf <<'END'
