@@ -21,6 +21,7 @@ pub const SOURCES: [&str; 4] = [
 ];
 /// The same two ports, for an earlier release that publishes no Services.
 const FRONTENDS: &str = "loadBalancer:
+  statsPort: 7441
   frontends:
     - {name: shop, port: 80, backendPort: 30080, to: workers}
     - {name: service, port: 8080, backendPort: 30080, to: workers}
