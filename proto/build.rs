@@ -23,6 +23,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "ConfigureLoadBalancer.scope",
     "ConfigureLoadBalancer.virtual_ip",
     "Finding.cure",
+    "Finding.reason",
     "Frontend.service",
     "Manifest.chart",
     "Manifest.pod_security",

@@ -1,7 +1,7 @@
 //! The findings of checks.
 
 pub use crate::check_name::FindingName;
-use crate::v1::{CheckLine, CheckName, Code, Finding, Problem, Severity};
+use crate::v1::{CheckLine, CheckName, Code, Finding, Problem, Reason, Severity};
 
 /// Warnings that a condition is false. Any other warning is advice.
 const FALSE: [Code; 4] = [
@@ -18,6 +18,10 @@ const UNKNOWN: [Code; 3] = [
 ];
 
 impl CheckLine {
+    pub fn reason(&self) -> Option<Reason> {
+        self.finding.as_ref()?.reason()
+    }
+
     /// What `caused_by` refers to.
     pub fn key(&self) -> String {
         format!(

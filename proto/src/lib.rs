@@ -18,6 +18,7 @@ pub mod v1 {
     // The values of the fields that hold a name as text.
     pub use crate::check_name::{CheckName, Cure};
     pub use crate::code::{Class, Code};
+    pub use crate::reason::Reason;
     pub use crate::state::*;
 }
 
@@ -53,6 +54,7 @@ mod node;
 mod outcome;
 pub mod ports;
 pub mod problem;
+mod reason;
 pub mod redacted;
 #[cfg(test)]
 mod reference;

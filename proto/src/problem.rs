@@ -3,8 +3,6 @@
 use crate::v1::{Class, Code, Problem};
 use std::fmt;
 
-/// The text of the DNS or kube-proxy finding if the cluster does not have that component.
-pub const NOT_INSTALLED: &str = "not installed";
 /// What a finding has in place of the log of a chart's pod.
 pub const LOG_WITHHELD: &str =
     "its log may have the chart's secret values; read it with kubectl logs";

@@ -7,7 +7,7 @@ use super::in_effect::{Groups, InEffect};
 use super::records::{ClusterRecord, OrderRecord};
 use super::updates;
 use quorate_planner::model::{Capability, DesiredState, Facts, NodeName, StepKind};
-use quorate_proto::problem::NOT_INSTALLED;
+use quorate_proto::v1::Reason;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{CheckLine, CheckName, NodeConfig, PendingSettings};
 use quorate_spec::Spec;
@@ -234,9 +234,9 @@ pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Ve
 fn is_deleted(setting: &str, components: &[CheckLine]) -> bool {
     let mut findings = components.iter().filter_map(|line| line.finding.as_ref());
     findings.any(|finding| {
-        let (mut addons, problem) = (ADDONS_DISABLED.iter(), finding.problem.as_ref());
+        let mut addons = ADDONS_DISABLED.iter();
         addons.any(|it| it.0 == setting && finding.name == it.1)
-            && problem.is_some_and(|it| it.what == NOT_INSTALLED)
+            && finding.reason() == Some(Reason::NotInstalled)
     })
 }
 

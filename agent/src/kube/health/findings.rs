@@ -9,8 +9,8 @@ use crate::kube::objects::nodes::NODES;
 use crate::kube::types::Node;
 use crate::paths::Paths;
 use quorate_proto::mask::Secrets;
-use quorate_proto::problem::{LOG_WITHHELD, NOT_INSTALLED};
-use quorate_proto::v1::{CheckName, Code, Finding, Problem, Severity};
+use quorate_proto::problem::LOG_WITHHELD;
+use quorate_proto::v1::{CheckName, Code, Finding, Problem, Reason, Severity};
 
 /// A pod that is not ready this many seconds after its start counts as down.
 const START_SECONDS: i64 = 120;
@@ -34,11 +34,8 @@ pub async fn check_cluster_and_addons(
 ) -> Result<(Vec<Finding>, Vec<Finding>), Problem> {
     let proxy = assess(api, &Workload::kube_proxy()).await?;
     let mut findings = vec![
-        finding(CheckName::DNS, check_dns(api, paths).await?),
-        finding(
-            CheckName::KubeProxy,
-            proxy.unwrap_or_else(|| ok(NOT_INSTALLED)),
-        ),
+        of_component(CheckName::DNS, check_dns(api, paths).await?),
+        of_component(CheckName::KubeProxy, proxy),
     ];
     let mut each = Vec::new();
     if let Some(addons) = recorded_addons(api).await? {
@@ -129,24 +126,33 @@ async fn check_static_pod(
     })
 }
 
-async fn check_dns(api: &mut Api, paths: &Paths) -> Result<Verdict, Problem> {
+/// A component without a verdict is not installed.
+fn of_component(name: CheckName, verdict: Option<Verdict>) -> Finding {
+    match verdict {
+        Some(verdict) => finding(name, verdict),
+        None => finding(name, ok("not installed")).with_reason(Reason::NotInstalled),
+    }
+}
+
+/// `None` if the cluster has no DNS.
+async fn check_dns(api: &mut Api, paths: &Paths) -> Result<Option<Verdict>, Problem> {
     let pods = assess(api, &Workload::coredns()).await?;
     let pods = pods.filter(|(severity, _)| *severity != Severity::Ok);
-    Ok(match (dns::resolve(api, paths).await?, pods) {
+    Ok(Some(match (dns::resolve(api, paths).await?, pods) {
+        (Resolution::NotInstalled, _) => return Ok(None),
         (Resolution::Failed(_), Some((_, problem))) => {
             (Severity::Fatal, without_network(api, problem).await?)
         }
         (Resolution::Failed(problem), None) => (Severity::Fatal, problem),
-        (Resolution::NotInstalled, _) => ok(NOT_INSTALLED),
         (Resolution::Resolved(_) | Resolution::PodOnly(_), Some(verdict)) => verdict,
         (Resolution::PodOnly(problem), None) => (Severity::Warning, problem),
         (Resolution::Resolved(sentence), None) => ok(sentence),
-    })
+    }))
 }
 
-/// Reports a missing pod network if that is why CoreDNS cannot be scheduled.
+/// Reports a missing pod network if that is why CoreDNS's pods wait.
 async fn without_network(api: &mut Api, problem: Problem) -> Result<Problem, Problem> {
-    if !problem.cause.contains("cannot be scheduled") {
+    if problem.code != Code::RolloutIncomplete {
         return Ok(problem);
     }
     Ok(match lacks_network(&api.list(&cached(NODES)).await?) {
@@ -157,9 +163,11 @@ async fn without_network(api: &mut Api, problem: Problem) -> Result<Problem, Pro
 
 /// Whether no node is ready, and a kubelet says that it has no network plugin.
 pub fn lacks_network(nodes: &[Node]) -> bool {
-    let mut conditions = nodes.iter().filter_map(|it| it.status.conditions.ready());
-    !nodes.iter().any(Node::is_ready)
-        && conditions.any(|it| it.message.contains("NetworkReady=false"))
+    let conditions = nodes
+        .iter()
+        .filter_map(|node| node.status.conditions.ready());
+    let mut reasons = conditions.filter_map(|ready| Reason::of_unready_node(&ready.message));
+    !nodes.iter().any(Node::is_ready) && reasons.any(|it| it == Reason::NetworkPluginMissing)
 }
 
 pub fn no_network() -> Problem {

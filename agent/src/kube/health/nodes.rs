@@ -9,7 +9,7 @@ use crate::kube::objects::nodes::{NODES, pods_path};
 use crate::kube::types::{ConditionStatus, ConditionType, Node, Pod};
 use jiff::Timestamp;
 use quorate_proto::mask::Secrets;
-use quorate_proto::v1::{CheckName, Code, Finding, Problem, Severity};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem, Reason, Severity};
 use std::collections::BTreeMap;
 
 /// The pods that have a node, and no sandbox yet.
@@ -66,7 +66,9 @@ fn pressure(node: &Node) -> Option<Finding> {
         .at(name)
         .because(format!("{}: {}", condition.reason, condition.message))
         .next("free that resource or enlarge the machine; by default, the kubelet takes pods again five minutes later");
-    (condition.status == ConditionStatus::True).then(|| fatal(CheckName::NodePressure, problem))
+    let reason = (condition.r#type == ConditionType::DiskPressure).then_some(Reason::DiskPressure);
+    let finding = fatal(CheckName::NodePressure, problem).with_reason(reason);
+    (condition.status == ConditionStatus::True).then_some(finding)
 }
 
 /// The nodes on which a pod gets no sandbox, and no later pod has got one.

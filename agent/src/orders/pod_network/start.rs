@@ -12,7 +12,7 @@ use crate::kube::types::{ConditionStatus, ConditionType, Metadata, Node, Pod};
 use jiff::Timestamp;
 use quorate_proto::check::{fatal, inconclusive, ok, untried};
 use quorate_proto::v1::{
-    CheckName, Code, Finding, NetworkNode, OrderResult, Problem, Severity, StartTrial,
+    CheckName, Code, Finding, NetworkNode, OrderResult, Problem, Reason, Severity, StartTrial,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -250,11 +250,8 @@ fn verdict(
     let waiting = state.waiting.unwrap_or_default();
     let cause = if waiting.reason.contains("Pull") {
         // AlwaysPullImages asks a registry, which may have the user's images and lack this one.
-        return Some(inconclusive(
-            START,
-            node,
-            format!("{}: {}", waiting.reason, waiting.message),
-        ));
+        let cause = format!("{}: {}", waiting.reason, waiting.message);
+        return Some(inconclusive(START, node, cause).with_reason(Reason::ImagePull));
     } else if pod.status.reason.starts_with("OutOf") {
         return Some(untried(START, node, &pod.status.message));
     } else if !pod.status.message.is_empty() {

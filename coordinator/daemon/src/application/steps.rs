@@ -296,7 +296,10 @@ impl Application {
                     step.description(),
                     problem.what
                 ),
-                next: problem.next.replace("apply the file again", "try again"),
+                next: match problem.code == Code::OperationFailed || problem.code == Code::OperationWaited {
+                    true => "fix the cause, then try again; finished steps are not repeated".to_owned(),
+                    false => problem.next,
+                },
                 ..problem
             },
         }

@@ -1,5 +1,6 @@
 //! The gRPC service for agents.
 
+mod earlier_reasons;
 pub(super) mod fetch;
 mod session;
 

@@ -181,7 +181,8 @@ async fn listen(
     }
 }
 
-async fn receive(parts: &Components, session: &Session, message: FromAgent) {
+async fn receive(parts: &Components, session: &Session, mut message: FromAgent) {
+    super::earlier_reasons::add(&mut message);
     match message {
         FromAgent::Report(report) => parts.sessions.report(session, *report),
         FromAgent::Heartbeat(beat) => {

@@ -206,12 +206,8 @@ pub fn stands(failure: &CheckLine, trial: &[CheckLine], ignored: &[String]) -> b
             .filter(|line| line.check() == Some(check) && is_verdict(line)),
     );
     // A pod whose image cannot be pulled still has its network.
-    let has_network = |line: &CheckLine| {
-        check != CheckName::PodLogs
-            && line
-                .problem()
-                .is_some_and(|problem| problem.cause.contains("Pull"))
-    };
+    let has_network =
+        |line: &CheckLine| check != CheckName::PodLogs && line.reason() == Some(Reason::ImagePull);
     let is_obstacle = |line: &CheckLine| {
         line.check() == Some(check)
             || line.check() == Some(CheckName::PodNetwork)
@@ -226,11 +222,10 @@ pub fn stands(failure: &CheckLine, trial: &[CheckLine], ignored: &[String]) -> b
         && !is_listed(ignored, check)
 }
 
-fn problems(findings: &[Finding], check: CheckName) -> impl Iterator<Item = &Problem> {
-    let failed = findings
-        .iter()
-        .filter(move |finding| finding.name == check && finding.severity() == Severity::Fatal);
-    failed.filter_map(|finding| finding.problem.as_ref())
+fn failures(findings: &[Finding], check: CheckName) -> impl Iterator<Item = &Finding> {
+    let has_failed =
+        move |finding: &&Finding| finding.name == check && finding.severity() == Severity::Fatal;
+    findings.iter().filter(has_failed)
 }
 
 fn refuted(reported: &[Finding], trial: &[CheckLine]) -> BTreeSet<String> {
@@ -246,7 +241,8 @@ fn refuted(reported: &[Finding], trial: &[CheckLine]) -> BTreeSet<String> {
             .min()
             == Some(true)
     };
-    problems(reported, CheckName::PodStart)
+    failures(reported, CheckName::PodStart)
+        .filter_map(|finding| finding.problem.as_ref())
         .filter(|problem| starts_pods(&problem.r#where))
         .map(|problem| problem.what.clone())
         .collect()
@@ -259,10 +255,12 @@ async fn check_nodes(
 ) -> BTreeMap<String, Vec<CheckLine>> {
     let agents = shared.agents_of(record);
     let (voters, reviewer) = (voters(&agents), serving_control_plane(record, &agents));
-    let pressures = Vec::from_iter(problems(
-        components::node_findings(record, &agents, shared.now()),
-        CheckName::NodePressure,
-    ));
+    let reported = components::node_findings(record, &agents, shared.now());
+    let full_disks = Vec::from_iter(
+        failures(reported, CheckName::NodePressure)
+            .filter(|finding| finding.reason() == Some(Reason::DiskPressure))
+            .filter_map(|finding| finding.problem.as_ref()),
+    );
     let (mut tasks, mut answers) = (
         JoinSet::<(String, Vec<CheckLine>)>::new(),
         BTreeMap::<String, Vec<CheckLine>>::new(),
@@ -278,10 +276,10 @@ async fn check_nodes(
         let check = Action::Check(Check {
             voter: voters.contains(&node.peer_url()),
             serving: (reviewer == Some(&name)).then(|| kubelet_names::approval(&record.spec)),
-            disk_pressure: pressures
+            disk_pressure: full_disks
                 .iter()
                 .copied()
-                .find(|problem| problem.r#where == name && problem.what.contains("DiskPressure"))
+                .find(|problem| problem.r#where == name)
                 .cloned(),
             ..Check::default()
         });

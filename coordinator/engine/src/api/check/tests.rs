@@ -98,15 +98,13 @@ fn a_failure_stands_until_its_check_is_tried_on_its_node() {
     let skipped =
         |check, node, cause: &str| line(Category::Node, node, untried(check, node, cause));
     let passed = || line(Category::Cluster, "c", ok(PodNetwork, ""));
+    let unpulled = untried(PodStart, "w1", "").with_reason(quorate_proto::v1::Reason::ImagePull);
     for (trial, expected) in [
         (vec![], true),
         (vec![passed(), skipped(PodStart, "w1", "down")], true),
         (vec![failed("w2"), skipped(PodNetwork, "w1", "older")], true),
         (vec![passed(), skipped(PodStart, "w2", "down")], false),
-        (
-            vec![passed(), skipped(PodStart, "w1", "ErrImagePull")],
-            false,
-        ),
+        (vec![passed(), line(Category::Node, "w1", unpulled)], false),
         (vec![failed("w2")], false),
         (vec![failed("w1")], false),
     ] {

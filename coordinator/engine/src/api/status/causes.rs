@@ -1,7 +1,7 @@
 //! Links each failure to its cause, and puts the causes first (pure).
 
 use quorate_planner::health::conditions::Part;
-use quorate_proto::v1::{Category, CheckLine, CheckName, Code, Severity};
+use quorate_proto::v1::{Category, CheckLine, CheckName, Code, Reason, Severity};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A code says more than the name of its check.
@@ -57,9 +57,7 @@ fn part(line: &CheckLine) -> Part {
         .check()
         .and_then(|check| BY_NAME.iter().find(|row| row.1.contains(&check)));
     let part = by_code.or(by_name.map(|row| row.0)).unwrap_or(Part::Other);
-    let lacks_plugin = line
-        .problem()
-        .is_some_and(|problem| problem.what.contains("NetworkReady=false"));
+    let lacks_plugin = line.reason() == Some(Reason::NetworkPluginMissing);
     match line
         .finding
         .as_ref()

@@ -234,6 +234,7 @@ fn node_finding(name: &str, object: Option<Option<&KubeNode>>) -> Finding {
                 NAME,
                 problem(what).next(format!("kubectl describe node {name}")),
             )
+            .with_reason(quorate_proto::v1::Reason::of_unready_node(reason))
         }
         Some(Some(node)) if node.unschedulable => {
             problem("this node is cordoned and accepts no new pods".into())

@@ -99,17 +99,18 @@ async fn disabling_a_running_kube_proxy_stays_pending_after_an_upload() {
 async fn a_disabled_kube_proxy_is_no_longer_pending_once_it_is_deleted() {
     let (world, engine) = formed().await;
     applied(&engine, cluster_file(&THREE, NO_PROXY)).await;
+    let absent = Some(quorate_proto::v1::Reason::NotInstalled);
     for (name, seen, settled) in [
-        ("KubeProxy", "4 of 4 pods available", false),
-        ("DNS", "not installed", false),
-        ("KubeProxy", "not installed", true),
+        ("KubeProxy", None, false),
+        ("DNS", absent, false),
+        ("KubeProxy", absent, true),
     ] {
         edit_report(&world, "n1", |report| {
-            let found = finding(name, Severity::Ok, Some(Problem::new(Code::Ok, seen)));
+            let found = finding(name, Severity::Ok, None).with_reason(seen);
             report.kube.as_mut().expect("a view").cluster_components = vec![found];
         });
         let plan = plan_file(&engine, cluster_file(&THREE, NO_PROXY)).await;
-        assert_eq!(plan.nothing_to_do, settled, "{name}: {seen}");
+        assert_eq!(plan.nothing_to_do, settled, "{name}: {seen:?}");
     }
 }
 
