@@ -8,8 +8,8 @@ mod tests;
 
 use crate::health;
 use crate::model::{
-    ActiveOperation, Capability, DesiredNode, Inputs, NodeName, ShutdownTarget, Step, StepKind,
-    Time, WaitReason,
+    ActiveOperation, Capability, DesiredNode, Inputs, NodeName, ShutdownTarget, Step, StepFailure,
+    StepKind, Time, WaitReason,
 };
 use crate::operations::repair::signer;
 use crate::safety::outage::{self, Outage};
@@ -249,61 +249,78 @@ impl<'a> Case<'a> {
 
     /// A renewal is an operation if it can be. It restarts neither etcd nor an API server, so in the end it waits for no peer either.
     fn renew(self, agenda: &mut Agenda) -> Result<(), Hold> {
-        let Inputs { facts, desired, .. } = self.cx;
-        let has_expired =
-            |node: &DesiredNode| health::has_expired_certificates(facts, desired, node);
-        let is_urgent = self.nodes().any(has_expired);
-        let mut blockers = self
-            .nodes()
-            .flat_map(|node| outage::blockers(self.cx, node, Outage::Restart, is_urgent));
-        let failure = |node: &DesiredNode| facts.failure(StepKind::Renew, &node.name);
-        let failed = self.nodes().filter(|node| failure(node).is_some()).count() as u64;
-        let passes_failed = (failed > 0 || self.backlog.setbacks.contains_key(&self.work))
-            && self.cx.now.since(self.due.since) >= FAILED_RENEWAL_MS * failed.max(1);
-        match (self.is_busy(agenda), blockers.next()) {
-            // An operation would end at the same node again.
-            _ if passes_failed => {}
+        // An operation would end at the failed node again.
+        if self.passes_failed_nodes() {
+            return self.renew_beside(agenda);
+        }
+        let is_urgent = self.nodes().any(|node| self.has_expired(node));
+        let blockers = |node| outage::blockers(self.cx, node, Outage::Restart, is_urgent);
+        let blocker = self.nodes().flat_map(blockers).next();
+        match (self.is_busy(agenda), blocker) {
             (false, None) => return self.start(agenda, |_| Ok(())),
             _ if is_urgent => {}
             (false, Some(blocker)) => self.give_way().map_err(|_| blocker)?,
             (true, _) => self.give_way()?,
         }
-        let is_fit =
-            |node: &&DesiredNode| has_expired(node) || health::is_usable(facts, desired, node);
-        let retries = self
-            .nodes()
-            .filter_map(|node| Some((failure(node)?.retry_at, node)));
-        let retried = retries.min_by_key(|(at, _)| *at).map(|(_, node)| node);
-        let node = self
-            .nodes()
-            .find(|node| passes_failed && failure(node).is_none() && is_fit(node))
-            .or(retried)
-            .or_else(|| self.nodes().find(is_fit))
-            .or_else(|| self.nodes().next());
-        let Some(node) = node else {
+        self.renew_beside(agenda)
+    }
+
+    /// Renews one node, without an operation.
+    fn renew_beside(self, agenda: &mut Agenda) -> Result<(), Hold> {
+        let facts = self.cx.facts;
+        let Some(node) = self.next_to_renew() else {
             return Ok(());
         };
-        if let Some(failure) = failure(node) {
-            self.back_off(
-                failure.retry_at,
-                if failure.is_exhausted() {
-                    AFTER_FAILURE_MS
-                } else {
-                    MINUTE_MS
-                },
-            )?;
+        if let Some(failure) = self.failed_renewal(node) {
+            let pause_ms = match failure.is_exhausted() {
+                true => AFTER_FAILURE_MS,
+                false => MINUTE_MS,
+            };
+            self.back_off(failure.retry_at, pause_ms)?;
         }
         unless(outage::blockers(self.cx, node, Outage::Restart, true).pop())?;
         let node = node.name.clone();
-        unless(
-            facts
-                .busy(&node)
-                .then(|| WaitReason::StepRunning(node.clone())),
-        )?;
-        let is_unknown = facts.node(&node).markers.known().is_none();
-        unless(is_unknown.then(|| WaitReason::StateUnknown(node.clone())))?;
+        if facts.busy(&node) {
+            return Err(WaitReason::StepRunning(node).into());
+        }
+        if facts.node(&node).markers.known().is_none() {
+            return Err(WaitReason::StateUnknown(node).into());
+        }
         agenda.steps.push(Step::Renew { node });
         Ok(())
+    }
+
+    /// A node whose renewal has failed is tried again first, until the others have waited long enough.
+    fn next_to_renew(self) -> Option<&'a DesiredNode> {
+        let Inputs { facts, desired, .. } = self.cx;
+        let is_fit =
+            |node: &&DesiredNode| self.has_expired(node) || health::is_usable(facts, desired, node);
+        let retry_at = |node: &DesiredNode| self.failed_renewal(node).map(|it| it.retry_at);
+        let (failed, untried): (Vec<_>, Vec<_>) =
+            self.nodes().partition(|node| retry_at(node).is_some());
+        let retried = failed.into_iter().min_by_key(|node| retry_at(node));
+        let fit = untried.iter().copied().find(is_fit);
+        let chosen = match self.passes_failed_nodes() {
+            true => fit.or(retried),
+            false => retried.or(fit),
+        };
+        chosen.or(untried.first().copied())
+    }
+
+    /// Whether failed renewals have held the other nodes back for long enough.
+    fn passes_failed_nodes(self) -> bool {
+        let failures = self.nodes().filter_map(|node| self.failed_renewal(node));
+        let failed = failures.count() as u64;
+        let has_failed = failed > 0 || self.backlog.setbacks.contains_key(&self.work);
+        has_failed && self.cx.now.since(self.due.since) >= FAILED_RENEWAL_MS * failed.max(1)
+    }
+
+    fn failed_renewal(self, node: &DesiredNode) -> Option<&'a StepFailure> {
+        self.cx.facts.failure(StepKind::Renew, &node.name)
+    }
+
+    fn has_expired(self, node: &DesiredNode) -> bool {
+        health::has_expired_certificates(self.cx.facts, self.cx.desired, node)
     }
 
     /// Renews one kubelet at a time, without an operation. Its pods keep running.

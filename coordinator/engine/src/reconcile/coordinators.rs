@@ -12,7 +12,7 @@ use quorate_proto::limits::{ACTIVE_REPORT_MS, WATCHED_IDLE_REPORT_MS};
 use quorate_proto::sync::lock;
 use quorate_proto::v1::Problem;
 use quorate_state::history::{self, StepEntry};
-use quorate_state::{COORDINATOR, OperationKind};
+use quorate_state::{COORDINATOR, OperationKind, OperationRecord};
 use quorate_store::Transaction;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,20 +23,27 @@ use tokio::task::{AbortHandle, JoinSet};
 pub struct CoordinatorSteps {
     tasks: JoinSet<StepEntry>,
     running: BTreeMap<Step, AbortHandle>,
-    /// The operation and the progress that its watchers have, and when it last had a step or other news.
-    reported: Option<(String, Arc<Nodes>, Time)>,
+    reported: Option<Reported>,
     /// There is one coordinator, and nothing to do.
     is_idle: bool,
+}
+
+/// What the watchers of the running operation have been told.
+struct Reported {
+    operation: String,
+    nodes: Arc<Nodes>,
+    /// When the operation last had a step or other news.
+    active_at: Time,
 }
 
 impl CoordinatorSteps {
     /// The time until the next round. The reports of standbys wake no loop.
     pub fn pause(&self) -> Duration {
-        Duration::from_millis(u64::from(if self.is_idle {
-            WATCHED_IDLE_REPORT_MS
-        } else {
-            ACTIVE_REPORT_MS
-        }))
+        let pause_ms = match self.is_idle {
+            true => WATCHED_IDLE_REPORT_MS,
+            false => ACTIVE_REPORT_MS,
+        };
+        Duration::from_millis(pause_ms.into())
     }
 
     pub async fn round(
@@ -45,37 +52,23 @@ impl CoordinatorSteps {
         machines: Arc<dyn Machines>,
     ) -> Result<(), Problem> {
         // Before the facts are read, so that they show the effect of each step that no longer runs.
-        self.running.retain(|_, task| !task.is_finished());
-        while let Some(ended) = self.tasks.try_join_next() {
-            if let Ok(entry) = ended {
-                record(shared, entry).await?;
-            }
-        }
+        self.record_ended_steps(shared).await?;
         let turn = shared.leader.turn.lock().await;
         let mut facts = machines.observe()?;
         let operation = observe(shared, &mut facts)?;
         let decision = machines.decide(&facts);
         self.is_idle = decision.is_done && facts.members.is_empty() && facts.departed.is_empty();
-        let unwanted = self
-            .running
-            .iter()
-            .filter(|(step, _)| !decision.steps.contains(step));
-        unwanted.for_each(|(_, task)| task.abort());
-        lock(&shared.leader.failures).retain(|step, _| decision.steps.contains(step));
-        let known = Vec::from_iter(
-            self.reported
-                .iter()
-                .flat_map(|(_, shown, _)| shown.keys().cloned()),
-        );
-        let nodes = progress(known, &facts, &decision);
+        self.drop_unwanted_steps(shared, &decision);
+        let nodes = progress(self.reported_nodes(), &facts, &decision);
         let id = match operation {
             None if decision.is_done => String::new(),
             // A revocation, a restore or a leader of release 0.3.0 has begun this change.
             None => {
+                let kind = OperationKind::CoordinatorChange;
                 begin(
                     shared,
                     COORDINATOR,
-                    OperationKind::CoordinatorChange,
+                    kind,
                     Request::Change,
                     Transaction::new(),
                 )
@@ -86,44 +79,29 @@ impl CoordinatorSteps {
                 return end(shared, operation, None, nodes).await;
             }
             Some(operation) => {
-                let (nodes, now) = (Arc::new(nodes), shared.now());
-                let same = self
-                    .reported
-                    .take()
-                    .filter(|(id, shown, _)| *id == operation.id && *shown == nodes);
-                if same.is_none() {
-                    shared
-                        .operation_events
-                        .state(&operation.info(), Arc::clone(&nodes));
-                }
-                let stalled = same.filter(|_| decision.steps.iter().all(Step::is_background));
-                let since = stalled.map_or(now, |(_, _, since)| since);
-                if let Some(problem) = failure(shared, &facts, &decision, now.since(since)) {
+                let stalled_ms = self.report(shared, &operation, nodes, &decision);
+                if let Some(problem) = failure(shared, &facts, &decision, stalled_ms) {
+                    self.reported = None;
                     return end(shared, operation, Some(problem), Nodes::new()).await;
                 }
-                self.reported = Some((operation.id.clone(), nodes, since));
                 operation.id
             }
         };
         drop(turn);
         for step in decision.steps {
-            let backs_off = |failure: Failure| {
-                shared.now_ms().abs_diff(failure.at.0) < backoff_ms(failure.attempts)
-            };
-            if self.running.contains_key(&step)
-                || shared.leader.failure(&step).is_some_and(backs_off)
-            {
+            if self.running.contains_key(&step) || backs_off(shared, &step) {
                 continue;
             }
             let node = step.node().unwrap_or(&facts.own).to_owned();
+            // A clean-up belongs to no operation.
+            let operation = match matches!(step, Step::CleanUp(_)) {
+                true => String::new(),
+                false => id.clone(),
+            };
             let attempt = attempt(
                 Arc::clone(shared),
                 Arc::clone(&machines),
-                if matches!(step, Step::CleanUp(_)) {
-                    String::new()
-                } else {
-                    id.clone()
-                },
+                operation,
                 node,
                 step.clone(),
             );
@@ -135,6 +113,67 @@ impl CoordinatorSteps {
         }
         Ok(())
     }
+
+    async fn record_ended_steps(&mut self, shared: &Shared) -> Result<(), Problem> {
+        self.running.retain(|_, task| !task.is_finished());
+        while let Some(ended) = self.tasks.try_join_next() {
+            if let Ok(entry) = ended {
+                record(shared, entry).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Aborts the steps that the planner no longer asks for, and forgets their failures.
+    fn drop_unwanted_steps(&self, shared: &Shared, decision: &Decision) {
+        for (step, task) in &self.running {
+            if !decision.steps.contains(step) {
+                task.abort();
+            }
+        }
+        lock(&shared.leader.failures).retain(|step, _| decision.steps.contains(step));
+    }
+
+    fn reported_nodes(&self) -> Vec<NodeName> {
+        let nodes = self.reported.iter().flat_map(|it| it.nodes.keys());
+        nodes.cloned().collect()
+    }
+
+    /// Tells the watchers what has changed. Returns for how many milliseconds the operation has had neither a step nor news.
+    fn report(
+        &mut self,
+        shared: &Shared,
+        operation: &OperationRecord,
+        nodes: Nodes,
+        decision: &Decision,
+    ) -> u64 {
+        let nodes = Arc::new(nodes);
+        let now = shared.now();
+        let last = self.reported.take();
+        let unchanged = last.filter(|last| last.operation == operation.id && last.nodes == nodes);
+        if unchanged.is_none() {
+            shared
+                .operation_events
+                .state(&operation.info(), Arc::clone(&nodes));
+        }
+        let has_step = !decision.steps.iter().all(Step::is_background);
+        let active_at = match unchanged {
+            Some(last) if !has_step => last.active_at,
+            Some(_) | None => now,
+        };
+        self.reported = Some(Reported {
+            operation: operation.id.clone(),
+            nodes,
+            active_at,
+        });
+        now.since(active_at)
+    }
+}
+
+fn backs_off(shared: &Shared, step: &Step) -> bool {
+    let is_recent =
+        |failure: Failure| shared.now_ms().abs_diff(failure.at.0) < backoff_ms(failure.attempts);
+    shared.leader.failure(step).is_some_and(is_recent)
 }
 
 async fn attempt(
