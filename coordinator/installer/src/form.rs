@@ -62,6 +62,12 @@ impl Form {
         }
         let mut seen = std::collections::BTreeSet::new();
         fields.retain(|field| seen.insert(field.name()));
+        let refused = validate::problems(&self.schema, &self.defaults);
+        // A null may stand for a default that was withheld.
+        for field in fields.iter_mut().filter(|field| !field.default.is_null()) {
+            let name = field.name();
+            field.required |= refused.iter().any(|problem| problem.concerns(&name));
+        }
         Ok(fields)
     }
 
@@ -138,11 +144,6 @@ impl Form {
                 .key,
             matches!(kind, Kind::Text | Kind::Paragraph | Kind::TextOrNumber),
         );
-        let refused = |value: &Value| {
-            shape
-                .certain()
-                .any(|part| !validate::problems(&self.schema, part, value).is_empty())
-        };
         Field {
             path: parents
                 .clone()
@@ -152,10 +153,7 @@ impl Form {
             group: Vec::from_iter(parents.clone().map(title)).join(" / "),
             title: title(level),
             description: shape.text("description").unwrap_or_default().to_owned(),
-            // A null may stand for a default that was withheld.
-            required: level
-                .default
-                .map_or(level.expected, |value| !value.is_null() && refused(value)),
+            required: level.default.is_none() && level.expected,
             secret: secret
                 || parents
                     .clone()
@@ -172,7 +170,7 @@ impl Form {
         if !values.is_null() {
             merge(&mut all, values);
         }
-        validate::problems(&self.schema, &self.schema.root, &all)
+        validate::problems(&self.schema, &all)
     }
 
     /// Like [`merge`], but keeps a null where there is a default, because that makes Helm remove it.

@@ -134,3 +134,55 @@ fn editing_yaml_keeps_its_secrets_removes_defaults_and_reads_octal() {
             .is_err()
     );
 }
+
+#[test]
+fn schemas_of_every_draft_are_enforced_as_helm_would() {
+    let draft_4 = r#"{"$schema": "http://json-schema.org/schema#", "properties": {"a": {"minimum": 1, "exclusiveMinimum": true}}}"#;
+    let unevaluated = r#"{"allOf": [{"properties": {"b": {}}}], "unevaluatedProperties": false}"#;
+    let of_a = |part: &str| format!(r#"{{"properties": {{"a": {part}}}}}"#);
+    for (schema, value, expected) in [
+        (draft_4.to_owned(), json!(1), "a must be more than 1"),
+        (
+            unevaluated.to_owned(),
+            json!(1),
+            "a is not a setting of this chart",
+        ),
+        (
+            of_a(r#"{"pattern": "^(?!x)"}"#),
+            json!("x"),
+            "a must match the pattern ^(?!x)",
+        ),
+        (
+            of_a(r#"{"items": [{"type": "string"}]}"#),
+            json!([1]),
+            "a.0 must be text",
+        ),
+        (of_a(r#"{"format": "duration"}"#), json!("5m"), ""),
+        (of_a(r#"{"format": "email"}"#), json!(""), ""),
+        (
+            of_a(r#"{"format": "email"}"#),
+            json!("me"),
+            "a must be an email address",
+        ),
+        (
+            of_a(r#"{"not": {"$ref": "https://example.invalid/a#/b"}}"#),
+            json!(1),
+            "",
+        ),
+        (of_a(r#"{"type": "no such type"}"#), json!(1), ""),
+    ] {
+        let problems = Form::new(&schema, &json!({}))
+            .unwrap()
+            .validate(&json!({"a": value}));
+        let found = String::from_iter(problems.iter().map(Problem::to_string));
+        assert_eq!(found, expected, "{schema}");
+    }
+}
+
+#[test]
+fn a_default_that_the_schema_refuses_makes_its_field_required() {
+    let schema = r#"{"properties": {"pin": {"minLength": 4}, "pinned": {}}}"#;
+    let form = Form::new(schema, &json!({"pin": "", "pinned": ""})).unwrap();
+    let fields = form.fields(&[]).unwrap();
+    assert_eq!([fields[0].required, fields[1].required], [true, false]);
+}
