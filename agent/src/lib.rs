@@ -16,7 +16,7 @@
 //! - [`etcd`], [`kube`], [`keepalived`], [`haproxy`], [`containerd`]: the programs that the agent manages.
 //! - [`state`]: what the agent stores on disk.
 //! - [`net`], [`host`]: the network, files, services and kernel of the machine.
-//! - [`activity`], [`context`], [`findings`], [`paths`], `json`: what all layers share.
+//! - [`activity`], [`context`], [`findings`], [`paths`], `instance`, `json`: what all layers share.
 
 pub mod activity;
 pub mod ceph;

@@ -3,6 +3,7 @@
 //! - `console` is the web console, and `metrics` the metrics listener.
 //! - `uploads` sends encrypted backups away from the site.
 //! - [`server`] has the listeners and gRPC services.
+//! - `volume_uploads` backs up the data of volumes, and `transfers` relays files between nodes and operators.
 //! - `application` installs and updates a vendor's application.
 //! - `registry` turns pushes into artifacts.
 //! - `coordinators` adds, removes and upgrades the coordinators.

@@ -14,7 +14,8 @@
 //! | [`predict`]     | runs rounds on predicted facts, which yields the output of `quorate plan`        |
 //! | [`unattended`]  | chooses the work that starts without a request, and says why it waits            |
 //! | [`round`]       | combines the operation, the controllers and the membership change into one round |
-//! | [`operations`]  | removal, rotation, renewal, shutdown, drill and recovery, behind one trait       |
+//! | [`operations`]  | the steps of each operation, behind one trait                                    |
+//! | `etcd_servers`  | makes the API servers follow the members of an external etcd                     |
 //! | [`rollout`]     | the node-by-node procedure that operations share                                 |
 //! | [`progress`]    | the phase and status line of each node                                           |
 //! | [`controllers`] | converge nodes, load balancers and API objects, and handle dead nodes            |
