@@ -14,5 +14,6 @@ pub mod own_encryption;
 pub mod purge;
 pub mod released;
 pub mod stateful;
+pub mod tutorial;
 pub mod upgrade_packages;
 pub mod volumes;

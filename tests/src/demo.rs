@@ -1,7 +1,8 @@
-//! `tests/run demo`: forms a cluster on fresh hosts from the packages and one file, and leaves it running.
+//! `tests/run demo`: forms a cluster from one file, or installs an application from one, on fresh hosts.
 
 use crate::kit;
 use crate::lab::{Host, Lab};
+use crate::product::tutorial::{CUSTOMER, Tutorial, VENDOR};
 use crate::product::{Fleet, file, kubernetes, virtual_ip, workload};
 use anyhow::{Context, Result, ensure};
 use std::net::TcpListener;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const CONSOLE_PORT: u16 = 7445;
+const APPLICATION_PORT: u16 = 30080;
 
 const NEXT_STEPS: &str = "
 The cluster is running: n1, n2 and n3 are each a control plane, a worker and a load balancer. The coordinator is on n1.
@@ -23,6 +25,13 @@ The cluster is running: n1, n2 and n3 are each a control plane, a worker and a l
   take it down   tests/run lab down
 
 The next demo or test run also takes it down.";
+
+const APPLICATION_NEXT_STEPS: &str = "
+  its state      tests/run lab sh n1 quorate application status
+  the console    tests/run lab sh n1 quorate console   (prints a new link)
+  take it down   tests/run lab down
+
+docs/ship-an-application.md goes on with an update and a restore. The next demo or test run also takes it down.";
 
 pub fn kubernetes() -> Result<()> {
     let mut lab = Lab::open()?;
@@ -54,26 +63,47 @@ pub fn kubernetes() -> Result<()> {
     Ok(())
 }
 
-/// Makes the console reachable at localhost, through a process that ends with the lab.
+/// Follows the vendor's tutorial until the application runs.
+pub fn application() -> Result<()> {
+    let mut lab = Lab::open()?;
+    lab.keep();
+    println!("Booting a vendor's machine, and a customer's bare machine n1.");
+    let fleet = Fleet::of_hosts(lab, &[CUSTOMER, VENDOR])?;
+    let tutorial = Tutorial(&fleet.lab);
+    tutorial.build(&fleet.packages)?;
+    tutorial.follow(CUSTOMER, 3, 0)?;
+    publish_console(&fleet)?;
+    show(&fleet.coordinator, "quorate", &["console"])?;
+    let port = publish(&fleet.coordinator, APPLICATION_PORT)?;
+    println!("\nThe application is running at http://localhost:{port}/");
+    println!("{APPLICATION_NEXT_STEPS}");
+    Ok(())
+}
+
+/// Makes the console reachable at localhost.
 fn publish_console(fleet: &Fleet) -> Result<()> {
-    let listener = TcpListener::bind(("127.0.0.1", CONSOLE_PORT))
-        .or_else(|_| TcpListener::bind("127.0.0.1:0"))?;
-    let (host, file) = (&fleet.coordinator, "/etc/quorate/coordinator.yaml");
-    let url = format!("https://localhost:{}", listener.local_addr()?.port());
-    host.write(
-        file,
-        format!("{}console:\n  url: {url}\n", host.read_text(file)?),
-        0o644,
-    )?;
+    const FILE: &str = "/etc/quorate/coordinator.yaml";
+    let host = &fleet.coordinator;
+    let url = format!("https://localhost:{}", publish(host, CONSOLE_PORT)?);
+    let text = format!("{}console:\n  url: {url}\n", host.read_text(FILE)?);
+    host.write(FILE, text, 0o644)?;
     host.ok(["systemctl", "restart", "quorate-coordinator"])?;
+    fleet.wait_none_lost()
+}
+
+/// Forwards a port of localhost to the host's, through a process that ends with the lab. Returns the same port if that is free.
+fn publish(host: &Host, port: u16) -> Result<u16> {
+    let listener =
+        TcpListener::bind(("127.0.0.1", port)).or_else(|_| TcpListener::bind("127.0.0.1:0"))?;
+    let local_port = listener.local_addr()?.port();
     Command::new(std::env::current_exe()?)
-        .args(["forward", host.name(), &CONSOLE_PORT.to_string()])
+        .args(["forward", host.name(), &port.to_string()])
         .stdin(OwnedFd::from(listener))
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .process_group(0)
         .spawn()?;
-    fleet.wait_none_lost()
+    Ok(local_port)
 }
 
 /// Forms an etcd cluster from Debian's packages, and takes it down again.

@@ -44,11 +44,11 @@ enum Verb {
     /// Forward the connections of the listening socket on standard input to a host's port
     #[command(hide = true)]
     Forward { name: String, port: u16 },
-    /// Form a cluster on fresh hosts
+    /// Form a cluster, or install an application, on fresh hosts
     Demo {
-        /// kubeadm leaves a Kubernetes cluster running; etcd forms an etcd cluster and removes it
-        #[arg(default_value = "kubeadm", hide_possible_values = true)]
-        distribution: Distribution,
+        /// kubeadm and application leave their hosts running; etcd forms an etcd cluster and removes it
+        #[arg(default_value = "kubeadm")]
+        subject: Demo,
     },
     /// Print the directory of Kubernetes artifacts that hosts install from, creating it if needed
     Kubernetes,
@@ -63,8 +63,9 @@ enum Verb {
 }
 
 #[derive(Clone, clap::ValueEnum)]
-enum Distribution {
+enum Demo {
     Kubeadm,
+    Application,
     Etcd,
 }
 
@@ -80,9 +81,10 @@ fn main() -> Result<()> {
         }
         Verb::Forget => saved::forget(),
         Verb::List => list(),
-        Verb::Demo { distribution } => match distribution {
-            Distribution::Kubeadm => demo::kubernetes(),
-            Distribution::Etcd => demo::etcd(),
+        Verb::Demo { subject } => match subject {
+            Demo::Kubeadm => demo::kubernetes(),
+            Demo::Application => demo::application(),
+            Demo::Etcd => demo::etcd(),
         },
         Verb::Kubernetes => kit::folder().map(|it| println!("{}", it.display())),
         Verb::Download => download(),

@@ -27,6 +27,8 @@ pub mod probe;
 pub mod registry;
 pub mod relay;
 pub mod saved;
+pub mod tutorial;
+pub mod vendor;
 pub mod virtual_ip;
 pub mod visitors;
 pub mod web;

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Lab};
+pub use quorate_tests::product::kubernetes::with_lab_settings;
 use quorate_tests::product::load::Target;
 use quorate_tests::product::packages::Packages;
 use quorate_tests::product::{Fleet, kubernetes};
@@ -54,17 +55,6 @@ pub fn sh(host: &Host, script: &str) -> Result<String> {
 pub fn edit(text: &str, old: &str, new: &str) -> Result<String> {
     ensure!(text.contains(old), "no {old:?} in: {text}");
     Ok(text.replacen(old, new, 1))
-}
-
-/// A file from `quorate cluster init`, with the settings that containers cannot do without.
-pub fn with_lab_settings(starter: &str) -> Result<String> {
-    // Its `security` section turns this on.
-    let settings = edit(
-        &kubernetes::lab_settings(),
-        "    serverTLSBootstrap: true\n",
-        "",
-    )?;
-    edit(starter, "kubernetes:\n", &settings)
 }
 
 /// Adds [`kubernetes::USERS_CONFIG`] to a file from [`with_lab_settings`].

@@ -2,18 +2,17 @@
 
 pub mod database;
 
-use crate::support::fleets::{edit, sh, with_lab_settings};
+use crate::support::fleets::{edit, sh};
 use crate::support::timing::timed;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use quorate_installer::{Installer, SigningKey, head, open};
 use quorate_proto::coordinators::PACKAGE;
 use quorate_tests::kit;
 use quorate_tests::lab::Lab;
-use quorate_tests::lab::apt::{self, Debian};
-use quorate_tests::product::packages::{packages, root};
+use quorate_tests::product::packages::root;
+use quorate_tests::product::vendor::{gather_artifacts, write_cluster_file};
 use std::fs;
 use std::os::unix::fs::{FileExt, PermissionsExt};
-use std::path::{Path, PathBuf};
 
 /// The database's password, which is a secret setting.
 pub const PASSWORD: &str = "it's-a-$ecret-7391";
@@ -143,33 +142,6 @@ pub fn foreign(lab: &Lab) -> Result<String> {
     Ok(name.to_owned())
 }
 
-/// Creates the folder `artifacts` with all that an offline build needs but Helm and the application's images, and with the files of `more`.
-pub fn gather_artifacts(kubernetes: &Path, more: &[PathBuf], artifacts: &Path) -> Result<()> {
-    fs::create_dir(artifacts)?;
-    let debs = kit::containerd::with_packages(&["haproxy", "keepalived", "etcd-server"])?;
-    let folders = [
-        kubernetes.join("bin"),
-        kubernetes.join("images"),
-        kit::busybox_image()?,
-        debs,
-        kit::nftables()?,
-        // The hosts have it already, but the build cannot know that.
-        apt::alone(&[Debian::Bookworm], &["iptables"])?,
-    ];
-    for folder in folders.iter().chain(more) {
-        for entry in fs::read_dir(folder)? {
-            let entry = entry?;
-            let (from, to) = (entry.path(), artifacts.join(entry.file_name()));
-            // A copy over a link would change the cache.
-            ensure!(!to.exists(), "{} is there twice", to.display());
-            fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop))?;
-        }
-    }
-    fs::copy(&packages()?.agent, artifacts.join("agent.deb"))?;
-    fs::copy(&packages()?.coordinator, artifacts.join("coordinator.deb"))?;
-    Ok(())
-}
-
 fn build(lab: &Lab, release: Release, version: &str) -> Result<()> {
     let host = lab.all().pop().context("no host")?;
     let (inside, outside) = (
@@ -183,12 +155,7 @@ fn build(lab: &Lab, release: Release, version: &str) -> Result<()> {
     } else {
         kit::folder()?
     };
-    let cluster = format!(
-        "version: {}\nkubernetes:\n  addons: [cni.yaml]\n",
-        kit::version(&kubernetes)?
-    );
-    fs::write(outside.join("cluster.yaml"), with_lab_settings(&cluster)?)?;
-    fs::write(outside.join("cni.yaml"), kit::POD_NETWORK)?;
+    write_cluster_file(&kubernetes, "", &outside)?;
     fs::write(outside.join("chart/.helmignore"), IGNORED)?;
     fs::write(outside.join("chart").join(IGNORED), "heading: Ours\n")?;
 

@@ -56,6 +56,15 @@ kubernetes:
     )
 }
 
+/// Adds [`lab_settings`] to a file that has a `security` section, as one from `quorate cluster init` does.
+pub fn with_lab_settings(starter: &str) -> Result<String> {
+    const SECTION: &str = "kubernetes:\n";
+    ensure!(starter.contains(SECTION), "no {SECTION:?} in: {starter}");
+    // The `security` section turns this on.
+    let settings = lab_settings().replacen("    serverTLSBootstrap: true\n", "", 1);
+    Ok(starter.replacen(SECTION, &settings, 1))
+}
+
 /// Enrolled hosts, and a coordinator that has all the artifacts of [`kit::folder`].
 pub fn fleet(lab: Lab, nodes: &[&str]) -> Result<Fleet> {
     fleet_of(lab, nodes, &kit::folder()?)

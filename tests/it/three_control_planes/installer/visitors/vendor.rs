@@ -2,11 +2,11 @@
 
 use crate::support::fleets::{sh, with_lab_settings};
 use crate::support::timing::timed;
-use crate::support::vendor::gather_artifacts;
 use anyhow::{Context, Result};
 use quorate_tests::kit;
 use quorate_tests::lab::Lab;
 use quorate_tests::product::packages::root;
+use quorate_tests::product::vendor::gather_artifacts;
 use std::fs;
 use std::path::{Path, PathBuf};
 
