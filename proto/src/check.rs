@@ -85,7 +85,7 @@ impl Finding {
             name: name.into().0,
             severity: severity.into(),
             problem,
-            cure: String::new(),
+            ..Finding::default()
         }
     }
 
