@@ -166,7 +166,7 @@ pub enum CheckName {
     Writes,
 }
 
-/// What `quorate repair` does about a finding. It runs the cures in this order, because the later ones need an etcd that takes writes.
+/// What `quorate repair` does about a finding. It runs the repairs in this order, because the later ones need an etcd that takes writes.
 #[derive(
     Clone,
     Copy,
@@ -181,7 +181,7 @@ pub enum CheckName {
     VariantNames,
 )]
 #[strum(serialize_all = "kebab-case")]
-pub enum Cure {
+pub enum RepairKind {
     RestoreFiles,
     PrepareHost,
     RenewCertificates,

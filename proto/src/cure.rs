@@ -1,6 +1,6 @@
-//! Gives findings their cures, and has the symptoms that the agent's checks and the coordinator's automatic repairs must judge alike.
+//! Gives findings their repairs, and has the symptoms that the agent's checks and the coordinator's automatic repairs must judge alike.
 
-use crate::v1::{CertificateInfo, Cure, EtcdView, Finding};
+use crate::v1::{CertificateInfo, EtcdView, Finding, RepairKind};
 
 /// The name of the kubelet's new client certificate in the sealed part of a `Repair` order.
 pub const KUBELET_CERTIFICATE: &str = "kubelet-client.crt";
@@ -18,8 +18,8 @@ const WORTH_DEFRAGMENTING: u64 = 512 * 1024 * 1024;
 const OVERDUE_DIVISOR: i64 = 11;
 
 impl Finding {
-    /// Adds the cure, and names its command as the next step unless the finding has one.
-    pub fn with_cure(mut self, cure: Cure) -> Self {
+    /// Adds the repair, and names its command as the next step unless the finding has one.
+    pub fn with_repair(mut self, cure: RepairKind) -> Self {
         if let Some(problem) = self.problem.as_mut().filter(|it| it.next.is_empty()) {
             problem.next = format!("quorate repair {}", self.name);
         }
@@ -27,8 +27,8 @@ impl Finding {
         self
     }
 
-    /// `None` also for the cure of a newer release.
-    pub fn cure(&self) -> Option<Cure> {
+    /// `None` also for the repair of a newer release.
+    pub fn cure(&self) -> Option<RepairKind> {
         self.cure.parse().ok()
     }
 }

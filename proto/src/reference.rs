@@ -37,7 +37,7 @@ fn the_page_lists_every_value_and_no_other() {
             crate::v1::ApplicationState::VARIANTS,
         ),
         (table("A volume's `state`"), VolumeState::VARIANTS),
-        (table("### Cures"), Cure::VARIANTS),
+        (table("### Cures"), RepairKind::VARIANTS),
         (checks.collect(), CheckName::VARIANTS),
         (table("## Error codes"), Code::VARIANTS),
     ] {

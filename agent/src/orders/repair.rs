@@ -1,4 +1,4 @@
-//! Runs the cures of this node's findings. Each looks at the node again, and so is safe to repeat.
+//! Runs the repairs of this node's findings. Each looks at the node again, and so is safe to repeat.
 
 mod containerd_data;
 mod defragment;
@@ -13,7 +13,7 @@ use crate::etcd::alarms;
 use crate::etcd::standalone::unit;
 use crate::host::service;
 use crate::kubeadm::pending_restarts;
-use quorate_proto::v1::{CheckName, Cure, Problem, Repair};
+use quorate_proto::v1::{CheckName, Problem, Repair, RepairKind};
 
 /// In the order of their dependencies.
 const SERVICES: [&str; 4] = ["containerd", "kubelet", "etcd", "haproxy"];
@@ -24,31 +24,31 @@ pub async fn run(context: &Context, order: &Repair) -> Done {
         order.checks.iter().any(|it| it == name.as_ref())
     };
     match order.cure.parse() {
-        Ok(Cure::DisarmAlarms) => alarms::disarm_stale(context).await,
-        Ok(Cure::Defragment) => defragment::run(context).await,
-        Ok(Cure::RenewKubeletCertificates) => kubelet::renew(context).await,
-        Ok(Cure::RestoreFiles) => {
+        Ok(RepairKind::DisarmAlarms) => alarms::disarm_stale(context).await,
+        Ok(RepairKind::Defragment) => defragment::run(context).await,
+        Ok(RepairKind::RenewKubeletCertificates) => kubelet::renew(context).await,
+        Ok(RepairKind::RestoreFiles) => {
             restore_files(context, |path| is_named(CheckName::OwnedFile, path)).await
         }
-        Ok(Cure::PrepareHost) => {
+        Ok(RepairKind::PrepareHost) => {
             prepare_host::prepare(context, &context.cluster()?.ignore_preflight_errors).await
         }
-        Ok(Cure::StartServices) => {
+        Ok(RepairKind::StartServices) => {
             start_services(context, |name| is_named(CheckName::Service, name)).await
         }
-        Ok(Cure::ResetContainerd) => containerd_data::set_aside(context).await,
-        Ok(Cure::RepairResolver) => resolver::use_the_hosts_file(context).await,
-        Ok(Cure::RestartDns) => resolver::evict_outdated_dns(context).await,
-        Ok(Cure::RestartKubelet) => pending_restarts::restart_kubelet(context).await,
-        Ok(Cure::RestoreStaticPods) => Box::pin(update::restore_static_pods(context)).await,
-        Ok(Cure::GuardEtcd) => Box::pin(update::guard_etcd(context)).await,
+        Ok(RepairKind::ResetContainerd) => containerd_data::set_aside(context).await,
+        Ok(RepairKind::RepairResolver) => resolver::use_the_hosts_file(context).await,
+        Ok(RepairKind::RestartDns) => resolver::evict_outdated_dns(context).await,
+        Ok(RepairKind::RestartKubelet) => pending_restarts::restart_kubelet(context).await,
+        Ok(RepairKind::RestoreStaticPods) => Box::pin(update::restore_static_pods(context)).await,
+        Ok(RepairKind::GuardEtcd) => Box::pin(update::guard_etcd(context)).await,
         // These are operations or orders of their own.
         Ok(
-            Cure::RenewCertificates
-            | Cure::RebuildMember
-            | Cure::RepairEndpoint
-            | Cure::RestoreObjects
-            | Cure::Reboot,
+            RepairKind::RenewCertificates
+            | RepairKind::RebuildMember
+            | RepairKind::RepairEndpoint
+            | RepairKind::RestoreObjects
+            | RepairKind::Reboot,
         )
         | Err(_) => Err(malformed(format!(
             "this agent does not know the repair {:?}",

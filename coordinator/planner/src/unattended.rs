@@ -22,7 +22,7 @@ pub const PATIENCE_MS: u64 = 30 * MINUTE_MS;
 const AFTER_FAILURE_MS: u64 = 60 * MINUTE_MS;
 /// Each node whose renewal fails holds back the others for this long, so that an operator can keep the fault from spreading.
 const FAILED_RENEWAL_MS: u64 = 24 * 60 * MINUTE_MS;
-/// The pauses before the second and the third attempt of a cure. After that, it waits until its symptom has gone.
+/// The pauses before the second and the third attempt of a repair. After that, it waits until its symptom has gone.
 const CURE_PAUSES_MS: [u64; 2] = [5 * MINUTE_MS, 60 * MINUTE_MS];
 
 /// In the order of precedence. The names are values of the JSON output.
@@ -59,7 +59,7 @@ pub struct Backlog {
 #[derive(Clone, Debug, Default)]
 pub struct Due {
     pub since: Time,
-    /// The nodes that need the work, if it is chosen node by node. For a cure, each has the times of its earlier attempts.
+    /// The nodes that need the work, if it is chosen node by node. For a repair, each has the times of its earlier attempts.
     pub nodes: BTreeMap<NodeName, Vec<Time>>,
 }
 
@@ -365,7 +365,7 @@ impl<'a> Case<'a> {
         unless((is_last && has_pods).then(|| WaitReason::LastWorker(node.name.clone())))
     }
 
-    /// A cure that had to wait would hold up the operator's own work.
+    /// A repair that had to wait would hold up the operator's own work.
     fn may_cure(self, node: &DesiredNode) -> Result<(), Hold> {
         let (cx, name) = (self.cx, &node.name);
         if let Some((last, earlier)) = self

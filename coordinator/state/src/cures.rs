@@ -1,44 +1,44 @@
-//! Converts between the cures that findings name and those that the planner runs.
+//! Converts between the repairs that findings name and those that the planner runs.
 
 use quorate_planner::model::NodeCure;
-use quorate_proto::v1::Cure;
+use quorate_proto::v1::RepairKind;
 
-pub fn wire(cure: NodeCure) -> Cure {
+pub fn wire(cure: NodeCure) -> RepairKind {
     match cure {
-        NodeCure::RestoreFiles => Cure::RestoreFiles,
-        NodeCure::PrepareHost => Cure::PrepareHost,
-        NodeCure::RenewKubeletCertificates => Cure::RenewKubeletCertificates,
-        NodeCure::StartServices => Cure::StartServices,
-        NodeCure::DisarmAlarms => Cure::DisarmAlarms,
-        NodeCure::Defragment { .. } => Cure::Defragment,
-        NodeCure::RestoreStaticPods => Cure::RestoreStaticPods,
-        NodeCure::RestartKubelet => Cure::RestartKubelet,
-        NodeCure::GuardEtcd => Cure::GuardEtcd,
-        NodeCure::ResetContainerd => Cure::ResetContainerd,
-        NodeCure::RepairResolver => Cure::RepairResolver,
-        NodeCure::RestartDns => Cure::RestartDns,
+        NodeCure::RestoreFiles => RepairKind::RestoreFiles,
+        NodeCure::PrepareHost => RepairKind::PrepareHost,
+        NodeCure::RenewKubeletCertificates => RepairKind::RenewKubeletCertificates,
+        NodeCure::StartServices => RepairKind::StartServices,
+        NodeCure::DisarmAlarms => RepairKind::DisarmAlarms,
+        NodeCure::Defragment { .. } => RepairKind::Defragment,
+        NodeCure::RestoreStaticPods => RepairKind::RestoreStaticPods,
+        NodeCure::RestartKubelet => RepairKind::RestartKubelet,
+        NodeCure::GuardEtcd => RepairKind::GuardEtcd,
+        NodeCure::ResetContainerd => RepairKind::ResetContainerd,
+        NodeCure::RepairResolver => RepairKind::RepairResolver,
+        NodeCure::RestartDns => RepairKind::RestartDns,
     }
 }
 
-/// `None` for a cure that is an operation of its own, or that concerns the cluster. `full` says whether etcd has the NOSPACE alarm.
-pub fn on_node(cure: Cure, full: bool) -> Option<NodeCure> {
+/// `None` for a repair that is an operation of its own, or that concerns the cluster. `full` says whether etcd has the NOSPACE alarm.
+pub fn on_node(cure: RepairKind, full: bool) -> Option<NodeCure> {
     Some(match cure {
-        Cure::RestoreFiles => NodeCure::RestoreFiles,
-        Cure::PrepareHost => NodeCure::PrepareHost,
-        Cure::RenewKubeletCertificates => NodeCure::RenewKubeletCertificates,
-        Cure::StartServices => NodeCure::StartServices,
-        Cure::DisarmAlarms => NodeCure::DisarmAlarms,
-        Cure::Defragment => NodeCure::Defragment { full },
-        Cure::RestoreStaticPods => NodeCure::RestoreStaticPods,
-        Cure::RestartKubelet => NodeCure::RestartKubelet,
-        Cure::GuardEtcd => NodeCure::GuardEtcd,
-        Cure::ResetContainerd => NodeCure::ResetContainerd,
-        Cure::RepairResolver => NodeCure::RepairResolver,
-        Cure::RestartDns => NodeCure::RestartDns,
-        Cure::RenewCertificates
-        | Cure::RebuildMember
-        | Cure::RepairEndpoint
-        | Cure::RestoreObjects
-        | Cure::Reboot => return None,
+        RepairKind::RestoreFiles => NodeCure::RestoreFiles,
+        RepairKind::PrepareHost => NodeCure::PrepareHost,
+        RepairKind::RenewKubeletCertificates => NodeCure::RenewKubeletCertificates,
+        RepairKind::StartServices => NodeCure::StartServices,
+        RepairKind::DisarmAlarms => NodeCure::DisarmAlarms,
+        RepairKind::Defragment => NodeCure::Defragment { full },
+        RepairKind::RestoreStaticPods => NodeCure::RestoreStaticPods,
+        RepairKind::RestartKubelet => NodeCure::RestartKubelet,
+        RepairKind::GuardEtcd => NodeCure::GuardEtcd,
+        RepairKind::ResetContainerd => NodeCure::ResetContainerd,
+        RepairKind::RepairResolver => NodeCure::RepairResolver,
+        RepairKind::RestartDns => NodeCure::RestartDns,
+        RepairKind::RenewCertificates
+        | RepairKind::RebuildMember
+        | RepairKind::RepairEndpoint
+        | RepairKind::RestoreObjects
+        | RepairKind::Reboot => return None,
     })
 }

@@ -12,7 +12,7 @@ pub struct Cause {
     pub fatal: bool,
     /// Its `where` names the nodes that have it.
     pub problem: Problem,
-    /// The name of the finding, if it has a cure.
+    /// The name of the finding, if it has a repair.
     pub curable: Option<String>,
     pub check: String,
     /// Each as `NODES: what`.
@@ -40,7 +40,7 @@ pub fn ranked(lines: &[CheckLine]) -> (Vec<Cause>, bool) {
     let failing = lines.iter().filter(|line| !line.passes());
     let mut failing =
         Vec::from_iter(failing.filter_map(|line| Some((line, line.finding.as_ref()?))));
-    // A cure needs its button.
+    // A repair needs its button.
     failing.retain(|(line, finding)| line.caused_by.is_empty() || finding.cure().is_some());
     failing.sort_by_key(|(line, _)| line.holds());
     let (mut groups, mut more) = (Vec::<(&Finding, Vec<&str>)>::new(), false);
@@ -50,7 +50,7 @@ pub fn ranked(lines: &[CheckLine]) -> (Vec<Cause>, bool) {
         };
         match groups.iter().position(|it| same(it.0)) {
             Some(at) => {
-                // All members report an alarm, but its cure is on one of them.
+                // All members report an alarm, but its repair is on one of them.
                 if finding.cure().is_some() && groups[at].0.cure().is_none() {
                     groups[at].0 = finding;
                 }

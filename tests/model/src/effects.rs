@@ -431,7 +431,7 @@ impl<X> Model<X> {
                 (node.etcd.data, node.etcd.config, node.etcd.disabled) = (None, None, false);
                 node.wear
                     .findings
-                    .retain(|it| it.cure() != Some(Cure::RebuildMember));
+                    .retain(|it| it.cure() != Some(RepairKind::RebuildMember));
             }
             Effect::Patch(order) => node.markers.set_patch(node.wear.patch(order, node.boots)),
             Effect::RegisterNode => api.register(node),

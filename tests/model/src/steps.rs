@@ -9,7 +9,7 @@ use Condition::*;
 use Step::*;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    self, ClusterKey, Code, Cure, Distribution, KeyStage, MemberAddress, Order,
+    self, ClusterKey, Code, Distribution, KeyStage, MemberAddress, Order, RepairKind,
 };
 
 const CONTROL_PLANE: &[StaticPod] = &[ApiServer, ControllerManager, Scheduler];
@@ -230,9 +230,9 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
 
         // Repairs and patches
         Action::Repair(it) => match it.cure.parse() {
-            Ok(Cure::Defragment) => steps![Await(EtcdServes), Work(100, 5_000), Defragment],
-            Ok(Cure::RenewKubeletCertificates) => steps![RequireClaim, Work(10, 200), RenewKubeletCertificate, Work(100, 2_000)],
-            Ok(Cure::GuardEtcd) => steps![
+            Ok(RepairKind::Defragment) => steps![Await(EtcdServes), Work(100, 5_000), Defragment],
+            Ok(RepairKind::RenewKubeletCertificates) => steps![RequireClaim, Work(10, 200), RenewKubeletCertificate, Work(100, 2_000)],
+            Ok(RepairKind::GuardEtcd) => steps![
                 RequireClaim, Await(MayRestartEtcd), MoveManifestsAside(&[ApiServer]), restart_etcd(),
                 RestoreManifests(&[ApiServer]), Await(ApiReady), MendFindings(it),
             ],

@@ -20,9 +20,9 @@ pub struct Wear {
 }
 
 impl Wear {
-    pub fn add_finding(&mut self, name: CheckName, cure: Cure) {
+    pub fn add_finding(&mut self, name: CheckName, cure: RepairKind) {
         self.findings
-            .push(warning(name, Problem::new(Code::FileDrift, "simulated")).with_cure(cure));
+            .push(warning(name, Problem::new(Code::FileDrift, "simulated")).with_repair(cure));
     }
 
     pub fn needs_repair(&self) -> bool {
@@ -32,10 +32,10 @@ impl Wear {
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let mut all = self.clone();
         if self.fragmented {
-            all.add_finding(CheckName::EtcdDatabase, Cure::Defragment);
+            all.add_finding(CheckName::EtcdDatabase, RepairKind::Defragment);
         }
         if self.kubelet_expired {
-            all.add_finding(CheckName::Certificate, Cure::RenewKubeletCertificates);
+            all.add_finding(CheckName::Certificate, RepairKind::RenewKubeletCertificates);
         }
         all.findings
     }

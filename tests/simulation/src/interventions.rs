@@ -3,7 +3,7 @@
 use super::cluster::BROKEN;
 use super::goals::{Goal, NodeState};
 use super::{POLL, World, agent};
-use quorate_proto::v1::{CheckName, Cure, Markers};
+use quorate_proto::v1::{CheckName, Markers, RepairKind};
 use std::sync::Arc;
 
 /// The number of log entries that have not reached all members when a quorum is lost.
@@ -46,7 +46,7 @@ pub async fn prepare(world: &Arc<World>, goal: &Goal) {
         } else if *goal == Goal::Rebuild(machine.name.clone()) {
             machine
                 .wear
-                .add_finding(CheckName::EtcdAlarms, Cure::RebuildMember);
+                .add_finding(CheckName::EtcdAlarms, RepairKind::RebuildMember);
         }
     }
     let Goal::Leave {

@@ -7,7 +7,7 @@ use crate::net::tls_probe::unix;
 use crate::observe::certificates::CertificateCache;
 use crate::paths::Paths;
 use quorate_pki::inspect_pem;
-use quorate_proto::v1::{CertificateInfo, CheckName, Code, Cure, Finding, Problem};
+use quorate_proto::v1::{CertificateInfo, CheckName, Code, Finding, Problem, RepairKind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -56,7 +56,7 @@ pub fn check(paths: &Paths, now: SystemTime) -> Vec<Finding> {
     let is_at =
         |info: &CertificateInfo, location: &str| paths.at(&info.location) == Path::new(location);
     certificates.retain(|it| !overdue.iter().any(|info| is_at(info, &it.location)));
-    let with_cure = |mut finding: Finding| {
+    let with_repair = |mut finding: Finding| {
         let is_renewable = |problem: &&mut Problem| {
             known
                 .iter()
@@ -66,9 +66,9 @@ pub fn check(paths: &Paths, now: SystemTime) -> Vec<Finding> {
             Some(problem) => problem.next.clear(),
             None => return finding,
         }
-        finding.with_cure(Cure::RenewCertificates)
+        finding.with_repair(RepairKind::RenewCertificates)
     };
-    let findings = evaluate(&certificates, now).into_iter().map(with_cure);
+    let findings = evaluate(&certificates, now).into_iter().map(with_repair);
     findings
         .chain(
             overdue
@@ -95,7 +95,7 @@ fn evaluate_kubelet(certificate: &CertificateInfo, now: i64) -> Finding {
     let locks_out = left <= 0 && certificate.kind == "kubelet-client";
     problem
         .fatal_if(locks_out, CheckName::Certificate.of(file))
-        .with_cure(Cure::RenewKubeletCertificates)
+        .with_repair(RepairKind::RenewKubeletCertificates)
 }
 
 /// Returns the sorted paths of the `.crt` files below `folder`.

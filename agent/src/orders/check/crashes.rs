@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::findings::fatal;
 use crate::kube::health::quote;
 use crate::kubeadm::crash_loop;
-use quorate_proto::v1::{CheckName, Code, Cure, Finding, Problem, Severity};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem, RepairKind, Severity};
 use std::time::Duration;
 
 /// The other checks must still be reported if containerd or the journal hangs.
@@ -52,7 +52,7 @@ pub async fn containerd() -> Option<Finding> {
         .at(containerd::UNIT)
         .because(quote(&[line]));
     let finding = fatal(CheckName::ContainerdData, problem);
-    Some(finding.with_cure(Cure::ResetContainerd))
+    Some(finding.with_repair(RepairKind::ResetContainerd))
 }
 
 /// Replaces each failed finding, which reports only the symptom, with the cause of the same name.

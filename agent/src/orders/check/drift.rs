@@ -5,7 +5,7 @@ use crate::kubeadm::{duplicate_pods, lost_manifests};
 use crate::orders::kubeadm::control_plane::stop;
 use crate::orders::owned_files::{self, Drift};
 use crate::paths::Paths;
-use quorate_proto::v1::{CheckName, Code, Cure, Finding, Problem, Severity};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem, RepairKind, Severity};
 
 /// A change is allowed by ignoring its finding.
 pub fn owned_files(paths: &Paths, ignored: &[String]) -> Vec<Finding> {
@@ -24,7 +24,7 @@ pub fn owned_files(paths: &Paths, ignored: &[String]) -> Vec<Finding> {
             .because("a person, a package or a configuration tool changed it; that may take effect only at the next restart");
         Some(match is_ignored(ignored, &name) {
             true => Finding::new(name, Severity::Ignored, Some(problem)),
-            false => warning(name, problem).with_cure(Cure::RestoreFiles),
+            false => warning(name, problem).with_repair(RepairKind::RestoreFiles),
         })
     };
     let mut findings = Vec::from_iter(all.iter().filter_map(finding));
@@ -45,7 +45,7 @@ pub fn static_pods(paths: &Paths) -> Finding {
         let problem = Problem::new(Code::Manifest, "the API server's manifest is set aside")
             .at(paths.on_host(&parked))
             .because("an update or a removal is in progress, or has failed");
-        return fatal(NAME, problem).with_cure(Cure::RestoreStaticPods);
+        return fatal(NAME, problem).with_repair(RepairKind::RestoreStaticPods);
     }
     let lost = lost_manifests::find(paths, |name| stop::parked_path(paths, name).exists())
         .unwrap_or_default();
@@ -53,10 +53,10 @@ pub fn static_pods(paths: &Paths) -> Finding {
         let problem = Problem::new(Code::Manifest, format!("the manifest {name} is missing"))
             .at("/etc/kubernetes/manifests")
             .because("it was deleted or moved");
-        return fatal(NAME, problem).with_cure(Cure::RestoreStaticPods);
+        return fatal(NAME, problem).with_repair(RepairKind::RestoreStaticPods);
     }
     match duplicate_pods::problem(paths) {
-        Some(problem) => warning(NAME, problem).with_cure(Cure::RestoreStaticPods),
+        Some(problem) => warning(NAME, problem).with_repair(RepairKind::RestoreStaticPods),
         None => ok(NAME, "each pod is defined once"),
     }
 }

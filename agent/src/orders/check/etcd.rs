@@ -10,7 +10,7 @@ use crate::kube::health::quote;
 use crate::kubeadm::{crash_loop, etcd_data_guard, etcd_hash_check, etcd_manifest};
 use crate::paths::Paths;
 use quorate_proto::cure::{CORRUPT, NO_MEMBER};
-use quorate_proto::v1::{CheckName, Code, Cure, EtcdView, Finding, Problem, Severity};
+use quorate_proto::v1::{CheckName, Code, EtcdView, Finding, Problem, RepairKind, Severity};
 
 /// A healthy member applies committed entries within milliseconds.
 const MAX_APPLY_LAG: u64 = 5000;
@@ -53,7 +53,7 @@ pub fn evaluate_pod(paths: &Paths) -> Option<Finding> {
                 "`kubeadm upgrade` rewrote the manifest, or the cluster file has its own patches",
             )
             .warning(NAME)
-            .with_cure(Cure::GuardEtcd),
+            .with_repair(RepairKind::GuardEtcd),
     )
 }
 
@@ -64,13 +64,13 @@ pub fn evaluate_hash_check(paths: &Paths) -> Option<Finding> {
     match etcd_hash_check::added(&manifest).ok()? {
         Some(_) => Some(
             ok(NAME, "etcd compares its members' data only when it starts")
-                .with_cure(Cure::GuardEtcd),
+                .with_repair(RepairKind::GuardEtcd),
         ),
         None => etcd_hash_check::is_set(&manifest).then(|| ok(NAME, "set in etcd's manifest")),
     }
 }
 
-/// Gives the cure to the findings of a member whose data is damaged, or older than what it has acknowledged.
+/// Gives the repair to the findings of a member whose data is damaged, or older than what it has acknowledged.
 pub async fn offer_rebuild(context: &Context, findings: &mut [Finding]) {
     let manifest = files::read_text(&context.paths.etcd_manifest());
     let is_down =
@@ -111,7 +111,8 @@ pub async fn offer_rebuild(context: &Context, findings: &mut [Finding]) {
         quote(std::slice::from_ref(line))
     ));
     for finding in findings.iter_mut().filter(|it| is_down(it)) {
-        *finding = fatal(CheckName::EtcdMember, problem.clone()).with_cure(Cure::RebuildMember);
+        *finding =
+            fatal(CheckName::EtcdMember, problem.clone()).with_repair(RepairKind::RebuildMember);
     }
 }
 
@@ -199,14 +200,14 @@ fn evaluate_alarms(view: &EtcdView) -> Finding {
     );
     if !view.has_alarm(CORRUPT) {
         let problem = problem.because("the database reached its quota, so etcd refuses writes");
-        return fatal(NAME, problem).with_cure(Cure::Defragment);
+        return fatal(NAME, problem).with_repair(RepairKind::Defragment);
     }
     problem
         .because("a member's data differs from the others', so etcd refuses writes")
         .fatal(NAME)
 }
 
-/// Gives the finding of a CORRUPT alarm its cure or its next step.
+/// Gives the finding of a CORRUPT alarm its repair or its next step.
 pub async fn explain_corruption(paths: &Paths, view: &EtcdView, findings: &mut [Finding]) {
     let Some(finding) = findings
         .iter_mut()
@@ -228,9 +229,9 @@ pub async fn explain_corruption(paths: &Paths, view: &EtcdView, findings: &mut [
 
 fn with_comparison(mut finding: Finding, own: u64, comparison: Comparison) -> Finding {
     let next = match comparison {
-        Comparison::Same => return finding.with_cure(Cure::DisarmAlarms),
+        Comparison::Same => return finding.with_repair(RepairKind::DisarmAlarms),
         Comparison::Differ(members) if members.contains(&own) => {
-            return finding.with_cure(Cure::RebuildMember);
+            return finding.with_repair(RepairKind::RebuildMember);
         }
         Comparison::Differ(_) => "quorate repair EtcdAlarms",
         Comparison::Unknown => {
@@ -256,7 +257,7 @@ fn evaluate_size(view: &EtcdView) -> Finding {
     );
     if view.is_fragmented() {
         let problem = problem.because("much of the file is unused space left by deleted data");
-        warning(NAME, problem).with_cure(Cure::Defragment)
+        warning(NAME, problem).with_repair(RepairKind::Defragment)
     } else if view.is_nearly_full() {
         let problem = problem.because("etcd rejects writes once the database reaches its quota");
         warning(NAME, problem.next("delete the data that a client has piled up; with kubeadm, you can also apply a larger quota-backend-bytes in etcd.local.extraArgs"))
@@ -312,9 +313,9 @@ mod tests {
     #[test]
     fn only_the_member_that_differs_is_rebuilt() {
         for (comparison, expected) in [
-            (Comparison::Differ(vec![1]), Some(Cure::RebuildMember)),
+            (Comparison::Differ(vec![1]), Some(RepairKind::RebuildMember)),
             (Comparison::Differ(vec![2]), None),
-            (Comparison::Same, Some(Cure::DisarmAlarms)),
+            (Comparison::Same, Some(RepairKind::DisarmAlarms)),
             (Comparison::Unknown, None),
         ] {
             let alarm = fatal(CheckName::EtcdAlarms, Problem::new(Code::EtcdAlarm, ""));

@@ -13,7 +13,7 @@ use crate::orders::preflight::disk::{self, DiskPurpose};
 use crate::orders::preflight::{machine, tools};
 use crate::paths::Paths;
 use crate::state::markers;
-use quorate_proto::v1::{CheckName, ClusterConfig, Code, Cure, Finding, NodeConfig, Problem};
+use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, NodeConfig, Problem, RepairKind};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -151,7 +151,7 @@ fn kernel(paths: &Paths, cluster: &ClusterConfig) -> Vec<Finding> {
     );
     findings = findings
         .into_iter()
-        .map(|it| it.with_cure(Cure::PrepareHost))
+        .map(|it| it.with_repair(RepairKind::PrepareHost))
         .collect();
     if findings.is_empty() {
         findings.push(ok(

@@ -4,7 +4,7 @@ use crate::cluster_dns::node_resolver::NodeResolver;
 use crate::cluster_dns::upstream::{self, Outdated};
 use crate::host::resolv_conf;
 use crate::paths::Paths;
-use quorate_proto::v1::{CheckName, Code, Cure, Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem, RepairKind};
 use std::time::Duration;
 
 /// The other checks must still be reported if containerd or the API hangs.
@@ -32,7 +32,7 @@ fn missing_file(paths: &Paths, resolver: &NodeResolver) -> Option<Finding> {
     }
     let problem = problem.because("systemd-resolved writes that file, and no longer runs");
     Some(match resolver.can_use_the_hosts_file(paths) {
-        true => problem.fatal(NAME).with_cure(Cure::RepairResolver),
+        true => problem.fatal(NAME).with_repair(RepairKind::RepairResolver),
         false => problem
             .next("start systemd-resolved, or list the site's name servers in /etc/resolv.conf and run: quorate repair")
             .fatal(NAME),
@@ -48,7 +48,7 @@ async fn dns_pods(paths: &Paths, node: &str, resolver: &NodeResolver) -> Option<
         .at(pod.metadata.qualified_name())
         .because("a pod keeps the name servers that its node had when it was created");
     let finding = problem.warning(CheckName::DNSUpstream);
-    Some(finding.with_cure(Cure::RestartDns))
+    Some(finding.with_repair(RepairKind::RestartDns))
 }
 
 #[cfg(test)]
@@ -66,7 +66,7 @@ mod tests {
             (
                 resolv_conf::OF_RESOLVED,
                 "192.0.2.1",
-                Some(Some(Cure::RepairResolver)),
+                Some(Some(RepairKind::RepairResolver)),
             ),
             (resolv_conf::OF_RESOLVED, "127.0.0.53", Some(None)),
             ("/etc/own-resolv.conf", "192.0.2.1", Some(None)),

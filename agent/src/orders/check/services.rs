@@ -3,7 +3,7 @@
 use super::Roles;
 use crate::findings::{fatal, ok, warning};
 use crate::host::service;
-use quorate_proto::v1::{CheckName, Code, Cure, Distribution, Finding, Markers, Problem};
+use quorate_proto::v1::{CheckName, Code, Distribution, Finding, Markers, Problem, RepairKind};
 
 /// A unit's state as reported by systemd.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -64,9 +64,8 @@ fn evaluate(name: &str, unit: &Unit) -> Finding {
     if unit.active != "active" {
         let what = format!("{name} is {} ({})", unit.active, unit.sub);
         return match unit.result.as_str() {
-            "success" | "" => {
-                fatal(check, problem(what).because("it was stopped")).with_cure(Cure::StartServices)
-            }
+            "success" | "" => fatal(check, problem(what).because("it was stopped"))
+                .with_repair(RepairKind::StartServices),
             // Starting it again would not remove the cause.
             result => {
                 let cause = format!("it failed with {result} after {} restarts", unit.restarts);
@@ -81,7 +80,7 @@ fn evaluate(name: &str, unit: &Unit) -> Finding {
         let what =
             format!("{name} is running but not enabled, so it will not start after a reboot");
         return warning(check, problem(what).because("the unit was disabled"))
-            .with_cure(Cure::StartServices);
+            .with_repair(RepairKind::StartServices);
     }
     match unit.restarts {
         0 => ok(check, "running"),

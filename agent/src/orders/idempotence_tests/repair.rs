@@ -3,9 +3,9 @@
 use super::harness::{Case, TestEnv, case};
 use quorate_proto::v1::Distribution::{Etcd, Kubeadm};
 use quorate_proto::v1::order::Action;
-use quorate_proto::v1::{Cure, DiscardMember, PatchNode, Repair};
+use quorate_proto::v1::{DiscardMember, PatchNode, Repair, RepairKind};
 
-fn repair(cure: Cure, check: &str, setup: fn(&TestEnv<'_>)) -> Case {
+fn repair(cure: RepairKind, check: &str, setup: fn(&TestEnv<'_>)) -> Case {
     let order = Repair {
         cure: cure.to_string(),
         checks: vec![check.to_owned()],
@@ -14,13 +14,13 @@ fn repair(cure: Cure, check: &str, setup: fn(&TestEnv<'_>)) -> Case {
 }
 
 pub fn start_services() -> Case {
-    repair(Cure::StartServices, "Service-kubelet", |env| {
+    repair(RepairKind::StartServices, "Service-kubelet", |env| {
         env.belongs(|_| {})
     })
 }
 
 pub fn prepare_host() -> Case {
-    repair(Cure::PrepareHost, "KernelSettings", |env| {
+    repair(RepairKind::PrepareHost, "KernelSettings", |env| {
         super::kubeadm::has_kernel(env);
         env.write(
             "/var/lib/kubelet/config.yaml",

@@ -7,7 +7,7 @@ use crate::findings::{ok, warning};
 use crate::host::{files, swap};
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
-use quorate_proto::v1::{CheckName, Code, Cure, Finding, Problem};
+use quorate_proto::v1::{CheckName, Code, Finding, Problem, RepairKind};
 
 /// kubeadm's minimum for a control plane.
 const MIN_CPUS: usize = 2;
@@ -105,7 +105,7 @@ fn evaluate_swap(devices: &[String], allowed: bool, installed: bool) -> Finding 
         problem
             .because("something turned it on again after the installation")
             .fatal(NAME)
-            .with_cure(Cure::PrepareHost)
+            .with_repair(RepairKind::PrepareHost)
     } else {
         problem
             .because("the kubelet does not start while swap is on")

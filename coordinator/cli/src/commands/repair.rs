@@ -9,7 +9,7 @@ use crate::failure::Outcome;
 use quorate_proto::v1::{ApplyResponse, CheckName, RepairRequest};
 use quorate_text::clean;
 
-/// Exits with 3 if only findings without a cure remain.
+/// Exits with 3 if only findings without a repair remain.
 pub async fn run(session: &Session<'_>, args: RepairArgs) -> Outcome<Exit> {
     let api = &session.open().await?;
     let mut request = RepairRequest {
@@ -25,7 +25,7 @@ pub async fn run(session: &Session<'_>, args: RepairArgs) -> Outcome<Exit> {
         request.rebuild_member = node;
     }
     let mut change = Change::planned(api, &args.plan);
-    // The coordinator may be running a cure by itself.
+    // The coordinator may be running a repair by itself.
     let plan = loop {
         let plan = api.long(Client::plan_repair, request.clone()).await?;
         if !change.wait_if_busy(&plan.refusals).await? {

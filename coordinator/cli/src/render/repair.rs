@@ -13,7 +13,7 @@ impl Show for PlanRepairResponse {
             ..Outline::of(&self.stages, &self.warnings, &self.refusals)
         }
         .text(style);
-        // Many are consequences of those that have a cure, so their causes and next steps would hide the plan.
+        // Many are consequences of those that have a repair, so their causes and next steps would hide the plan.
         let mut uncured = self.uncured.clone();
         for problem in uncured
             .iter_mut()

@@ -169,7 +169,8 @@ fn endpoint_findings(shared: &Shared, record: &ClusterRecord) -> Result<Vec<Find
             .at(member.node.clone())
             .because("it was changed by hand, or restored from an older copy")
             .next(repair.clone());
-        findings.push(warning(CheckName::Endpoint, problem).with_cure(Cure::RepairEndpoint));
+        findings
+            .push(warning(CheckName::Endpoint, problem).with_repair(RepairKind::RepairEndpoint));
     }
     if findings.is_empty() {
         findings.push(passed(CheckName::Endpoint));
@@ -213,7 +214,7 @@ fn reference_finding(
     let problem = problem.at(at);
     let finding = Finding::new(CheckName::Endpoint, severity, Some(problem));
     Some(match reference.state() == Some(ReferenceState::Stray) {
-        true => finding.with_cure(Cure::RepairEndpoint),
+        true => finding.with_repair(RepairKind::RepairEndpoint),
         false => finding,
     })
 }

@@ -9,11 +9,11 @@ use quorate_planner::operations::{endpoint_rotation, update};
 use quorate_planner::round::Round;
 use quorate_planner::unattended::Work;
 use quorate_proto::cure::NOSPACE;
-use quorate_proto::v1::Cure;
+use quorate_proto::v1::RepairKind;
 use quorate_state::records::UpkeepRecord;
 use std::collections::BTreeMap;
 
-const CURES: [Cure; 2] = [Cure::RenewKubeletCertificates, Cure::Defragment];
+const CURES: [RepairKind; 2] = [RepairKind::RenewKubeletCertificates, RepairKind::Defragment];
 
 /// With the earlier attempts on each.
 type Nodes = BTreeMap<NodeName, Vec<Time>>;
@@ -32,7 +32,7 @@ pub fn work(shared: &Shared, view: &View, round: &Round) -> BTreeMap<Work, Nodes
     if is_bootstrapped {
         due.insert(
             Work::KubeletRenewal,
-            to_cure(view, Cure::RenewKubeletCertificates),
+            to_cure(view, RepairKind::RenewKubeletCertificates),
         );
     }
     if view.operation.is_none() {
@@ -56,7 +56,7 @@ pub fn work(shared: &Shared, view: &View, round: &Round) -> BTreeMap<Work, Nodes
             due.insert(Work::Reboot, untried(round.dead.to_reboot()));
         }
         if is_bootstrapped {
-            due.insert(Work::Defragmentation, to_cure(view, Cure::Defragment));
+            due.insert(Work::Defragmentation, to_cure(view, RepairKind::Defragment));
             due.insert(Work::Patch, to_patch(view));
         }
     }
@@ -142,7 +142,7 @@ fn to_patch(view: &View) -> Nodes {
     }
 }
 
-fn to_cure(view: &View, cure: Cure) -> Nodes {
+fn to_cure(view: &View, cure: RepairKind) -> Nodes {
     let is_due = |node: &&DesiredNode| {
         view.record.spec.maintenance.auto_repair
             && has_symptom(view, &node.name, cure) == Some(true)
@@ -183,10 +183,10 @@ pub fn without_cured(view: &View) -> UpkeepRecord {
 }
 
 /// `None` if the node's report does not tell.
-fn has_symptom(view: &View, node: &NodeName, cure: Cure) -> Option<bool> {
+fn has_symptom(view: &View, node: &NodeName, cure: RepairKind) -> Option<bool> {
     view.facts.node(node).markers.known()?;
     let report = view.agents.get(&node.0)?.report.as_ref()?;
-    if cure == Cure::Defragment {
+    if cure == RepairKind::Defragment {
         let etcd = report
             .etcd
             .as_ref()

@@ -11,7 +11,7 @@ use crate::shared::Shared;
 use quorate_planner::model::{ActiveOperation, NodeName, Renewal, StepKind, Time};
 use quorate_planner::round::Round;
 use quorate_planner::unattended::{Backlog, Due, Hold, Setback, Work};
-use quorate_proto::v1::{Cure, PostponedWork, Problem, RemovalRequest};
+use quorate_proto::v1::{PostponedWork, Problem, RemovalRequest, RepairKind};
 use quorate_state::{COORDINATOR, ClusterRecord, OperationKind};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,7 +71,7 @@ impl Unattended {
             }
             dispatch::start(cx, view, &Vec::from_iter(&agenda.steps)).await?;
             if let Some(step) = step_of(StepKind::Repair) {
-                let (cure, node) = (Cure::RenewKubeletCertificates, &step.subject().0);
+                let (cure, node) = (RepairKind::RenewKubeletCertificates, &step.subject().0);
                 let mut record = ClusterRecord::clone(&view.record);
                 count_attempt(&mut record, cure, node, view.now);
                 let detail = format!("{}: {cure} on {node}", record.name);
@@ -131,9 +131,11 @@ impl Unattended {
             Work::Snapshot | Work::Backup | Work::CephCleanup => return Ok(()),
             Work::Purge => return self.purge(admission, view, nodes).await,
             Work::KubeletRenewal => {
-                return cure(admission, view, Cure::RenewKubeletCertificates, nodes).await;
+                return cure(admission, view, RepairKind::RenewKubeletCertificates, nodes).await;
             }
-            Work::Defragmentation => return cure(admission, view, Cure::Defragment, nodes).await,
+            Work::Defragmentation => {
+                return cure(admission, view, RepairKind::Defragment, nodes).await;
+            }
             Work::EndpointRepair => {
                 let rotation = endpoint_rotation::admit::repair_rotation(&view.record);
                 (
@@ -204,7 +206,7 @@ impl Unattended {
     }
 }
 
-fn count_attempt(record: &mut ClusterRecord, cure: Cure, node: &str, now: Time) {
+fn count_attempt(record: &mut ClusterRecord, cure: RepairKind, node: &str, now: Time) {
     let attempts = record.upkeep.attempts.entry(node.to_owned()).or_default();
     attempts.entry(cure.to_string()).or_default().push(now.0);
 }
@@ -212,7 +214,7 @@ fn count_attempt(record: &mut ClusterRecord, cure: Cure, node: &str, now: Time) 
 async fn cure(
     admission: &Admission<'_>,
     view: &View,
-    cure: Cure,
+    cure: RepairKind,
     nodes: BTreeSet<NodeName>,
 ) -> Result<(), Problem> {
     let (mut record, mut cures) = (

@@ -354,7 +354,7 @@ impl<'a> OrderBuilder<'a> {
                 let part = repair.and_then(|repair| repair.parts.first());
                 // Only a kubelet's renewal has a signer. It also runs beside other operations, and needs no findings.
                 let (cure, checks) = match signer {
-                    Some(_) => (Cure::RenewKubeletCertificates, Vec::new()),
+                    Some(_) => (RepairKind::RenewKubeletCertificates, Vec::new()),
                     None => (cures::wire(part?.cure), part?.nodes.get(node)?.clone()),
                 };
                 Action::Repair(Repair {

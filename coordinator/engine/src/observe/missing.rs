@@ -2,8 +2,8 @@
 
 use quorate_proto::kubeadm::documents::{Kind, parse};
 use quorate_proto::v1::{
-    Category, CheckLine, CheckName, Code, Cure, Finding, Inventory, MissingObject, ObjectOwner,
-    Problem, Severity,
+    Category, CheckLine, CheckName, Code, Finding, Inventory, MissingObject, ObjectOwner, Problem,
+    RepairKind, Severity,
 };
 use quorate_spec::Spec;
 use quorate_text::names::is_listed;
@@ -46,10 +46,10 @@ fn exemption(object: &MissingObject) -> String {
     format!("{}-{}", check(object).0, name.replace(':', "-"))
 }
 
-/// The check that the object fails, its cure, and its node, which is empty for a check of the cluster.
-pub fn check(object: &MissingObject) -> (CheckName, Cure, &str) {
+/// The check that the object fails, its repair, and its node, which is empty for a check of the cluster.
+pub fn check(object: &MissingObject) -> (CheckName, RepairKind, &str) {
     let name = match object.owner() {
-        ObjectOwner::Node => return (CheckName::NodeReady, Cure::RestartKubelet, &object.of),
+        ObjectOwner::Node => return (CheckName::NodeReady, RepairKind::RestartKubelet, &object.of),
         ObjectOwner::KubeProxy => CheckName::KubeProxy,
         ObjectOwner::Dns => CheckName::DNS,
         ObjectOwner::Addon => CheckName::Addons,
@@ -58,7 +58,7 @@ pub fn check(object: &MissingObject) -> (CheckName, Cure, &str) {
         | ObjectOwner::Role
         | ObjectOwner::Labels => CheckName::ClusterObjects,
     };
-    (name, Cure::RestoreObjects, "")
+    (name, RepairKind::RestoreObjects, "")
 }
 
 /// `None` without objects. They belong to one check.
@@ -96,7 +96,7 @@ pub fn finding(objects: &[&MissingObject]) -> Option<Finding> {
     )
     .because("it was deleted, or the API server has not accepted it")
     .next(format!("quorate repair {name}{otherwise}; to do without an object, list it in ignorePreflightErrors, as in {}", exemption(first)));
-    Some(Finding::new(name, Severity::Fatal, Some(problem)).with_cure(cure))
+    Some(Finding::new(name, Severity::Fatal, Some(problem)).with_repair(cure))
 }
 
 /// Replaces the findings that report only the symptoms.
@@ -134,7 +134,8 @@ pub fn stale_subnet(node: &str, subnet: &str) -> Finding {
     )
     .at(node)
     .because("the Node was deleted and has been registered again");
-    Finding::new(CheckName::CNIInterfaces, Severity::Fatal, Some(problem)).with_cure(Cure::Reboot)
+    Finding::new(CheckName::CNIInterfaces, Severity::Fatal, Some(problem))
+        .with_repair(RepairKind::Reboot)
 }
 
 /// What one control plane misses and no other finds. The one that has put an object back finds it first.

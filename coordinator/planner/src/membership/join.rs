@@ -185,7 +185,7 @@ fn resume_with_voter(
     change: &MembershipChange,
     member: &Member,
 ) -> MembershipDecision {
-    // An alarm still stops the next join, and its cure needs this one to end.
+    // An alarm still stops the next join, and its repair needs this one to end.
     if safety::can_vote(member) || desired.is_being_removed(&change.node) {
         return MembershipDecision::Complete(change.node.clone());
     }

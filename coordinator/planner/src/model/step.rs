@@ -191,7 +191,7 @@ pub enum Step {
     /// Runs the repair's current cure.
     Repair {
         node: NodeName,
-        /// The control plane that signs the kubelet's new certificate, if the cure needs one.
+        /// The control plane that signs the kubelet's new certificate, if the repair needs one.
         signer: Option<NodeName>,
     },
     /// Sets aside the data of a member that has been removed.

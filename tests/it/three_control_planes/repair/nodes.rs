@@ -147,7 +147,7 @@ fn standby(fleet: &Fleet) -> Result<&Host> {
 fn renamed_interface(cluster: &Production) -> Result<()> {
     let fleet = &cluster.fleet;
     let standby = standby(fleet)?;
-    // The cure takes only seconds. A mount point cannot be replaced, which holds it up until the finding has been seen.
+    // The repair takes only seconds. A mount point cannot be replaced, which holds it up until the finding has been seen.
     let file = sh(standby, "grep -rl 'interface eth0' /etc/quorate")?;
     standby.ok(["mount", "--bind", file.trim(), file.trim()])?;
     cluster.may_fail_visits(WITHDRAWAL, "a link goes down");

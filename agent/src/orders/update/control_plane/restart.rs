@@ -1,4 +1,4 @@
-//! Restarts static pods for a cure or a key rotation. This works like an update, and is undone in the same way if the pods do not serve.
+//! Restarts static pods for a repair or a key rotation. This works like an update, and is undone in the same way if the pods do not serve.
 
 use super::{Manifests, converge, undoable, with_guards};
 use crate::context::Context;

@@ -168,7 +168,7 @@ pub fn combine(
             .is_none_or(|other| gravity(line) > *other)
     });
     let worse = BTreeSet::from_iter(reported.iter().map(keyed));
-    // `repair` needs every cure.
+    // `repair` needs every repair.
     let has_cure = |line: &CheckLine| {
         line.finding
             .as_ref()
@@ -225,7 +225,7 @@ fn node_finding(name: &str, object: Option<Option<&KubeNode>>) -> Finding {
                 .because("it was deleted, or the kubelet registered under another name")
                 .next(next)
                 .fatal(NAME)
-                .with_cure(Cure::RestartKubelet)
+                .with_repair(RepairKind::RestartKubelet)
         }
         Some(Some(node)) if !node.ready => {
             let reason = &node.reason;
@@ -301,7 +301,7 @@ fn expiry_findings(record: &ClusterRecord, facts: &Facts, desired: &DesiredState
                 "quorate certificates renew --cluster {}",
                 record.name
             ));
-        fatal(CheckName::Certificates, problem).with_cure(Cure::RenewCertificates)
+        fatal(CheckName::Certificates, problem).with_repair(RepairKind::RenewCertificates)
     });
     found.collect()
 }

@@ -3,7 +3,7 @@
 use crate::testing::finding;
 use crate::tests::*;
 use quorate_proto::check::fatal;
-use quorate_proto::v1::{CheckName, Cure, Finding, Problem, Severity};
+use quorate_proto::v1::{CheckName, Finding, Problem, RepairKind, Severity};
 
 /// The machine loses power, but its session stays open for another half minute.
 #[tokio::test(start_paused = true)]
@@ -128,5 +128,8 @@ async fn a_deleted_node_object_degrades_and_has_a_cure() {
         (first.key().as_str(), &first),
         ("n3/NodeReady", &reported.conditions[0])
     );
-    assert_eq!(first.finding.unwrap().cure(), Some(Cure::RestartKubelet));
+    assert_eq!(
+        first.finding.unwrap().cure(),
+        Some(RepairKind::RestartKubelet)
+    );
 }

@@ -9,8 +9,8 @@ use crate::operations::admission::Admission;
 use crate::operations::{endpoint_rotation, maintenance, removal, renewal};
 use quorate_planner::model::{ActiveOperation, DesiredState, Facts, PutBack, Repair};
 use quorate_proto::v1::{
-    ApplyResponse, CheckLine, Cure, Problem, RenewClusterCertificatesRequest,
-    RepairEndpointRequest, RepairRequest, RepairResponse,
+    ApplyResponse, CheckLine, Problem, RenewClusterCertificatesRequest, RepairEndpointRequest,
+    RepairKind, RepairRequest, RepairResponse,
 };
 use quorate_state::{COORDINATOR, ClusterRecord, OperationKind, cures};
 use quorate_store::{Revision, Transaction};
@@ -31,11 +31,12 @@ pub async fn begin(
     let Some((cure, node)) = first.keys().next().cloned() else {
         return Ok(RepairResponse::default());
     };
-    let is_on_node =
-        |cure: Cure| cure == Cure::RestoreObjects || cures::on_node(cure, false).is_some();
-    let belongs = |(other, on): &&(Cure, String)| match is_on_node(cure) {
+    let is_on_node = |cure: RepairKind| {
+        cure == RepairKind::RestoreObjects || cures::on_node(cure, false).is_some()
+    };
+    let belongs = |(other, on): &&(RepairKind, String)| match is_on_node(cure) {
         true => is_on_node(*other),
-        false => *other == cure && (cure != Cure::RebuildMember || *on == node),
+        false => *other == cure && (cure != RepairKind::RebuildMember || *on == node),
     };
     let later = first.keys().find(|it| !belongs(it)).cloned();
     let remaining = later.map(|it| first.split_off(&it)).unwrap_or_default();
@@ -93,7 +94,7 @@ pub async fn start(
 async fn start_operation(
     admission: &Admission<'_>,
     cluster: &str,
-    cure: Cure,
+    cure: RepairKind,
     cures: &Cures,
 ) -> Result<ApplyResponse, Problem> {
     let nodes = Vec::from_iter(
@@ -104,11 +105,13 @@ async fn start_operation(
     );
     let cluster = cluster.to_owned();
     match nodes.first() {
-        Some(node) if cure == Cure::RebuildMember => removal::admit::rebuild(admission, node).await,
-        Some(_) if cure == Cure::Reboot => {
+        Some(node) if cure == RepairKind::RebuildMember => {
+            removal::admit::rebuild(admission, node).await
+        }
+        Some(_) if cure == RepairKind::Reboot => {
             maintenance::admit::begin(admission, &select::reboot(nodes)).await
         }
-        _ if cure == Cure::RenewCertificates => {
+        _ if cure == RepairKind::RenewCertificates => {
             let request = RenewClusterCertificatesRequest { cluster, nodes };
             renewal::admit::begin(admission, &request).await
         }

@@ -9,7 +9,7 @@ use quorate_planner::health;
 use quorate_planner::model::{NodeName, PutBack, Repair};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    CheckLine, Cure, ListMissing, MissingObject, ObjectOwner, PlanStage, Problem,
+    CheckLine, ListMissing, MissingObject, ObjectOwner, PlanStage, Problem, RepairKind,
 };
 use quorate_spec::Spec;
 use quorate_state::ClusterRecord;
@@ -103,7 +103,7 @@ impl Deleted {
             .retain(|object| !object.unseen || is_listed(named, missing::check(object).0));
         let mut lines = lines.to_vec();
         for finding in lines.iter_mut().filter_map(|line| line.finding.as_mut()) {
-            if finding.cure() == Some(Cure::RestoreObjects) {
+            if finding.cure() == Some(RepairKind::RestoreObjects) {
                 finding.cure.clear();
             }
         }
@@ -143,7 +143,7 @@ impl Deleted {
         let step = |object: &MissingObject| {
             plan::step(
                 &self.via,
-                Cure::RestoreObjects.into(),
+                RepairKind::RestoreObjects.into(),
                 format!("putting back {}{}", object.name, caveat(object)),
             )
         };

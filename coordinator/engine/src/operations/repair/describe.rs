@@ -5,7 +5,9 @@ use super::select::{self, Cures};
 use crate::observe::Observation;
 use crate::operations::admission::Admission;
 use crate::operations::{plan, removal};
-use quorate_proto::v1::{CheckLine, Cure, PlanRepairResponse, PlanStage, Problem, RepairRequest};
+use quorate_proto::v1::{
+    CheckLine, PlanRepairResponse, PlanStage, Problem, RepairKind, RepairRequest,
+};
 use quorate_state::cures;
 
 /// `lines` are the cluster's checks.
@@ -23,12 +25,12 @@ pub async fn plan(
         &seen.desired,
     )?;
     deleted.limit_to(&cures);
-    let interrupts = |(cure, _): &(Cure, String)| {
+    let interrupts = |(cure, _): &(RepairKind, String)| {
         cures::on_node(*cure, false).is_some_and(|it| it.interrupts_etcd())
     };
     let is_felt =
         seen.facts.voters() < 3 && !select::is_full(&seen.facts) && cures.keys().any(interrupts);
-    let rebuilt = cures.keys().filter(|it| it.0 == Cure::RebuildMember);
+    let rebuilt = cures.keys().filter(|it| it.0 == RepairKind::RebuildMember);
     Ok(PlanRepairResponse {
         stages: stages(&cures, &deleted, &seen, &record.name),
         warnings: Vec::from_iter(
@@ -51,7 +53,7 @@ pub async fn plan(
 }
 
 fn stages(cures: &Cures, deleted: &Deleted, seen: &Observation, cluster: &str) -> Vec<PlanStage> {
-    let step = |cure: Cure, node: &str, checks: &[String]| {
+    let step = |cure: RepairKind, node: &str, checks: &[String]| {
         let node = if node.is_empty() { cluster } else { node };
         plan::step(
             node,
@@ -73,7 +75,7 @@ fn stages(cures: &Cures, deleted: &Deleted, seen: &Observation, cluster: &str) -
             )
         });
     let operations = cures.iter().filter(|((cure, _), _)| {
-        cures::on_node(*cure, false).is_none() && *cure != Cure::RestoreObjects
+        cures::on_node(*cure, false).is_none() && *cure != RepairKind::RestoreObjects
     });
     let operations =
         operations.map(|((cure, node), checks)| (*cure, vec![step(*cure, node, checks)]));
@@ -81,7 +83,7 @@ fn stages(cures: &Cures, deleted: &Deleted, seen: &Observation, cluster: &str) -
     all.extend(
         deleted
             .stage()
-            .map(|stage| (Cure::RestoreObjects, stage.steps)),
+            .map(|stage| (RepairKind::RestoreObjects, stage.steps)),
     );
     all.sort_by_key(|it| it.0);
     all.into_iter()
@@ -89,30 +91,34 @@ fn stages(cures: &Cures, deleted: &Deleted, seen: &Observation, cluster: &str) -
         .collect()
 }
 
-fn description(cure: Cure) -> &'static str {
+fn description(cure: RepairKind) -> &'static str {
     match cure {
-        Cure::RestoreFiles => "restoring quorate's files, and keeping a copy of the changed ones",
-        Cure::PrepareHost => "setting kernel modules, sysctls and swap, also for later boots",
-        Cure::RenewCertificates => "renewing certificates",
-        Cure::RenewKubeletCertificates => "renewing the kubelet's certificates, and restarting it",
-        Cure::StartServices => "starting and enabling services",
-        Cure::DisarmAlarms => "disarming the alarms whose cause has gone",
-        Cure::Defragment => "defragmenting its etcd member",
-        Cure::RebuildMember => {
+        RepairKind::RestoreFiles => {
+            "restoring quorate's files, and keeping a copy of the changed ones"
+        }
+        RepairKind::PrepareHost => "setting kernel modules, sysctls and swap, also for later boots",
+        RepairKind::RenewCertificates => "renewing certificates",
+        RepairKind::RenewKubeletCertificates => {
+            "renewing the kubelet's certificates, and restarting it"
+        }
+        RepairKind::StartServices => "starting and enabling services",
+        RepairKind::DisarmAlarms => "disarming the alarms whose cause has gone",
+        RepairKind::Defragment => "defragmenting its etcd member",
+        RepairKind::RebuildMember => {
             "removing its etcd member, setting its data aside, and joining it again"
         }
-        Cure::RestoreStaticPods => {
+        RepairKind::RestoreStaticPods => {
             "restoring the control plane's manifests, and setting their copies aside"
         }
-        Cure::RestoreObjects => "putting back deleted objects",
-        Cure::Reboot => "draining and rebooting it",
-        Cure::RestartKubelet => "restarting the kubelet",
-        Cure::GuardEtcd => "restarting etcd with its data guard and its hash check",
-        Cure::ResetContainerd => {
+        RepairKind::RestoreObjects => "putting back deleted objects",
+        RepairKind::Reboot => "draining and rebooting it",
+        RepairKind::RestartKubelet => "restarting the kubelet",
+        RepairKind::GuardEtcd => "restarting etcd with its data guard and its hash check",
+        RepairKind::ResetContainerd => {
             "setting containerd's data aside, and importing the images of the artifacts again"
         }
-        Cure::RepairResolver => "pointing the kubelet to /etc/resolv.conf, and restarting it",
-        Cure::RestartDns => "evicting its DNS pods, each while another one is ready",
-        Cure::RepairEndpoint => "correcting the references to the endpoint",
+        RepairKind::RepairResolver => "pointing the kubelet to /etc/resolv.conf, and restarting it",
+        RepairKind::RestartDns => "evicting its DNS pods, each while another one is ready",
+        RepairKind::RepairEndpoint => "correcting the references to the endpoint",
     }
 }

@@ -1,19 +1,19 @@
-//! Chooses the cures for the findings that a request names, and puts them in order (pure).
+//! Chooses the repairs for the findings that a request names, and puts them in order (pure).
 
 use crate::operations::refusals::not_a_node;
 use quorate_planner::model::{DesiredState, Facts, Member, NodeName, Repair, RepairPart};
 use quorate_proto::cure::NOSPACE;
 use quorate_proto::v1::{
-    Category, CheckLine, CheckName, Code, Cure, Finding, MaintenanceAction, MaintenanceRequest,
-    PlannedCure, Problem, RepairRequest, Severity,
+    Category, CheckLine, CheckName, Code, Finding, MaintenanceAction, MaintenanceRequest,
+    PlannedCure, Problem, RepairKind, RepairRequest, Severity,
 };
 use quorate_state::cures;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The names of the findings, by cure and node. The node is empty for a finding about the cluster.
-pub type Cures = BTreeMap<(Cure, String), Vec<String>>;
+pub type Cures = BTreeMap<(RepairKind, String), Vec<String>>;
 
-/// Returns the cures, and the failed checks that have none.
+/// Returns the repairs, and the failed checks that have none.
 pub fn select(
     lines: &[CheckLine],
     request: &RepairRequest,
@@ -61,7 +61,7 @@ pub fn select(
             !checks.is_empty()
         });
     }
-    let cured = |((_, node), checks): (&(Cure, String), &Vec<String>)| {
+    let cured = |((_, node), checks): (&(RepairKind, String), &Vec<String>)| {
         let place = if node.is_empty() {
             &request.cluster
         } else {
@@ -77,19 +77,19 @@ pub fn select(
 /// The operator may know of damage that no check recognizes. The removal's own checks protect the quorum.
 fn rebuild(lines: &[CheckLine], node: &str, desired: &DesiredState) -> Result<Cures, Problem> {
     let refused = |what: String| Problem::new(Code::RefusedRepair, what).at(node);
-    if !suits(Cure::RebuildMember, node, desired) {
+    if !suits(RepairKind::RebuildMember, node, desired) {
         return Err(
             refused(format!("{node} has no etcd member")).next("list the members: quorate status")
         );
     }
-    let shows_damage = |finding: &Finding| finding.cure() == Some(Cure::RebuildMember);
+    let shows_damage = |finding: &Finding| finding.cure() == Some(RepairKind::RebuildMember);
     let damaged = lines
         .iter()
         .filter(|line| line.finding.as_ref().is_some_and(shows_damage));
     let damaged = Vec::from_iter(
         damaged
             .map(|line| line.node.as_str())
-            .filter(|name| suits(Cure::RebuildMember, name, desired)),
+            .filter(|name| suits(RepairKind::RebuildMember, name, desired)),
     );
     if let Some(other) = damaged.first().filter(|_| !damaged.contains(&node)) {
         return Err(refused(format!(
@@ -98,7 +98,7 @@ fn rebuild(lines: &[CheckLine], node: &str, desired: &DesiredState) -> Result<Cu
         .next(format!("first: quorate repair --rebuild-member {other}")));
     }
     Ok([(
-        (Cure::RebuildMember, node.to_owned()),
+        (RepairKind::RebuildMember, node.to_owned()),
         vec![CheckName::EtcdMember.to_string()],
     )]
     .into())
@@ -127,26 +127,30 @@ fn names(name: &str, finding: &Finding) -> bool {
 }
 
 /// A node names its own cures, so its roles in the cluster file decide which it may get.
-pub fn suits(cure: Cure, node: &str, desired: &DesiredState) -> bool {
+pub fn suits(cure: RepairKind, node: &str, desired: &DesiredState) -> bool {
     let Some(node) = desired.node(&NodeName(node.to_owned())) else {
         return matches!(
             cure,
-            Cure::RenewCertificates | Cure::RepairEndpoint | Cure::RestoreObjects
+            RepairKind::RenewCertificates | RepairKind::RepairEndpoint | RepairKind::RestoreObjects
         );
     };
     match cure {
-        Cure::RestoreFiles | Cure::StartServices => true,
-        Cure::PrepareHost
-        | Cure::RenewKubeletCertificates
-        | Cure::RestartKubelet
-        | Cure::ResetContainerd
-        | Cure::RepairResolver
-        | Cure::RestartDns
-        | Cure::Reboot => desired.has_kubernetes() && node.runs_workloads(),
-        Cure::DisarmAlarms | Cure::Defragment | Cure::RebuildMember => node.holds_etcd(),
-        Cure::RestoreStaticPods | Cure::GuardEtcd => desired.has_kubernetes() && node.control_plane,
-        Cure::RenewCertificates => node.is_server(),
-        Cure::RepairEndpoint | Cure::RestoreObjects => false,
+        RepairKind::RestoreFiles | RepairKind::StartServices => true,
+        RepairKind::PrepareHost
+        | RepairKind::RenewKubeletCertificates
+        | RepairKind::RestartKubelet
+        | RepairKind::ResetContainerd
+        | RepairKind::RepairResolver
+        | RepairKind::RestartDns
+        | RepairKind::Reboot => desired.has_kubernetes() && node.runs_workloads(),
+        RepairKind::DisarmAlarms | RepairKind::Defragment | RepairKind::RebuildMember => {
+            node.holds_etcd()
+        }
+        RepairKind::RestoreStaticPods | RepairKind::GuardEtcd => {
+            desired.has_kubernetes() && node.control_plane
+        }
+        RepairKind::RenewCertificates => node.is_server(),
+        RepairKind::RepairEndpoint | RepairKind::RestoreObjects => false,
     }
 }
 
@@ -159,7 +163,7 @@ pub fn reboot(nodes: Vec<String>) -> MaintenanceRequest {
 }
 
 pub fn planned(cures: Cures) -> Vec<PlannedCure> {
-    let planned = |((cure, node), checks): ((Cure, String), _)| PlannedCure {
+    let planned = |((cure, node), checks): ((RepairKind, String), _)| PlannedCure {
         cure: cure.to_string(),
         node,
         checks,
@@ -172,7 +176,7 @@ pub fn is_full(facts: &Facts) -> bool {
     healths.flat_map(|it| &it.alarms).any(|it| it == NOSPACE)
 }
 
-/// The state that runs these cures. etcd's leader goes last, so that its leadership moves only once.
+/// The state that runs these repairs. etcd's leader goes last, so that its leadership moves only once.
 pub fn repair(cures: &Cures, facts: &Facts, desired: &DesiredState) -> Repair {
     let leads = |node: &NodeName| {
         let member = desired.node(node).and_then(|it| facts.member(&it.peer_url));

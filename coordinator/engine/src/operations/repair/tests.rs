@@ -35,7 +35,7 @@ fn confirming(confirmed: Vec<PlannedCure>) -> RepairRequest {
     }
 }
 
-fn add_finding(world: &World, name: &str, check: CheckName, cure: Cure) {
+fn add_finding(world: &World, name: &str, check: CheckName, cure: RepairKind) {
     edit_node(world, name, |node| node.wear.add_finding(check, cure));
 }
 
@@ -121,9 +121,14 @@ async fn a_cure_that_fails_is_started_three_times() {
 async fn without_auto_repair_only_the_named_and_confirmed_cures_run() {
     let (world, _, engine) = cluster("maintenance: {autoRepair: false}").await;
     edit_node(&world, "n1", |it| it.wear.fragmented = true);
-    add_finding(&world, "n4", CheckName::Swap, Cure::PrepareHost);
-    // A worker cannot ask for the cure of a control plane.
-    add_finding(&world, "n4", CheckName::EtcdMember, Cure::RebuildMember);
+    add_finding(&world, "n4", CheckName::Swap, RepairKind::PrepareHost);
+    // A worker cannot ask for the repair of a control plane.
+    add_finding(
+        &world,
+        "n4",
+        CheckName::EtcdMember,
+        RepairKind::RebuildMember,
+    );
     sleep_secs(120).await;
     assert_eq!(count_orders(&world, "repair"), 0);
 
@@ -136,7 +141,7 @@ async fn without_auto_repair_only_the_named_and_confirmed_cures_run() {
     assert!(all.uncured.iter().any(|it| it.node == "n4"));
     assert_eq!(plan(&["Swapp"]).await.refusals[0].code, Code::InvalidName);
     let confirmed = plan(&["swap"]).await.cures;
-    add_finding(&world, "n2", CheckName::Swap, Cure::PrepareHost);
+    add_finding(&world, "n2", CheckName::Swap, RepairKind::PrepareHost);
     repair(&engine, confirming(confirmed)).await;
     assert_eq!(recipients(&world, "repair"), ["n4"]);
 }
@@ -149,8 +154,9 @@ async fn a_member_is_rebuilt_without_touching_its_pods_or_its_identity() {
     edit_node(&world, "n1", |it| {
         it.etcd.stop();
         it.wear
-            .add_finding(CheckName::EtcdMember, Cure::RebuildMember);
-        it.wear.add_finding(CheckName::Swap, Cure::PrepareHost);
+            .add_finding(CheckName::EtcdMember, RepairKind::RebuildMember);
+        it.wear
+            .add_finding(CheckName::Swap, RepairKind::PrepareHost);
     });
     sleep_secs(60).await;
     let confirmed = repair(&engine, request(&[])).await;
@@ -180,7 +186,12 @@ async fn any_member_is_rebuilt_on_request_while_the_others_are_sound() {
     repair(&engine, rebuild("n2")).await;
     assert_eq!(recipients(&world, "discard-member"), ["n2"]);
 
-    add_finding(&world, "n3", CheckName::EtcdAlarms, Cure::RebuildMember);
+    add_finding(
+        &world,
+        "n3",
+        CheckName::EtcdAlarms,
+        RepairKind::RebuildMember,
+    );
     for node in ["n2", "n4"] {
         let refusal = engine.repair(WHO, rebuild(node)).await.unwrap_err();
         assert_eq!(refusal.code, Code::RefusedRepair);

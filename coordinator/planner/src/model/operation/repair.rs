@@ -24,7 +24,7 @@ pub struct PutBack {
 }
 
 impl Repair {
-    /// Objects return after the cures that the API needs, and before a kubelet restarts and registers a bare Node.
+    /// Objects return after the repairs that the API needs, and before a kubelet restarts and registers a bare Node.
     pub fn due_put_back(&self) -> Option<&PutBack> {
         let follows =
             |part: &RepairPart| matches!(part.cure, NodeCure::RestartKubelet | NodeCure::GuardEtcd);
@@ -43,7 +43,7 @@ pub struct RepairPart {
     pub cured: BTreeSet<NodeName>,
 }
 
-/// The cures that take one order on each node.
+/// The repairs that take one order on each node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeCure {
     RestoreFiles,
