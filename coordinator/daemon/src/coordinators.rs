@@ -17,7 +17,7 @@ use quorate_access::sessions::Sessions;
 use quorate_artifacts::Artifacts;
 use quorate_engine::Engine;
 use quorate_pki::Name;
-use quorate_planner::coordinators::{Etcd, Facts, Machine};
+use quorate_planner::coordinators::{CoordinatorFacts, Etcd, Machine};
 use quorate_proto::sync::lock;
 use quorate_proto::token::Address;
 use quorate_proto::v1::{Problem, StandbyReport};
@@ -156,7 +156,7 @@ impl Coordinators {
             .map(|it| it.1.clone())
     }
 
-    fn facts(&self, record: &Record) -> Result<Facts, Problem> {
+    fn facts(&self, record: &Record) -> Result<CoordinatorFacts, Problem> {
         let artifacts = match record.members.is_empty() && record.departed.is_empty() {
             true => Vec::new(),
             false => self.artifacts.list()?,
@@ -189,7 +189,7 @@ impl Coordinators {
                 }),
             }
         };
-        let mut facts = self.engine.with_operation(Facts {
+        let mut facts = self.engine.with_operation(CoordinatorFacts {
             own: self.own_node(record).unwrap_or_default(),
             is_shared: self.state.leadership().is_some(),
             has_settled: self.state.started.elapsed() > SETTLING,
@@ -200,7 +200,7 @@ impl Coordinators {
             }),
             members: record.members.iter().map(machine).collect(),
             departed: record.departed.iter().map(machine).collect(),
-            ..Facts::default()
+            ..CoordinatorFacts::default()
         })?;
         facts.ca = self.ca_facts(record, &facts)?;
         self.add_upgrade_facts(record, &mut facts);

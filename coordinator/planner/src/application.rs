@@ -9,7 +9,7 @@ pub use change::*;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Step {
+pub enum ChangeStep {
     Install,
     AddArtifacts,
     UpgradeQuorate,
@@ -27,21 +27,21 @@ pub enum Step {
     RollBack,
 }
 
-impl Step {
+impl ChangeStep {
     pub fn description(self) -> &'static str {
         match self {
-            Step::Install => "Install Kubernetes and the application",
-            Step::AddArtifacts => "Unpack the packages and images",
-            Step::UpgradeQuorate => "Upgrade quorate",
-            Step::UpdateCluster => "Update Kubernetes and its add-ons",
-            Step::KeepData => "Keep a local copy of the data",
-            Step::UpdateApplication => "Update the application, and wait until it is ready",
-            Step::JoinControlPlanes => "Join the control planes",
-            Step::AddStandbys => "Add standby coordinators",
-            Step::AddVirtualIp => "Bring up the virtual IP",
-            Step::MoveEndpoint => "Move the endpoint",
-            Step::RestoreImages => "Put the last images back",
-            Step::RollBack => "Put the last version and its settings back",
+            ChangeStep::Install => "Install Kubernetes and the application",
+            ChangeStep::AddArtifacts => "Unpack the packages and images",
+            ChangeStep::UpgradeQuorate => "Upgrade quorate",
+            ChangeStep::UpdateCluster => "Update Kubernetes and its add-ons",
+            ChangeStep::KeepData => "Keep a local copy of the data",
+            ChangeStep::UpdateApplication => "Update the application, and wait until it is ready",
+            ChangeStep::JoinControlPlanes => "Join the control planes",
+            ChangeStep::AddStandbys => "Add standby coordinators",
+            ChangeStep::AddVirtualIp => "Bring up the virtual IP",
+            ChangeStep::MoveEndpoint => "Move the endpoint",
+            ChangeStep::RestoreImages => "Put the last images back",
+            ChangeStep::RollBack => "Put the last version and its settings back",
         }
     }
 }
@@ -59,27 +59,29 @@ pub struct Update {
     pub is_ready: bool,
 }
 
-pub fn update(update: Update) -> Vec<Step> {
+pub fn update(update: Update) -> Vec<ChangeStep> {
     let steps = [
-        update.has_file.then_some(Step::AddArtifacts),
-        update.abandons_version.then_some(Step::RestoreImages),
-        update.upgrades_quorate.then_some(Step::UpgradeQuorate),
+        update.has_file.then_some(ChangeStep::AddArtifacts),
+        update.abandons_version.then_some(ChangeStep::RestoreImages),
+        update
+            .upgrades_quorate
+            .then_some(ChangeStep::UpgradeQuorate),
         // That apply would wait for the broken application, which the new version may cure. The last one changes the cluster too.
-        (update.changes_cluster && update.is_ready).then_some(Step::UpdateCluster),
-        (update.is_installed && update.changes_version).then_some(Step::KeepData),
+        (update.changes_cluster && update.is_ready).then_some(ChangeStep::UpdateCluster),
+        (update.is_installed && update.changes_version).then_some(ChangeStep::KeepData),
         Some(if update.is_installed {
-            Step::UpdateApplication
+            ChangeStep::UpdateApplication
         } else {
-            Step::Install
+            ChangeStep::Install
         }),
     ];
     steps.into_iter().flatten().collect()
 }
 
 /// The application goes last, so that its new pods find every machine.
-pub fn high_availability(has_virtual_ip: bool) -> Vec<Step> {
-    let mut steps = vec![Step::JoinControlPlanes, Step::AddStandbys];
-    steps.extend(has_virtual_ip.then_some(Step::AddVirtualIp));
-    steps.extend([Step::MoveEndpoint, Step::UpdateApplication]);
+pub fn high_availability(has_virtual_ip: bool) -> Vec<ChangeStep> {
+    let mut steps = vec![ChangeStep::JoinControlPlanes, ChangeStep::AddStandbys];
+    steps.extend(has_virtual_ip.then_some(ChangeStep::AddVirtualIp));
+    steps.extend([ChangeStep::MoveEndpoint, ChangeStep::UpdateApplication]);
     steps
 }

@@ -10,7 +10,7 @@ pub use change::is_withdrawing;
 pub use model::*;
 
 /// The only place that dispatches on the kind of operation.
-fn active(facts: &Facts) -> &dyn Operation {
+fn active(facts: &CoordinatorFacts) -> &dyn CoordinatorOperation {
     match &facts.request {
         None | Some(Request::Change) => &change::Change,
         Some(Request::RotateCa) => &ca_rotation::CaRotation,
@@ -19,7 +19,7 @@ fn active(facts: &Facts) -> &dyn Operation {
 }
 
 /// A change of the members goes before any other operation, because a machine may be revoked at any time.
-pub fn next(facts: &Facts) -> Decision {
+pub fn next(facts: &CoordinatorFacts) -> CoordinatorDecision {
     let (change, requested) = (change::Change.next(facts), active(facts).next(facts));
     let mut decision = if change.is_done || requested.is_done {
         requested
@@ -31,6 +31,6 @@ pub fn next(facts: &Facts) -> Decision {
     decision
 }
 
-pub fn cancel_refusal(facts: &Facts) -> Option<&'static str> {
+pub fn cancel_refusal(facts: &CoordinatorFacts) -> Option<&'static str> {
     active(facts).cancel_refusal(facts)
 }

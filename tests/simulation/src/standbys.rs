@@ -8,7 +8,9 @@ use quorate_engine::Engine;
 use quorate_engine::agents::{AgentEvent, AgentState, Agents};
 use quorate_engine::shared::Shared;
 use quorate_engine::shared::machines::Machines;
-use quorate_planner::coordinators::{Decision, Facts, Machine, Request, Stage, Step, next};
+use quorate_planner::coordinators::{
+    CoordinatorDecision, CoordinatorFacts, CoordinatorStep, Machine, Request, Stage, next,
+};
 use quorate_proto::v1::{CancelOperationRequest, Code, CoordinatorMessage, Problem};
 use quorate_state::{OperationKind, OperationRecord, OperationState};
 use quorate_store::{Kind, SimulatedDisk, Store, Transaction};
@@ -22,12 +24,12 @@ const LEADERS: u64 = 8;
 const TWO_STORES: &str = "a standby runs while the store is on the leader's disk";
 const LEFT_IN_ETCD: &str = "a former coordinator is still a member of their etcd";
 
-type Planner = fn(&Facts) -> Decision;
+type Planner = fn(&CoordinatorFacts) -> CoordinatorDecision;
 
 struct Site(Mutex<Model>, Planner);
 
 struct Model {
-    facts: Facts,
+    facts: CoordinatorFacts,
     upkeep: upkeep::Upkeep,
     /// The machine that cannot be reached, unless it leads.
     lost: String,
@@ -37,7 +39,7 @@ struct Model {
 }
 
 impl Model {
-    fn observe(&self) -> Facts {
+    fn observe(&self) -> CoordinatorFacts {
         let mut facts = self.facts.clone();
         for machine in facts.members.iter_mut().chain(&mut facts.departed) {
             machine.connected =
@@ -59,7 +61,7 @@ impl Model {
         }
     }
 
-    fn apply(&mut self, step: &Step) {
+    fn apply(&mut self, step: &CoordinatorStep) {
         let (facts, mut absent) = (&mut self.facts, Machine::default());
         let is_named = |machine: &Machine| Some(machine.node.as_str()) == step.node();
         let member = facts
@@ -68,40 +70,43 @@ impl Model {
             .find(|member| is_named(member))
             .unwrap_or(&mut absent);
         match step {
-            Step::Prepare(_) | Step::Start(_) if member.stage == Stage::Leaving => {}
-            Step::Prepare(_) => {
+            CoordinatorStep::Prepare(_) | CoordinatorStep::Start(_)
+                if member.stage == Stage::Leaving => {}
+            CoordinatorStep::Prepare(_) => {
                 (member.stage, member.etcd_agent_enrolled) = (Stage::Prepared, !facts.is_external)
             }
-            Step::Start(_) => (member.stage, member.has_user) = (Stage::Running, true),
-            Step::Expel(_) => member.stage = Stage::Leaving,
-            Step::RemoveFromEtcd(_) => member.in_etcd = None,
-            Step::FormEtcd => {
+            CoordinatorStep::Start(_) => (member.stage, member.has_user) = (Stage::Running, true),
+            CoordinatorStep::Expel(_) => member.stage = Stage::Leaving,
+            CoordinatorStep::RemoveFromEtcd(_) => member.in_etcd = None,
+            CoordinatorStep::FormEtcd => {
                 facts.etcd = Some(Default::default());
                 for joiner in &mut facts.members {
                     joiner.in_etcd = joiner.etcd_agent_enrolled.then_some(true);
                 }
             }
-            Step::MoveToEtcd | Step::MoveToDisk => facts.is_shared = *step == Step::MoveToEtcd,
-            Step::Resign | Step::HandOver => self.elect(),
-            Step::ShareKey
-            | Step::ReplaceKey
-            | Step::RenewContext(_)
-            | Step::Upgrade(_)
-            | Step::UpgradeAgent(_) => self.keep_up(step),
-            Step::Depart(_) => {
+            CoordinatorStep::MoveToEtcd | CoordinatorStep::MoveToDisk => {
+                facts.is_shared = *step == CoordinatorStep::MoveToEtcd
+            }
+            CoordinatorStep::Resign | CoordinatorStep::HandOver => self.elect(),
+            CoordinatorStep::ShareKey
+            | CoordinatorStep::ReplaceKey
+            | CoordinatorStep::RenewContext(_)
+            | CoordinatorStep::Upgrade(_)
+            | CoordinatorStep::UpgradeAgent(_) => self.keep_up(step),
+            CoordinatorStep::Depart(_) => {
                 self.violations.extend(member.in_etcd.map(|_| LEFT_IN_ETCD));
                 facts
                     .departed
                     .extend(facts.members.extract_if(.., |member| is_named(member)));
             }
-            Step::Dissolve => facts.departed.append(&mut facts.members),
-            Step::ForgetEtcd => facts.etcd = None,
-            Step::Revoke(_) => {
+            CoordinatorStep::Dissolve => facts.departed.append(&mut facts.members),
+            CoordinatorStep::ForgetEtcd => facts.etcd = None,
+            CoordinatorStep::Revoke(_) => {
                 for former in facts.departed.iter_mut().filter(|former| is_named(former)) {
                     (former.has_user, former.etcd_agent_enrolled) = (false, false);
                 }
             }
-            Step::CleanUp(_) => facts.departed.retain(|former| !is_named(former)),
+            CoordinatorStep::CleanUp(_) => facts.departed.retain(|former| !is_named(former)),
         }
         let has_started = |member: &Machine| member.has_user && member.node != self.facts.own;
         if !self.facts.is_shared && self.facts.members.iter().any(has_started) {
@@ -137,16 +142,16 @@ impl Model {
 
 #[tonic::async_trait]
 impl Machines for Site {
-    fn observe(&self) -> Result<Facts, Problem> {
+    fn observe(&self) -> Result<CoordinatorFacts, Problem> {
         Ok(self.0.lock().unwrap().observe())
     }
 
-    fn decide(&self, facts: &Facts) -> Decision {
+    fn decide(&self, facts: &CoordinatorFacts) -> CoordinatorDecision {
         self.1(facts)
     }
 
     /// A step that fails may have had its effect.
-    async fn execute(&self, step: &Step) -> Result<(), Problem> {
+    async fn execute(&self, step: &CoordinatorStep) -> Result<(), Problem> {
         let lasts = self.0.lock().unwrap().random.between(0, 1_500);
         sleep(Duration::from_millis(lasts)).await;
         let model = &mut *self.0.lock().unwrap();
@@ -189,7 +194,7 @@ fn enrolled(node: &str, stage: Stage) -> Machine {
     }
 }
 
-fn new_site(facts: Facts, seed: u64, planner: Planner) -> Arc<Site> {
+fn new_site(facts: CoordinatorFacts, seed: u64, planner: Planner) -> Arc<Site> {
     let model = Model {
         facts,
         upkeep: Default::default(),
@@ -226,11 +231,11 @@ async fn lead(
 
 /// Each leader crashes amid its work. The last one has no faults, and must finish everything.
 async fn run(seed: u64, planner: Planner) -> (BTreeSet<&'static str>, Vec<OperationRecord>) {
-    let facts = Facts {
+    let facts = CoordinatorFacts {
         own: "n1".to_owned(),
         has_settled: true,
         is_external: seed.is_multiple_of(3),
-        ..Facts::default()
+        ..CoordinatorFacts::default()
     };
     let site = new_site(facts, seed, planner);
     let model = || site.0.lock().unwrap();
@@ -303,7 +308,7 @@ async fn every_change_of_the_coordinators_ends_and_keeps_one_store() {
 #[tokio::test(start_paused = true)]
 async fn broken_planners_of_the_coordinators_are_caught() {
     let without_moving_the_store: Planner = |facts| {
-        next(&Facts {
+        next(&CoordinatorFacts {
             is_shared: facts.members.len() > 1,
             ..facts.clone()
         })

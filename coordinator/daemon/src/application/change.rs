@@ -1,6 +1,6 @@
 //! The change in progress, and the form in which it is stored.
 
-use quorate_planner::application::{EndedStep, Outcome, Progress, Step};
+use quorate_planner::application::{ChangeStep, EndedStep, Outcome, Progress};
 use quorate_proto::v1::{Endpoint, Problem};
 use serde::{Deserialize, Serialize};
 
@@ -80,7 +80,7 @@ impl Change {
 struct Stored {
     ordered_by: String,
     cluster: String,
-    steps: Vec<Step>,
+    steps: Vec<ChangeStep>,
     /// The operation of each step that has ended, and whether it has succeeded. An empty ID stands for none.
     ended: Vec<(String, bool)>,
     operation: String,
@@ -106,14 +106,16 @@ struct StoredKeepData {
 
 impl StoredKeepData {
     fn take_from(progress: &mut Progress, copy: DataCopy) -> Option<Self> {
-        if !progress.includes(Step::KeepData) {
+        if !progress.includes(ChangeStep::KeepData) {
             return None;
         }
-        let is_current = progress.step() == Some(Step::KeepData);
+        let is_current = progress.step() == Some(ChangeStep::KeepData);
         let running = progress.operation.take_if(|_| is_current);
-        progress.remaining.retain(|step| *step != Step::KeepData);
+        progress
+            .remaining
+            .retain(|step| *step != ChangeStep::KeepData);
         let mut ended = progress.ended.iter();
-        let at = ended.position(|ended| ended.step == Step::KeepData);
+        let at = ended.position(|ended| ended.step == ChangeStep::KeepData);
         let ended = at.map(|at| progress.ended.remove(at));
         Some(StoredKeepData {
             has_ended: ended.is_some(),
@@ -124,18 +126,18 @@ impl StoredKeepData {
 
     /// An update that 0.4.0 has planned or rewritten gets the step too, unless the charts are being changed already.
     fn implied_by(progress: &Progress) -> Option<Self> {
-        let is_next = progress.step() == Some(Step::UpdateApplication);
+        let is_next = progress.step() == Some(ChangeStep::UpdateApplication);
         let has_begun = is_next && progress.operation.is_some();
-        let is_ahead = progress.remaining.contains(&Step::UpdateApplication) && !has_begun;
-        (is_ahead && progress.includes(Step::AddArtifacts)).then(Self::default)
+        let is_ahead = progress.remaining.contains(&ChangeStep::UpdateApplication) && !has_begun;
+        (is_ahead && progress.includes(ChangeStep::AddArtifacts)).then(Self::default)
     }
 
     fn put_into(self, progress: &mut Progress) -> DataCopy {
         if self.has_ended {
             let mut ended = progress.ended.iter();
-            let at = ended.position(|ended| ended.step == Step::UpdateApplication);
+            let at = ended.position(|ended| ended.step == ChangeStep::UpdateApplication);
             let step = EndedStep {
-                step: Step::KeepData,
+                step: ChangeStep::KeepData,
                 operation: self.operation,
                 outcome: Outcome::Succeeded,
             };
@@ -143,8 +145,8 @@ impl StoredKeepData {
             progress.ended.insert(at, step);
         } else {
             let mut remaining = progress.remaining.iter();
-            if let Some(at) = remaining.position(|step| *step == Step::UpdateApplication) {
-                progress.remaining.insert(at, Step::KeepData);
+            if let Some(at) = remaining.position(|step| *step == ChangeStep::UpdateApplication) {
+                progress.remaining.insert(at, ChangeStep::KeepData);
                 progress.operation = self.operation.or(progress.operation.take());
             }
         }
@@ -244,7 +246,7 @@ mod tests {
         let change: Change = serde_json::from_value(stored.clone()).unwrap();
         assert_eq!(
             change.progress.state(),
-            State::Advancing(Step::MoveEndpoint)
+            State::Advancing(ChangeStep::MoveEndpoint)
         );
         assert_eq!(json!(change), stored);
     }
@@ -253,7 +255,11 @@ mod tests {
     fn an_older_coordinator_sees_nothing_of_the_copy() {
         let planned = json!({"steps": ["AddArtifacts", "UpdateApplication"]});
         let mut change: Change = serde_json::from_value(planned.clone()).unwrap();
-        let steps = [Step::AddArtifacts, Step::KeepData, Step::UpdateApplication];
+        let steps = [
+            ChangeStep::AddArtifacts,
+            ChangeStep::KeepData,
+            ChangeStep::UpdateApplication,
+        ];
         assert_eq!(change.progress.remaining, steps);
         for step in steps {
             change.progress.operation = Some(format!("{step:?}"));
@@ -278,6 +284,6 @@ mod tests {
             "operation": "second",
         });
         let change: Change = serde_json::from_value(stored).unwrap();
-        assert_eq!(change.progress.remaining, [Step::UpdateApplication]);
+        assert_eq!(change.progress.remaining, [ChangeStep::UpdateApplication]);
     }
 }

@@ -5,7 +5,7 @@ use super::describe::changes;
 use super::record::{State, draft_key};
 use super::{Application, draft, refused};
 use quorate_installer::deployment::Deployment;
-use quorate_planner::application::{self as planner, Progress, Step, Update};
+use quorate_planner::application::{self as planner, ChangeStep, Progress, Update};
 use quorate_proto::coordinators::{PACKAGE, is_older};
 use quorate_proto::v1::*;
 use quorate_setup::coordinators::local::PACKAGE_VERSION;
@@ -76,13 +76,13 @@ impl Application {
             ..Change::default()
         };
         // This step applies the whole draft, so it also shows all that an update changes.
-        let mut first = Step::Install;
+        let mut first = ChangeStep::Install;
         if request.virtual_ip.is_empty() && request.load_balancer.is_empty() {
             self.prepare_draft(request, state, plan)?;
             plan.nothing_to_do &= !has_failed;
         } else {
             self.prepare_high_availability(request, state, plan)?;
-            first = Step::JoinControlPlanes;
+            first = ChangeStep::JoinControlPlanes;
         }
         if plan.nothing_to_do {
             return Ok(());
@@ -100,12 +100,12 @@ impl Application {
         match state.request(first) {
             Err(problem)
                 if problem.code == Code::FileSyntax
-                    && state.change.progress.includes(Step::UpgradeQuorate) =>
+                    && state.change.progress.includes(ChangeStep::UpgradeQuorate) =>
             {
                 plan.warnings.push("only the new quorate can read the changes of the cluster, so they are checked after its upgrade".to_owned());
             }
             file => {
-                let is_staged = state.change.progress.includes(Step::AddArtifacts);
+                let is_staged = state.change.progress.includes(ChangeStep::AddArtifacts);
                 let staged: &[ArtifactRef] = if is_staged { &release.artifacts } else { &[] };
                 let is_reviewed = request.expected_revision != 0;
                 let planned = self
@@ -123,7 +123,7 @@ impl Application {
             && request.expected_revision == 0
         {
             let last = if let Some(Balancer::VirtualIp(_)) = state.change.balancer() {
-                Step::AddVirtualIp
+                ChangeStep::AddVirtualIp
             } else {
                 first
             };
@@ -178,7 +178,7 @@ impl Application {
             plan.changes.push("Kubernetes and its add-ons stay as they are, because they are newer than those of this version.".to_owned());
         }
         let Some(applied) = &state.applied else {
-            state.change.progress = Progress::new(vec![Step::Install]);
+            state.change.progress = Progress::new(vec![ChangeStep::Install]);
             state.change.machines.clone_from(&request.machines);
             if request.machines.is_empty() {
                 let own = self.leader.machine().ok_or_else(|| {
@@ -227,7 +227,7 @@ impl Application {
             changes_cluster: applied.clone().on(release) != *applied,
             is_ready,
         });
-        if steps.contains(&Step::KeepData) {
+        if steps.contains(&ChangeStep::KeepData) {
             plan.changes
                 .push("A local copy of the data is kept first, where there is room.".to_owned());
             plan.warnings.extend(self.uncopied(state));

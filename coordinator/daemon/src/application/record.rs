@@ -3,7 +3,7 @@
 use super::change::{Change, Goal};
 use super::{Application, cluster_file, https, refused};
 use quorate_installer::deployment::{Attachments, Deployment, Settings, Site};
-use quorate_planner::application::{self as planner, Applied, Step};
+use quorate_planner::application::{self as planner, Applied, ChangeStep};
 use quorate_proto::v1::{ApplicationRelease, PlanRequest, Problem};
 use quorate_spec::address::host_port;
 use quorate_spec::file::{ClusterFile, DeadPolicy, Mode};
@@ -216,11 +216,11 @@ impl State {
     }
 
     /// What a step of the change applies.
-    pub fn request(&self, step: Step) -> Result<PlanRequest, Problem> {
+    pub fn request(&self, step: ChangeStep) -> Result<PlanRequest, Problem> {
         let (target, change) = (self.target()?, &self.change);
         let deployment = match (step, self.installed.clone(), &self.applied) {
-            (Step::Install, ..) | (Step::UpdateApplication, _, Some(_)) => target,
-            (Step::UpdateCluster, Some(installed), _) => installed.on(&target.release),
+            (ChangeStep::Install, ..) | (ChangeStep::UpdateApplication, _, Some(_)) => target,
+            (ChangeStep::UpdateCluster, Some(installed), _) => installed.on(&target.release),
             (_, Some(installed), Some(applied)) => installed.on(&applied.release),
             _ => {
                 return Err(refused(
@@ -247,7 +247,7 @@ impl State {
         cluster_file::add_control_planes(&mut file, &change.machines)?;
         if let Some(balancer) = change.balancer() {
             let virtual_ip = balancer.virtual_ip().map(str::to_owned);
-            if step != Step::JoinControlPlanes {
+            if step != ChangeStep::JoinControlPlanes {
                 let mode = match virtual_ip {
                     Some(_) => Mode::Managed,
                     None => Mode::External,

@@ -7,7 +7,7 @@ use super::{Application, activity, describe, https};
 use quorate_engine::api::entrances;
 use quorate_engine::observe::components;
 use quorate_installer::deployment::Deployment;
-use quorate_planner::application::{Outcome, State as ChangeState, Step};
+use quorate_planner::application::{ChangeStep, Outcome, State as ChangeState};
 use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::*;
@@ -49,7 +49,7 @@ impl Application {
         };
         let record = state.cluster.as_deref();
         let summary = match (change.progress.state(), installed) {
-            (ChangeState::Advancing(Step::Install), _) => ApplicationState::Installing,
+            (ChangeState::Advancing(ChangeStep::Install), _) => ApplicationState::Installing,
             (ChangeState::RollingBack(_), _) => ApplicationState::RollingBack,
             (ChangeState::Advancing(_) | ChangeState::Stopping(_), None) => {
                 ApplicationState::Installing
@@ -126,7 +126,7 @@ impl Application {
                 Outcome::Failed => StepState::Failed,
             };
             let mut shown = self.step(ended.step, state, ended.operation.as_deref())?;
-            if ended.step == Step::KeepData {
+            if ended.step == ChangeStep::KeepData {
                 shown.warnings.extend(change.copy.warnings.clone());
             }
             Ok(shown)
@@ -144,7 +144,7 @@ impl Application {
 
     fn step(
         &self,
-        step: Step,
+        step: ChangeStep,
         state: StepState,
         operation: Option<&str>,
     ) -> Result<ApplicationStep, Problem> {

@@ -6,8 +6,8 @@ use super::record::{State, change_key, draft_key, ready_key};
 use super::{Application, refused};
 use quorate_installer::deployment::{Deployment, replaced_archives};
 use quorate_planner::application::{
-    self as planner, Applied, Attempt, Cause, Decision, Facts, Failure, Outcome, Recovery, Refusal,
-    Step,
+    self as planner, Applied, Attempt, Cause, ChangeDecision, ChangeFacts, ChangeStep, Failure,
+    Outcome, Recovery, Refusal,
 };
 use quorate_planner::model::{StepKind, Time};
 use quorate_proto::v1::{
@@ -65,9 +65,9 @@ impl Application {
         let facts = self.facts(&change, operation.as_ref(), obstacles)?;
         let id = change.progress.operation.clone().unwrap_or_default();
         match change.progress.next(facts) {
-            Decision::Wait => Ok(()),
-            Decision::Start(step) => self.begin(step, obstacles).await,
-            Decision::StopWaiting => {
+            ChangeDecision::Wait => Ok(()),
+            ChangeDecision::Start(step) => self.begin(step, obstacles).await,
+            ChangeDecision::StopWaiting => {
                 let line = "the application is ready, so the change does not wait for the machines that are down";
                 self.engine
                     .shared
@@ -75,11 +75,11 @@ impl Application {
                     .line(&id, "", line.to_owned());
                 self.cancel(COORDINATOR, id).await
             }
-            Decision::Cancel => {
+            ChangeDecision::Cancel => {
                 self.cancel(&change.stopped_by.unwrap_or_default(), id)
                     .await
             }
-            Decision::End(outcome) => {
+            ChangeDecision::End(outcome) => {
                 let is_last = outcome == Outcome::Succeeded && change.progress.remaining.len() == 1;
                 if is_last && !self.is_link_settled(&mut obstacles.link).await {
                     return Ok(());
@@ -93,7 +93,7 @@ impl Application {
                         // A person who cancels the copy has not asked for an update without one.
                         let cancelled_by =
                             operation.as_ref().and_then(|it| it.cancelled_by.as_deref());
-                        let is_copy = state.change.progress.step() == Some(Step::KeepData);
+                        let is_copy = state.change.progress.step() == Some(ChangeStep::KeepData);
                         if let Some(who) = cancelled_by.filter(|_| is_copy) {
                             state.change.stop(who);
                         }
@@ -112,7 +112,7 @@ impl Application {
         change: &Change,
         operation: Option<&OperationRecord>,
         obstacles: &mut Obstacles,
-    ) -> Result<Facts, Problem> {
+    ) -> Result<ChangeFacts, Problem> {
         let now = self.engine.shared.now();
         let cluster = self.engine.shared.cached_cluster(&change.cluster)?;
         let is_busy = cluster.is_some_and(|cluster| cluster.record.operation.is_some());
@@ -130,7 +130,7 @@ impl Application {
             Some(OperationState::Done) => Attempt::Done,
             Some(OperationState::Failed | OperationState::Cancelled) => Attempt::Failed,
         };
-        Ok(Facts {
+        Ok(ChangeFacts {
             attempt,
             busy_ms: obstacles.busy.map(|since| now.since(since)),
             refusal: obstacles.refusal.as_ref().map(|(since, problem)| Refusal {
@@ -140,9 +140,9 @@ impl Application {
         })
     }
 
-    async fn begin(&self, step: Step, obstacles: &mut Obstacles) -> Result<(), Problem> {
+    async fn begin(&self, step: ChangeStep, obstacles: &mut Obstacles) -> Result<(), Problem> {
         let mut before = self.load()?;
-        if step == Step::KeepData {
+        if step == ChangeStep::KeepData {
             before.change.copy.id = self.engine.shared.new_id().to_string();
         }
         let id = match self.start(step, &before).await {
@@ -166,8 +166,8 @@ impl Application {
         state.change.progress.operation = Some(id);
         // A refusal that has passed is not the cause of what becomes of the operation.
         obstacles.refusal = None;
-        let follows_copy = state.change.progress.includes(Step::KeepData);
-        let written = match step == Step::UpdateApplication && follows_copy {
+        let follows_copy = state.change.progress.includes(ChangeStep::KeepData);
+        let written = match step == ChangeStep::UpdateApplication && follows_copy {
             true => self.record_attempt(&before)?,
             false => Transaction::new(),
         };
@@ -176,7 +176,7 @@ impl Application {
 
     /// Only the copy of the data succeeds in spite of a `failure`.
     fn succeed(&self, state: &mut State, failure: Option<Problem>) {
-        if state.change.progress.step() == Some(Step::KeepData) {
+        if state.change.progress.step() == Some(ChangeStep::KeepData) {
             state.change.copy.warnings = self.copy_warnings(state, failure);
         }
         state.change.progress.succeed();
@@ -205,12 +205,12 @@ impl Application {
     }
 
     /// Returns the ID of the step's operation, which is empty if the step is done.
-    async fn start(&self, step: Step, state: &State) -> Result<String, Problem> {
+    async fn start(&self, step: ChangeStep, state: &State) -> Result<String, Problem> {
         let (change, release) = (&state.change, state.target()?.release);
         let who = &change.ordered_by;
         let installed = artifacts_of(state.installed.clone());
         match step {
-            Step::AddArtifacts => {
+            ChangeStep::AddArtifacts => {
                 for (artifact, offset) in release.artifacts.iter().zip(&state.draft.offsets) {
                     self.add_artifact(who, artifact, &self.staged, *offset)
                         .await?;
@@ -219,12 +219,12 @@ impl Application {
                 self.prefer(who, &installed, &release.artifacts).await?;
                 files::remove(&self.staged).map(|()| String::new())
             }
-            Step::RestoreImages => {
+            ChangeStep::RestoreImages => {
                 let failed = [release.artifacts, artifacts_of(state.applied.clone())].concat();
                 self.prefer(who, &installed, &failed).await?;
                 Ok(String::new())
             }
-            Step::UpgradeQuorate => {
+            ChangeStep::UpgradeQuorate => {
                 let request = UpgradeQuorateRequest {
                     version: quorate_version(&release).unwrap_or_default(),
                     digests: release
@@ -235,9 +235,9 @@ impl Application {
                 };
                 self.leader.upgrade_quorate(who, request).await
             }
-            Step::KeepData => self.start_copy(state).await,
-            Step::AddStandbys => self.leader.add_standbys(who, change.machines.clone()).await,
-            Step::MoveEndpoint => {
+            ChangeStep::KeepData => self.start_copy(state).await,
+            ChangeStep::AddStandbys => self.leader.add_standbys(who, change.machines.clone()).await,
+            ChangeStep::MoveEndpoint => {
                 let request = RotateEndpointRequest {
                     cluster: release.name,
                     to: change.balancer().map(Balancer::endpoint).cloned(),
@@ -247,16 +247,18 @@ impl Application {
                 };
                 Ok(self.engine.rotate_endpoint(who, request).await?.operation)
             }
-            Step::Install
-            | Step::UpdateCluster
-            | Step::UpdateApplication
-            | Step::JoinControlPlanes
-            | Step::AddVirtualIp
-            | Step::RollBack => {
-                if step != Step::RollBack {
+            ChangeStep::Install
+            | ChangeStep::UpdateCluster
+            | ChangeStep::UpdateApplication
+            | ChangeStep::JoinControlPlanes
+            | ChangeStep::AddVirtualIp
+            | ChangeStep::RollBack => {
+                if step != ChangeStep::RollBack {
                     self.leader.await_copies().await?;
                 }
-                if step == Step::UpdateApplication && change.progress.includes(Step::AddArtifacts) {
+                if step == ChangeStep::UpdateApplication
+                    && change.progress.includes(ChangeStep::AddArtifacts)
+                {
                     self.prefer(who, &release.artifacts, &installed).await?;
                 }
                 let request = ApplyRequest {
@@ -285,7 +287,7 @@ impl Application {
     }
 
     /// An apply blames a failed chart on the node that ran Helm, and its advice is for the author of a cluster file.
-    fn for_customer(&self, step: Step, operation: &str, problem: Problem) -> Problem {
+    fn for_customer(&self, step: ChangeStep, operation: &str, problem: Problem) -> Problem {
         let of_charts = history::last_problem(&self.store, operation, StepKind::ApplyManifests);
         match of_charts.filter(|_| problem.code == Code::OperationFailed) {
             Some(own) if own.code == Code::JobRunning => own.next("try again once it has ended; if it hangs, ask the vendor, and interrupt it: quorate application interrupt"),
@@ -326,7 +328,7 @@ impl Application {
         } else {
             Cause::Other
         };
-        let step = change.progress.step().unwrap_or(Step::Install);
+        let step = change.progress.step().unwrap_or(ChangeStep::Install);
         let own = operation
             .and_then(|operation| operation.problem.clone())
             .or(refusal);
@@ -375,7 +377,7 @@ impl Application {
         }
         // The artifacts of a cluster that is ahead belong to neither version.
         if change.progress.state() == planner::State::Succeeded
-            && change.progress.includes(Step::AddArtifacts)
+            && change.progress.includes(ChangeStep::AddArtifacts)
             && state.cluster_ahead_of_draft().is_none()
         {
             let new = artifacts_of(state.installed.clone());

@@ -1,7 +1,9 @@
 //! Admits each stage of the CA's rotation, and has the facts and the effects of its operation.
 
 use super::{Coordinators, lock};
-use quorate_planner::coordinators::{self as planner, CaFacts, CaStage, Facts, Request, Step};
+use quorate_planner::coordinators::{
+    self as planner, CaFacts, CaStage, CoordinatorFacts, CoordinatorStep, Request,
+};
 use quorate_planner::model::Capability;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
@@ -100,7 +102,11 @@ impl Coordinators {
         Ok(facts.request == Some(Request::RotateCa) || !planner::ca_chores(&facts).is_empty())
     }
 
-    pub(super) fn ca_facts(&self, record: &Record, facts: &Facts) -> Result<CaFacts, Problem> {
+    pub(super) fn ca_facts(
+        &self,
+        record: &Record,
+        facts: &CoordinatorFacts,
+    ) -> Result<CaFacts, Problem> {
         let (stage, intent) = match self.auth.rotation_stage() {
             CaRotationStage::Unspecified => (CaStage::One, RotationIntent::Complete),
             CaRotationStage::Paused => (CaStage::Forward, RotationIntent::Complete),
@@ -142,7 +148,7 @@ impl Coordinators {
     }
 
     /// Lets exactly the CAs of the current stage open the store.
-    pub(super) async fn rewrap(&self, step: &Step) -> Result<(), Problem> {
+    pub(super) async fn rewrap(&self, step: &CoordinatorStep) -> Result<(), Problem> {
         let _turn = self.state.writing.lock().await;
         let record = Record::load(&self.store)?;
         // An admin may have chosen another stage meanwhile.
@@ -166,7 +172,11 @@ impl Coordinators {
     }
 
     /// A context that cannot be renewed, such as an expired one, is given up at the third attempt. The rotation then lists its user.
-    pub(super) async fn renew_context(&self, step: &Step, member: &Member) -> Result<(), Problem> {
+    pub(super) async fn renew_context(
+        &self,
+        step: &CoordinatorStep,
+        member: &Member,
+    ) -> Result<(), Problem> {
         let bundle = self.auth.ca_pem();
         let action = Action::RenewContext(RenewContext {
             endpoints: self.endpoints(),

@@ -1,7 +1,7 @@
 //! Checks an admin's request to add or remove coordinators, and stores it.
 
 use super::Coordinators;
-use quorate_planner::coordinators::{self as planner, Facts, Request};
+use quorate_planner::coordinators::{self as planner, CoordinatorFacts, Request};
 use quorate_planner::model::Capability;
 use quorate_proto::coordinators::NODE_SUFFIX;
 use quorate_proto::token::{Address, parse_endpoint};
@@ -73,7 +73,7 @@ impl Coordinators {
     fn add(
         &self,
         record: &mut Record,
-        facts: &Facts,
+        facts: &CoordinatorFacts,
         request: &ChangeCoordinatorsRequest,
     ) -> Result<Vec<String>, Problem> {
         if !request.add.is_empty()
@@ -225,7 +225,11 @@ impl Coordinators {
     }
 }
 
-fn remove(record: &mut Record, facts: &Facts, nodes: &[String]) -> Result<Vec<String>, Problem> {
+fn remove(
+    record: &mut Record,
+    facts: &CoordinatorFacts,
+    nodes: &[String],
+) -> Result<Vec<String>, Problem> {
     let mut changes = Vec::new();
     for node in nodes {
         match record.members.iter_mut().find(|it| it.node == *node) {

@@ -5,7 +5,7 @@ use quorate_access::auth::Files;
 use quorate_artifacts::compare_versions;
 use quorate_engine::shared::machines::Machines;
 use quorate_pki::KeyRequest;
-use quorate_planner::coordinators::{Facts, Step};
+use quorate_planner::coordinators::{CoordinatorFacts, CoordinatorStep};
 use quorate_proto::coordinators::*;
 use quorate_proto::limits::AGENT_PACKAGE;
 use quorate_proto::v1::order::Action;
@@ -29,7 +29,7 @@ const YEAR_SECONDS: u32 = 365 * 24 * 3_600;
 #[tonic::async_trait]
 impl Machines for Coordinators {
     /// Also brings what depends on the list of coordinators up to date.
-    fn observe(&self) -> Result<Facts, Problem> {
+    fn observe(&self) -> Result<CoordinatorFacts, Problem> {
         let record = Record::load(&self.store)?;
         let facts = self.facts(&record)?;
         self.report_to_clusters(&record, &facts);
@@ -44,7 +44,7 @@ impl Machines for Coordinators {
         Ok(facts)
     }
 
-    async fn execute(&self, step: &Step) -> Result<(), Problem> {
+    async fn execute(&self, step: &CoordinatorStep) -> Result<(), Problem> {
         let record = Record::load(&self.store)?;
         let own = self.own_node(&record).unwrap_or_default();
         let find = |list: &[Member], node: &str| {
@@ -56,8 +56,8 @@ impl Machines for Coordinators {
         };
         let member = || find(&record.members, step.node().unwrap_or(&own));
         match step {
-            Step::Prepare(node) => self.prepare(&record, &member()?, *node != own).await,
-            Step::FormEtcd => {
+            CoordinatorStep::Prepare(node) => self.prepare(&record, &member()?, *node != own).await,
+            CoordinatorStep::FormEtcd => {
                 let nodes = Vec::from_iter(
                     record
                         .members
@@ -66,34 +66,38 @@ impl Machines for Coordinators {
                 );
                 self.engine.apply_etcd_cluster(&nodes).await
             }
-            Step::MoveToEtcd => self.move_to_etcd(Local::of(&record, &member()?)).await,
-            Step::Start(node) if *node == own => self.advance(&member()?, Stage::Running).await,
-            Step::Start(_) => self.start(&record, &member()?).await,
-            Step::Expel(_) => self.advance(&member()?, Stage::Leaving).await,
-            Step::Resign => {
+            CoordinatorStep::MoveToEtcd => self.move_to_etcd(Local::of(&record, &member()?)).await,
+            CoordinatorStep::Start(node) if *node == own => {
+                self.advance(&member()?, Stage::Running).await
+            }
+            CoordinatorStep::Start(_) => self.start(&record, &member()?).await,
+            CoordinatorStep::Expel(_) => self.advance(&member()?, Stage::Leaving).await,
+            CoordinatorStep::Resign => {
                 self.state.deposed.cancel();
                 Ok(())
             }
-            Step::RemoveFromEtcd(_) => self.engine.remove_etcd_member(&member()?.etcd_node()).await,
-            Step::Depart(node) => {
+            CoordinatorStep::RemoveFromEtcd(_) => {
+                self.engine.remove_etcd_member(&member()?.etcd_node()).await
+            }
+            CoordinatorStep::Depart(node) => {
                 let depart = |it: &mut Record| {
                     it.departed
                         .extend(it.members.extract_if(.., |it| it.node == *node))
                 };
                 self.update(format!("{node} has left"), depart).await
             }
-            Step::ShareKey | Step::ReplaceKey => self.rewrap(step).await,
-            Step::RenewContext(_) => self.renew_context(step, &member()?).await,
-            Step::Upgrade(node) => self.install(&record, node, PACKAGE).await,
-            Step::UpgradeAgent(node) => self.install(&record, node, AGENT_PACKAGE).await,
-            Step::HandOver => self.hand_over().await,
-            Step::MoveToDisk => self.move_to_disk().await,
-            Step::Dissolve => {
+            CoordinatorStep::ShareKey | CoordinatorStep::ReplaceKey => self.rewrap(step).await,
+            CoordinatorStep::RenewContext(_) => self.renew_context(step, &member()?).await,
+            CoordinatorStep::Upgrade(node) => self.install(&record, node, PACKAGE).await,
+            CoordinatorStep::UpgradeAgent(node) => self.install(&record, node, AGENT_PACKAGE).await,
+            CoordinatorStep::HandOver => self.hand_over().await,
+            CoordinatorStep::MoveToDisk => self.move_to_disk().await,
+            CoordinatorStep::Dissolve => {
                 self.update(format!("{own} is the only one"), |it| it.dissolve(&own))
                     .await
             }
-            Step::ForgetEtcd => self.engine.forget_etcd_cluster().await,
-            Step::Revoke(node) => {
+            CoordinatorStep::ForgetEtcd => self.engine.forget_etcd_cluster().await,
+            CoordinatorStep::Revoke(node) => {
                 let member = find(&record.departed, node)?;
                 self.revoke_etcd_agent(&member).await?;
                 match self.stored_user(&member) {
@@ -101,7 +105,7 @@ impl Machines for Coordinators {
                     None => Ok(()),
                 }
             }
-            Step::CleanUp(node) => {
+            CoordinatorStep::CleanUp(node) => {
                 let member = find(&record.departed, node)?;
                 if self.auth.node(&member.node_id)?.is_some() {
                     self.order(&member, Action::RemoveCoordinator(RemoveCoordinator {}), [])

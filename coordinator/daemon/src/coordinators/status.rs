@@ -2,7 +2,7 @@
 
 use super::Coordinators;
 use quorate_engine::shared::CoordinatorsStatus;
-use quorate_planner::coordinators::{self as planner, Facts, Machine, Request};
+use quorate_planner::coordinators::{self as planner, CoordinatorFacts, Machine, Request};
 use quorate_planner::model::{CoordinatorFacts, NodeName};
 use quorate_planner::safety::availability::layout::Group;
 use quorate_proto::v1::*;
@@ -19,7 +19,7 @@ impl Coordinators {
         Ok(self.describe(&record, &facts))
     }
 
-    pub(super) fn report_to_clusters(&self, record: &Record, facts: &Facts) {
+    pub(super) fn report_to_clusters(&self, record: &Record, facts: &CoordinatorFacts) {
         self.engine.report_coordinators(CoordinatorsStatus {
             facts: match facts.own.is_empty() {
                 true => CoordinatorFacts::default(),
@@ -29,7 +29,7 @@ impl Coordinators {
         });
     }
 
-    fn describe(&self, record: &Record, facts: &Facts) -> ListCoordinatorsResponse {
+    fn describe(&self, record: &Record, facts: &CoordinatorFacts) -> ListCoordinatorsResponse {
         let steps = planner::next(facts).steps;
         let is_cleaned = |member: &&Member| {
             steps.iter().any(|it| it.node() == Some(&member.node))
@@ -93,7 +93,7 @@ impl Coordinators {
         }
     }
 
-    fn standby(&self, member: &Member, facts: &Facts) -> CoordinatorInfo {
+    fn standby(&self, member: &Member, facts: &CoordinatorFacts) -> CoordinatorInfo {
         let machine = facts.of(&member.node);
         let (state, detail) = match (member.stage, machine.lacks_artifacts) {
             (Stage::Leaving, _) => (CoordinatorState::Leaving, String::new()),
@@ -120,7 +120,7 @@ impl Coordinators {
     }
 }
 
-fn machines(facts: &Facts) -> CoordinatorFacts {
+fn machines(facts: &CoordinatorFacts) -> CoordinatorFacts {
     let standbys = facts
         .members
         .iter()
@@ -153,7 +153,7 @@ fn machines(facts: &Facts) -> CoordinatorFacts {
     }
 }
 
-fn warning(it: &CoordinatorInfo, facts: &Facts) -> Option<String> {
+fn warning(it: &CoordinatorInfo, facts: &CoordinatorFacts) -> Option<String> {
     let CoordinatorInfo { node, version, .. } = it;
     if it.problem.is_some() {
         it.problem_warning()
@@ -165,7 +165,7 @@ fn warning(it: &CoordinatorInfo, facts: &Facts) -> Option<String> {
     }
 }
 
-fn old_ca_warning(facts: &Facts) -> Option<String> {
+fn old_ca_warning(facts: &CoordinatorFacts) -> Option<String> {
     let ca = &facts.ca;
     let node = ca
         .standbys_behind

@@ -2,7 +2,7 @@
 
 use super::Coordinators;
 use quorate_artifacts::closure;
-use quorate_planner::coordinators::{self as planner, Facts, Release, Request};
+use quorate_planner::coordinators::{self as planner, CoordinatorFacts, Release, Request};
 use quorate_proto::coordinators::{NODE_SUFFIX, PACKAGE, is_older};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{ApplyResponse, Code, Install, Problem, UpgradeQuorateRequest};
@@ -73,7 +73,7 @@ impl Coordinators {
         })
     }
 
-    pub(super) fn add_upgrade_facts(&self, record: &Record, facts: &mut Facts) {
+    pub(super) fn add_upgrade_facts(&self, record: &Record, facts: &mut CoordinatorFacts) {
         let Some(Request::Upgrade(release)) = &facts.request else {
             return;
         };

@@ -10,7 +10,7 @@ use crate::reconcile::cluster;
 use crate::shared::CoordinatorsStatus;
 use crate::shared::machines::{Failure, Leader, Machines};
 use prost::Message;
-use quorate_planner::coordinators::{Facts, Request, Step};
+use quorate_planner::coordinators::{CoordinatorFacts, CoordinatorStep, Request};
 use quorate_planner::health;
 use quorate_proto::coordinators::CLUSTER;
 use quorate_proto::ports::EtcdPorts;
@@ -75,12 +75,12 @@ impl Engine {
     }
 
     /// Adds the running operation on the coordinators to the facts.
-    pub fn with_operation(&self, mut facts: Facts) -> Result<Facts, Problem> {
+    pub fn with_operation(&self, mut facts: CoordinatorFacts) -> Result<CoordinatorFacts, Problem> {
         coordinators::observe(&self.shared, &mut facts)?;
         Ok(facts)
     }
 
-    pub fn failure_of(&self, step: &Step) -> Option<Failure> {
+    pub fn failure_of(&self, step: &CoordinatorStep) -> Option<Failure> {
         self.shared.leader.failure(step)
     }
 

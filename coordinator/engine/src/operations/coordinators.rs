@@ -6,7 +6,7 @@ use super::admission;
 use crate::events::operation::Nodes;
 use crate::execute::completion;
 use crate::shared::Shared;
-use quorate_planner::coordinators::{self, Facts, Request};
+use quorate_planner::coordinators::{self, CoordinatorFacts, Request};
 use quorate_proto::coordinators::CLUSTER;
 use quorate_proto::v1::{Code, Problem};
 use quorate_state::{OperationKind, OperationRecord, OperationState, history};
@@ -37,7 +37,10 @@ fn running(shared: &Shared) -> Result<Option<(OperationRecord, Request)>, Proble
 }
 
 /// Returns the running operation, and adds it to the facts.
-pub fn observe(shared: &Shared, facts: &mut Facts) -> Result<Option<OperationRecord>, Problem> {
+pub fn observe(
+    shared: &Shared,
+    facts: &mut CoordinatorFacts,
+) -> Result<Option<OperationRecord>, Problem> {
     let (operation, request) = running(shared)?.unzip();
     facts.request = request;
     facts.is_cancelled = operation

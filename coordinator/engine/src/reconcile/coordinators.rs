@@ -4,7 +4,9 @@ use crate::events::operation::Nodes;
 use crate::operations::coordinators::{begin, end, observe};
 use crate::shared::Shared;
 use crate::shared::machines::{Failure, Machines};
-use quorate_planner::coordinators::{Decision, Facts, Request, Step, backoff_ms};
+use quorate_planner::coordinators::{
+    CoordinatorDecision, CoordinatorFacts, CoordinatorStep, Request, backoff_ms,
+};
 use quorate_planner::model::{MAX_ATTEMPTS, NodeName, Phase, Time};
 use quorate_planner::operations::shutdown::BOOT_DEADLINE_MS;
 use quorate_planner::progress::Progress;
@@ -22,7 +24,7 @@ use tokio::task::{AbortHandle, JoinSet};
 #[derive(Default)]
 pub struct CoordinatorSteps {
     tasks: JoinSet<StepEntry>,
-    running: BTreeMap<Step, AbortHandle>,
+    running: BTreeMap<CoordinatorStep, AbortHandle>,
     reported: Option<Reported>,
     /// There is one coordinator, and nothing to do.
     is_idle: bool,
@@ -94,7 +96,7 @@ impl CoordinatorSteps {
             }
             let node = step.node().unwrap_or(&facts.own).to_owned();
             // A clean-up belongs to no operation.
-            let operation = match matches!(step, Step::CleanUp(_)) {
+            let operation = match matches!(step, CoordinatorStep::CleanUp(_)) {
                 true => String::new(),
                 false => id.clone(),
             };
@@ -125,7 +127,7 @@ impl CoordinatorSteps {
     }
 
     /// Aborts the steps that the planner no longer asks for, and forgets their failures.
-    fn drop_unwanted_steps(&self, shared: &Shared, decision: &Decision) {
+    fn drop_unwanted_steps(&self, shared: &Shared, decision: &CoordinatorDecision) {
         for (step, task) in &self.running {
             if !decision.steps.contains(step) {
                 task.abort();
@@ -145,7 +147,7 @@ impl CoordinatorSteps {
         shared: &Shared,
         operation: &OperationRecord,
         nodes: Nodes,
-        decision: &Decision,
+        decision: &CoordinatorDecision,
     ) -> u64 {
         let nodes = Arc::new(nodes);
         let now = shared.now();
@@ -156,7 +158,7 @@ impl CoordinatorSteps {
                 .operation_events
                 .state(&operation.info(), Arc::clone(&nodes));
         }
-        let has_step = !decision.steps.iter().all(Step::is_background);
+        let has_step = !decision.steps.iter().all(CoordinatorStep::is_background);
         let active_at = match unchanged {
             Some(last) if !has_step => last.active_at,
             Some(_) | None => now,
@@ -170,7 +172,7 @@ impl CoordinatorSteps {
     }
 }
 
-fn backs_off(shared: &Shared, step: &Step) -> bool {
+fn backs_off(shared: &Shared, step: &CoordinatorStep) -> bool {
     let is_recent =
         |failure: Failure| shared.now_ms().abs_diff(failure.at.0) < backoff_ms(failure.attempts);
     shared.leader.failure(step).is_some_and(is_recent)
@@ -181,7 +183,7 @@ async fn attempt(
     machines: Arc<dyn Machines>,
     operation: String,
     node: String,
-    step: Step,
+    step: CoordinatorStep,
 ) -> StepEntry {
     tracing::info!(?step, %operation, "changing the coordinators");
     let started = shared.now();
@@ -218,8 +220,8 @@ async fn record(shared: &Shared, entry: StepEntry) -> Result<(), Problem> {
 /// A change of the members never fails: half of one must not stay, so it is completed or cancelled.
 fn failure(
     shared: &Shared,
-    facts: &Facts,
-    decision: &Decision,
+    facts: &CoordinatorFacts,
+    decision: &CoordinatorDecision,
     stalled_ms: u64,
 ) -> Option<Problem> {
     if facts.request == Some(Request::Change) {
@@ -241,7 +243,11 @@ fn failure(
 }
 
 /// A node shows its step, or else what it waits for. Watchers keep showing the `known` nodes, even those that have left.
-fn progress(known: Vec<NodeName>, facts: &Facts, decision: &Decision) -> Nodes {
+fn progress(
+    known: Vec<NodeName>,
+    facts: &CoordinatorFacts,
+    decision: &CoordinatorDecision,
+) -> Nodes {
     let mut nodes = Nodes::new();
     let mut show = |node: &str, phase: Phase, detail: &str| {
         nodes.insert(NodeName(node.to_owned()), Progress::new(phase, detail));

@@ -1,6 +1,6 @@
 //! The engine's interface to the coordinators' machines. It is a trait so that a simulation can replace them.
 
-use quorate_planner::coordinators::{self, Decision, Facts, Step};
+use quorate_planner::coordinators::{self, CoordinatorDecision, CoordinatorFacts, CoordinatorStep};
 use quorate_planner::model::Time;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::Problem;
@@ -10,12 +10,12 @@ use std::sync::{Arc, Mutex};
 #[tonic::async_trait]
 pub trait Machines: Send + Sync + 'static {
     /// The engine adds the facts about the running operation.
-    fn observe(&self) -> Result<Facts, Problem>;
+    fn observe(&self) -> Result<CoordinatorFacts, Problem>;
 
-    async fn execute(&self, step: &Step) -> Result<(), Problem>;
+    async fn execute(&self, step: &CoordinatorStep) -> Result<(), Problem>;
 
     /// A simulation substitutes a faulty planner.
-    fn decide(&self, facts: &Facts) -> Decision {
+    fn decide(&self, facts: &CoordinatorFacts) -> CoordinatorDecision {
         coordinators::next(facts)
     }
 }
@@ -24,7 +24,7 @@ pub trait Machines: Send + Sync + 'static {
 pub struct Leader {
     /// `None` until the daemon is assembled, and once it stops.
     pub machines: Mutex<Option<Arc<dyn Machines>>>,
-    pub failures: Mutex<BTreeMap<Step, Failure>>,
+    pub failures: Mutex<BTreeMap<CoordinatorStep, Failure>>,
     /// Held to begin, cancel or end an operation, from reading the facts to the commit.
     pub turn: tokio::sync::Mutex<()>,
 }
@@ -41,7 +41,7 @@ impl Leader {
         lock(&self.machines).clone()
     }
 
-    pub fn failure(&self, step: &Step) -> Option<Failure> {
+    pub fn failure(&self, step: &CoordinatorStep) -> Option<Failure> {
         lock(&self.failures).get(step).cloned()
     }
 }

@@ -1,6 +1,6 @@
 //! The state machine of a change: which step runs, when it ends, and what follows a failure.
 
-use super::Step;
+use super::ChangeStep;
 
 /// How long a step's request is repeated. A new leader refuses some until the agents have reported.
 const REFUSED_FOR_MS: u64 = 45_000;
@@ -13,10 +13,10 @@ const BUSY_FOR_MS: u64 = 6 * 3_600_000;
 pub enum State {
     /// No change has been requested for the draft.
     Idle,
-    Advancing(Step),
+    Advancing(ChangeStep),
     /// A person has asked it to stop. The step is cancelled, or does not start.
-    Stopping(Step),
-    RollingBack(Step),
+    Stopping(ChangeStep),
+    RollingBack(ChangeStep),
     Succeeded,
     Failed,
 }
@@ -29,7 +29,7 @@ pub enum Outcome {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndedStep {
-    pub step: Step,
+    pub step: ChangeStep,
     pub operation: Option<String>,
     pub outcome: Outcome,
 }
@@ -38,7 +38,7 @@ pub struct EndedStep {
 pub struct Progress {
     pub ended: Vec<EndedStep>,
     /// The first one is the current step.
-    pub remaining: Vec<Step>,
+    pub remaining: Vec<ChangeStep>,
     /// The ID of the current step's operation, once it has one.
     pub operation: Option<String>,
     pub is_stopped: bool,
@@ -67,7 +67,7 @@ pub struct Refusal {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Facts {
+pub struct ChangeFacts {
     pub attempt: Attempt,
     /// How long the cluster has had an operation.
     pub busy_ms: Option<u64>,
@@ -75,9 +75,9 @@ pub struct Facts {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Decision {
+pub enum ChangeDecision {
     Wait,
-    Start(Step),
+    Start(ChangeStep),
     /// Cancel the operation, after which the step counts as done.
     StopWaiting,
     /// Cancel the operation, after which the step has failed.
@@ -126,22 +126,22 @@ pub enum Recovery {
 }
 
 impl Progress {
-    pub fn new(steps: Vec<Step>) -> Self {
+    pub fn new(steps: Vec<ChangeStep>) -> Self {
         Progress {
             remaining: steps,
             ..Progress::default()
         }
     }
 
-    pub fn step(&self) -> Option<Step> {
+    pub fn step(&self) -> Option<ChangeStep> {
         self.remaining.first().copied()
     }
 
-    pub fn includes(&self, step: Step) -> bool {
+    pub fn includes(&self, step: ChangeStep) -> bool {
         self.has_ended(step) || self.remaining.contains(&step)
     }
 
-    fn has_ended(&self, step: Step) -> bool {
+    fn has_ended(&self, step: ChangeStep) -> bool {
         self.ended.iter().any(|ended| ended.step == step)
     }
 
@@ -158,27 +158,29 @@ impl Progress {
         }
     }
 
-    pub fn next(&self, facts: Facts) -> Decision {
+    pub fn next(&self, facts: ChangeFacts) -> ChangeDecision {
         let (step, is_stopping) = match self.state() {
             State::Advancing(step) | State::RollingBack(step) => (step, false),
             State::Stopping(step) => (step, true),
-            State::Idle | State::Succeeded | State::Failed => return Decision::Wait,
+            State::Idle | State::Succeeded | State::Failed => return ChangeDecision::Wait,
         };
-        let changes_charts = matches!(step, Step::UpdateApplication | Step::RollBack);
+        let changes_charts = matches!(step, ChangeStep::UpdateApplication | ChangeStep::RollBack);
         // An update continues without a copy. If it is being stopped, its next step ends it.
-        let given_up = Decision::End(match step == Step::KeepData {
+        let given_up = ChangeDecision::End(match step == ChangeStep::KeepData {
             true => Outcome::Succeeded,
             false => Outcome::Failed,
         });
         match facts.attempt {
-            Attempt::Done => Decision::End(Outcome::Succeeded),
+            Attempt::Done => ChangeDecision::End(Outcome::Succeeded),
             Attempt::Failed => given_up,
-            Attempt::AwaitsLostMachine if changes_charts => Decision::StopWaiting,
-            Attempt::Running | Attempt::AwaitsLostMachine if is_stopping => Decision::Cancel,
-            Attempt::Running | Attempt::AwaitsLostMachine | Attempt::Cancelling => Decision::Wait,
+            Attempt::AwaitsLostMachine if changes_charts => ChangeDecision::StopWaiting,
+            Attempt::Running | Attempt::AwaitsLostMachine if is_stopping => ChangeDecision::Cancel,
+            Attempt::Running | Attempt::AwaitsLostMachine | Attempt::Cancelling => {
+                ChangeDecision::Wait
+            }
             Attempt::None if is_stopping || is_overdue(step, facts) => given_up,
-            Attempt::None if facts.busy_ms.is_some() => Decision::Wait,
-            Attempt::None => Decision::Start(step),
+            Attempt::None if facts.busy_ms.is_some() => ChangeDecision::Wait,
+            Attempt::None => ChangeDecision::Start(step),
         }
     }
 
@@ -188,9 +190,9 @@ impl Progress {
 
     /// Replaces the remaining steps with those that undo what has begun, unless the new version stays.
     pub fn fail(&mut self, failure: Failure<'_>) -> Recovery {
-        const UNDOING: [(Step, Step); 2] = [
-            (Step::AddArtifacts, Step::RestoreImages),
-            (Step::UpdateApplication, Step::RollBack),
+        const UNDOING: [(ChangeStep, ChangeStep); 2] = [
+            (ChangeStep::AddArtifacts, ChangeStep::RestoreImages),
+            (ChangeStep::UpdateApplication, ChangeStep::RollBack),
         ];
         let recovery = recovery(self.step(), failure);
         self.end(Outcome::Failed);
@@ -215,8 +217,11 @@ impl Progress {
     }
 }
 
-fn is_overdue(step: Step, facts: Facts) -> bool {
-    let needs_copies = matches!(step, Step::UpdateCluster | Step::UpdateApplication);
+fn is_overdue(step: ChangeStep, facts: ChangeFacts) -> bool {
+    let needs_copies = matches!(
+        step,
+        ChangeStep::UpdateCluster | ChangeStep::UpdateApplication
+    );
     let is_refused_for_long = |refusal: Refusal| match refusal.by_standbys && needs_copies {
         true => refusal.ms > COPYING_FOR_MS,
         false => refusal.ms > REFUSED_FOR_MS,
@@ -224,7 +229,7 @@ fn is_overdue(step: Step, facts: Facts) -> bool {
     facts.busy_ms > Some(BUSY_FOR_MS) || facts.refusal.is_some_and(is_refused_for_long)
 }
 
-fn recovery(step: Option<Step>, failure: Failure<'_>) -> Recovery {
+fn recovery(step: Option<ChangeStep>, failure: Failure<'_>) -> Recovery {
     // Even a machine that the application was ready without can keep a rollout from finishing.
     let may_be_the_cause = |machine: &String| match failure.cause {
         Cause::Stopped => false,
@@ -232,7 +237,7 @@ fn recovery(step: Option<Step>, failure: Failure<'_>) -> Recovery {
         Cause::Other => true,
     };
     let blames_machines =
-        step == Some(Step::UpdateApplication) && failure.down.iter().any(may_be_the_cause);
+        step == Some(ChangeStep::UpdateApplication) && failure.down.iter().any(may_be_the_cause);
     match failure.applied {
         Applied::First | Applied::NewReady => Recovery::None,
         Applied::NewNotReady if blames_machines => Recovery::AwaitMachines,
@@ -242,7 +247,7 @@ fn recovery(step: Option<Step>, failure: Failure<'_>) -> Recovery {
 
 #[cfg(test)]
 mod tests {
-    use super::Step::*;
+    use super::ChangeStep::*;
     use super::*;
 
     const CRASH: Failure<'_> = Failure {
@@ -252,7 +257,7 @@ mod tests {
         ready_without: &[],
     };
 
-    fn update_at(step: Step) -> Progress {
+    fn update_at(step: ChangeStep) -> Progress {
         let mut progress = Progress::new(vec![AddArtifacts, UpdateCluster, UpdateApplication]);
         while progress.step() != Some(step) {
             progress.succeed();
@@ -260,8 +265,8 @@ mod tests {
         progress
     }
 
-    fn facts(attempt: Attempt) -> Facts {
-        Facts {
+    fn facts(attempt: Attempt) -> ChangeFacts {
+        ChangeFacts {
             attempt,
             busy_ms: None,
             refusal: None,
@@ -323,17 +328,17 @@ mod tests {
     fn a_step_waits_for_other_operations_but_not_for_ever() {
         let decide = |busy_ms, refused_ms: Option<u64>| {
             let by_standbys = true;
-            update_at(UpdateCluster).next(Facts {
+            update_at(UpdateCluster).next(ChangeFacts {
                 attempt: Attempt::None,
                 busy_ms,
                 refusal: refused_ms.map(|ms| Refusal { ms, by_standbys }),
             })
         };
-        let failed = Decision::End(Outcome::Failed);
-        assert_eq!(decide(Some(0), None), Decision::Wait);
+        let failed = ChangeDecision::End(Outcome::Failed);
+        assert_eq!(decide(Some(0), None), ChangeDecision::Wait);
         assert_eq!(
             decide(None, Some(2 * REFUSED_FOR_MS)),
-            Decision::Start(UpdateCluster)
+            ChangeDecision::Start(UpdateCluster)
         );
         assert_eq!(decide(Some(u64::MAX), None), failed);
         assert_eq!(decide(None, Some(u64::MAX)), failed);
@@ -342,12 +347,15 @@ mod tests {
     #[test]
     fn an_update_outlasts_a_failed_copy_but_not_a_stop() {
         let mut progress = Progress::new(vec![KeepData, UpdateApplication]);
-        let continues = Decision::End(Outcome::Succeeded);
+        let continues = ChangeDecision::End(Outcome::Succeeded);
         assert_eq!(progress.next(facts(Attempt::Failed)), continues);
         progress.is_stopped = true;
-        assert_eq!(progress.next(facts(Attempt::Running)), Decision::Cancel);
+        assert_eq!(
+            progress.next(facts(Attempt::Running)),
+            ChangeDecision::Cancel
+        );
         progress.succeed();
-        let stops = Decision::End(Outcome::Failed);
+        let stops = ChangeDecision::End(Outcome::Failed);
         assert_eq!(progress.next(facts(Attempt::None)), stops);
     }
 
@@ -356,18 +364,18 @@ mod tests {
         let mut progress = update_at(UpdateApplication);
         progress.is_stopped = true;
         for (attempt, expected) in [
-            (Attempt::None, Decision::End(Outcome::Failed)),
-            (Attempt::Running, Decision::Cancel),
-            (Attempt::Cancelling, Decision::Wait),
-            (Attempt::Done, Decision::End(Outcome::Succeeded)),
+            (Attempt::None, ChangeDecision::End(Outcome::Failed)),
+            (Attempt::Running, ChangeDecision::Cancel),
+            (Attempt::Cancelling, ChangeDecision::Wait),
+            (Attempt::Done, ChangeDecision::End(Outcome::Succeeded)),
         ] {
             assert_eq!(progress.next(facts(attempt)), expected, "{attempt:?}");
         }
         progress.fail(CRASH);
         assert_eq!(
             progress.next(facts(Attempt::None)),
-            Decision::Start(RestoreImages)
+            ChangeDecision::Start(RestoreImages)
         );
-        assert_eq!(progress.next(facts(Attempt::Running)), Decision::Wait);
+        assert_eq!(progress.next(facts(Attempt::Running)), ChangeDecision::Wait);
     }
 }

@@ -3,14 +3,16 @@
 //! Every coordinator can open the store at all times: the next CA opens it before any coordinator has only that, and the old one until
 //! none has only that. So any of them can take over, however long it was away.
 
-use super::model::{CaStage, Decision, Facts, Operation, Request, Step};
+use super::model::{
+    CaStage, CoordinatorDecision, CoordinatorFacts, CoordinatorOperation, CoordinatorStep, Request,
+};
 
 pub struct CaRotation;
 
-impl Operation for CaRotation {
+impl CoordinatorOperation for CaRotation {
     /// It does not wait for what is away, because the [`chores`] go on without an operation.
-    fn next(&self, facts: &Facts) -> Decision {
-        let mut decision = Decision::default();
+    fn next(&self, facts: &CoordinatorFacts) -> CoordinatorDecision {
+        let mut decision = CoordinatorDecision::default();
         let mut wait =
             |node: &str, what: &str| decision.waits.insert(node.to_owned(), what.to_owned());
         for node in &facts.ca.renewing {
@@ -32,13 +34,14 @@ impl Operation for CaRotation {
     }
 }
 
-pub fn chores(facts: &Facts) -> Vec<Step> {
+pub fn chores(facts: &CoordinatorFacts) -> Vec<CoordinatorStep> {
     let ca = &facts.ca;
     let key = match ca.stage {
-        CaStage::Forward => (facts.is_shared && !ca.both_open_store).then_some(Step::ShareKey),
-        CaStage::One => {
-            (ca.both_open_store && ca.standbys_behind.is_empty()).then_some(Step::ReplaceKey)
+        CaStage::Forward => {
+            (facts.is_shared && !ca.both_open_store).then_some(CoordinatorStep::ShareKey)
         }
+        CaStage::One => (ca.both_open_store && ca.standbys_behind.is_empty())
+            .then_some(CoordinatorStep::ReplaceKey),
         CaStage::Back => None,
     };
     let contexts = ca
@@ -46,12 +49,12 @@ pub fn chores(facts: &Facts) -> Vec<Step> {
         .iter()
         .filter(|node| facts.of(node).connected && !ca.renewing.contains(node));
     key.into_iter()
-        .chain(contexts.cloned().map(Step::RenewContext))
+        .chain(contexts.cloned().map(CoordinatorStep::RenewContext))
         .collect()
 }
 
 /// Why the rotation cannot go to this stage now.
-pub fn ca_refusal(facts: &Facts, to: CaStage) -> Option<String> {
+pub fn ca_refusal(facts: &CoordinatorFacts, to: CaStage) -> Option<String> {
     let ca = &facts.ca;
     let is_busy = facts
         .request

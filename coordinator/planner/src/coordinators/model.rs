@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-pub trait Operation {
+pub trait CoordinatorOperation {
     /// A cancelled operation undoes what must not stay, and is then done.
-    fn next(&self, facts: &Facts) -> Decision;
+    fn next(&self, facts: &CoordinatorFacts) -> CoordinatorDecision;
 
     /// Why it cannot be cancelled now.
-    fn cancel_refusal(&self, _facts: &Facts) -> Option<&'static str> {
+    fn cancel_refusal(&self, _facts: &CoordinatorFacts) -> Option<&'static str> {
         None
     }
 }
@@ -33,15 +33,15 @@ pub struct Release {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Decision {
-    pub steps: Vec<Step>,
+pub struct CoordinatorDecision {
+    pub steps: Vec<CoordinatorStep>,
     /// What the operation waits for, by node.
     pub waits: BTreeMap<String, String>,
     pub is_done: bool,
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Facts {
+pub struct CoordinatorFacts {
     /// The node of the leader. Empty if its machine is not enrolled.
     pub own: String,
     /// The store is in etcd.
@@ -123,7 +123,7 @@ pub enum Stage {
     Leaving,
 }
 
-impl Facts {
+impl CoordinatorFacts {
     /// Nothing is known to work on a machine that is no member.
     pub fn of(&self, node: &str) -> Machine {
         self.members
@@ -143,7 +143,7 @@ impl Facts {
 
 /// Each text is the name of a node. Every step is safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Step {
+pub enum CoordinatorStep {
     Prepare(String),
     FormEtcd,
     MoveToEtcd,
@@ -167,10 +167,10 @@ pub enum Step {
     UpgradeAgent(String),
 }
 
-impl Step {
+impl CoordinatorStep {
     /// `None` stands for the leader.
     pub fn node(&self) -> Option<&str> {
-        use Step::*;
+        use CoordinatorStep::*;
         match self {
             Prepare(node) | Start(node) | Expel(node) | RemoveFromEtcd(node) | Depart(node)
             | Revoke(node) | CleanUp(node) | RenewContext(node) | Upgrade(node)
@@ -182,7 +182,7 @@ impl Step {
 
     /// It only waits for an agent or for the engine, so others run beside it, and the wait may be given up.
     pub fn waits(&self) -> bool {
-        use Step::*;
+        use CoordinatorStep::*;
         matches!(
             self,
             Prepare(_)
@@ -202,25 +202,34 @@ impl Step {
     pub fn is_background(&self) -> bool {
         matches!(
             self,
-            Step::CleanUp(_) | Step::ShareKey | Step::ReplaceKey | Step::RenewContext(_)
+            CoordinatorStep::CleanUp(_)
+                | CoordinatorStep::ShareKey
+                | CoordinatorStep::ReplaceKey
+                | CoordinatorStep::RenewContext(_)
         )
     }
 
     pub fn description(&self) -> &'static str {
         match self {
-            Step::Prepare(_) => "installing the software",
-            Step::FormEtcd => "adding the members of etcd",
-            Step::MoveToEtcd => "moving the state to etcd",
-            Step::Start(_) => "starting",
-            Step::ShareKey => "letting the new CA open the store",
-            Step::ReplaceKey => "replacing the store's key",
-            Step::RenewContext(_) => "renewing root's context",
-            Step::Upgrade(_) => "upgrading the coordinator",
-            Step::UpgradeAgent(_) => "upgrading the agent",
-            Step::Resign | Step::HandOver => "handing over to a standby",
-            Step::Expel(_) | Step::RemoveFromEtcd(_) | Step::Depart(_) => "leaving etcd",
-            Step::MoveToDisk | Step::Dissolve => "moving the state to its disk",
-            Step::ForgetEtcd | Step::Revoke(_) | Step::CleanUp(_) => "cleaning up",
+            CoordinatorStep::Prepare(_) => "installing the software",
+            CoordinatorStep::FormEtcd => "adding the members of etcd",
+            CoordinatorStep::MoveToEtcd => "moving the state to etcd",
+            CoordinatorStep::Start(_) => "starting",
+            CoordinatorStep::ShareKey => "letting the new CA open the store",
+            CoordinatorStep::ReplaceKey => "replacing the store's key",
+            CoordinatorStep::RenewContext(_) => "renewing root's context",
+            CoordinatorStep::Upgrade(_) => "upgrading the coordinator",
+            CoordinatorStep::UpgradeAgent(_) => "upgrading the agent",
+            CoordinatorStep::Resign | CoordinatorStep::HandOver => "handing over to a standby",
+            CoordinatorStep::Expel(_)
+            | CoordinatorStep::RemoveFromEtcd(_)
+            | CoordinatorStep::Depart(_) => "leaving etcd",
+            CoordinatorStep::MoveToDisk | CoordinatorStep::Dissolve => {
+                "moving the state to its disk"
+            }
+            CoordinatorStep::ForgetEtcd
+            | CoordinatorStep::Revoke(_)
+            | CoordinatorStep::CleanUp(_) => "cleaning up",
         }
     }
 }

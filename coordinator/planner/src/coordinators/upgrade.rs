@@ -3,23 +3,23 @@
 //! A coordinator that works is restarted only while all of them work. The leader hands over first, so its own package stays until the
 //! new one has shown that it can lead.
 
-use super::model::{Decision, Facts, Operation, Step};
+use super::model::{CoordinatorDecision, CoordinatorFacts, CoordinatorOperation, CoordinatorStep};
 
 pub struct Upgrade;
 
-impl Operation for Upgrade {
-    fn next(&self, facts: &Facts) -> Decision {
-        let run = |step| Decision {
+impl CoordinatorOperation for Upgrade {
+    fn next(&self, facts: &CoordinatorFacts) -> CoordinatorDecision {
+        let run = |step| CoordinatorDecision {
             steps: vec![step],
-            ..Decision::default()
+            ..CoordinatorDecision::default()
         };
-        let wait = |node: &str, what: &str| Decision {
+        let wait = |node: &str, what: &str| CoordinatorDecision {
             waits: [(node.to_owned(), what.to_owned())].into(),
-            ..Decision::default()
+            ..CoordinatorDecision::default()
         };
-        let done = Decision {
+        let done = CoordinatorDecision {
             is_done: true,
-            ..Decision::default()
+            ..CoordinatorDecision::default()
         };
         if facts.is_cancelled {
             return done;
@@ -38,16 +38,16 @@ impl Operation for Upgrade {
                 _ if !standby.connected => wait(node, "waiting for its agent"),
                 Some(1..) => wait(node, "copying the artifacts"),
                 None if !facts.has_settled => wait(node, "waiting for its report"),
-                Some(0) | None => run(Step::Upgrade(node.clone())),
+                Some(0) | None => run(CoordinatorStep::Upgrade(node.clone())),
             };
         }
         match (is_old(&facts.own), facts.old_agents.first()) {
-            (true, _) if facts.is_shared => run(Step::HandOver),
-            (true, _) => run(Step::Upgrade(facts.own.clone())),
+            (true, _) if facts.is_shared => run(CoordinatorStep::HandOver),
+            (true, _) => run(CoordinatorStep::Upgrade(facts.own.clone())),
             (false, Some((node, false))) if !facts.has_settled => {
                 wait(node, "waiting for its agent")
             }
-            (false, Some((node, _))) => run(Step::UpgradeAgent(node.clone())),
+            (false, Some((node, _))) => run(CoordinatorStep::UpgradeAgent(node.clone())),
             (false, None) => done,
         }
     }

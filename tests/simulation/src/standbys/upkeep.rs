@@ -20,7 +20,7 @@ pub struct Upkeep {
 }
 
 impl Upkeep {
-    pub fn observe(&self, facts: &mut Facts) {
+    pub fn observe(&self, facts: &mut CoordinatorFacts) {
         facts.ca.both_open_store = self.next_key.is_some();
         for (member, ca) in facts.members.iter_mut().zip(self.on_disk) {
             let is_upgraded = self.upgraded.contains(&member.node);
@@ -40,16 +40,22 @@ impl Upkeep {
 }
 
 impl Model {
-    pub(super) fn keep_up(&mut self, step: &Step) {
+    pub(super) fn keep_up(&mut self, step: &CoordinatorStep) {
         let (upkeep, facts) = (&mut self.upkeep, &mut self.facts);
         match (step, facts.ca.stage) {
-            (Step::ShareKey, CaStage::Forward) => upkeep.next_key = Some(upkeep.current + 1),
-            (Step::ReplaceKey, CaStage::One) => {
+            (CoordinatorStep::ShareKey, CaStage::Forward) => {
+                upkeep.next_key = Some(upkeep.current + 1)
+            }
+            (CoordinatorStep::ReplaceKey, CaStage::One) => {
                 (upkeep.key, upkeep.next_key) = (upkeep.current, None)
             }
-            (Step::RenewContext(node), _) => facts.ca.old_contexts.retain(|other| other != node),
-            (Step::Upgrade(node), _) => upkeep.upgraded.extend([node.clone()]),
-            (Step::UpgradeAgent(node), _) => facts.old_agents.retain(|(other, _)| other != node),
+            (CoordinatorStep::RenewContext(node), _) => {
+                facts.ca.old_contexts.retain(|other| other != node)
+            }
+            (CoordinatorStep::Upgrade(node), _) => upkeep.upgraded.extend([node.clone()]),
+            (CoordinatorStep::UpgradeAgent(node), _) => {
+                facts.old_agents.retain(|(other, _)| other != node)
+            }
             (_, _) => {}
         }
         self.violations.extend(
@@ -87,14 +93,14 @@ impl Model {
 
 /// The admin repeats the request to each leader. Every other seed has a package that does not start.
 async fn rehearse(seed: u64, planner: Planner, request: &Request) -> Arc<Site> {
-    let facts = Facts {
+    let facts = CoordinatorFacts {
         own: "n1".to_owned(),
         has_settled: true,
         is_external: true,
         is_shared: true,
         members: NODES.map(|node| enrolled(node, Stage::Running)).into(),
         old_agents: vec![("spare".to_owned(), true)],
-        ..Facts::default()
+        ..CoordinatorFacts::default()
     };
     let site = new_site(facts, seed, planner);
     let model = || site.0.lock().unwrap();

@@ -2,12 +2,12 @@
 
 use super::*;
 use quorate_engine::testing::harness::count_received;
-use quorate_planner::application::Step;
+use quorate_planner::application::ChangeStep;
 use quorate_setup::backup::key;
 
 fn keeps_data(status: &ApplicationStatus) -> bool {
     let mut steps = status.steps.iter();
-    steps.any(|step| step.description == Step::KeepData.description())
+    steps.any(|step| step.description == ChangeStep::KeepData.description())
 }
 
 fn with_local_volumes(version: &str) -> Vec<u8> {

@@ -1,9 +1,9 @@
-use super::Step::*;
+use super::CoordinatorStep::*;
 use super::*;
 use Stage::*;
 
 /// The leader is n1, and the store is in etcd. Every machine is well, and is in etcd unless it was only added.
-fn shared(stages: &[Stage]) -> Facts {
+fn shared(stages: &[Stage]) -> CoordinatorFacts {
     let member = |(at, &stage): (usize, &Stage)| Machine {
         node: format!("n{}", at + 1),
         stage,
@@ -15,25 +15,25 @@ fn shared(stages: &[Stage]) -> Facts {
         lacks_artifacts: Some(0),
         ..Machine::default()
     };
-    Facts {
+    CoordinatorFacts {
         own: "n1".into(),
         is_shared: true,
         has_settled: true,
         etcd: Some(Default::default()),
         members: stages.iter().enumerate().map(member).collect(),
-        ..Facts::default()
+        ..CoordinatorFacts::default()
     }
 }
 
-fn on_disk(stages: &[Stage]) -> Facts {
-    Facts {
+fn on_disk(stages: &[Stage]) -> CoordinatorFacts {
+    CoordinatorFacts {
         is_shared: false,
         ..shared(stages)
     }
 }
 
 /// Like `shared`, but the last machine is lost.
-fn last_lost(stages: &[Stage]) -> Facts {
+fn last_lost(stages: &[Stage]) -> CoordinatorFacts {
     let mut facts = shared(stages);
     let lost = facts.members.last_mut().unwrap();
     (lost.connected, lost.etcd_agent_reports) = (false, false);
@@ -42,18 +42,18 @@ fn last_lost(stages: &[Stage]) -> Facts {
 }
 
 #[track_caller]
-fn assert_step(facts: Facts, expected: Step) {
+fn assert_step(facts: CoordinatorFacts, expected: CoordinatorStep) {
     assert_eq!(Change.next(&facts).steps, [expected]);
 }
 
 #[track_caller]
-fn assert_no_step(facts: Facts) {
+fn assert_no_step(facts: CoordinatorFacts) {
     assert_eq!(Change.next(&facts).steps, []);
 }
 
 #[test]
 fn a_cancellation_takes_back_only_the_standbys_that_have_not_started() {
-    let cancelled = |stages: &[Stage]| Facts {
+    let cancelled = |stages: &[Stage]| CoordinatorFacts {
         request: Some(Request::Change),
         is_cancelled: true,
         ..shared(stages)
