@@ -208,7 +208,7 @@ pub fn check() -> CheckResponse {
             name: name.into(),
             severity: severity as i32,
             problem,
-            cure: String::new(),
+            ..Finding::default()
         };
         node_line(node, finding)
     };

@@ -214,7 +214,7 @@ pub fn finding(name: &str, severity: Severity, problem: Option<Problem>) -> Find
         name: name.to_owned(),
         severity: severity.into(),
         problem,
-        cure: String::new(),
+        ..Finding::default()
     }
 }
 

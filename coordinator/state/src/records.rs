@@ -237,7 +237,7 @@ pub struct KeysRecord {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UpkeepRecord {
-    /// The start times of the automatic repairs whose symptom remains, by node and cure.
+    /// The start times of the automatic repairs whose symptom remains, by node and kind.
     pub attempts: BTreeMap<String, BTreeMap<String, Vec<u64>>>,
     /// The end of the last maintenance window that was used.
     pub window_end_ms: u64,

@@ -76,7 +76,7 @@ pub fn without_turns(facts: &Facts, desired: &DesiredState, now: Time) -> Round 
     round
 }
 
-/// A repair, which has a part for each member, goes on to the next one while a repair is running.
+/// An operation that repairs each member goes on to the next one while a repair is running.
 pub fn without_turns_in_repairs(facts: &Facts, desired: &DesiredState, now: Time) -> Round {
     let mut round = round::next(facts, desired, now);
     if let Some(ActiveOperation::Repair(repair)) = &desired.operation

@@ -1,4 +1,4 @@
-//! Runs the repairs of a repair, one after the other. A repair that interrupts a server treats it as an update does.
+//! Runs the repairs of one operation, one after the other. A repair that interrupts a server treats it as an update does.
 
 use super::{Operation, Planned};
 use crate::health::{self, reachable};

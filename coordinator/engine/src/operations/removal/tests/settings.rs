@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::testing::finding;
-use quorate_proto::v1::Code;
 
 const CERT_SAN: &str = "config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
                         etcd: {local: {peerCertSANs: [a.example]}}}";
