@@ -105,7 +105,8 @@ impl Crate {
     fn cycles(&self) -> Vec<String> {
         let edges = self.edges();
         let reaches = |start, goal: &Segments| {
-            let (mut seen, mut open) = (BTreeSet::new(), vec![start]);
+            let mut seen = BTreeSet::new();
+            let mut open = vec![start];
             while let Some(at) = open.pop() {
                 let next = edges.keys().filter(|(from, _)| from == at);
                 open.extend(next.map(|(_, to)| to).filter(|to| seen.insert(*to)));
@@ -142,7 +143,8 @@ impl Module {
 
     /// Collects paths from tokens rather than from the syntax tree, which does not look into macros.
     fn scan(&mut self, tokens: TokenStream) {
-        let (mut path, mut colons) = (Segments::new(), 0);
+        let mut path = Segments::new();
+        let mut colons = 0;
         for token in tokens {
             if matches!(&token, TokenTree::Punct(it) if it.as_char() == ':') {
                 colons += 1;

@@ -102,7 +102,8 @@ mod tests {
     #[tokio::test]
     async fn many_short_waits_send_one_sample_in_each_interval() {
         let (context, said) = context(FakeArtifacts::of(&[]));
-        let (mut meter, start) = (Meter::default(), Instant::now());
+        let mut meter = Meter::default();
+        let start = Instant::now();
         let sample = || Some(Task::PullImages.at(1, 3, "etcd"));
         meter.during(&context, sample, async {}).await;
         assert_eq!(said.activities(), []);

@@ -42,7 +42,8 @@ pub fn ctr(arguments: &[&str]) -> Tool<'static> {
 pub fn live_tasks(table: &str) -> BTreeSet<String> {
     let rows = table.lines().skip(1).filter_map(|line| {
         let mut words = line.split_whitespace();
-        let (id, status) = (words.next()?, words.nth(1)?);
+        let id = words.next()?;
+        let status = words.nth(1)?;
         (status != "STOPPED").then(|| id.to_owned())
     });
     rows.collect()

@@ -35,12 +35,10 @@ mod tests {
             ]
         };
         type Row<'a> = (&'a [&'a str], [Severity; 4], bool);
-        let (good, warn, bad, dropped) = (
-            Severity::Ok,
-            Severity::Warning,
-            Severity::Fatal,
-            Severity::Ignored,
-        );
+        let good = Severity::Ok;
+        let warn = Severity::Warning;
+        let bad = Severity::Fatal;
+        let dropped = Severity::Ignored;
         let table: [Row; 4] = [
             (&[], [good, warn, bad, bad], true),
             (&["mem", "swap", "numcpu"], [good, warn, dropped, bad], true),

@@ -67,7 +67,9 @@ impl Settings {
             ..
         } = self;
         let check = format!("/bin/bash {HEALTH_SCRIPT_FILE} {stats_port} {HEALTH_PATH}");
-        let (router_id, peers, prefixed) = (self.router_id(), self.peers(), self.prefixed());
+        let router_id = self.router_id();
+        let peers = self.peers();
+        let prefixed = self.prefixed();
         format!(
             r#"# Written by quorate-agent; changes are overwritten.
 {ADDRESS_LINE}{address}
@@ -130,7 +132,8 @@ vrrp_instance quorate {{
             return String::new();
         }
         let peers = self.peers.iter().map(|it| format!("        {it}\n"));
-        let (own, peers) = (self.own, peers.collect::<String>());
+        let own = self.own;
+        let peers = peers.collect::<String>();
         format!(
             "    unicast_src_ip {own}\n    check_unicast_src\n    unicast_peer {{\n{peers}    }}\n"
         )
@@ -157,7 +160,9 @@ vrrp_instance quorate {{
     /// A holder that is cut off retransmits to its former clients. By default, its ARP requests for them name the virtual IP as their sender,
     /// which draws the clients back to it just as the partition ends. With `arp_announce`, they name the machine's own address.
     pub fn unit(&self) -> String {
-        let (haproxy, prefixed, interface) = (Balancer.unit(), self.prefixed(), &self.interface);
+        let haproxy = Balancer.unit();
+        let prefixed = self.prefixed();
+        let interface = &self.interface;
         let own_sender = format!("-sysctl --quiet net/ipv4/conf/{interface}/arp_announce=2");
         format!(
             "# Written by quorate-agent; changes are overwritten.

@@ -204,7 +204,8 @@ impl Runner {
     }
 
     fn spawn_unqueued(&self, id: String) {
-        let (runner, permits) = (self.weak_self.clone(), self.short_permits.clone());
+        let runner = self.weak_self.clone();
+        let permits = self.short_permits.clone();
         self.tasks.spawn(async move {
             let Ok(_permit) = permits.acquire_owned().await else {
                 return;

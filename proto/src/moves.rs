@@ -8,7 +8,8 @@ pub type Moves = BTreeMap<String, IpAddr>;
 
 /// Replaces the addresses wherever they stand, such as in the endpoint or in the values of a chart. A subnet stays.
 pub fn apply(text: &str, moves: &Moves) -> String {
-    let (mut moved, mut at) = (String::new(), 0);
+    let mut moved = String::new();
+    let mut at = 0;
     while let Some(next) = text[at..].chars().next() {
         let stands_here = |(old, new): &(&String, &IpAddr)| {
             let continues =

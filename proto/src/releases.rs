@@ -217,7 +217,9 @@ impl fmt::Display for Minor {
 impl Date {
     /// The day in UTC at a Unix time.
     pub fn at(seconds: u64) -> Self {
-        let (mut year, mut month, mut days) = (1970, 1, seconds / 86_400);
+        let mut year = 1970;
+        let mut month = 1;
+        let mut days = seconds / 86_400;
         loop {
             let length = match month {
                 2 => 28 + u64::from(year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)),

@@ -36,7 +36,9 @@ impl EndpointRefStatus {
 impl CoordinatorInfo {
     /// Abridges the problem for a list of warnings.
     pub fn problem_warning(&self) -> Option<String> {
-        let (node, detail, what) = (&self.node, &self.detail, &self.problem.as_ref()?.what);
+        let node = &self.node;
+        let detail = &self.detail;
+        let what = &self.problem.as_ref()?.what;
         Some(format!(
             "the coordinator on {node} has failed at {detail}: {what}. See: quorate coordinator list"
         ))

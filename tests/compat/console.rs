@@ -24,7 +24,8 @@ impl Tab {
         socket.set_read_timeout(Some(6 * STARTUP))?;
         let tls = ClientConnection::new(Arc::clone(&self.tls), self.address.ip().into())?;
         let mut stream = StreamOwned::new(tls, socket);
-        let (cookie, length) = (&self.cookie, form.len());
+        let cookie = &self.cookie;
+        let length = form.len();
         let request = format!(
             "{method} {path} HTTP/1.0\r\nCookie: {cookie}\r\nContent-Length: {length}\r\n\
              Content-Type: application/x-www-form-urlencoded\r\n\r\n{form}"

@@ -55,7 +55,8 @@ impl Coordinator {
     }
 
     fn serve(release: Release, address: &str) -> Result<Self> {
-        let (config, metrics) = (release.path("etc/coordinator.yaml"), free_address()?);
+        let config = release.path("etc/coordinator.yaml");
+        let metrics = free_address()?;
         let enroll = free_address()?;
         let text = json!({
             "advertise": address, "listen": address, "enroll_listen": enroll, "enroll_advertise": enroll,

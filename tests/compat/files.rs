@@ -105,7 +105,8 @@ fn the_state_directory_is_read() -> Result<()> {
             let text = fs::read_to_string(&config)?;
             let state = state.display().to_string();
             fs::write(&config, text.replace("/var/lib/quorate", &state))?;
-            let (mut backup, file) = (program("quorate")?, release.path("today"));
+            let mut backup = program("quorate")?;
+            let file = release.path("today");
             backup.args(["backup", "--offline", "--config"]);
             run(backup.arg(config).arg(&file))?;
 
@@ -140,7 +141,8 @@ fn contexts_are_read() -> Result<()> {
 fn agents_read_their_journal_and_markers() -> Result<()> {
     each(|release| {
         for root in release.list("agents")?.iter().filter(|it| it.is_dir()) {
-            let (paths, state) = (Paths::under(root), release.agent(&name(root)));
+            let paths = Paths::under(root);
+            let state = release.agent(&name(root));
             for file in release.list(state.join("orders"))? {
                 let entry = to_value(journal::read(&paths, &name(&file))?)?;
                 contains(&json(&file)?, &entry).with_context(|| file.display().to_string())?;

@@ -58,7 +58,8 @@ fn protocol(descriptor: &[u8]) -> Result<Names> {
             for it in &service.method {
                 let input = (it.input_type(), it.client_streaming());
                 let output = (it.output_type(), it.server_streaming());
-                let (service, method) = (service.name(), it.name());
+                let service = service.name();
+                let method = it.name();
                 names.insert(format!("{service}/{method} {input:?} {output:?}"));
             }
         }

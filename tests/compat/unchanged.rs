@@ -94,9 +94,11 @@ async fn upgrade(
         V0_4 => ("0.4.0", 12),
         other => bail!("{other} has no reports"),
     };
-    let (mut agents, mut reported_ms) = (Vec::new(), 0);
+    let mut agents = Vec::new();
+    let mut reported_ms = 0;
     for path in release.list(format!("reports/{backup}"))? {
-        let (name, mut report) = (name(&path), json(&path)?);
+        let name = name(&path);
+        let mut report = json(&path)?;
         undecorate(&mut report);
         let report: NodeReport = from_value(report)?;
         reported_ms = reported_ms.max(u64::try_from(report.unix_ms)?);

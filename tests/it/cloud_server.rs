@@ -101,7 +101,8 @@ fn runs_a_confined_pod(n1: &Host) -> Result<()> {
 
 /// With cgroup v2, systemd thaws a pod's slice when it stops the scope of one of its containers.
 fn a_fenced_pod_stays_frozen_while_a_container_stops(fleet: &Fleet) -> Result<()> {
-    let (n1, vm) = (fleet.node("n1")?, &fleet.lab.find("vm")?);
+    let n1 = fleet.node("n1")?;
+    let vm = &fleet.lab.find("vm")?;
     // Two nodes never fence.
     let w1 = fleet.lab.host("w1")?;
     hide_swap(&w1)?;

@@ -138,10 +138,8 @@ fn the_export_has_nothing_to_do(machines: &Machines) -> Result<()> {
 }
 
 fn join_at_once(fleet: &Fleet) -> Result<()> {
-    let (cloud, worker) = (
-        fleet.node(CLOUD)?,
-        ["--cluster", CLUSTER, "--role", "worker"],
-    );
+    let cloud = fleet.node(CLOUD)?;
+    let worker = ["--cluster", CLUSTER, "--role", "worker"];
     cloud.push_dir(&fleet.lab.debs(&["cloud-init"])?, "/var/tmp/debs")?;
     cloud.ok(["sh", "-c", "apt-get -qq install /var/tmp/debs/*.deb"])?;
     let user_data = fleet.quorate(&[&["token", "create", "--cloud-init"], &worker[..]].concat())?;

@@ -215,7 +215,9 @@ fn pack_images(out: &Path, conda: &Path, work: &Path) -> Result<()> {
         let layers = [below, &[&top]].concat();
         image::pack(&image_name(out, component)?, &layers, entrypoint, &archive)
     };
-    let (libc, iptables, busybox) = (libc()?, iptables()?, busybox()?);
+    let libc = libc()?;
+    let iptables = iptables()?;
+    let busybox = busybox()?;
     for name in [
         "kube-apiserver",
         "kube-controller-manager",

@@ -46,7 +46,9 @@ fn of_departure(
     uid: Option<&String>,
 ) -> Vec<Chore> {
     let stays = uid == Some(&departure.node_uid);
-    let (mut chores, mut back, mut waits) = (Vec::new(), Vec::new(), false);
+    let mut chores = Vec::new();
+    let mut back = Vec::new();
+    let mut waits = false;
     let osds = departure
         .osds
         .iter()
@@ -99,7 +101,8 @@ mod tests {
     #[test]
     fn a_departure_is_finished_only_when_the_node_is_gone_and_ceph_is_clean() {
         use Chore::*;
-        let (monitor, close) = (|| RemoveMonitor("d".into()), || Close("w4".into()));
+        let monitor = || RemoveMonitor("d".into());
+        let close = || Close("w4".into());
         for (uid, runs, clean, expected) in [
             (Some("old"), true, true, vec![MarkIn(vec![3]), close()]),
             (Some("old"), false, true, vec![]),

@@ -117,7 +117,9 @@ impl State {
         let answers: Vec<Value> = answers.collect::<Result<_, _>>().ok()?;
         let [status, map, tree, monitors, machines, groups, keys] =
             <[Value; 7]>::try_from(answers).ok()?;
-        let (status, map, tree) = (Status::from(status), OsdMap::from(map), Tree::from(tree));
+        let status = Status::from(status);
+        let map = OsdMap::from(map);
+        let tree = Tree::from(tree);
         let machines = serde_json::from_value(machines).ok()?;
         let osds = map
             .osds?
@@ -178,7 +180,8 @@ impl State {
 
 /// Replaces each bare `inf` and `nan` with `null`. Ceph 18 before 18.2.5 prints them for a pool's read balance, although JSON has neither.
 fn with_finite_numbers(json: &str) -> String {
-    let (mut valid, mut is_string) = (String::with_capacity(json.len()), false);
+    let mut valid = String::with_capacity(json.len());
+    let mut is_string = false;
     for piece in json.split_inclusive('"') {
         if is_string {
             valid += piece;
@@ -200,7 +203,8 @@ fn with_finite_numbers(json: &str) -> String {
 }
 
 fn osd(entry: OsdEntry, tree: &Tree, machines: &Hosts<OsdId>) -> Option<(OsdId, Osd)> {
-    let (id, mut buckets) = (entry.osd?, tree.nodes.iter());
+    let id = entry.osd?;
+    let mut buckets = tree.nodes.iter();
     let usage = buckets.clone().find(|bucket| bucket.id == Some(id.into()));
     let host =
         buckets.find(|bucket| bucket.r#type == "host" && bucket.children.contains(&id.into()));
@@ -225,7 +229,8 @@ fn monitors_of(hosts: Hosts<String>, quorum: &[String]) -> BTreeMap<String, Moni
     let mut monitors = BTreeMap::new();
     for (host, names) in hosts {
         for name in names {
-            let (host, in_quorum) = (host.clone(), quorum.contains(&name));
+            let host = host.clone();
+            let in_quorum = quorum.contains(&name);
             monitors.insert(name, Monitor { host, in_quorum });
         }
     }

@@ -26,7 +26,8 @@ pub fn healthy() -> State {
         ..State::default()
     };
     for (id, name) in (0..).zip(["a", "b", "c", "d"]) {
-        let (host, uuid) = (format!("w{}", id + 1), format!("uuid-{id}"));
+        let host = format!("w{}", id + 1);
+        let uuid = format!("uuid-{id}");
         state.monitors.insert(
             name.into(),
             Monitor {

@@ -162,7 +162,8 @@ fn move_step(snapshot: &Snapshot, record: &ConfigMap, now: Timestamp) -> Option<
             None => (arriving && crowding != (0, 0)).then_some(Step::Wait),
         };
     };
-    let (nodes, mut tries) = (digest(&available), 1);
+    let nodes = digest(&available);
+    let mut tries = 1;
     if let Some(last) = attempt
         && last.nodes == nodes
         && last.crowding <= crowding
@@ -195,7 +196,8 @@ fn record_patch(record: &ConfigMap, attempt: Option<String>) -> Value {
 
 /// Whether the Deployment has rolled out and all of its pods are ready.
 fn is_settled(snapshot: &Snapshot) -> bool {
-    let (deployment, pods) = (&snapshot.deployment, &snapshot.pods);
+    let deployment = &snapshot.deployment;
+    let pods = &snapshot.pods;
     let replicas = deployment.spec.replicas.unwrap_or(1);
     deployment.is_observed()
         && deployment.status.updated_replicas == replicas

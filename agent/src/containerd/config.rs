@@ -157,7 +157,8 @@ pub fn without_passwords(content: &[u8], host: &HostConfig) -> Option<String> {
     let text = std::str::from_utf8(content).ok();
     let (_, body) = text.filter(|_| is_generated(content))?.split_once('\n')?;
     let mut file = body.parse::<DocumentMut>().ok()?.into_table();
-    let (before, own) = (leaves(&file), host.flatten(&host.imports, version(&file)));
+    let before = leaves(&file);
+    let own = host.flatten(&host.imports, version(&file));
     for plugin in [CRI_V1, IMAGES_V2] {
         let configs = ["plugins", plugin, "registry", "configs"];
         take(&mut file, &configs);

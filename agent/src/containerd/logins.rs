@@ -76,7 +76,8 @@ pub fn remove_all(
 
 /// Those of the configuration and its backups that count as the host's own and have a login of the cluster, each with its text without it.
 fn edited(paths: &Paths, registries: &[String]) -> Result<Vec<(PathBuf, String)>, Problem> {
-    let (config, recorded) = (paths.at(CONFIG), recorded(paths)?);
+    let config = paths.at(CONFIG);
+    let recorded = recorded(paths)?;
     let backups = BackupKind::Permanent
         .list(&config)?
         .into_iter()

@@ -76,7 +76,8 @@ async fn disarm(
     client: &EtcdClient,
     alarm: &AlarmMember,
 ) -> Result<(), Problem> {
-    let (kind, member) = (alarm.alarm().as_str_name(), alarm.member_id);
+    let kind = alarm.alarm().as_str_name();
+    let member = alarm.member_id;
     context.say(format!(
         "disarming etcd's {kind} alarm of member {member:x}"
     ));

@@ -209,7 +209,8 @@ impl EtcdClient {
     ) -> Result<Vec<String>, EtcdFailure> {
         let mut client = KvClient::new(self.channel.clone())
             .max_decoding_message_size(VALUES_PER_PAGE * MAX_VALUE_BYTES);
-        let (mut key, mut found) = (format!("{folder}/").into_bytes(), Vec::new());
+        let mut key = format!("{folder}/").into_bytes();
+        let mut found = Vec::new();
         loop {
             let request = RangeRequest {
                 key,

@@ -124,7 +124,8 @@ async fn from_image(image: &str, folder: &Path, purpose: Purpose) -> Result<Rest
 
 async fn first_that_restores(from: &Path, to: &Path) -> Result<Restorer, Problem> {
     for name in candidates(files::entries(from)?) {
-        let (source, program) = (from.join(&name), to.join(&name));
+        let source = from.join(&name);
+        let program = to.join(&name);
         // An absolute link is resolved on the host, where it may lead nowhere.
         if !source.exists() {
             continue;

@@ -232,7 +232,8 @@ mod tests {
         for had_data in [true, false] {
             for effects in 0..=4 {
                 let root = tempfile::tempdir().unwrap();
-                let (data, aside) = (root.path().join("data"), root.path().join("before"));
+                let data = root.path().join("data");
+                let aside = root.path().join("before");
                 if had_data {
                     fs::create_dir_all(data.join("member/old")).unwrap();
                 }
@@ -295,7 +296,8 @@ mod tests {
     #[tokio::test]
     async fn a_failed_restore_leaves_the_data_in_place() {
         let root = tempfile::tempdir().unwrap();
-        let (data, aside) = (root.path().join("data"), root.path().join("before"));
+        let data = root.path().join("data");
+        let aside = root.path().join("before");
         fs::create_dir_all(data.join("member/old")).unwrap();
         let fail = async |_: &Path| Err(Problem::unlisted("no", "no"));
         assert!(swap_data(&data, &aside, fail).await.is_err());

@@ -83,7 +83,8 @@ proptest! {
     #[test]
     fn fuzz_pods(list in mutated(pods())) {
         for object in array(&list["items"]) {
-            let (pod, uid) = (Pod::from(object.clone()), object["metadata"]["uid"].as_str());
+            let pod = Pod::from(object.clone());
+            let uid = object["metadata"]["uid"].as_str();
             prop_assert_eq!(&pods::delete_options(&pod)["preconditions"]["uid"], uid.unwrap_or_default());
             prop_assert!(pods::failed_patch(&pod, "now").is_none_or(|patch| patch["status"]["phase"] == "Failed"));
         }

@@ -319,7 +319,8 @@ fn server(
 }
 
 fn check_unique(order: &ConfigureLoadBalancer) -> Result<(), Problem> {
-    let (mut names, mut ports) = (BTreeSet::from([STATS]), BTreeSet::from([order.stats_port]));
+    let mut names = BTreeSet::from([STATS]);
+    let mut ports = BTreeSet::from([order.stats_port]);
     for frontend in &order.frontends {
         if !names.insert(&frontend.name) {
             return Err(invalid(&frontend.name, "the name is used twice"));

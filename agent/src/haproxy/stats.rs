@@ -116,7 +116,8 @@ pub fn parse(table: &str) -> Option<Vec<Row>> {
 
 /// Splits a CSV line. A quoted field may contain commas and doubled quotes.
 fn fields(line: &str) -> Vec<String> {
-    let (mut fields, mut field) = (Vec::new(), String::new());
+    let mut fields = Vec::new();
+    let mut field = String::new();
     let mut quoted = false;
     let mut characters = line.chars().peekable();
     while let Some(character) = characters.next() {

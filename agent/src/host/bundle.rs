@@ -7,7 +7,8 @@ use std::path::Path;
 
 /// The blocks of a PEM text, each ending in one newline.
 pub fn blocks(pem: &str) -> Vec<String> {
-    let (mut all, mut open) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut open = None;
     for line in pem.lines().map(str::trim) {
         if line.starts_with("-----BEGIN ") {
             open = Some(String::new());
@@ -42,7 +43,8 @@ pub fn at_stage<T: Clone + PartialEq>(
     stage: KeyStage,
 ) -> Result<Vec<T>, Problem> {
     let others = Vec::from_iter(bundle.iter().filter(|it| *it != new).cloned());
-    let (alone, is_in_use) = (vec![new.clone()], bundle.first() == Some(new));
+    let alone = vec![new.clone()];
+    let is_in_use = bundle.first() == Some(new);
     match stage {
         KeyStage::Trust if bundle.contains(new) => Ok(bundle.to_vec()),
         KeyStage::Trust => Ok([others, alone].concat()),

@@ -172,7 +172,8 @@ impl Cgroup {
     }
 
     pub fn processes(&self) -> Vec<Pid> {
-        let (mut unread, mut found) = (vec![self.path.clone()], Vec::new());
+        let mut unread = vec![self.path.clone()];
+        let mut found = Vec::new();
         while let Some(path) = unread.pop() {
             let listed = fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default();
             // A process of another PID namespace is listed as 0.
@@ -224,7 +225,8 @@ mod tests {
                 path: root.join(format!("quorate-test-{}", std::process::id())),
                 v1_root: root.ends_with("freezer").then(|| root.clone()),
             };
-            let (container, file) = (pod.path.join("container"), tempfile::tempfile().unwrap());
+            let container = pod.path.join("container");
+            let file = tempfile::tempfile().unwrap();
             fs::create_dir_all(&container).unwrap();
             let script = "echo $$ > cgroup.procs; for i in $(seq 2000); do echo; sleep 0.01; done";
             let mut shell = std::process::Command::new("sh");

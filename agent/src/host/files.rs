@@ -133,7 +133,8 @@ pub fn sha256(reader: impl Read) -> std::io::Result<String> {
 /// vector code for processors without SHA instructions, which many hypervisors present.
 pub fn begin_sha256(reader: impl Read) -> std::io::Result<(digest::Context, u64)> {
     let mut reader = BufReader::with_capacity(256 * 1024, reader);
-    let (mut hash, mut size) = (digest::Context::new(&digest::SHA256), 0);
+    let mut hash = digest::Context::new(&digest::SHA256);
+    let mut size = 0;
     loop {
         let block = match reader.fill_buf() {
             Ok([]) => return Ok((hash, size)),
@@ -218,7 +219,8 @@ pub fn copy_tree(from: &Path, to: &Path) -> Result<(), Problem> {
     fs::create_dir(to).map_err(|error| io_problem("create", to, &error))?;
     for entry in fs::read_dir(from).map_err(|error| io_problem("read", from, &error))? {
         let entry = entry.map_err(|error| io_problem("read", from, &error))?;
-        let (source, target) = (entry.path(), to.join(entry.file_name()));
+        let source = entry.path();
+        let target = to.join(entry.file_name());
         if entry.path().is_dir() {
             copy_tree(&source, &target)?;
             continue;

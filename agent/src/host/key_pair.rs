@@ -181,7 +181,8 @@ mod tests {
             let folder = paths.at(FOLDERS[1]);
             files::make_folder(&folder, 0o755).unwrap();
             let pair = Pair::new(&folder, "server");
-            let (old, new) = (issue(), issue());
+            let old = issue();
+            let new = issue();
             install(&pair, &paths, &old);
             assert_eq!(mode(&pair.key()), 0o600);
             fs::set_permissions(pair.key(), fs::Permissions::from_mode(0o640)).unwrap();
@@ -205,7 +206,8 @@ mod tests {
         for effect in 0..EFFECTS {
             let (_root, paths) = temp_paths();
             let pair = Pair::new(paths.at(FOLDERS[0]), "apiserver");
-            let (lost, new) = (issue(), issue());
+            let lost = issue();
+            let new = issue();
             install_until(&pair, &paths, &lost, effect);
             install(&pair, &paths, &new);
             let (certificate, key) = pair.read().unwrap();
@@ -218,7 +220,8 @@ mod tests {
     fn a_staged_certificate_for_another_key_is_discarded() {
         let (_root, paths) = temp_paths();
         let pair = Pair::new(paths.at(FOLDERS[2]), "peer");
-        let (present, other) = (issue(), issue());
+        let present = issue();
+        let other = issue();
         install(&pair, &paths, &present);
         fs::write(pair.staged().certificate(), other.issued.cert_pem).unwrap();
         complete_all(&paths).unwrap();

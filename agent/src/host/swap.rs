@@ -219,7 +219,8 @@ mod tests {
     async fn a_linked_fstab_keeps_its_link_encoding_and_mode() {
         use std::os::unix::fs::symlink;
         let (_root, context) = temp_context();
-        let (link, real) = (context.paths.at(FSTAB), context.paths.at("/etc/real"));
+        let link = context.paths.at(FSTAB);
+        let real = context.paths.at("/etc/real");
         let share = b"//nas/m\xfcll /mnt cifs password=x 0 0\n";
         let table = [&share[..], b"/swap.img none swap sw 0 0\n"].concat();
         files::write_atomic(&real, &table, 0o600).expect("written");

@@ -223,10 +223,8 @@ mod tests {
 
     #[test]
     fn only_pods_that_must_not_run_twice_are_frozen() {
-        let (scratch, claim) = (
-            json!({"emptyDir": {}}),
-            json!({"persistentVolumeClaim": {}}),
-        );
+        let scratch = json!({"emptyDir": {}});
+        let claim = json!({"persistentVolumeClaim": {}});
         let read_only = json!({"persistentVolumeClaim": {"readOnly": true}});
         for (owner, volume, annotations, frozen) in [
             ("ReplicaSet", &scratch, json!({}), false),

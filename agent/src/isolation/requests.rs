@@ -22,7 +22,8 @@ const RECLAIMED: &str = "quorate.dev/pods-reclaimed";
 /// machine that has lost power never responds.
 pub async fn renew(kubelet: &Target, others: &[Endpoint], node: &str) -> Result<Api, Problem> {
     let mut targets = Vec::from_iter(others.iter().filter_map(|server| {
-        let (host, port) = (server.host.clone(), u16::try_from(server.port).ok()?);
+        let host = server.host.clone();
+        let port = u16::try_from(server.port).ok()?;
         Some(Target {
             host,
             port,
@@ -32,7 +33,8 @@ pub async fn renew(kubelet: &Target, others: &[Endpoint], node: &str) -> Result<
     targets.shuffle(&mut rand::rng());
     let mut requests = JoinSet::new();
     for (index, target) in (0..).zip([kubelet.clone()].into_iter().chain(targets)) {
-        let (mut api, path) = (Api::at(target), nodes::lease_path(node));
+        let mut api = Api::at(target);
+        let path = nodes::lease_path(node);
         requests.spawn(async move {
             sleep(STAGGER * index).await;
             let now = Timestamp::now()
@@ -103,7 +105,8 @@ pub async fn list(
 async fn has_local_volume(api: &mut Api, pod: &Pod) -> Result<bool, Problem> {
     let volumes = pod.spec.volumes.iter();
     for source in volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref()) {
-        let (namespace, name) = (&pod.metadata.namespace, &source.claim_name);
+        let namespace = &pod.metadata.namespace;
+        let name = &source.claim_name;
         let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}");
         let claim: VolumeClaim = api.get_or_empty(&cached(&path)).await?;
         let path = format!("/api/v1/persistentvolumes/{}", claim.spec.volume_name);
@@ -146,7 +149,8 @@ mod tests {
     #[tokio::test]
     async fn a_taint_that_was_decided_before_the_node_reclaimed_its_pods_fails() {
         let fake = FakeApi::start().await;
-        let (mut api, path) = (fake.client(), nodes::node_path("w1"));
+        let mut api = fake.client();
+        let path = nodes::node_path("w1");
         fake.put(&path, json!({"metadata": {}}));
         let taint = || nodes::taint(&fake.get(&path).into()).unwrap();
         let outdated = taint();

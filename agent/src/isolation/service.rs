@@ -38,10 +38,8 @@ const LIST_INTERVAL: Duration = Duration::from_secs(30);
 pub async fn run(paths: Paths) -> Result<(), Problem> {
     let listen =
         |kind| signal(kind).map_err(|error| Problem::new(Code::Isolation, error.to_string()));
-    let (mut stop, mut shutdown) = (
-        listen(SignalKind::interrupt())?,
-        listen(SignalKind::terminate())?,
-    );
+    let mut stop = listen(SignalKind::interrupt())?;
+    let mut shutdown = listen(SignalKind::terminate())?;
     tokio::spawn(witness::serve(paths.clone()));
     let service = Service::new(paths);
     // The permit may have expired only because this process did not run.
@@ -214,7 +212,8 @@ impl Service {
             }
         }
         // The disk may be what has stalled.
-        let (paths, last) = (self.paths.clone(), state.last.clone());
+        let paths = self.paths.clone();
+        let last = state.last.clone();
         tokio::task::spawn_blocking(move || record::save_last(&paths, last.as_ref()));
     }
 
@@ -237,12 +236,14 @@ impl Service {
             let permit = &mut self.state.borrow_mut().permit;
             permit.advance(contact_ms, boot_clock::now_ms(), policy.permit_ms())
         };
-        let (begun_ms, action) = (boot_clock::now_ms(), advance(None));
+        let begun_ms = boot_clock::now_ms();
+        let action = advance(None);
         let has_frozen = self.state.borrow().pods.has(PodState::Frozen);
         if action == Action::Nothing && !has_frozen {
             return Ok(());
         }
-        let (node, kubelet) = (self.node()?, kubelet_target(&self.paths)?);
+        let node = self.node()?;
+        let kubelet = kubelet_target(&self.paths)?;
         let renew = async {
             let renewal = requests::renew(&kubelet, &policy.api_servers, &node);
             let renewed = timeout(CONTACT_TIMEOUT, renewal).await;
@@ -298,7 +299,8 @@ impl Service {
     /// Tells the coordinator, through the Node, whether this service is stopped. The agent may be stopped too.
     async fn announce(&self, stopped: Option<Timestamp>) -> Result<()> {
         if self.policy().is_some() {
-            let (node, mut api) = (self.node()?, Api::at(kubelet_target(&self.paths)?));
+            let node = self.node()?;
+            let mut api = Api::at(kubelet_target(&self.paths)?);
             timeout(
                 CONTACT_TIMEOUT,
                 requests::annotate(&mut api, &node, FENCING_STOPPED, stopped),
@@ -310,7 +312,8 @@ impl Service {
 
     async fn watch_pods(&self) {
         let mut has_announced = false;
-        let (mut errors, mut due) = (Errors::default(), Instant::now());
+        let mut errors = Errors::default();
+        let mut due = Instant::now();
         loop {
             let is_due = Instant::now() >= due || self.state.borrow().pods.has_unknown();
             if is_due && self.policy().is_some() {
@@ -327,7 +330,8 @@ impl Service {
     }
 
     async fn list_pods(&self) -> Result<()> {
-        let (node, mut api) = (self.node()?, Api::at(kubelet_target(&self.paths)?));
+        let node = self.node()?;
+        let mut api = Api::at(kubelet_target(&self.paths)?);
         let is_pinned = |uid: &str| self.state.borrow().pods.is(uid, Class::Pinned);
         let listing = timeout(LIST_TIMEOUT, requests::list(&mut api, &node, is_pinned)).await??;
         let cgroups = cgroups::of_pods(&self.paths).unwrap_or_default();

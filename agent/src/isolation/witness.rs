@@ -47,7 +47,8 @@ pub async fn call(policy: &Policy, tls: &Arc<ClientConfig>, port: u16) -> Result
             tls.clone(),
         ));
     }
-    let (mut answers, needed) = (0, policy.witnesses);
+    let mut answers = 0;
+    let needed = policy.witnesses;
     while answers < needed {
         let ended = calls.join_next().await.with_context(|| {
             format!("{answers} control planes answer on port {port}, and {needed} are needed")
@@ -75,8 +76,10 @@ pub async fn unreachable(policy: &Policy, tls: &Arc<ClientConfig>) -> Vec<String
     let mut calls = JoinSet::new();
     for server in policy.api_servers.iter().filter(|_| policy.witnesses > 0) {
         let call = || answers(server.host.clone(), WITNESS, answer(policy), tls.clone());
-        let (first, second) = (call(), call());
-        let (host, port) = (server.host.clone(), u16::try_from(server.port).ok());
+        let first = call();
+        let second = call();
+        let host = server.host.clone();
+        let port = u16::try_from(server.port).ok();
         calls.spawn(async move {
             timeout(TIMEOUT, TcpStream::connect((host.as_str(), port?)))
                 .await
@@ -197,7 +200,8 @@ mod tests {
             let tls = quorate_pki::client_config(&client.trusting(ca.cert_pem()));
             call(policy, &Arc::new(tls.unwrap()), port).await.is_ok()
         };
-        let (one, served) = (needing(1), paths.clone());
+        let one = needing(1);
+        let served = paths.clone();
         tokio::spawn(async move { listen(&served, listener).await });
         assert!(!answers("w1", &one).await, "it is no kubelet");
         assert_eq!(record::unheard_ms(&paths, "w1"), None);

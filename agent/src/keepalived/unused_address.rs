@@ -69,7 +69,8 @@ mod tests {
             network: "10.0.0.1/24".parse().unwrap(),
         }];
         let silent = DialResult::NoResponse("no route to host".into());
-        let (vip, in_use) = ("10.0.0.100", "virtual-ip-in-use");
+        let vip = "10.0.0.100";
+        let in_use = "virtual-ip-in-use";
         for (ip, answer, mac, code) in [
             (vip, &silent, None, "ok"),
             (vip, &silent, Some("02:00:00:00:00:01"), in_use),

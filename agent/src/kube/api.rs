@@ -169,7 +169,8 @@ impl Api {
             }
         }
         let first = with_parameter(path, &format!("limit={PAGE_SIZE}"));
-        let (mut next, mut items) = (first.clone(), Vec::new());
+        let mut next = first.clone();
+        let mut items = Vec::new();
         for _ in 0..MAX_PAGES {
             let (found, token) = self.page(&next).await?;
             items.extend(found);
@@ -193,7 +194,8 @@ impl Api {
             items: Option<Vec<T>>,
         }
         let first = with_parameter(path, &format!("limit={PAGE_SIZE}"));
-        let (mut next, mut items) = (first.clone(), Vec::new());
+        let mut next = first.clone();
+        let mut items = Vec::new();
         for _ in 0..MAX_PAGES {
             let answer = self.call(Call::get(&next)).await?;
             let Some(page) = serde_json::from_slice::<Page<T>>(&answer.body)
@@ -344,7 +346,8 @@ impl Api {
 
     /// Evicts a pod, unless its disruption budget forbids that. Returns `None` if another pod has its name by now.
     pub async fn evict(&mut self, pod: &Metadata) -> Result<Option<Value>, Problem> {
-        let (name, namespace) = (&pod.name, &pod.namespace);
+        let name = &pod.name;
+        let namespace = &pod.namespace;
         let eviction = serde_json::json!({
             "apiVersion": "policy/v1",
             "kind": "Eviction",

@@ -68,7 +68,8 @@ pub fn mentions(text: &str, location: &HostPort) -> bool {
     let mut from = 0;
     while let Some(at) = text[from..].find(host).map(|at| at + from) {
         let end = at + host.len();
-        let (before, after) = (text[..at].chars().next_back(), &text[end..]);
+        let before = text[..at].chars().next_back();
+        let after = &text[end..];
         // An IPv6 address needs brackets before a port. Without them, a colon continues the address.
         let continues = is_ipv6 && after.starts_with(':');
         if !before.is_some_and(is_part) && !continues && ends_endpoint(after, location.1) {

@@ -12,7 +12,8 @@ use std::collections::BTreeSet;
 const NAMED: usize = 20;
 
 pub async fn check(api: &mut Api, nodes: &[String]) -> Result<Vec<Finding>, Problem> {
-    let (mut unmanaged, mut namespaces) = (Vec::new(), BTreeSet::new());
+    let mut unmanaged = Vec::new();
+    let mut namespaces = BTreeSet::new();
     // The list of all pods may be too large for one answer.
     for node in nodes {
         let pods = api.list(&cached(&pods_path(node))).await?;

@@ -105,7 +105,8 @@ pub async fn missing(api: &mut Api, copies: &mut Copies) -> Result<Vec<MissingOb
     if api.is_forbidden(&format!("{NODES}?limit=1")).await? {
         return Ok(vec![missing_object(Kubeadm, ADMINS.to_owned(), "")]);
     }
-    let (mut found, mut without_workload) = (Vec::new(), BTreeSet::new());
+    let mut found = Vec::new();
+    let mut without_workload = BTreeSet::new();
     for BuiltIn {
         owner, name, path, ..
     } in built_in()

@@ -157,7 +157,8 @@ pub mod tests {
 
     #[test]
     fn a_storage_plugin_stays_under_the_pods_that_no_drain_has_moved() {
-        let (plugin, kept) = (("csi-token", "DaemonSet"), ["", "", "", "csi-token"]);
+        let plugin = ("csi-token", "DaemonSet");
+        let kept = ["", "", "", "csi-token"];
         for name in ["db-claim", "db-ephemeral", "db-inline"] {
             let pods = [plugin, (name, "StatefulSet")];
             assert_eq!(sparing(Spare::All, &pods), kept);

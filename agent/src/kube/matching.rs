@@ -11,7 +11,8 @@ pub fn covers(budget: &Budget, labels: &StringMap) -> bool {
 
 /// Whether the node selector and the required node affinity of a pod allow this node. Terms that match fields count as unmet.
 pub fn selects_node(pod: &PodSpec, node: &Node) -> bool {
-    let (labels, affinity) = (&node.metadata.labels, &pod.affinity.node_affinity);
+    let labels = &node.metadata.labels;
+    let affinity = &pod.affinity.node_affinity;
     let required = affinity
         .required_during_scheduling_ignored_during_execution
         .as_ref();

@@ -135,7 +135,8 @@ pub fn is_ours(metadata: &Metadata) -> bool {
 impl Balanced {
     /// `None` for another class.
     pub fn listed(&self) -> Option<ListedService> {
-        let (metadata, spec) = (&self.metadata, &self.spec);
+        let metadata = &self.metadata;
+        let spec = &self.spec;
         let owner = match spec.load_balancer_class.as_deref() {
             _ if spec.r#type != "LoadBalancer" => return None,
             Some(SERVICE_CLASS) => ServiceOwner::Quorate,

@@ -81,14 +81,16 @@ impl FakeApi {
             before: Arc::default(),
             _root: root,
         };
-        let (objects, before) = (api.objects.clone(), api.before.clone());
+        let objects = api.objects.clone();
+        let before = api.before.clone();
         let acceptor = TlsAcceptor::from(Arc::new(config));
         tokio::spawn(async move {
             while let Ok((tcp, _)) = listener.accept().await {
                 let Ok(tls) = acceptor.accept(tcp).await else {
                     continue;
                 };
-                let (objects, before) = (objects.clone(), before.clone());
+                let objects = objects.clone();
+                let before = before.clone();
                 let service =
                     service_fn(move |request| answer(request, objects.clone(), before.clone()));
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(tls), service));
@@ -134,7 +136,8 @@ async fn answer(
     objects: Arc<Mutex<BTreeMap<String, Value>>>,
     before: Arc<Mutex<Option<Before>>>,
 ) -> Result<Response<Full<Bytes>>, hyper::Error> {
-    let (method, path) = (request.method().clone(), request.uri().to_string());
+    let method = request.method().clone();
+    let path = request.uri().to_string();
     // The fake has no cache, so cached reads are ordinary reads.
     let path = path
         .replace("&resourceVersion=0", "")

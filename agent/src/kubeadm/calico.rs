@@ -44,7 +44,8 @@ fn set_variables(daemon_set: &mut Value) -> bool {
     let Some((container, json)) = addon_edits::container(daemon_set, is_calico) else {
         return false;
     };
-    let (open, mut variables) = (open_methods(&container), container.env.clone());
+    let open = open_methods(&container);
+    let mut variables = container.env.clone();
     variables.extend(
         open.iter()
             .map(|name| json!({"name": name, "value": METHOD}).into()),

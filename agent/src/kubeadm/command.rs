@@ -45,7 +45,8 @@ pub async fn dry_run(
     let words = [&["init", "phase"][..], words, &["--dry-run"][..]].concat();
     run(context, program, &words, config, &|_| ()).await?;
     // Older versions of kubeadm write to a subdirectory with a random name.
-    let (mut written, mut folders) = (BTreeMap::new(), vec![folder.clone()]);
+    let mut written = BTreeMap::new();
+    let mut folders = vec![folder.clone()];
     while let Some(parent) = folders.pop() {
         for name in files::entries(&parent)? {
             let path = parent.join(&name);

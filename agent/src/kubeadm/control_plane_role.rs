@@ -21,7 +21,8 @@ pub fn is_default_taint(taint: &Taint) -> bool {
 /// A merge patch that marks `node` as a control plane, or `None` if it is marked. The patch fails if the Node has changed since.
 /// A control plane that is also a `worker` remains a backend for LoadBalancer Services.
 pub fn patch(node: &Node, taints: &[Value], worker: bool) -> Option<Value> {
-    let (metadata, present) = (&node.metadata, &node.spec.taints);
+    let metadata = &node.metadata;
+    let present = &node.spec.taints;
     let own = Vec::from_iter(taints.iter().cloned().map(Verbatim::<Taint>::from));
     let others = present
         .iter()

@@ -155,7 +155,8 @@ pub fn last_lines(paths: &Paths, pod: &str) -> Vec<String> {
 }
 
 fn log_tail(paths: &Paths, pod: &str, attempt: Attempt) -> VecDeque<Line> {
-    let (container, range) = (Container::system(pod), Range::Last(LOG_LINES));
+    let container = Container::system(pod);
+    let range = Range::Last(LOG_LINES);
     let page = logs::container(paths, container, attempt, range);
     page.unwrap_or_default().lines
 }

@@ -198,7 +198,8 @@ mod tests {
         assert_eq!(local_member(&settled).unwrap(), own);
         assert_eq!(image(&settled).unwrap(), "registry.k8s.io/etcd:3.5.24-0");
         assert_eq!(data_dir(&settled).unwrap(), "/var/lib/etcd");
-        let (mut was, now) = (parse(SAMPLE).unwrap(), parse(&settled).unwrap());
+        let mut was = parse(SAMPLE).unwrap();
+        let now = parse(&settled).unwrap();
         let arguments = arguments_mut(&mut was).unwrap();
         // The order of the arguments does not matter.
         arguments.retain(|it| !it.as_str().unwrap().starts_with("--initial-cluster"));

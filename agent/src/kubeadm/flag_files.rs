@@ -28,7 +28,8 @@ const OF_QUORATE: [&str; 3] = [
 
 /// Also follows the paths inside the files, as from an admission configuration to a webhook's kubeconfig and on to its key.
 pub fn collect(paths: &Paths) -> Result<Vec<FlagFile>, Problem> {
-    let (mut found, mut room) = (Vec::<FlagFile>::new(), MAX_TOTAL_BYTES);
+    let mut found = Vec::<FlagFile>::new();
+    let mut room = MAX_TOTAL_BYTES;
     for name in STATIC_PODS {
         // A broken manifest of the scheduler must stop neither a backup nor a join.
         let Ok(pod) = static_pod(paths, name) else {
@@ -42,7 +43,8 @@ pub fn collect(paths: &Paths) -> Result<Vec<FlagFile>, Problem> {
             if is_generated(paths, &path) || found.iter().any(|file| file.path == path) {
                 continue;
             }
-            let (mut content, meta) = (Vec::new(), paths.at(&path).metadata().ok());
+            let mut content = Vec::new();
+            let meta = paths.at(&path).metadata().ok();
             let kind = match &meta {
                 None if flag != encryption::FLAG => continue,
                 Some(meta) if meta.is_dir() && !flag.is_empty() => continue,
@@ -93,7 +95,8 @@ pub fn static_pod(paths: &Paths, name: &str) -> Result<Pod, Problem> {
 /// The paths in the container, each with its flag. The encryption configuration is the first, so that it has room. The volumes that must
 /// exist before the pod starts are the last, and have no flag.
 fn named(pod: &Pod) -> VecDeque<(String, PathBuf)> {
-    let (mut found, mut flag) = (VecDeque::new(), "");
+    let mut found = VecDeque::new();
+    let mut flag = "";
     let Some(container) = pod.spec.containers.first() else {
         return found;
     };
@@ -173,7 +176,8 @@ pub fn write(context: &Context, all: &[FlagFile]) -> Result<(), Problem> {
                 file.path
             )));
         }
-        let (target, mode) = (paths.at(&file.path), file.mode & 0o777);
+        let target = paths.at(&file.path);
+        let mode = file.mode & 0o777;
         if target.symlink_metadata().is_ok() {
             ensure_same_key(context, file, &target)?;
             continue;

@@ -42,7 +42,8 @@ pub struct Merged {
 
 /// One line for each difference between the baseline and the file with this name.
 pub fn find(name: &str, baseline: &str, current: &str) -> Result<Vec<String>, Problem> {
-    let (baseline, current) = (unmanaged(name, baseline)?, unmanaged(name, current)?);
+    let baseline = unmanaged(name, baseline)?;
+    let current = unmanaged(name, current)?;
     let mut edits = Vec::new();
     differences(&[], Some(&baseline), Some(&current), &mut edits);
     // quorate sets these flags, which kubeadm alone does not.
@@ -63,8 +64,10 @@ pub fn merge(
     next: &str,
     yielding: &BTreeSet<String>,
 ) -> Result<Merged, Problem> {
-    let (baseline, current) = (unmanaged(name, baseline)?, unmanaged(name, current)?);
-    let (generated, mut found) = (parse(name, next)?, Merged::default());
+    let baseline = unmanaged(name, baseline)?;
+    let current = unmanaged(name, current)?;
+    let generated = parse(name, next)?;
+    let mut found = Merged::default();
     let versions = [&baseline, &current, &generated].map(Some);
     let text = match merged(&[], versions, yielding, &mut found) {
         Some(value) if value != generated => render(name, &value)?,

@@ -28,10 +28,8 @@ pub fn find(
     paths: &Paths,
     is_parked: impl Fn(&str) -> bool,
 ) -> Result<Vec<(&'static str, String)>, Problem> {
-    let (copies, generated) = (
-        Copies::load(paths, &markers::load(paths)?.cluster_id),
-        baseline::load(paths)?,
-    );
+    let copies = Copies::load(paths, &markers::load(paths)?.cluster_id);
+    let generated = baseline::load(paths)?;
     let text = |name: &str| {
         copies
             .get(name)
@@ -50,7 +48,8 @@ mod tests {
     #[test]
     fn a_deleted_manifest_is_found_with_its_edits() {
         let (_root, paths) = crate::testing::temp_root::temp_paths();
-        let (file, mut copies) = (paths.manifest("kube-scheduler.yaml"), Copies::default());
+        let file = paths.manifest("kube-scheduler.yaml");
+        let mut copies = Copies::default();
         files::write_atomic(&file, b"edited", 0o600).unwrap();
         remember(&paths, &mut copies);
         copies.store(&paths).unwrap();

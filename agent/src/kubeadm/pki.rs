@@ -146,7 +146,8 @@ pub async fn issue(
 }
 
 fn install(paths: &Paths) -> Result<(), Problem> {
-    let (staged, pki) = (paths.staged_pki(), paths.pki());
+    let staged = paths.staged_pki();
+    let pki = paths.pki();
     let read = |file: PathBuf| files::read_optional(&file).map(|it| it.map(Zeroizing::new));
     files::make_folder(&pki.join("etcd"), 0o755)?;
     // An interrupted install must not leave the keys of two clusters looking like a complete set.
@@ -187,7 +188,8 @@ pub fn load_ca(paths: &Paths, name: &str) -> Result<Ca, Problem> {
 }
 
 pub fn load_ca_at(stem: &Path) -> Result<Ca, Problem> {
-    let (certificate, key) = (&stem.with_extension("crt"), &stem.with_extension("key"));
+    let certificate = &stem.with_extension("crt");
+    let key = &stem.with_extension("key");
     let location = key.display().to_string();
     let Some(bytes) = files::read_optional(key)? else {
         return Err(

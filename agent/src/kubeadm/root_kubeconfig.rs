@@ -39,7 +39,8 @@ pub fn is_managed(file: &Path) -> bool {
 }
 
 fn write(paths: &Paths) -> Result<(), Problem> {
-    let (file, admin) = (paths.at(ROOT_KUBECONFIG), paths.kubernetes("admin.conf"));
+    let file = paths.at(ROOT_KUBECONFIG);
+    let admin = paths.kubernetes("admin.conf");
     if !admin.exists() || file.symlink_metadata().is_ok() && !is_managed(&file) {
         return Ok(());
     }

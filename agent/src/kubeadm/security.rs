@@ -18,7 +18,8 @@ const ETCD_USER: &str = "etcd";
 
 /// Writes the files that the API server's flags will name.
 pub fn write_files(context: &Context) -> Result<(), Problem> {
-    let (paths, documents) = (&context.paths, &context.cluster()?.kubeadm_documents);
+    let paths = &context.paths;
+    let documents = &context.cluster()?.kubeadm_documents;
     for (path, content) in policies().filter(|it| security::names(documents, &it.0)) {
         files::write_if_changed(&paths.at(&path), format!("{content:#}\n").as_bytes(), 0o600)?;
     }

@@ -110,7 +110,8 @@ pub async fn connect(endpoint: &str, config: ClientConfig) -> Result<Channel, Li
     let has_client_cert = config.client_auth_cert_resolver.has_certs();
     let tls = TlsConnector::from(Arc::new(config));
     let connector = tower::service_fn(move |_: http::Uri| {
-        let (target, tls) = (target.clone(), tls.clone());
+        let target = target.clone();
+        let tls = tls.clone();
         async move {
             let (host, port, name) = &*target;
             let tcp = TcpStream::connect((host.as_str(), *port)).await?;

@@ -244,7 +244,8 @@ mod tests {
             pin: "a".to_owned(),
             seen: "b".to_owned(),
         };
-        let (alert, invalid) = (TlsError::AlertReceived, TlsError::InvalidCertificate);
+        let alert = TlsError::AlertReceived;
+        let invalid = TlsError::InvalidCertificate;
         let table = [
             (alert(CertificateRevoked), "certificate-refused"),
             (alert(CertificateExpired), "certificate-expired"),

@@ -323,7 +323,8 @@ impl<H: Handler> Session<'_, H> {
         }
         self.fresh = fresh;
         self.reports += 1;
-        let (handler, sequence) = (self.link.handler.clone(), self.reports);
+        let handler = self.link.handler.clone();
+        let sequence = self.reports;
         let pace = self.pace.clone();
         self.observing = Some(Box::pin(async move {
             timeout(OBSERVE_TIMEOUT, handler.report(sequence, pace, fresh))

@@ -98,7 +98,8 @@ fn parse(message: &[u8], address: IpAddr) -> Option<(Id, Activity)> {
         true => field::<4>(&id.1, at).map(IpAddr::from),
         false => field::<16>(&id.1, at).map(|bytes| IpAddr::from(bytes).to_canonical()),
     };
-    let (local, remote) = (ip(4)?, ip(20)?);
+    let local = ip(4)?;
+    let remote = ip(20)?;
     // A connection has no `tcp_info` until its handshake is complete.
     let info = tcp_info(message.get(MESSAGE..)?).unwrap_or_default();
     let since = |at| Duration::from_millis(field(info, at).map_or(0, u32::from_ne_bytes).into());

@@ -9,7 +9,8 @@ pub const TABLE: &str = "forward-by-quorate";
 const LONGEST: &str = "5m";
 
 pub async fn begin(port: u16, to: SocketAddr) -> Result<(), Problem> {
-    let (family, peer) = (if to.is_ipv4() { "ip" } else { "ip6" }, to.ip());
+    let family = if to.is_ipv4() { "ip" } else { "ip6" };
+    let peer = to.ip();
     nft(&format!(
         "add table inet {TABLE}
 delete table inet {TABLE}

@@ -31,7 +31,9 @@ pub fn parse(table: &str) -> ListeningPorts {
         .lines()
         .filter_map(|line| {
             let words: Vec<&str> = line.split_whitespace().collect();
-            let (local, state, inode) = (words.get(1)?, words.get(3)?, words.get(9)?);
+            let local = words.get(1)?;
+            let state = words.get(3)?;
+            let inode = words.get(9)?;
             let (_, port) = local.rsplit_once(':')?;
             let port = u16::from_str_radix(port, 16).ok()?;
             (*state == "0A").then(|| Some((port, inode.parse().ok()?)))?

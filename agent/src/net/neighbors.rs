@@ -34,7 +34,8 @@ pub fn announce(address: IpAddr) -> nix::Result<()> {
     let open = |family, protocol| socket(family, SockType::Raw, flags, protocol);
     match address {
         IpAddr::V4(address) => {
-            let (socket, ip) = (open(AddressFamily::Packet, None)?, address.octets());
+            let socket = open(AddressFamily::Packet, None)?;
+            let ip = address.octets();
             let frame = [
                 &BROADCAST[..],
                 &mac,

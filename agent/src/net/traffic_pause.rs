@@ -187,7 +187,9 @@ fn table(service: ServiceMode) -> String {
         .map(|sign| sign.port().to_string());
     let signs = signs.join(", ");
     let [four, six] = EXEMPT;
-    let (four, port, six) = (four.ip(), six.port(), six.ip());
+    let four = four.ip();
+    let port = six.port();
+    let six = six.ip();
     let not_held = exemptions(service).join("\n        ");
     format!(
         "{CLOSE}\
@@ -227,7 +229,8 @@ fn hold_script(port: u16) -> String {
 }
 
 fn signal_script(port: u16, sign: PeerSignal, lasts: Duration) -> String {
-    let (sign, millis) = (sign.port(), lasts.as_millis().max(1));
+    let sign = sign.port();
+    let millis = lasts.as_millis().max(1);
     format!("add element inet quorate shown {{ {port} . {sign} timeout {millis}ms }}\n")
 }
 

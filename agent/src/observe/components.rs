@@ -138,7 +138,8 @@ mod tests {
             api_ready: true,
             ..KubeView::default()
         };
-        let (mut components, mut markers) = (Components::default(), Markers::default());
+        let mut components = Components::default();
+        let mut markers = Markers::default();
         components.fill(&api.paths, &markers, Some(&mut view)).await;
         assert!(components.task.is_none());
 

@@ -104,11 +104,9 @@ mod tests {
     async fn the_kubeconfigs_of_a_prepared_control_plane_are_local() {
         // A prepared control plane has kubeconfigs but no static pods.
         let api = FakeApi::start().await;
-        let (markers, pace, mut memory) = (
-            Markers::default(),
-            Pace::default(),
-            EndpointCache::default(),
-        );
+        let markers = Markers::default();
+        let pace = Pace::default();
+        let mut memory = EndpointCache::default();
         let view = view(
             &api.paths,
             &markers,

@@ -79,7 +79,8 @@ impl InventoryCache {
 }
 
 async fn read(paths: Paths, cluster_id: String) -> Option<(Inventory, Duration)> {
-    let (mut api, mut copies) = (Api::new(&paths).ok()?, Copies::load(&paths, &cluster_id));
+    let mut api = Api::new(&paths).ok()?;
+    let mut copies = Copies::load(&paths, &cluster_id);
     let began = Instant::now();
     let missing = timeout(READ_TIMEOUT, inventory::missing(&mut api, &mut copies))
         .await

@@ -134,7 +134,8 @@ fn not_ready(answer: &Response) -> Problem {
 fn nodes(table: &Table) -> Option<Vec<KubeNode>> {
     let columns = &table.column_definitions;
     let column = |name: &str| columns.iter().position(|column| column.name == name);
-    let (name, status) = (column("Name")?, column("Status")?);
+    let name = column("Name")?;
+    let status = column("Status")?;
     let version = column("Version")?;
     let addresses = [column("Internal-IP"), column("External-IP")];
     let rows = table.rows.as_ref()?;

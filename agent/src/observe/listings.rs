@@ -127,7 +127,8 @@ impl Listings {
     }
 
     async fn fill_storage(&mut self, paths: &Paths, storage: &mut StorageView) {
-        let (own, nodes) = (paths.clone(), self.nodes.clone());
+        let own = paths.clone();
+        let nodes = self.nodes.clone();
         self.fragile
             .advance(async move { fragile::read(&mut Api::new(&own)?, &nodes).await })
             .await;

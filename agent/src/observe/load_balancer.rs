@@ -29,7 +29,9 @@ pub async fn view(paths: &Paths, markers: &Markers) -> Option<LoadBalancerView> 
 /// The daemon may not see which program has a socket, so HAProxy's ports are those of its file, which an order may change meanwhile.
 fn add_ports(paths: &Paths, view: &mut LoadBalancerView) {
     let read = || files::read_text(&paths.at(Instance::Balancer.config_file())).unwrap_or_default();
-    let (before, listening, text) = (read(), listeners::listening(paths), read());
+    let before = read();
+    let listening = listeners::listening(paths);
+    let text = read();
     let mut ports = BTreeSet::from_iter(listening.into_keys().map(u32::from));
     for own in [&before, &text].map(|text| parse::configuration(text)) {
         let frontends = own.frontends.iter().map(|frontend| frontend.port);

@@ -44,7 +44,8 @@ impl PodSubnet {
 }
 
 async fn read(paths: Paths) -> Option<String> {
-    let (name, mut api) = (node_name(&paths)?, Api::at(kubelet_target(&paths)?));
+    let name = node_name(&paths)?;
+    let mut api = Api::at(kubelet_target(&paths)?);
     let node: Node = api.get(&cached(&node_path(&name))).await.ok()??;
     let own = Vec::from_iter(
         interfaces::all()

@@ -88,7 +88,8 @@ impl<T: Send + 'static> Probe<T> {
         if self.thread.as_ref().is_some_and(|it| !it.is_finished()) {
             return None;
         }
-        let (paths, places) = (paths.clone(), places.to_vec());
+        let paths = paths.clone();
+        let places = places.to_vec();
         self.late_since.get_or_insert_with(Instant::now);
         let thread = tokio::task::spawn_blocking(move || read(&paths, &places));
         let answer = tokio::time::timeout(WAIT, self.thread.insert(thread))
@@ -162,7 +163,8 @@ mod tests {
     #[tokio::test]
     async fn a_hung_reading_gets_no_second_thread_and_is_never_reported() {
         let (_root, paths) = temp_paths();
-        let (mut probe, places) = (Probe::default(), [String::new()]);
+        let mut probe = Probe::default();
+        let places = [String::new()];
         let slow: fn(&Paths, &[String]) -> &'static str = |paths, _| {
             while !paths.at("/go").exists() && paths.root().exists() {
                 std::thread::sleep(Duration::from_millis(10));

@@ -18,7 +18,8 @@ use std::net::IpAddr;
 
 /// Returns the order's cluster, node and IP address. etcd cannot listen on a host name.
 fn order_target(context: &Context) -> Result<(&ClusterConfig, &NodeConfig, IpAddr), Problem> {
-    let (cluster, node) = (context.cluster()?, context.node()?);
+    let cluster = context.cluster()?;
+    let node = context.node()?;
     let address = context.node_address();
     let address =
         address.map_err(|it| it.because("etcd listens on IP addresses, not host names"))?;

@@ -82,7 +82,8 @@ fn without_taken_services(
     paths: &Paths,
     order: &ConfigureLoadBalancer,
 ) -> (ConfigureLoadBalancer, Vec<u32>) {
-    let (mut order, holder) = (order.clone(), other_holder(paths));
+    let mut order = order.clone();
+    let holder = other_holder(paths);
     let is_taken = |it: &mut Frontend| it.service.is_some() && holder(it.port).is_some();
     let left_out = order.frontends.extract_if(.., is_taken).map(|it| it.port);
     let left_out = left_out.collect();

@@ -10,7 +10,8 @@ use crate::state::markers;
 use quorate_proto::v1::StopNode;
 
 pub async fn stop(context: &Context, order: &StopNode) -> Done {
-    let (cluster, node) = (context.cluster()?, context.node()?);
+    let cluster = context.cluster()?;
+    let node = context.node()?;
     context.say(format!("stopping this node: {}", order.reason));
     if node.load_balancer {
         load_balancer::stop(context).await?;

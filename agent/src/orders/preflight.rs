@@ -53,7 +53,8 @@ pub async fn probe_ports(action: &TryPorts) -> Outcome {
 
 /// The checks that also apply to a running node whose version or settings change.
 pub async fn check_update(context: &Context, install: &Install) -> Result<Vec<Finding>, Problem> {
-    let (paths, cluster) = (&context.paths, context.cluster()?);
+    let paths = &context.paths;
+    let cluster = context.cluster()?;
     let role = Role::of(cluster, context.node()?, &markers::load(paths)?);
     let action = Preflight {
         wanted_packages: install.packages.clone(),
@@ -137,7 +138,8 @@ async fn check_latency(context: &Context, role: Role, documents: &Documents) -> 
 
 pub fn report_findings(context: &Context, findings: &[Finding], ignored: &[String]) {
     for finding in findings {
-        let (name, problem) = (&finding.name, finding.problem.clone().unwrap_or_default());
+        let name = &finding.name;
+        let problem = finding.problem.clone().unwrap_or_default();
         context.say(match finding.severity() {
             Severity::Fatal => format!("fatal: {name}: {}", problem.what),
             Severity::Warning if !is_ignored(ignored, name) => {

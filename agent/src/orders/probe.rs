@@ -37,7 +37,8 @@ pub async fn run(context: &Context, order: &ProbeEndpoint) -> Done {
     let target = (endpoint.host.clone(), port);
     let addresses = resolve(&target).await?;
     let caller = ProbeClient::of(context, &target, order.names_pending).await?;
-    let (own, mut servers) = (&context.node()?.name, order.servers.clone());
+    let own = &context.node()?.name;
+    let mut servers = order.servers.clone();
     let mut attempts = dial_all(&caller, &addresses, &servers).await;
     // To the only member, a dead address looks like a hairpin. That is not enough to move clients there.
     let is_plausible =

@@ -14,7 +14,8 @@ use quorate_proto::v1::{ChangeDirectories, Code, Problem};
 use std::path::{Path, PathBuf};
 
 pub async fn change_directories(context: &Context, order: &ChangeDirectories) -> Done {
-    let (paths, order) = (context.paths.clone(), order.clone());
+    let paths = context.paths.clone();
+    let order = order.clone();
     on_thread(move |_| change(&paths, &order)).await?;
     Ok(Outcome::done())
 }

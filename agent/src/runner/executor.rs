@@ -58,9 +58,11 @@ impl Executor {
             deadline: began + timeout,
         };
         // On its own thread, a panic fails only the order, and a CPU-bound order does not delay heartbeats.
-        let (execute, runtime) = (self.execute.clone(), Handle::current());
+        let execute = self.execute.clone();
+        let runtime = Handle::current();
         let done = tokio::task::spawn_blocking(move || {
-            let (paths, order) = (context.paths.clone(), Arc::clone(&context.order));
+            let paths = context.paths.clone();
+            let order = Arc::clone(&context.order);
             if let Err(problem) = restored {
                 return Ok(Err(problem));
             }

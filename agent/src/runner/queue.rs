@@ -106,7 +106,8 @@ async fn run(runner: &Runner, launcher: &dyn Launcher, id: &str) {
                 order: entry.order,
                 unit,
             };
-            let (operation, kind) = (&job.order.operation, super::kind_of(&job.order));
+            let operation = &job.order.operation;
+            let kind = super::kind_of(&job.order);
             tracing::info!(order = %id, %operation, %kind, "order started");
             launcher.run(&job).await
         }

@@ -102,7 +102,8 @@ impl Node {
     async fn start(&self) -> Agent {
         let endpoints: Vec<&str> = self.endpoints.iter().map(String::as_str).collect();
         let identity = fake_coordinator::agent_identity(&self.ca, "n1", &endpoints);
-        let (paths, script) = (self.paths(), self.script.clone());
+        let paths = self.paths();
+        let script = self.script.clone();
         let execute: Execute = Arc::new(move |context| {
             let script = script.clone();
             Box::pin(async move { script.run(context).await })

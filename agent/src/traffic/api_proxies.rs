@@ -147,7 +147,8 @@ mod tests {
         let (sender, commands) = std::sync::mpsc::channel();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (mut stream, mut command) = (BufReader::new(stream), String::new());
+                let mut stream = BufReader::new(stream);
+                let mut command = String::new();
                 stream.read_line(&mut command).await.unwrap();
                 match command.starts_with("show stat") {
                     true => stream.write_all(TABLE).await.unwrap(),
@@ -155,7 +156,8 @@ mod tests {
                 }
             }
         });
-        let (mut done, once) = (BTreeSet::new(), ["shutdown sessions server api/a\n"]);
+        let mut done = BTreeSet::new();
+        let once = ["shutdown sessions server api/a\n"];
         for _ in 0..2 {
             round(&paths, instance, &mut done).await.unwrap();
         }

@@ -87,7 +87,8 @@ pub fn spare_pods<'a>(
             .any(|endpoint| endpoint.is_ready() && is_on(endpoint, answering))
     };
     let served = BTreeSet::from_iter(slices.iter().filter(has_survivor).map(route));
-    let (mut spare, mut needed) = (BTreeSet::new(), BTreeSet::new());
+    let mut spare = BTreeSet::new();
+    let mut needed = BTreeSet::new();
     for slice in slices {
         let there = slice
             .endpoints

@@ -174,9 +174,11 @@ async fn merge_all(
     paths: &Paths,
     patches: &[(String, Value)],
 ) -> Result<BTreeSet<String>, Problem> {
-    let (target, mut writers) = (target(paths)?, JoinSet::new());
+    let target = target(paths)?;
+    let mut writers = JoinSet::new();
     for share in patches.chunks(patches.len().div_ceil(CONNECTIONS).max(1)) {
-        let (mut api, mut share) = (Api::at(target.clone()), share.to_vec());
+        let mut api = Api::at(target.clone());
+        let mut share = share.to_vec();
         // The control planes do this at the same time. In different orders they share the work, and no patch always waits behind another.
         share.sort_by_cached_key(|_| rand::random::<u32>());
         writers.spawn(async move {

@@ -48,7 +48,8 @@ impl Reply {
 
 /// The first reply from any of the addresses. It counts attempts instead of time, so that a pause of this process is no silence.
 pub async fn knock(addresses: &[SocketAddr], attempts: u32) -> Reply {
-    let (mut pending, mut reply) = (JoinSet::new(), Reply::None);
+    let mut pending = JoinSet::new();
+    let mut reply = Reply::None;
     for _ in 0..attempts {
         for address in addresses {
             pending.spawn(TcpStream::connect(*address));
@@ -70,7 +71,8 @@ pub async fn knock(addresses: &[SocketAddr], attempts: u32) -> Reply {
 /// Runs forever, and reports a loss after 1.8 to 2.8 s. A machine that has never answered may be behind a firewall, and is not reported.
 pub async fn follow(host: IpAddr, report: impl Fn(Reach)) {
     let addresses = [KUBELET_PORT, SECOND_PORT].map(|port| SocketAddr::new(host, port));
-    let (mut was_heard, mut attempts) = (false, ATTEMPTS);
+    let mut was_heard = false;
+    let mut attempts = ATTEMPTS;
     loop {
         let next = Instant::now() + PAUSE;
         let mut reply = knock(&addresses[..1], 1).await;

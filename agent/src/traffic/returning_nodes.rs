@@ -58,7 +58,8 @@ async fn round(paths: &Paths, rows: &[Row], machines: &mut BTreeMap<IpAddr, Mach
                 (false, false) => "100%",
                 (true, false) | (false, true) => continue,
             };
-            let (frontend, node) = (&row.proxy, &row.server);
+            let frontend = &row.proxy;
+            let node = &row.server;
             let command = format!("set server {frontend}/{node} weight {weight}");
             match socket::send_command(paths, Balancer, &command).await {
                 Ok(_) => tracing::info!(frontend, node, weight, "set the weight of a node"),
@@ -138,7 +139,8 @@ mod tests {
 
     #[test]
     fn a_lost_machine_is_held_until_it_has_been_back_for_a_while() {
-        let (mut machine, start) = (Machine::default(), Instant::now());
+        let mut machine = Machine::default();
+        let start = Instant::now();
         for (second, reach, may_be_lost, is_held) in [
             (0, Reach::Silent, true, false),
             (99, Reach::Silent, true, false),

@@ -103,7 +103,8 @@ mod tests {
 
     #[test]
     fn a_sign_of_life_outweighs_the_votes_and_an_overdue_lease_replaces_them() {
-        let (start, mut signs) = (Instant::now(), Signs::default());
+        let start = Instant::now();
+        let mut signs = Signs::default();
         for (second, a_pod_answers, renewal, alone_and_agreed) in [
             (0, true, 1, [false, false]),
             (2, false, 1, [false, true]),

@@ -257,7 +257,8 @@ impl Watcher {
         if due.is_empty() {
             return Ok(());
         }
-        let (slices, mut probes) = (objects::slices(api, scope).await?, JoinSet::new());
+        let slices = objects::slices(api, scope).await?;
+        let mut probes = JoinSet::new();
         for node in due.keys() {
             let pods = endpoints::tcp_addresses(&slices, node).into_iter();
             let pods = Vec::from_iter(pods.map(|(_, address)| address).take(PODS_ASKED));

@@ -105,7 +105,8 @@ impl Attributes {
 
     /// The owner comes first, because changing it clears the setuid bit and the capabilities. No pod may be able to reach `subject`.
     pub fn apply(&self, subject: &Subject) -> Result<()> {
-        let (owner, group) = (Some(self.owner), Some(self.group));
+        let owner = Some(self.owner);
+        let group = Some(self.group);
         match subject {
             Subject::Open(file) => fchown(file, owner, group)?,
             Subject::Named(path, _) => lchown(path, owner, group)?,

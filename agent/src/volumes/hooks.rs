@@ -42,7 +42,8 @@ pub struct Hooks {
 impl Hooks {
     pub fn of(pod: &Metadata, first_container: &str) -> Hooks {
         let read = |prefix| Hook::read(pod, prefix, first_container);
-        let (pre, post) = (read(PRE).or_else(|| read(OLD_PRE)), read(POST));
+        let pre = read(PRE).or_else(|| read(OLD_PRE));
+        let post = read(POST);
         let mut words = pre.iter().chain(&post).flat_map(|hook| &hook.command);
         let are_skipped = words.any(|word| DISK_FREEZERS.iter().any(|it| word.contains(it)));
         Hooks {

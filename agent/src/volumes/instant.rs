@@ -93,7 +93,8 @@ impl Copy<'_> {
     fn converge(&mut self) -> Result<Duration> {
         let mut took = Duration::MAX;
         for _ in 0..MAX_PASSES {
-            let (before, began) = (took, Instant::now());
+            let before = took;
+            let began = Instant::now();
             self.pass(self.limit)?;
             took = began.elapsed();
             if took < FAST_ENOUGH || took.as_secs_f64() > before.as_secs_f64() * SPEEDUP {

@@ -82,7 +82,8 @@ impl Mirror {
             }
         }
         self.is_torn = true;
-        let (source, earlier) = (self.source.again()?, self.top.take());
+        let source = self.source.again()?;
+        let earlier = self.top.take();
         let is_first = earlier.is_none();
         let top = content::with_copier(&self.room, limit, is_first, |copier| {
             let mut pass = Pass {

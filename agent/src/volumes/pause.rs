@@ -195,7 +195,8 @@ fn has_exited(error: &std::io::Error) -> bool {
 pub(super) fn writable_inodes(maps: &str) -> impl Iterator<Item = u64> {
     maps.lines().filter_map(|line| {
         let mut fields = line.split_ascii_whitespace();
-        let (access, inode) = (fields.nth(1)?, fields.nth(2)?);
+        let access = fields.nth(1)?;
+        let inode = fields.nth(2)?;
         inode
             .parse()
             .ok()

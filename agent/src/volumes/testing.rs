@@ -85,7 +85,8 @@ pub fn populate(top: &Path) {
 
 /// Everything about a tree that a copy must keep, by path.
 pub fn describe(top: &Path) -> BTreeMap<PathBuf, String> {
-    let (mut unread, mut found) = (vec![top.to_owned()], BTreeMap::new());
+    let mut unread = vec![top.to_owned()];
+    let mut found = BTreeMap::new();
     while let Some(path) = unread.pop() {
         let meta = path.symlink_metadata().unwrap();
         let mut content = String::new();

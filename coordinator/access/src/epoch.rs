@@ -155,7 +155,8 @@ mod tests {
 
     impl TestEnv {
         async fn begin(&self) -> Epoch {
-            let (store, auth) = (Arc::clone(&self.store), Arc::clone(&self.auth));
+            let store = Arc::clone(&self.store);
+            let auth = Arc::clone(&self.auth);
             Epoch::begin(store, auth).await.unwrap()
         }
     }

@@ -210,7 +210,8 @@ impl Sessions {
     /// Forwards a result, or drops it if the node has exhausted its quota. The agent resends unacknowledged results, and secrets are
     /// requested again. Waiting for quota would block the node's heartbeats.
     pub async fn done(&self, session: &Session, done: Box<OrderDone>) {
-        let (node, bytes) = (session.node.clone(), done.encoded_len());
+        let node = session.node.clone();
+        let bytes = done.encoded_len();
         let sealed = Sealed(Zeroizing::new(done.sealed));
         let Some(result) = done.result.map(Box::new) else {
             return tracing::warn!(node = node.name, "ignored an empty order result");

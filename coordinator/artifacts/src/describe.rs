@@ -159,7 +159,8 @@ fn package(path: &Path, base: ArtifactRef) -> Result<ArtifactRef, Problem> {
     }
     let fields = control_fields(&String::from_utf8_lossy(&output.stdout));
     let get = |name: &str| fields.get(name).cloned().unwrap_or_default();
-    let (name, version) = (get("Package"), get("Version"));
+    let name = get("Package");
+    let version = get("Version");
     if name.is_empty() || version.is_empty() {
         return Err(fail(
             "its control file has no Package or Version field".to_owned(),

@@ -69,7 +69,8 @@ pub fn write(
 
 /// It reads only the headers of the entries.
 pub fn find(archive: &Path, digest: &str) -> Option<Blob> {
-    let (mut archive, name) = (tar::Archive::new(File::open(archive).ok()?), entry(digest));
+    let mut archive = tar::Archive::new(File::open(archive).ok()?);
+    let name = entry(digest);
     let (start, size) = {
         let mut entries = archive.entries_with_seek().ok()?.map_while(Result::ok);
         let found = entries.find(|entry| *entry.path_bytes() == *name.as_bytes())?;

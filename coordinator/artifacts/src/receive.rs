@@ -90,7 +90,8 @@ impl Artifacts {
         incoming: NamedTempFile,
     ) -> Result<(), Problem> {
         check(&header)?;
-        let (folder, target) = (self.folder.clone(), self.path(&header.digest)?);
+        let folder = self.folder.clone();
+        let target = self.path(&header.digest)?;
         tokio::task::spawn_blocking(move || {
             incoming.as_file().sync_all()?;
             incoming.persist(&target).map_err(|error| error.error)?;

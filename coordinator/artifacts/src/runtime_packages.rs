@@ -78,7 +78,8 @@ impl Runtime<'_> {
     }
 
     fn control(&self, package: &str, version: &str, depends: &str) -> Control {
-        let (version, architecture) = (format!("{version}{PINNED_REVISION}"), self.architecture);
+        let version = format!("{version}{PINNED_REVISION}");
+        let architecture = self.architecture;
         Control {
             file_name: format!("{package}_{version}_{architecture}.deb"),
             text: format!(
@@ -123,7 +124,8 @@ impl Tree {
     }
 
     fn add(&self, name: &str, create: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), Problem> {
-        let (root, file) = (self.0.path(), self.0.path().join(name));
+        let root = self.0.path();
+        let file = self.0.path().join(name);
         let add = || {
             fs::create_dir_all(file.with_file_name(""))?;
             let folders = file.ancestors().skip(1);

@@ -51,7 +51,8 @@ fn issuer_of<'a>(
     let Some((link, issuer)) = best else {
         return Ok(None);
     };
-    let (name, child) = (issuer.subject(), child.subject());
+    let name = issuer.subject();
+    let child = child.subject();
     if link == Link::OtherKey {
         return Err(Error::new(
             format!(

@@ -344,7 +344,8 @@ mod tests {
     fn each_command_is_in_one_group() {
         let help = Cli::command().render_help().to_string();
         for command in Cli::command().get_subcommands() {
-            let (name, is_shown) = (command.get_name(), !command.is_hide_set());
+            let name = command.get_name();
+            let is_shown = !command.is_hide_set();
             let lines = help.matches(&format!("\n  {name} ")).count();
             assert_eq!(lines, usize::from(is_shown), "{name}: {help}");
         }

@@ -33,7 +33,8 @@ pub fn path_fields(text: &str) -> Vec<PathField> {
     let kubernetes = &value["kubernetes"];
     for list in ["addons", "configFiles"] {
         for (at, entry) in items(&kubernetes[list]).enumerate() {
-            let (field, values) = (format!("kubernetes.{list}[{at}]"), &entry["valuesFiles"]);
+            let field = format!("kubernetes.{list}[{at}]");
+            let values = &entry["valuesFiles"];
             add(field.clone(), entry.get("path").unwrap_or(entry));
             for path in items(values).chain([values]) {
                 add(format!("{field}.valuesFiles"), path);

@@ -41,10 +41,8 @@ impl LocalArtifact {
 
     /// Returns the path of the copy, which is executable.
     pub fn copy_into(&self, folder: &Path) -> Result<PathBuf, Problem> {
-        let (path, mut content) = (
-            folder.join(self.artifact.name.replace('/', "_")),
-            self.open()?,
-        );
+        let path = folder.join(self.artifact.name.replace('/', "_"));
+        let mut content = self.open()?;
         let file = File::options()
             .write(true)
             .create_new(true)

@@ -28,7 +28,8 @@ pub fn password(path: &Path) -> Result<String, Problem> {
 
 /// The file as plain PEM, so that its password stays on this machine.
 pub fn pem(path: &Path, password_file: Option<&Path>) -> Result<String, Problem> {
-    let (file, password) = (read(path)?, password_file.map(password).transpose()?);
+    let file = read(path)?;
+    let password = password_file.map(password).transpose()?;
     quorate_spec::https::pem(&file, password.as_deref())
 }
 

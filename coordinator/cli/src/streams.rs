@@ -36,8 +36,10 @@ struct Stream {
 impl Streams {
     pub fn of_process(no_color: bool, quiet: bool, verbose: bool) -> Self {
         let variable = |name: &str| std::env::var(name).unwrap_or_default();
-        let (out, err) = (io::stdout(), io::stderr());
-        let (out_terminal, err_terminal) = (out.is_terminal(), err.is_terminal());
+        let out = io::stdout();
+        let err = io::stderr();
+        let out_terminal = out.is_terminal();
+        let err_terminal = err.is_terminal();
         let dumb = variable("TERM") == "dumb";
         let out_width = comfy_table::Table::new().width();
         let err_width = comfy_table::Table::new().use_stderr().width();

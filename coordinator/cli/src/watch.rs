@@ -171,7 +171,8 @@ impl<'a> Watcher<'a> {
 /// The commands that help to diagnose a failed operation.
 fn next_commands(operation: &OperationInfo) -> String {
     let node = operation.problem_nodes.first().map(String::as_str);
-    let (id, cluster) = (clean(&operation.id), clean(&operation.cluster));
+    let id = clean(&operation.id);
+    let cluster = clean(&operation.cluster);
     if operation.cluster == quorate_proto::coordinators::CLUSTER {
         return format!(
             "Steps and failed attempts: quorate operation show {id}\nCoordinators:              quorate coordinator list"

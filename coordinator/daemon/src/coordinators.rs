@@ -84,11 +84,9 @@ impl State {
     }
 
     fn lead(&self, leading: Leading) {
-        let (ended, current, deposed) = (
-            leading.1.ended.clone(),
-            Arc::clone(&self.leading),
-            self.deposed.clone(),
-        );
+        let ended = leading.1.ended.clone();
+        let current = Arc::clone(&self.leading);
+        let deposed = self.deposed.clone();
         *lock(&self.leading) = Some(leading);
         tokio::spawn(async move {
             ended.cancelled().await;
@@ -106,7 +104,8 @@ impl State {
 impl Coordinators {
     /// The addresses at which agents and users reach a coordinator: the first of each one, the leader's first, and then the rest.
     pub fn addresses(&self) -> Result<Vec<Address>, Problem> {
-        let (own, record) = (self.config.addresses()?, Record::load(&self.store)?);
+        let own = self.config.addresses()?;
+        let record = Record::load(&self.store)?;
         let mut all = vec![&own];
         all.extend(record.members.iter().map(|member| &member.addresses));
         let firsts = all.iter().filter_map(|addresses| addresses.first());
@@ -210,7 +209,8 @@ impl Coordinators {
 
 /// The node that was enrolled from this machine, if there is exactly one.
 fn enrolled_node(store: &Store) -> Option<String> {
-    let (id, mut nodes) = (machine::id(), store.all::<NodeRecord>(Kind::Node).ok()?);
+    let id = machine::id();
+    let mut nodes = store.all::<NodeRecord>(Kind::Node).ok()?;
     nodes.retain(|it| it.revoked_unix.is_none() && !id.is_empty() && it.machine_id == id);
     nodes.pop().filter(|_| nodes.is_empty()).map(|it| it.name)
 }

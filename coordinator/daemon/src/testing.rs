@@ -51,7 +51,8 @@ impl TestEnv {
     pub async fn with_ca_age(age: Duration) -> Self {
         quorate_setup::init::keep_owner();
         let folder = tempfile::tempdir().unwrap();
-        let (state, etc) = (folder.path().join("state"), folder.path().join("etc"));
+        let state = folder.path().join("state");
+        let etc = folder.path().join("etc");
         if !age.is_zero() {
             let created = quorate_system::clock::now() - age;
             quorate_access::auth::Files::new(&state)
@@ -98,7 +99,8 @@ impl TestEnv {
     /// Restores a backup as if on another machine.
     pub async fn restored(backup: &Path) -> (Self, RestoreReport) {
         let folder = tempfile::tempdir().unwrap();
-        let (state, etc) = (folder.path().join("state"), folder.path().join("etc"));
+        let state = folder.path().join("state");
+        let etc = folder.path().join("etc");
         let advertise = ["localhost:7443", "127.0.0.1:7443"].map(str::to_owned);
         let restored = restore(RestoreOptions {
             backup: quorate_setup::backup::check(backup).unwrap(),

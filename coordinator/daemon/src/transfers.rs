@@ -60,7 +60,8 @@ impl Transfers {
             )
             .next("try again when they are done"));
         }
-        let (id, node) = (ulid::Ulid::new().to_string(), node.to_owned());
+        let id = ulid::Ulid::new().to_string();
+        let node = node.to_owned();
         waiting.insert(id.clone(), Waiting { node, to, from });
         Ok(Transfer {
             id,

@@ -41,7 +41,8 @@ pub async fn run(parts: Components) {
             records.any(|it| it.id == *id && it.spec.backups.as_ref() == Some(&schedule.settings))
         });
         for target in targets {
-            let (record, now_ms) = (Arc::clone(&target.record), clock::unix_ms().unsigned_abs());
+            let record = Arc::clone(&target.record);
+            let now_ms = clock::unix_ms().unsigned_abs();
             let Some(settings) = &record.spec.backups else {
                 continue;
             };
@@ -75,7 +76,8 @@ async fn carry_out(
     schedule: &mut Schedule,
     due: Due,
 ) -> Result<(), Problem> {
-    let (settings, cluster) = (schedule.settings.clone(), target.record.name.clone());
+    let settings = schedule.settings.clone();
+    let cluster = target.record.name.clone();
     let entries = match due {
         Due::List => {
             blocking(move || {
@@ -131,7 +133,8 @@ struct Upload {
 
 impl Upload {
     async fn run(self, target: &Target, snapshot: SnapshotInfo) -> Result<Entry, Problem> {
-        let (parts, record) = (&self.parts, &target.record);
+        let parts = &self.parts;
+        let record = &target.record;
         let of_cluster = parts.engine.backup_settings(target).await?;
         let mut contents = Contents {
             coordinator: Vec::new(),
@@ -140,7 +143,8 @@ impl Upload {
             keys: of_cluster.keys.files,
             flag_files: of_cluster.keys.flag_files,
         };
-        let (copy, artifacts) = (parts.store.copy(), parts.artifacts.list()?);
+        let copy = parts.store.copy();
+        let artifacts = parts.artifacts.list()?;
         let mut entry = Entry {
             format: FORMAT_VERSION,
             cluster: record.name.clone(),

@@ -79,10 +79,8 @@ impl VolumeUploads {
             return Ok(());
         };
         let mut clusters = self.clusters.lock().await;
-        let (known, now) = (
-            self.known(&mut clusters, record, settings),
-            self.engine.shared.now(),
-        );
+        let known = self.known(&mut clusters, record, settings);
+        let now = self.engine.shared.now();
         if known.catalog.is_none() && now.0.abs_diff(known.read_at.0) > REREAD_AFTER_MS {
             self.read_catalog(record, known).await?;
         }
@@ -167,11 +165,9 @@ impl VolumeUploads {
     }
 
     async fn read_catalog(&self, record: &ClusterRecord, known: &mut Known) -> Result<(), Problem> {
-        let (location, name, id) = (
-            known.settings.location.clone(),
-            record.name.clone(),
-            record.id.clone(),
-        );
+        let location = known.settings.location.clone();
+        let name = record.name.clone();
+        let id = record.id.clone();
         known.read_at = self.engine.shared.now();
         let catalog =
             blocking(move || Catalog::read(&Storage::open(&location)?, &name, Some(&id))).await?;
@@ -322,10 +318,8 @@ impl Known {
         group: &Group,
         now: Time,
     ) -> impl Iterator<Item = History> {
-        let (recipients, addons) = (
-            digest(&self.settings.recipients),
-            digest(&record.spec.manifests),
-        );
+        let recipients = digest(&self.settings.recipients);
+        let addons = digest(&record.spec.manifests);
         let newest = self.catalog.as_ref().map(|catalog| catalog.newest(now.0));
         group.claims.iter().filter_map(move |claim| {
             let entry = newest

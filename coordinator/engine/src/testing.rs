@@ -231,7 +231,8 @@ impl State {
         let Some(node) = model.nodes.get(name).filter(|it| is_heard(it)) else {
             return;
         };
-        let (mut report, now) = (model.report(name, &node.pace), model.now_ms);
+        let mut report = model.report(name, &node.pace);
+        let now = model.now_ms;
         report.isolation = node.isolation.clone().filter(|it| it.fence_ms > 0);
         report.host = report.host.map(|host| HostFacts {
             boot_id: host.boot_id,

@@ -64,7 +64,8 @@ impl Deployment {
     /// Replaces the installer's attachments, and returns the charts as add-ons. No value is in their text, so no export shows one.
     pub fn attach(&self, attachments: &mut Attachments) -> Result<Vec<Addon>, Problem> {
         attachments.retain(|path, _| !path.starts_with(INSTALLER));
-        let (mut rest, mut addons) = (self.clone(), Vec::new());
+        let mut rest = self.clone();
+        let mut addons = Vec::new();
         for (path, content) in &mut rest.release.attachments {
             attachments.insert(path.clone(), std::mem::take(content));
         }
@@ -86,10 +87,8 @@ impl Deployment {
                 attachments.insert(path(&chart.name, file), content);
                 path(&chart.name, file)
             };
-            let (packed, documents) = (
-                chart.chart.get_or_insert_default(),
-                documents.into_iter().enumerate(),
-            );
+            let packed = chart.chart.get_or_insert_default();
+            let documents = documents.into_iter().enumerate();
             addons.push(Addon {
                 name: Some(chart.name.clone()),
                 chart: Some(add("chart.tgz", std::mem::take(&mut packed.archive))),
@@ -146,13 +145,12 @@ impl Deployment {
     }
 
     pub fn patched(&self, chart: &ApplicationChart, patch: &Value) -> Result<Self, Problem> {
-        let (mut patched, mut values) = (self.clone(), self.settings_of(&chart.name));
+        let mut patched = self.clone();
+        let mut values = self.settings_of(&chart.name);
         self.form(chart)?.0.patch(&mut values, patch);
         if values != self.settings_of(&chart.name) {
-            let (all, stored) = (
-                leaves(&values, ""),
-                patched.settings.entry(chart.name.clone()).or_default(),
-            );
+            let all = leaves(&values, "");
+            let stored = patched.settings.entry(chart.name.clone()).or_default();
             stored.secrets.retain(|path| {
                 !all.get(path)
                     .is_some_and(|value| value.is_null() || value == "")

@@ -125,7 +125,8 @@ impl Form {
     }
 
     fn field(&self, above: &[Level<'_>], level: &Level<'_>) -> Field {
-        let (shape, parents) = (&level.shape, above.iter().skip(1));
+        let shape = &level.shape;
+        let parents = above.iter().skip(1);
         let title = |level: &Level<'_>| {
             level
                 .shape

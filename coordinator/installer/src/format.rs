@@ -51,7 +51,8 @@ fn launcher(release: &ApplicationRelease, head_bytes: u64) -> String {
             .iter()
             .position(|one| one.package == PACKAGE && one.architecture == architecture)?;
         let digest = hex::encode(hex::decode(all[at].digest.strip_prefix("sha256:")?).ok()?);
-        let (start, length) = (offset(at) + 1, all[at].size);
+        let start = offset(at) + 1;
+        let length = all[at].size;
         Some(format!(
             "{architecture}) start={start} length={length} digest={digest} ;;\n"
         ))
@@ -73,7 +74,8 @@ pub fn open(path: &Path) -> Result<Installer, Problem> {
 /// Reads the stream once, and keeps only its head in memory. Anyone can sign a file, so the caller must compare the `vendor_key`.
 pub fn verify(mut file: impl Read) -> Result<Installer, Problem> {
     let (release, mut offset) = read_head(&mut file)?;
-    let (mut offsets, mut buffer) = (Vec::new(), vec![0; BLOCK_BYTES as usize]);
+    let mut offsets = Vec::new();
+    let mut buffer = vec![0; BLOCK_BYTES as usize];
     for artifact in &release.artifacts {
         let mut hash = Context::new(&SHA256);
         for done in (0..artifact.size).step_by(buffer.len()) {
@@ -98,7 +100,8 @@ pub fn verify(mut file: impl Read) -> Result<Installer, Problem> {
 
 /// Also returns the head's length.
 fn read_head(file: &mut impl Read) -> Result<(ApplicationRelease, u64), Problem> {
-    let (mut head, mut length) = (Vec::new(), [0; 4]);
+    let mut head = Vec::new();
+    let mut length = [0; 4];
     file.by_ref()
         .take(LAUNCHER_BYTES as u64)
         .read_to_end(&mut head)

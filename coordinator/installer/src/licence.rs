@@ -73,7 +73,8 @@ mod tests {
 
     #[test]
     fn a_licence_holds_only_unaltered_for_its_vendor_and_application() {
-        let (text, vendor) = (licence(1, "notes", 60), key(1).public());
+        let text = licence(1, "notes", 60);
+        let vendor = key(1).public();
         let mailed = format!("\u{feff}Hello,\n{}Regards", text.replace('\n', " \r\n  "));
         assert_eq!(verify(&mailed, &vendor, "notes").unwrap().expires_unix, 60);
         for (text, cause) in [

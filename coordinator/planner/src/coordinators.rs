@@ -20,7 +20,8 @@ fn active(facts: &CoordinatorFacts) -> &dyn CoordinatorOperation {
 
 /// A change of the members goes before any other operation, because a machine may be revoked at any time.
 pub fn next(facts: &CoordinatorFacts) -> CoordinatorDecision {
-    let (change, requested) = (change::Change.next(facts), active(facts).next(facts));
+    let change = change::Change.next(facts);
+    let requested = active(facts).next(facts);
     let mut decision = if change.is_done || requested.is_done {
         requested
     } else {

@@ -33,7 +33,8 @@ fn max_stages(desired: &DesiredState) -> usize {
 
 /// The stages until the cluster is settled, or until no more progress is possible.
 pub fn unroll(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Stage> {
-    let (mut facts, mut desired) = (facts.clone(), desired.clone());
+    let mut facts = facts.clone();
+    let mut desired = desired.clone();
     let mut now = now;
     let mut stages = Vec::new();
     assume_unreachable(&mut facts);
@@ -149,7 +150,8 @@ fn complete_removal(facts: &mut Facts, desired: &mut DesiredState) {
 
 /// The stages of a rotation, until it completes or has to wait for an unreachable node. Load balancers are assumed to keep up.
 pub fn unroll_endpoint_rotation(facts: &Facts, desired: &DesiredState, now: Time) -> Vec<Stage> {
-    let (mut facts, mut desired) = (facts.clone(), desired.clone());
+    let mut facts = facts.clone();
+    let mut desired = desired.clone();
     let mut stages = Vec::new();
     for node in facts.nodes.values_mut() {
         if let Observed::Known(balancer) = &mut node.balancer {

@@ -164,7 +164,8 @@ fn next_stage(
     node: &DesiredNode,
     out_of_balancers: &mut BTreeSet<NodeName>,
 ) -> Option<Decision> {
-    let (outage, is_broken) = (rollout.outage(cx, node), rollout.is_broken(cx, node));
+    let outage = rollout.outage(cx, node);
+    let is_broken = rollout.is_broken(cx, node);
     let blockers = outage.map(|it| outage::blockers(cx, node, it, is_broken));
     if let Some(blockers) = blockers.filter(|it| !it.is_empty()) {
         return Some(hold(rollout, cx, node, blockers));

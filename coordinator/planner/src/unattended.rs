@@ -223,7 +223,8 @@ impl<'a> Case<'a> {
         admit: impl Fn(&DesiredNode) -> Result<(), Hold>,
     ) -> Result<(), Hold> {
         unless(self.is_busy(agenda).then_some(Hold::Busy))?;
-        let (mut nodes, mut first_hold) = (BTreeSet::new(), None);
+        let mut nodes = BTreeSet::new();
+        let mut first_hold = None;
         for node in self.nodes() {
             match admit(node) {
                 Ok(()) => nodes.extend([node.name.clone()]),
@@ -367,7 +368,8 @@ impl<'a> Case<'a> {
 
     /// A repair that had to wait would hold up the operator's own work.
     fn may_cure(self, node: &DesiredNode) -> Result<(), Hold> {
-        let (cx, name) = (self.cx, &node.name);
+        let cx = self.cx;
+        let name = &node.name;
         if let Some((last, earlier)) = self
             .due
             .nodes

@@ -204,7 +204,8 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     async fn init(folder: &Path, address: &str) -> Result<InitReport, Problem> {
-        let (state, config) = (folder.join("state"), folder.join("etc"));
+        let state = folder.join("state");
+        let config = folder.join("etc");
         initialize(&state, &config, &[address.to_owned()]).await
     }
 

@@ -56,7 +56,8 @@ mod tests {
     #[tokio::test]
     async fn the_configuration_and_the_context_get_the_new_address() {
         let folder = tempfile::tempdir().unwrap();
-        let (state, etc) = (folder.path().join("state"), folder.path().join("etc"));
+        let state = folder.path().join("state");
+        let etc = folder.path().join("etc");
         let lost = ["203.0.113.7:7443".to_owned()];
         let report = initialize(&state, &etc, &lost).await.unwrap();
         let found = LostAddress::find(&etc).unwrap();

@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn a_load_balancer_with_pods_cannot_have_flannels_port() {
-        let (flannel, both) = ("/opt/bin/flanneld", "worker, load-balancer");
+        let flannel = "/opt/bin/flanneld";
+        let both = "worker, load-balancer";
         let frontend = "frontends: [{name: web, port: 8081, backendPort: 30080, to: workers}]";
         for (setting, field) in [("statsPort: 8081", "statsPort"), (frontend, "frontends")] {
             let found = problems(flannel, both, setting);

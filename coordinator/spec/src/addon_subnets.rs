@@ -92,7 +92,8 @@ fn networks(manifest: &Manifest) -> Vec<Network> {
 }
 
 fn of_object(object: &Value) -> Network {
-    let (data, spec) = (&object["data"], &object["spec"]);
+    let data = &object["data"];
+    let spec = &object["spec"];
     let flannel = data["net-conf.json"].as_str().unwrap_or_default();
     let flannel: Value = serde_json::from_str(flannel).unwrap_or_default();
     let calico = items(&spec["calicoNetwork"]["ipPools"])

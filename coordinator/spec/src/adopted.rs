@@ -145,7 +145,8 @@ fn certificate_names(cluster: &mut Value, served: &[String], implied: &[String])
         ["kubernetes", "kubernetes.default"].contains(name)
             || name.starts_with("kubernetes.default.svc")
     };
-    let (mut names, mut wildcards) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut wildcards = Vec::new();
     for name in listed
         .chain(served.iter().map(String::as_str))
         .filter(|it| !is_service(it))

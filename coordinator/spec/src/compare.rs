@@ -74,7 +74,8 @@ fn of_node(old: &Spec, new: &Spec, node: &SpecNode) -> Vec<Problem> {
 /// A warning for each existing node that gets another provider ID. After a replacement or a restore, an old file has the wrong one.
 pub fn new_provider_ids(old: &Spec, new: &Spec) -> Vec<String> {
     let warning = |node: &SpecNode| {
-        let (name, id) = (&node.config.name, &node.config.provider_id);
+        let name = &node.config.name;
+        let id = &node.config.provider_id;
         (!id.is_empty() && old.node(name)?.config.provider_id != *id).then(|| {
             format!("{name} gets the providerID {id}, and a Node's ID can never change; if the node was replaced or restored, check that this is the new machine's")
         })
@@ -154,7 +155,8 @@ fn distribution(cluster: &ClusterConfig) -> &'static str {
 /// `apply` would change the SANs only on nodes that join later, so the change needs its own command.
 fn names(old: &ClusterConfig, new: &ClusterConfig) -> Option<Problem> {
     let set = |it: &ClusterConfig| it.extra_names.iter().cloned().collect::<BTreeSet<_>>();
-    let (before, after) = (set(old), set(new));
+    let before = set(old);
+    let after = set(new);
     let words = |verb: &str, names: &BTreeSet<String>, without: &BTreeSet<String>| {
         let names = names.difference(without);
         names

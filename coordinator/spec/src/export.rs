@@ -164,7 +164,8 @@ fn edit(text: &str, parsed: &ClusterFile, spec: &Spec) -> String {
 
 /// The lines of a top-level field, without the comments and empty lines that follow it.
 fn block(text: &str, key: &str) -> Option<Range<usize>> {
-    let (mut found, mut at) = (None::<Range<usize>>, 0);
+    let mut found = None::<Range<usize>>;
+    let mut at = 0;
     for line in text.split_inclusive('\n') {
         let end = at + line.len();
         let continues =
@@ -187,7 +188,8 @@ fn edit_nodes(block: &str, parsed: &ClusterFile, spec: &Spec) -> String {
     let (head, rest) = block.split_at(block.find('\n').map_or(0, |at| at + 1));
     let first = rest.lines().find(|it| !is_blank(it)).unwrap_or_default();
     let indent = &first[..first.len() - first.trim_start().len()];
-    let (mut items, mut comments) = (Vec::<String>::new(), String::new());
+    let mut items = Vec::<String>::new();
+    let mut comments = String::new();
     for line in rest.split_inclusive('\n') {
         comments.push_str(line);
         if line

@@ -68,7 +68,9 @@ pub fn convert(inputs: Vec<Input>) -> Result<Imported, Problem> {
             .next("name KubeKey's files, a kubeadm configuration, a kURL Installer or a kubespray inventory")
     })?;
     documents.sort_by_key(|it| it.0["kind"] == "Config");
-    let (mut draft, mut left_out, mut kinds) = (Draft::default(), Vec::new(), BTreeSet::new());
+    let mut draft = Draft::default();
+    let mut left_out = Vec::new();
+    let mut kinds = BTreeSet::new();
     for (document, mentions) in documents {
         let kind = document["kind"].as_str().unwrap_or("unknown");
         // Only a kubeadm configuration has several documents of one kind.

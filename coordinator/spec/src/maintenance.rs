@@ -105,7 +105,8 @@ fn parse(text: &str, time_zone: Option<String>) -> Option<Window> {
                 .position(|it| name.len() >= 3 && it.starts_with(name))
         };
         let (first, last) = range.split_once('-').unwrap_or((range, range));
-        let (first, last) = (day(first)?, day(last)?);
+        let first = day(first)?;
+        let last = day(last)?;
         (0..=(last + 7 - first) % 7).for_each(|it| days[(first + it) % 7] = true);
     }
     let time = |text: &str| {

@@ -88,8 +88,11 @@ pub fn leftovers(
     file: &ClusterFile,
     texts: &BTreeMap<String, String>,
 ) -> Vec<String> {
-    let (before, now, mut warnings) = (addresses(lost), addresses(file), Vec::new());
-    let (old_ids, new_ids) = (provider_ids(lost), provider_ids(file));
+    let before = addresses(lost);
+    let now = addresses(file);
+    let mut warnings = Vec::new();
+    let old_ids = provider_ids(lost);
+    let new_ids = provider_ids(file);
     if !old_ids.is_empty() && new_ids.is_empty() {
         warnings.push("the nodes get no providerID, because the backup's name the earlier machines; if the cloud's controller cannot find a machine by its name, pass a file with the new ones with -f".to_owned());
     }

@@ -96,8 +96,10 @@ pub fn diff(old: &Spec, new: &Spec) -> Vec<String> {
         );
         all
     };
-    let (before, after) = (digests(old), digests(new));
-    let (old_values, new_values) = (values(old), values(new));
+    let before = digests(old);
+    let after = digests(new);
+    let old_values = values(old);
+    let new_values = values(new);
     let line = |name: &str| match (old_values.get(name), new_values.get(name)) {
         (None, None) if !before.contains_key(name) => format!("{name}: added"),
         (None, None) if !after.contains_key(name) => format!("{name}: removed"),

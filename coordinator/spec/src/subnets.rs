@@ -75,7 +75,8 @@ impl Subnets {
 
     /// Returns the field whose address family conflicts with the others, and a message.
     pub fn mismatch(&self, control_planes: &[IpAddr]) -> Option<(&'static str, String)> {
-        let (pods, services) = (families(&self.pods)?, families(&self.services)?);
+        let pods = families(&self.pods)?;
+        let services = families(&self.services)?;
         let first = *services.first()?;
         let other = control_planes.iter().find(|it| Family::of(**it) != first);
         if let Some(address) = other {
@@ -199,7 +200,8 @@ mod tests {
 
     #[test]
     fn rejects_sizes_that_kubeadm_rejects() {
-        let (services, pods) = ("kubernetes.serviceSubnet", "kubernetes.podSubnet");
+        let services = "kubernetes.serviceSubnet";
+        let pods = "kubernetes.podSubnet";
         let own =
             "controllerManager: {extraArgs: [{name: node-cidr-mask-size-ipv6, value: '120'}]}";
         for (subnets, document, field) in [
@@ -229,7 +231,8 @@ mod tests {
     #[test]
     fn rejects_mismatched_address_families() {
         const BOTH: &str = "10.244.0.0/16,fd00:1::/64";
-        let (services, pods) = ("kubernetes.serviceSubnet", "kubernetes.podSubnet");
+        let services = "kubernetes.serviceSubnet";
+        let pods = "kubernetes.podSubnet";
         for (nodes, subnets, field) in [
             (&["fd77::1"][..], ("", "10.96.0.0/12"), Some(services)),
             (&["10.0.0.1"], ("", "fd00:2::/112"), Some(services)),

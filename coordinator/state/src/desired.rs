@@ -99,7 +99,8 @@ struct SharedInputs {
 }
 
 fn desired_node(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInputs) -> DesiredNode {
-    let (spec, config) = (&record.spec, &node.config);
+    let spec = &record.spec;
+    let config = &node.config;
     // An implied load balancer gets its package by itself, so that a running node becomes one without an installation.
     let balancer = spec.has_balancer_role(config);
     let listens = balancer.then_some((spec.stats_port, &spec.frontends));
@@ -108,7 +109,8 @@ fn desired_node(record: &ClusterRecord, node: &SpecNode, inputs: &mut SharedInpu
         .installs
         .entry((roles, config.etcd))
         .or_insert_with(|| {
-            let (distribution, version) = (&spec.cluster.distribution, &spec.cluster.version);
+            let distribution = &spec.cluster.distribution;
+            let version = &spec.cluster.version;
             let packages = role_packages(spec, node);
             let inputs = (
                 distribution,
@@ -181,7 +183,8 @@ pub fn is_outdated(record: &ClusterRecord, node: &NodeName, marker: &str) -> boo
 
 /// The digest of a Kubernetes node's labels, taints, zone and provider ID. `None` if it has none.
 fn configure_digest(record: &ClusterRecord, node: &SpecNode) -> Option<Digest> {
-    let (spec, config) = (&record.spec, &node.config);
+    let spec = &record.spec;
+    let config = &node.config;
     let any = !config.labels.is_empty() || !config.taints.is_empty() || !config.zone.is_empty();
     let wanted = (&config.labels, &config.taints, &config.zone);
     let has_id = !config.provider_id.is_empty();

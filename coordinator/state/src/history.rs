@@ -98,8 +98,10 @@ impl StepEntry {
     }
 
     fn running(pending: &OrderRecord) -> Self {
-        let (order, step) = (&pending.order, Work::Cluster(pending.step));
-        let (action, sent) = (order.action.as_ref(), Time(pending.sent_ms));
+        let order = &pending.order;
+        let step = Work::Cluster(pending.step);
+        let action = order.action.as_ref();
+        let sent = Time(pending.sent_ms);
         StepEntry {
             order: order.id.clone(),
             kind: action.map_or("", |action| action.kind()).to_owned(),

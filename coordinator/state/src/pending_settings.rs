@@ -40,7 +40,8 @@ pub fn after_apply(old: &ClusterRecord, new: &Spec, images: &str, facts: &Facts)
     let joined = nodes.filter(|node| may_have_joined(facts, node));
     let joined: Vec<&str> = joined.map(|node| node.name.as_str()).collect();
     let documents = |spec: &Spec| settings::of_documents(&spec.cluster.kubeadm_documents);
-    let (old_documents, new_documents) = (documents(&old.spec), documents(new));
+    let old_documents = documents(&old.spec);
+    let new_documents = documents(new);
     let known = facts.node(&NodeName(bootstrap_node.clone()));
     let bootstrapping = known.is_marked(|it| {
         !it.finished && !it.prepared && (!old.formation.is_formed() || it.bootstrapped)
@@ -176,7 +177,8 @@ enum Remedy {
 
 /// The settings of the record's file that the cluster lacks, one entry for each set of nodes.
 pub fn of(record: &ClusterRecord, facts: &Facts, components: &[CheckLine]) -> Vec<PendingSettings> {
-    let (spec, in_effect) = (&record.spec, &record.in_effect);
+    let spec = &record.spec;
+    let in_effect = &record.in_effect;
     let documents = settings::of_documents(&spec.cluster.kubeadm_documents);
     let too_old = |node: &NodeConfig| {
         let known = facts.node(&NodeName(node.name.clone()));

@@ -58,7 +58,8 @@ pub fn each_lacking<'a>(
 }
 
 pub fn desired(record: &ClusterRecord) -> DesiredUpdate {
-    let (spec, stored) = (&record.spec, &record.update);
+    let spec = &record.spec;
+    let stored = &record.update;
     let names = |names: &BTreeSet<String>| -> BTreeSet<NodeName> {
         let known = names.iter().filter(|it| spec.node(it).is_some());
         known.cloned().map(NodeName).collect()
@@ -185,7 +186,8 @@ pub fn is_change(record: &ClusterRecord, step: &Step) -> bool {
 
 /// Records what the step may leave behind. This is stored with its order, because the order may never have a result.
 pub fn before_step(record: &mut ClusterRecord, step: &Step) {
-    let (update, node) = (&mut record.update, step.subject().0.clone());
+    let update = &mut record.update;
+    let node = step.subject().0.clone();
     update.run.begun = true;
     #[expect(
         clippy::wildcard_enum_match_arm,
@@ -271,7 +273,8 @@ pub fn after_rollback(record: &mut ClusterRecord, failed: &OrderRecord) {
 
 /// Records that the node has the file's settings of this reach.
 fn catch_up(record: &mut ClusterRecord, name: &str, reached: Reach) {
-    let (spec, it) = (&record.spec, &mut record.in_effect);
+    let spec = &record.spec;
+    let it = &mut record.in_effect;
     let Some(node) = spec.node(name) else {
         return;
     };

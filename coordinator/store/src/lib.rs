@@ -140,7 +140,8 @@ impl Store {
         let (queue, jobs) = mpsc::channel(QUEUE);
         let backend: writer::Slot = Arc::new(Mutex::new(Box::new(backend)));
         let writer = std::thread::spawn({
-            let (shared, backend) = (Arc::clone(&shared), Arc::clone(&backend));
+            let shared = Arc::clone(&shared);
+            let backend = Arc::clone(&backend);
             move || writer::run(&backend, &shared, jobs)
         });
         Store {

@@ -98,7 +98,8 @@ fn attempt(paths: &Paths) -> Result<Attempt, StoreError> {
         Err(other) => return Err(other),
     };
     let replay = wal::after(&exports, records.revision)?;
-    let (reached, committed) = (replay.reached, replay.committed.max(disk.target()));
+    let reached = replay.reached;
+    let committed = replay.committed.max(disk.target());
     let is_consistent = reached >= disk.target();
     let caught_up = match exported.filter(|at| records.revision < *at) {
         Some(exported) => Err(behind(records.revision, exported)),
@@ -124,7 +125,8 @@ pub(super) fn compacted(paths: &Paths, disk: Disk, records: &Records) -> Result<
         return Ok(disk);
     }
     disk.close()?;
-    let (new, old) = (paths.import(), paths.database());
+    let new = paths.import();
+    let old = paths.database();
     let exchanged = Disk::create(&new, records).and_then(|()| {
         wait_for_release(&old)?;
         wait_for_release(&new)?;
@@ -139,7 +141,8 @@ pub(super) fn compacted(paths: &Paths, disk: Disk, records: &Records) -> Result<
 }
 
 pub(super) fn behind(found: Revision, committed: Revision) -> StoreError {
-    let (found, committed) = (found.0, committed.0);
+    let found = found.0;
+    let committed = committed.0;
     StoreError::Corrupt(format!(
         "the database ends at revision {found}, but {committed} was committed"
     ))

@@ -145,7 +145,8 @@ async fn load(client: &Client, wrapping: &Cipher) -> Result<Contents, StoreError
             .or_default()
             .extend(value);
     }
-    let (mut records, mut garbage) = (Records::default(), Vec::new());
+    let mut records = Records::default();
+    let mut garbage = Vec::new();
     for (key, versions) in found {
         let current = versions
             .range(..=committed)
@@ -242,7 +243,8 @@ impl Replicated {
     pub async fn replace_key(&mut self, wrapping: &Cipher) -> Result<(), StoreError> {
         let client = self.leadership.client.clone();
         let all = client.list(STORE).await?;
-        let (old, new) = (Keys::find(&client, &all, wrapping)?, Keys::generate()?);
+        let old = Keys::find(&client, &all, wrapping)?;
+        let new = Keys::generate()?;
         let both = Keys([&new.0[..], &old.0[..]].concat().into());
         let mut operations = vec![
             both.put(client.key(KEY), wrapping)?,
@@ -296,7 +298,8 @@ impl Replicated {
         operations: Vec<RequestOp>,
         revision: Revision,
     ) -> Result<(), StoreError> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         for operation in operations {
             if batch.len() == MAX_OPERATIONS
                 || bytes + operation.encoded_len() > MAX_TRANSACTION_BYTES
@@ -315,7 +318,8 @@ impl Replicated {
         mut success: Vec<RequestOp>,
         head: Revision,
     ) -> Result<(), StoreError> {
-        let (leadership, client) = (&self.leadership, &self.leadership.client);
+        let leadership = &self.leadership;
+        let client = &self.leadership.client;
         let in_order = Compare {
             target: CompareTarget::Version.into(),
             key: client.key(HEAD),
@@ -347,7 +351,8 @@ impl Backend for Replicated {
         writes: &Writes,
         revision: Revision,
     ) -> Result<(), StoreError> {
-        let (mut operations, mut garbage) = (Vec::new(), Vec::new());
+        let mut operations = Vec::new();
+        let mut garbage = Vec::new();
         for (key, record) in writes {
             operations.extend(self.version(key, record.as_deref(), revision)?);
             // One range takes a deletion's marker together with what it hides.
@@ -358,7 +363,8 @@ impl Backend for Replicated {
             );
         }
         let operations = [std::mem::replace(&mut self.garbage, garbage), operations].concat();
-        let (runtime, ended) = (self.runtime.clone(), self.leadership.ended.clone());
+        let runtime = self.runtime.clone();
+        let ended = self.leadership.ended.clone();
         let written =
             runtime.block_on(ended.run_until_cancelled(self.commit(operations, revision)));
         // Only a new leader can find out what a failed write has left.

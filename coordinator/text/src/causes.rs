@@ -43,7 +43,8 @@ pub fn ranked(lines: &[CheckLine]) -> (Vec<Cause>, bool) {
     // A repair needs its button.
     failing.retain(|(line, finding)| line.caused_by.is_empty() || finding.cure().is_some());
     failing.sort_by_key(|(line, _)| line.holds());
-    let (mut groups, mut more) = (Vec::<(&Finding, Vec<&str>)>::new(), false);
+    let mut groups = Vec::<(&Finding, Vec<&str>)>::new();
+    let mut more = false;
     for (line, finding) in failing {
         let same = |other: &Finding| {
             other.problem.as_ref().map(|it| &it.what) == finding.problem.as_ref().map(|it| &it.what)

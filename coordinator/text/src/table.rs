@@ -207,7 +207,8 @@ fn path_width(visible: &[&Column], style: &Style) -> Option<usize> {
 }
 
 fn arrange(table: &mut comfy_table::Table, visible: &[&Column], style: &Style) {
-    let (widths, mut fixed) = (table.column_max_content_widths(), 0_u16);
+    let widths = table.column_max_content_widths();
+    let mut fixed = 0_u16;
     for ((drawn, column), width) in table.column_iter_mut().zip(visible).zip(widths) {
         drawn.set_padding((0, 2));
         if !column.wraps() {

@@ -23,7 +23,8 @@ impl Cipher {
 
     /// The result decrypts only under the same `name`.
     pub fn encrypt(&self, name: &[u8], value: &[u8]) -> Option<Vec<u8>> {
-        let (mut nonce, mut sealed) = ([0; NONCE_LEN], value.to_vec());
+        let mut nonce = [0; NONCE_LEN];
+        let mut sealed = value.to_vec();
         SystemRandom::new().fill(&mut nonce).ok()?;
         self.0
             .seal_in_place_append_tag(

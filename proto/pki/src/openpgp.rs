@@ -127,7 +127,8 @@ impl Key {
     /// The binding of the primary key, followed by those of the subkeys.
     fn bindings(&self) -> Vec<Binding> {
         let fingerprint = self.fingerprint();
-        let (mut all, mut key) = (vec![Binding::default()], &self.primary);
+        let mut all = vec![Binding::default()];
+        let mut key = &self.primary;
         for (tag, body) in &self.packets {
             if *tag == SUBKEY {
                 all.push(Binding::default());
@@ -202,7 +203,8 @@ fn packet<'a>(rest: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
 /// Reads one area of a signature's subpackets.
 fn subpackets<'a>(rest: &mut &'a [u8]) -> Option<Vec<(u8, &'a [u8])>> {
     let size = number(take(rest, 2)?);
-    let (mut area, mut all) = (take(rest, size)?, Vec::new());
+    let mut area = take(rest, size)?;
+    let mut all = Vec::new();
     while !area.is_empty() {
         let size = length(&mut area)?;
         let (kind, value) = take(&mut area, size)?.split_first()?;

@@ -84,7 +84,8 @@ fn every_kind_of_key_fits_only_its_ca_and_signs_what_openssl_verifies() {
         // kubeadm's CAs may not sign revocation lists, and one they sign would be refused.
         assert!(ca.revocation_list(&[], now(), now() + DAY).is_err());
 
-        let (server, agent) = (issued(&ca, &server_leaf()), issued(&ca, &agent_leaf()));
+        let server = issued(&ca, &server_leaf());
+        let agent = issued(&ca, &agent_leaf());
         let outcome = connect_mutual(&agent, &server);
         assert!(outcome.is_ok(), "{command}: {outcome:?}");
     }
@@ -118,7 +119,8 @@ fn our_own_ca_and_leaves_verify_with_openssl() {
 
 #[test]
 fn the_right_certificate_of_a_bundle_is_taken() {
-    let (old, new) = (new_ca("ca 1"), new_ca("ca 2"));
+    let old = new_ca("ca 1");
+    let new = new_ca("ca 2");
     let bundle = format!("# trusted\n{}\n{}", old.cert_pem(), new.cert_pem());
     for ca in [&old, &new] {
         let loaded = Ca::load(&bundle, ca.key_pem()).unwrap();

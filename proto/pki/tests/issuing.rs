@@ -235,7 +235,8 @@ fn the_same_key_twice_gets_two_serials() {
         ca.sign_request(&request.csr_pem, &agent_leaf(), now())
             .unwrap()
     };
-    let (a, b) = (sign(), sign());
+    let a = sign();
+    let b = sign();
     assert_ne!(a.serial, b.serial);
     assert_ne!(a.fingerprint, b.fingerprint);
     assert_eq!((a.serial.len(), a.fingerprint.len()), (32, 64));

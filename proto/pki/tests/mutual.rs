@@ -59,7 +59,8 @@ fn no_client_certificate_is_refused() {
 
 #[test]
 fn foreign_cas_are_refused_in_both_directions() {
-    let (ca, foreign) = (new_ca("ca 1"), new_ca("foreign"));
+    let ca = new_ca("ca 1");
+    let foreign = new_ca("foreign");
     let agent = issued_trusting(&foreign, &agent_leaf(), &[&ca]);
     let server = issued(&ca, &server_leaf());
     // The client also picks its certificate by the CAs the server names, and sends none.
@@ -122,7 +123,8 @@ fn a_leaf_cannot_sign() {
 
 #[test]
 fn old_and_new_ca_side_by_side() {
-    let (old, new) = (new_ca("ca 1"), new_ca("ca 2"));
+    let old = new_ca("ca 1");
+    let new = new_ca("ca 2");
     for (issuer_of_agent, issuer_of_server) in [(&old, &new), (&new, &old)] {
         let agent = issued_trusting(issuer_of_agent, &agent_leaf(), &[&old, &new]);
         let server = issued_trusting(issuer_of_server, &server_leaf(), &[&old, &new]);

@@ -46,7 +46,8 @@ fn an_identity_needs_exactly_one_uri() {
         }
         Identity::from_cert_der(params.self_signed(&key).unwrap().der())
     };
-    let (a, b) = ("spiffe://quorate/agent/a", "spiffe://quorate/admin/b");
+    let a = "spiffe://quorate/agent/a";
+    let b = "spiffe://quorate/admin/b";
     assert_eq!(identity(&[a]).unwrap().to_string(), "agent/a");
     assert!(identity(&[]).is_err());
     assert!(identity(&[a, b]).is_err());

@@ -14,10 +14,8 @@ fn connect_with_list(client: &TlsMaterial, server: &TlsMaterial, list: &str) -> 
 #[test]
 fn only_the_revoked_certificate_is_refused() {
     let ca = new_ca("ca 1");
-    let (revoked, fine) = (
-        ca.issue(&agent_leaf(), now()).unwrap(),
-        ca.issue(&agent_leaf(), now()).unwrap(),
-    );
+    let revoked = ca.issue(&agent_leaf(), now()).unwrap();
+    let fine = ca.issue(&agent_leaf(), now()).unwrap();
     let serials = [(revoked.issued.serial.clone(), now())];
     let list = ca.revocation_list(&serials, now(), now() + DAY).unwrap();
     let server = issued(&ca, &server_leaf());
@@ -41,7 +39,8 @@ fn an_empty_or_stale_list_refuses_nobody() {
 
 #[test]
 fn every_ca_of_the_bundle_needs_a_list() {
-    let (old, new) = (new_ca("ca 1"), new_ca("ca 2"));
+    let old = new_ca("ca 1");
+    let new = new_ca("ca 2");
     let server = issued_trusting(&new, &server_leaf(), &[&old, &new]);
     let list = |ca: &quorate_pki::Ca| ca.revocation_list(&[], now(), now() + DAY).unwrap();
 

@@ -4,7 +4,8 @@ use std::cmp::Ordering;
 
 /// Compares two versions as `dpkg --compare-versions` does.
 pub fn compare(a: &str, b: &str) -> Ordering {
-    let (a, b) = (Version::split(a), Version::split(b));
+    let a = Version::split(a);
+    let b = Version::split(b);
     compare_number(a.epoch, b.epoch)
         .then_with(|| compare_part(a.upstream, b.upstream))
         .then_with(|| compare_part(a.revision, b.revision))
@@ -75,7 +76,8 @@ fn compare_text(a: &str, b: &str) -> Ordering {
 
 /// Compares numbers of any length.
 fn compare_number(a: &str, b: &str) -> Ordering {
-    let (a, b) = (a.trim_start_matches('0'), b.trim_start_matches('0'));
+    let a = a.trim_start_matches('0');
+    let b = b.trim_start_matches('0');
     a.len().cmp(&b.len()).then_with(|| a.cmp(b))
 }
 

@@ -36,7 +36,8 @@ pub fn run() -> Result<()> {
     sleep(SETTLED);
     let processes: Result<Vec<String>> = fleet.nodes.iter().map(process).collect();
     let processes = processes?;
-    let (begun, mut used) = (Instant::now(), NODES.map(|_| Vec::new()));
+    let begun = Instant::now();
+    let mut used = NODES.map(|_| Vec::new());
     for sample in 0..=SAMPLES {
         sleep((EVERY * sample).saturating_sub(begun.elapsed()));
         for ((host, process), used) in fleet.nodes.iter().zip(&processes).zip(&mut used) {

@@ -37,7 +37,8 @@ fn measure(method: Method, rate: u32) -> Result<Figures> {
     let hosts = [&NODES[..], &BALANCERS].concat();
     let fleet = kubernetes::fleet(Lab::open_with_syncs()?, &hosts)?;
     let [lb1, lb2] = BALANCERS.map(|name| anyhow::Ok(Target::ip(fleet.node(name)?, PORT)));
-    let (lb1, lb2) = (lb1?, lb2?);
+    let lb1 = lb1?;
+    let lb2 = lb2?;
     let first = lb1.to_string();
     let text = kubernetes::file_at(&fleet, CLUSTER, Some(&first), &NODES, &[], &BALANCERS)?;
     fleet.apply(&text, LONG)?;

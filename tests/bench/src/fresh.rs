@@ -35,7 +35,8 @@ pub fn run(pairs: u32) -> Result<()> {
 fn with_script(folder: &Path) -> Result<Figures> {
     let lab = Lab::open_with_syncs()?;
     let hosts = lab.hosts(&[WORKER, NODES[0], NODES[1], NODES[2]])?;
-    let (first, cluster) = (&hosts[1], OnceLock::new());
+    let first = &hosts[1];
+    let cluster = OnceLock::new();
     measure(first, |timeline| {
         let install = |host: &Host| {
             by_hand::prepare(host, folder, role(host))?;

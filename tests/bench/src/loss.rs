@@ -50,7 +50,8 @@ fn measure(fleet: &Fleet, method: Method) -> Result<Figures> {
     let survivor = fleet.nodes.iter().find(|host| host.ip() != victim.ip());
     let node_port = SocketAddr::from((survivor.context("no survivor")?.ip(), 30080));
     let start = |address| Visitors::start(&fleet.lab, address);
-    let (groups, cut) = ([start(SHOP)?, start(node_port)?], Instant::now());
+    let groups = [start(SHOP)?, start(node_port)?];
+    let cut = Instant::now();
     victim.power_cut()?;
     sleep(OBSERVED);
     let [balanced, direct] = groups.map(|visitors| visitors.visits());

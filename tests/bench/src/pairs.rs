@@ -33,7 +33,8 @@ pub fn compare(
     compared: &str,
     mut measure: impl FnMut(Method) -> Result<Figures>,
 ) -> Result<()> {
-    let (mut baseline, mut quorate) = (Vec::new(), Vec::new());
+    let mut baseline = Vec::new();
+    let mut quorate = Vec::new();
     let mut order = [
         (Method::Baseline, &mut baseline),
         (Method::Quorate, &mut quorate),

@@ -33,15 +33,19 @@ pub fn run(minutes: u64, agents: usize) -> Result<()> {
         cluster::CONTROL_PLANES
     );
     let mut churn = Churn::begin(agents)?;
-    let (begun, time) = (Instant::now(), Duration::from_secs(60 * minutes));
+    let begun = Instant::now();
+    let time = Duration::from_secs(60 * minutes);
     let mut samples = Vec::new();
     let mut next = Duration::ZERO;
     while begun.elapsed() < time {
         churn.turn()?;
-        let (at, usage) = (begun.elapsed(), churn.usage()?);
+        let at = begun.elapsed();
+        let usage = churn.usage()?;
         if at >= next {
             next = at + Duration::from_secs(60);
-            let (minutes, mib, files) = (at.as_secs() / 60, usage.resident / MIB, usage.files);
+            let minutes = at.as_secs() / 60;
+            let mib = usage.resident / MIB;
+            let files = usage.files;
             println!("{minutes:>3} min: {mib} MiB, {files} open files; {churn}");
         }
         let compactions = churn.compactions();

@@ -77,7 +77,8 @@ fn with_quorate(fleet: &Fleet, to: &Path) -> Result<()> {
 /// Node by node: upgrade kubeadm, run it, drain, upgrade the kubelet, restart it, and uncordon. The optional early stop of the
 /// API server before etcd restarts is left out.
 fn with_kubeadm(fleet: &Fleet, to: &Path) -> Result<()> {
-    let (n1, version) = (fleet.node("n1")?, kit::version(to)?);
+    let n1 = fleet.node("n1")?;
+    let version = kit::version(to)?;
     // Once the last control plane is upgraded, kube-proxy's new image is needed on every node.
     for name in WITH_WORKER {
         let host = fleet.node(name)?;

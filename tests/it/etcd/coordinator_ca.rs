@@ -11,7 +11,8 @@ const OLD_CONTEXT: &str = "/root/ann.yaml";
 
 pub fn the_coordinators_ca_is_rotated_without_enrolling_again() -> Result<()> {
     let fleet = Fleet::on_first_node(Lab::open()?, &["n1", "n2"])?;
-    let (n1, n2) = (fleet.node("n1")?, fleet.node("n2")?);
+    let n1 = fleet.node("n1")?;
+    let n2 = fleet.node("n2")?;
     let old = n1.read_text(CA)?;
     create_user(&fleet, "ann", "viewer")?;
     let old_context = || fleet.quorate_output(&["--context", OLD_CONTEXT, "nodes"], SOON);

@@ -72,7 +72,8 @@ fn two_clients_applying_at_once(fleet: &Fleet) -> Result<()> {
 /// The joining machine dies between being added and being promoted. Its learner is removed promptly, the other nodes
 /// continue, and it joins under the same name and address when it returns.
 fn a_joiner_killed_between_addition_and_promotion(fleet: &Fleet) -> Result<()> {
-    let (n1, n4) = (fleet.node("n1")?, fleet.node("n4")?);
+    let n1 = fleet.node("n1")?;
+    let n4 = fleet.node("n4")?;
     let peers = hosts(fleet, &["n1", "n2", "n3", "n5"])?;
     let text = file::etcd("prod", &hosts(fleet, &ALL)?, None);
     let observer = Observer::start(vec![n1.clone()]);
@@ -147,7 +148,8 @@ fn watch_is_interrupted(fleet: &Fleet, operation: &str) -> Result<()> {
 /// A client writes throughout, and no write that etcd has acknowledged may be missing.
 pub fn a_coordinator_dies_at_its_writes_and_orders_are_mangled() -> Result<()> {
     let fleet = etcd_fleet(&["n1", "n2", "n3", "n4", "lb1", "lb2"])?;
-    let (n1, mut written) = (fleet.node("n1")?, Vec::<String>::new());
+    let n1 = fleet.node("n1")?;
+    let mut written = Vec::<String>::new();
     let observer = Observer::start(vec![n1.clone()]);
     std::thread::scope(|scope| {
         let changes = scope.spawn(|| form_join_and_rotate(&fleet));
@@ -169,10 +171,12 @@ pub fn a_coordinator_dies_at_its_writes_and_orders_are_mangled() -> Result<()> {
 }
 
 fn form_join_and_rotate(fleet: &Fleet) -> Result<()> {
-    let (members, balancers) = (hosts(fleet, &ALL[..4])?, hosts(fleet, &["lb1", "lb2"])?);
+    let members = hosts(fleet, &ALL[..4])?;
+    let balancers = hosts(fleet, &["lb1", "lb2"])?;
     let from = Target::ip(balancers[0], 2379).to_string();
     let text = |size: usize| file::etcd_at("prod", Some(&from), &members[..size], &balancers);
-    let (own, n2) = (&fleet.coordinator, members[1]);
+    let own = &fleet.coordinator;
+    let n2 = members[1];
     let strace = fleet.lab.debs(&["strace"])?;
     own.install_folder(&strace)?;
     n2.install_folder(&strace)?;

@@ -52,7 +52,8 @@ sudo --version 2>&1 | grep sudo-rs; ! sha256sum --version | grep GNU"#;
 
 pub fn the_manuals_commands_work_with_sudo_rs_and_uutils() -> Result<()> {
     let mut fleet = Fleet::of_hosts(Lab::open_on(Debian::Trixie)?, &["n1", "n2"])?;
-    let (n1, n2) = (fleet.node("n1")?.clone(), fleet.node("n2")?.clone());
+    let n1 = fleet.node("n1")?.clone();
+    let n2 = fleet.node("n2")?.clone();
     for host in [&n1, &n2] {
         host.install_folder(&fleet.lab.debs(&["sudo-rs", "rust-coreutils"])?)?;
         // Debian 13's own sudo-rs is older than Ubuntu's, and ignores --preserve-env.
@@ -116,7 +117,8 @@ pub fn the_manuals_commands_work_with_sudo_rs_and_uutils() -> Result<()> {
 /// From Ubuntu 24.04, unattended upgrades run needrestart in its automatic mode.
 pub fn needrestart_leaves_etcd_and_haproxy_running() -> Result<()> {
     let fleet = etcd_fleet(&["n1", "lb"])?;
-    let (n1, lb) = (fleet.node("n1")?, fleet.node("lb")?);
+    let n1 = fleet.node("n1")?;
+    let lb = fleet.node("lb")?;
     fleet.apply(&file::etcd("prod", &[n1], Some(lb)), FORM)?;
     let debs = fleet.lab.debs(&["needrestart"])?;
     for (host, name, path) in [

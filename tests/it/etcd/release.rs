@@ -20,8 +20,10 @@ done";
 
 pub fn apt_installs_and_upgrades_a_release() -> Result<()> {
     let lab = Lab::open()?;
-    let (host, signer) = (lab.host("fresh")?, Signer::new()?);
-    let (site, later) = (lab.storage().join("site"), lab.storage().join("later"));
+    let host = lab.host("fresh")?;
+    let signer = Signer::new()?;
+    let site = lab.storage().join("site");
+    let later = lab.storage().join("later");
     let built = packages()?.agent.parent().context("no folder")?;
     release(&signer, built, &site)?;
     let url = serve_folder(&lab, site.clone())?;

@@ -28,14 +28,17 @@ fn upgrade_during_operations(first: Upgrade, second: Upgrade) -> Result<()> {
     let debs = lab.debs(&["etcd-server", "etcd-client", "haproxy"])?;
     let fleet = Fleet::of_release(lab, &["n1", "n2", "n3", "n4", "lb"], released_packages()?)?;
     fleet.add_artifacts(&debs)?;
-    let (n1, lb) = (fleet.node("n1")?, fleet.node("lb")?);
+    let n1 = fleet.node("n1")?;
+    let lb = fleet.node("lb")?;
     let apply = |endpoint: &Target, members: &[&str]| {
-        let (endpoint, members) = (endpoint.to_string(), hosts(&fleet, members)?);
+        let endpoint = endpoint.to_string();
+        let members = hosts(&fleet, members)?;
         let text = file::etcd_at(CLUSTER, Some(&endpoint), &members, &[lb]);
         let check = format!("storage: {{check: {{command: [/usr/bin/test, -e, {STORAGE_OK}]}}}}\n");
         fleet.apply(&(text + &check), FORM)
     };
-    let (from, to) = (Target::ip(lb, 2379), Target::ip(n1, 2379));
+    let from = Target::ip(lb, 2379);
+    let to = Target::ip(n1, 2379);
     apply(&from, &["n1", "n2", "n3"])?;
     etcd::put(n1, None, "written", "before")?;
     let process = n1.pid_of("etcd")?;

@@ -44,7 +44,8 @@ fn hosts_with_a_users_keepalived() -> Result<Fleet> {
 }
 
 fn text(fleet: &Fleet, balancers: &[&str]) -> Result<String> {
-    let (members, balancers) = (hosts(fleet, &MEMBERS)?, hosts(fleet, balancers)?);
+    let members = hosts(fleet, &MEMBERS)?;
+    let balancers = hosts(fleet, balancers)?;
     let endpoint = format!("{ADDRESS}:2379");
     let text = file::etcd_at(CLUSTER, Some(&endpoint), &members, &balancers);
     Ok(text.replace(

@@ -46,7 +46,8 @@ pub fn an_expired_key_is_renewed_from_a_later_release() -> Result<()> {
     let lab = Lab::open()?;
     let source = AptSource::serve_for_1_33(&lab, &lab.debs(&["etcd-server", "etcd-client"])?)?;
     let fleet = Fleet::new(lab, &["n1"])?;
-    let (n1, uri) = (fleet.node("n1")?, source.uri.as_str());
+    let n1 = fleet.node("n1")?;
+    let uri = source.uri.as_str();
     let text = file::etcd_from(n1, uri, KEY);
     fleet.write_file(KEY, &source.expired_key)?;
     source.publish("v1.33/Release.key", source.expired_key.as_bytes())?;

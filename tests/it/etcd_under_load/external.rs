@@ -128,7 +128,8 @@ pub fn an_external_load_balancer_is_verified_before_use() -> Result<()> {
 
 /// `apply` fails and names the missing backend. It succeeds once the backend is added.
 fn forms_only_once_all_backends_are_listed(fixture: &Fixture) -> Result<()> {
-    let (fleet, text) = (&fixture.fleet, fixture.file()?);
+    let fleet = &fixture.fleet;
+    let text = fixture.file()?;
     let members = hosts(fleet, &MEMBERS)?;
     haproxy::serve(&fixture.balancer, &[Listener::right(RIGHT, &members[..2])])?;
     ensure_apply_fails(fleet, &text, &["never leads to n3"])?;

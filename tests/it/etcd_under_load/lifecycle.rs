@@ -98,10 +98,8 @@ fn rotate_the_ca(fleet: &Fleet) -> Result<()> {
 }
 
 fn remove_the_leader(fleet: &Fleet) -> Result<()> {
-    let (whole, goes) = (
-        fleet.applied()?,
-        fleet.node(&etcd_leader(fleet.node("n1")?)?)?,
-    );
+    let whole = fleet.applied()?;
+    let goes = fleet.node(&etcd_leader(fleet.node("n1")?)?)?;
     under_load(fleet, || {
         ensure_leadership_transfer(
             &node_command(fleet, &["remove", goes.name(), "--verbose"])?,
@@ -218,7 +216,8 @@ fn restores_an_exported_snapshot(fleet: &Fleet) -> Result<()> {
 
 /// A node lacks this file between its reset and its next join.
 fn refuses_a_source_without_configuration(fleet: &Fleet, holder: &Host, id: &str) -> Result<()> {
-    let (file, aside) = ("/etc/quorate/etcd/etcd.env", "/root/etcd.env");
+    let file = "/etc/quorate/etcd/etcd.env";
+    let aside = "/root/etcd.env";
     holder.ok(["mv", file, aside])?;
     let said = recover_with_answer(fleet, &format!("--snapshot {id}"), CLUSTER)?.stdout;
     ensure!(said.contains("etcd is not configured"), "{said}");

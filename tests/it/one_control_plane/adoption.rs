@@ -50,10 +50,8 @@ fn adopt_under_load(fleet: &Fleet) -> Result<()> {
 
 fn a_new_coordinator_takes_over(fleet: &mut Fleet) -> Result<()> {
     snapshot_on(fleet, &["n1"])?;
-    let (id, snapshots) = (
-        fleet.status(CLUSTER)?["id"].take(),
-        fleet.quorate(&["snapshot", "list", "-o", "name"])?,
-    );
+    let id = fleet.status(CLUSTER)?["id"].take();
+    let snapshots = fleet.quorate(&["snapshot", "list", "-o", "name"])?;
     let earlier = fleet.replace_coordinator("co2")?;
     pods_settled_after_boot(&hosts(fleet, &NODES)?)?;
     untouched(fleet, &NODES, || {

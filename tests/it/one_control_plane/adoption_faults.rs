@@ -76,7 +76,8 @@ fn expired_certificates(fleet: &Fleet) -> Result<()> {
         ("etcd/server", "etcd/ca"),
     ] {
         let ca = Ca::load(&text(&format!("{ca}.crt"))?, &text(&format!("{ca}.key"))?)?.of_cluster();
-        let (certificate, key) = (text(&format!("{name}.crt"))?, text(&format!("{name}.key"))?);
+        let certificate = text(&format!("{name}.crt"))?;
+        let key = text(&format!("{name}.key"))?;
         let names = inspect_pem(&certificate)?.remove(0).names;
         let old = ca.reissue(
             &certificate,
@@ -170,7 +171,9 @@ fn a_late_agent_changes_nothing(fleet: &mut Fleet) -> Result<()> {
 
 /// Besides what the adoption has warned of, the worker's kubelet has two expired certificates that it never renews.
 fn left_by_hand(fleet: &Fleet) -> Result<()> {
-    let (n1, w1, now) = (fleet.node("n1")?, fleet.node("w1")?, SystemTime::now());
+    let n1 = fleet.node("n1")?;
+    let w1 = fleet.node("w1")?;
+    let now = SystemTime::now();
     let own = Ca::create("w1-ca@1700000000", YEAR, now - YEAR)?;
     let serving = own.issue(&Leaf::new("w1", Usage::Client, YEAR / 2), now - YEAR)?;
     let ca = Ca::load(

@@ -104,7 +104,8 @@ fn fails_with(fleet: &Fleet, text: &str, words: &[&str]) -> Result<()> {
 
 /// The archive is compressed, and the host resolves names on its loopback address.
 fn broken_image(fleet: &Fleet) -> Result<()> {
-    let (root, out) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let root = tempfile::tempdir()?;
+    let out = tempfile::tempdir()?;
     let program = root.path().join("usr/local/bin/kube-apiserver");
     std::fs::create_dir_all(root.path().join("usr/local/bin"))?;
     // Busybox does not know this name, and says so.
@@ -197,7 +198,8 @@ fn operator_like_addons(fleet: &Fleet) -> Result<()> {
 
 /// A control plane that joins keeps its own file, and gets the cluster's only if it has none.
 fn invalid_audit_policy(fleet: &Fleet) -> Result<()> {
-    let (n2, without_rules) = (fleet.node("n2")?, POLICY.replace("{level: None}", ""));
+    let n2 = fleet.node("n2")?;
+    let without_rules = POLICY.replace("{level: None}", "");
     n2.write(POLICY_FILE, without_rules, 0o644)?;
     let text = file(fleet, &["n1", "n2"], &["w1"], "")?;
     fails_with(fleet, &text, &["n2", POLICY_FILE])?;

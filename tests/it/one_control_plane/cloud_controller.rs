@@ -80,7 +80,8 @@ fn is_the_last_addon(fleet: &Fleet) -> Result<()> {
 }
 
 fn joins_with_its_zone(fleet: &Fleet) -> Result<()> {
-    let (n1, w2) = (fleet.node("n1")?, fleet.node("w2")?);
+    let n1 = fleet.node("n1")?;
+    let w2 = fleet.node("w2")?;
     if !w2.disk().join("etc/kubernetes/kubelet.conf").exists() {
         fleet.add_agent_package()?;
         let line = fleet.quorate(&[

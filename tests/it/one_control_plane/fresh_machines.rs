@@ -89,7 +89,8 @@ impl Site {
         let folder = kit::folder()?;
         let mut fleet = Fleet::new(Lab::open()?, &[])?;
         fleet.nodes = fleet.lab.hosts(&["n1", "n2", "n3", "w1"])?;
-        let (lab, co) = (&fleet.lab, &fleet.coordinator);
+        let lab = &fleet.lab;
+        let co = &fleet.coordinator;
         let debs = kubernetes_debs::build(&folder)?;
         let kubernetes = AptSource::serve_flat(lab, debs.folder.path())?;
         let debian =
@@ -154,12 +155,10 @@ impl Site {
             &unreachable,
         ]);
         self.fleet.quorate(&init)?;
-        let (at, user, password, ca) = (
-            &self.registry.address,
-            registry::USER,
-            registry::PASSWORD,
-            registry::CA,
-        );
+        let at = &self.registry.address;
+        let user = registry::USER;
+        let password = registry::PASSWORD;
+        let ca = registry::CA;
         let url = self.debian.publish("settings.yaml", SETTINGS.as_bytes())?;
         let sha256 = hex::encode(Sha256::digest(SETTINGS));
         let repository = self.chart_repository()?;
@@ -197,10 +196,8 @@ registries:
     }
 
     fn bring_bundle(&self) -> Result<()> {
-        let (co, from) = (
-            &self.fleet.coordinator,
-            ["--kubernetes-repository", &self.kubernetes.uri],
-        );
+        let co = &self.fleet.coordinator;
+        let from = ["--kubernetes-repository", &self.kubernetes.uri];
         let pull = [
             &["artifacts", "pull", "-f", FILE, "-o", "/root/bundle.tar"],
             &from[..],
@@ -295,7 +292,8 @@ registries:
 
     fn deleted_image(&self) -> Result<()> {
         const IMAGE: &str = "lab.example/app:1";
-        let (co, node) = (&self.fleet.coordinator, self.fleet.node("w1")?);
+        let co = &self.fleet.coordinator;
+        let node = self.fleet.node("w1")?;
         let services = |verb| co.ok(["systemctl", verb, "quorate-coordinator", "docker-registry"]);
         services("stop")?;
         node.ok(["ctr", "--namespace=k8s.io", "images", "rm", "--sync", IMAGE])?;

@@ -226,7 +226,8 @@ fn shows_no_secret(customer: &Customer) -> Result<()> {
 
 /// The servers are killed as a reboot would end them, which the lab cannot do without giving the address back.
 fn gets_another_address(customer: &Customer) -> Result<()> {
-    let (old, new) = (customer.machine.ip(), Ipv4Addr::new(10, 77, 0, 29));
+    let old = customer.machine.ip();
+    let new = Ipv4Addr::new(10, 77, 0, 29);
     let change = format!(
         "routes=$(ip route show default); ip -4 address flush dev eth0; ip address add {new}/24 dev eth0
         [ -z \"$routes\" ] || ip route add $routes

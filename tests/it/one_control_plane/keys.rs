@@ -83,7 +83,8 @@ fn delegate_answers(fleet: &Fleet, folder: &str, codes: &str) -> Result<()> {
 fn rotate_with_kill(fleet: &Fleet, flags: &[&str], stage: &str) -> Result<()> {
     let command = [&["certificates", "rotate", "--yes", "--no-wait"], flags].concat();
     println!("{}", fleet.succeeds(&command, SOON)?.printed());
-    let (operation, n1) = (fleet.newest_operation()?, fleet.node("n1")?);
+    let operation = fleet.newest_operation()?;
+    let n1 = fleet.node("n1")?;
     fleet.during_operation(FORM, stage, || {
         Ok(n1
             .run(["grep", "-rq", stage, "/etc/kubernetes/manifests"])?
@@ -155,7 +156,8 @@ fn complete(fleet: &Fleet) -> Result<()> {
 }
 
 fn w1_catches_up(fleet: &Fleet) -> Result<()> {
-    let (n1, w1) = (fleet.node("n1")?, fleet.node("w1")?);
+    let n1 = fleet.node("n1")?;
+    let w1 = fleet.node("w1")?;
     w1.boot()?;
     eventually(FORM, "w1 to have only the new CA", || {
         let file = "/etc/kubernetes/pki/ca.crt";

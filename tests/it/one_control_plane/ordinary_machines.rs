@@ -51,7 +51,8 @@ pub fn users_machines_and_files_are_accepted_and_kept() -> Steps<Fleet> {
 }
 
 fn set_up_as_users_do(fleet: &Fleet) -> Result<()> {
-    let (n1, w1) = (fleet.node("n1")?, fleet.node("w1")?);
+    let n1 = fleet.node("n1")?;
+    let w1 = fleet.node("w1")?;
     sh(
         n1,
         "mkdir -p /srv/etcd /var/lib/etcd; mount --bind /srv/etcd /var/lib/etcd",
@@ -77,7 +78,8 @@ fn set_up_as_users_do(fleet: &Fleet) -> Result<()> {
 }
 
 fn form(fleet: &Fleet) -> Result<()> {
-    let (n1, w1) = (fleet.node("n1")?, fleet.node("w1")?);
+    let n1 = fleet.node("n1")?;
+    let w1 = fleet.node("w1")?;
     fleet.apply(&files::file(fleet)?, FORM)?;
     all_ready(fleet, &["n1", "w1"])?;
     user_files_are_there(n1)?;
@@ -127,7 +129,8 @@ fn image_is_replaced(fleet: &Fleet) -> Result<()> {
     const IMAGE: &str = "lab.example/app:1";
     let mut digests = Vec::new();
     for content in ["first", "second"] {
-        let (root, out) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let root = tempfile::tempdir()?;
+        let out = tempfile::tempdir()?;
         std::fs::write(root.path().join("content"), content)?;
         kit::image::pack(IMAGE, &[root.path()], &["app"], &out.path().join("app.tar"))?;
         fleet.add_artifacts(out.path())?;

@@ -116,7 +116,8 @@ fn downgrade(fleet: &Fleet) -> Result<()> {
 
 /// The name has no registry, so only containerd can tell that the image is missing.
 fn missing_sandbox_image(fleet: &Fleet) -> Result<()> {
-    let (text, before) = (fleet.applied()?, Processes::of(fleet)?);
+    let text = fleet.applied()?;
+    let before = Processes::of(fleet)?;
     let bad = edit(
         &text,
         "containerd: {",

@@ -52,7 +52,8 @@ pub fn backups_are_measured() -> Steps<Fleet> {
 
 /// The claim exists before the class does.
 fn one_field_gives_the_class(fleet: &Fleet) -> Result<()> {
-    let (n1, images) = (fleet.node("n1")?, tempfile::tempdir()?);
+    let n1 = fleet.node("n1")?;
+    let images = tempfile::tempdir()?;
     kit::notes::pack_database(images.path())?;
     fleet.add_artifacts(images.path())?;
     fleet.add_artifacts(&kit::busybox_image()?)?;
@@ -161,7 +162,8 @@ fn a_failed_command_fails_the_backup(fleet: &Fleet) -> Result<()> {
 }
 
 fn deleted_data_stays_for_a_while(fleet: &Fleet) -> Result<()> {
-    let (n1, claim) = (fleet.node("n1")?, "default/data-db-1");
+    let n1 = fleet.node("n1")?;
+    let claim = "default/data-db-1";
     kubectl(n1, &["scale", "statefulset/db", "--replicas=2"])?;
     timed("a new volume", || {
         eventually(SOON, claim, || {
@@ -175,10 +177,8 @@ fn deleted_data_stays_for_a_while(fleet: &Fleet) -> Result<()> {
             Ok(Some(volume(fleet, claim)?)
                 .filter(|line| line["kept_until_unix_ms"].as_i64() > Some(0)))
         })?;
-    let (host, path) = (
-        site::host_of(fleet, claim)?,
-        line["path"].as_str().unwrap_or_default(),
-    );
+    let host = site::host_of(fleet, claim)?;
+    let path = line["path"].as_str().unwrap_or_default();
     ensure!(host.has(path)?, "{line}");
     eventually(3 * SOON, "its deletion", || {
         Ok((!host.has(path)? && !kubectl(n1, &["get", "pv"])?.contains(claim)).then_some(()))
@@ -194,7 +194,8 @@ fn the_site_is_lost(fleet: &mut Fleet) -> Result<()> {
             "cd /data; cat dump; md5sum large; readlink link",
         )
     };
-    let (rows, before) = (site::back_up_under_writes(fleet)?, files(fleet)?);
+    let rows = site::back_up_under_writes(fleet)?;
+    let before = files(fleet)?;
     offsite.with_backup(
         fleet,
         "backups verify",
@@ -243,7 +244,8 @@ fn the_site_is_lost(fleet: &mut Fleet) -> Result<()> {
 /// The old machine keeps the data through its reset and a purge of the package.
 fn the_machine_is_replaced(fleet: &mut Fleet) -> Result<()> {
     fleet.add(&["w3"])?;
-    let (writer, old) = (start_writer(fleet)?, volume(fleet, DATA)?);
+    let writer = start_writer(fleet)?;
+    let old = volume(fleet, DATA)?;
     says(
         fleet,
         "node replace w1 w3 --yes --progress plain",
@@ -254,7 +256,8 @@ fn the_machine_is_replaced(fleet: &mut Fleet) -> Result<()> {
     println!("writes paused for {:.0?}", writer.longest_gap());
     ensure!(field(fleet.node("n1")?, "pod/db-0", ".spec.nodeName")? == "w3");
     ensure_intact(fleet, &writer.rows())?;
-    let (w1, path) = (fleet.node("w1")?, old["path"].as_str().unwrap_or_default());
+    let w1 = fleet.node("w1")?;
+    let path = old["path"].as_str().unwrap_or_default();
     sh(
         w1,
         &format!("dpkg --purge quorate-agent; test -s {path}/pg/PG_VERSION"),

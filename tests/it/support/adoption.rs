@@ -121,7 +121,8 @@ pub fn untouched(fleet: &Fleet, names: &[&str], change: impl FnOnce() -> Result<
     change()?;
     for ((name, before), after) in names.iter().zip(before).zip(state()?) {
         let [before, after] = [&before, &after].map(|it| BTreeSet::from_iter(it.lines()));
-        let (gone, new) = (&before - &after, &after - &before);
+        let gone = &before - &after;
+        let new = &after - &before;
         ensure!(before == after, "on {name}, {gone:?} became {new:?}");
     }
     Ok(())

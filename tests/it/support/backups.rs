@@ -258,10 +258,8 @@ pub fn back_up(fleet: &Fleet) -> Result<String> {
     let earlier = fleet.quorate(&["snapshot", "list", "-o", "name"])?;
     fleet.quorate(&["snapshot", "create"])?;
     eventually(FORM, "the newest snapshot to be uploaded", || {
-        let (newest, status) = (
-            fleet.quorate(&["snapshot", "list", "-o", "name"])?,
-            fleet.status(CLUSTER)?,
-        );
+        let newest = fleet.quorate(&["snapshot", "list", "-o", "name"])?;
+        let status = fleet.status(CLUSTER)?;
         let newest = newest.lines().next().unwrap_or_default();
         ensure!(
             status["backups"]["newest"]["id"] == newest && !earlier.contains(newest),

@@ -68,7 +68,8 @@ pub fn findings(fleet: &Fleet) -> Result<Vec<Value>> {
 
 /// Checks that each load balancer with the API's frontend forwards to exactly these members, and returns how many have it.
 pub fn ensure_backends(fleet: &Fleet, members: &[&str]) -> Result<usize> {
-    let (status, mut serving) = (fleet.status(CLUSTER)?, 0);
+    let status = fleet.status(CLUSTER)?;
+    let mut serving = 0;
     for balancer in status["load_balancers"].as_array().context("none")? {
         let backends = balancer["backends"].as_array().into_iter().flatten();
         let api = Vec::from_iter(backends.filter(|one| one["frontend"] == "api"));

@@ -74,10 +74,8 @@ pub fn restore_new_snapshot(fleet: &Fleet, control_plane: &str, members: &[&str]
     kubectl_retried(host, &["create", "configmap", "after"])?;
     let plan = recovery_plan(fleet, &["--snapshot", &id, "--from-member", &holder])?;
     ensure!(plan.contains("has quorum"), "{plan}");
-    let (words, source) = (
-        format!("--snapshot {id} --from-member {holder}"),
-        fleet.node(&holder)?,
-    );
+    let words = format!("--snapshot {id} --from-member {holder}");
+    let source = fleet.node(&holder)?;
     // They belong to the magic number of the database, so they differ.
     let swap_two_bytes = || {
         sh(

@@ -36,7 +36,8 @@ const IMAGES: [&str; 6] = [
 
 /// Waits until every program and image has the folder's version, and all nodes are back in service.
 pub fn ensure_release(fleet: &Fleet, folder: &Path) -> Result<()> {
-    let (n1, version) = (fleet.node("n1")?, kit::version(folder)?);
+    let n1 = fleet.node("n1")?;
+    let version = kit::version(folder)?;
     let mut expected = Vec::new();
     for component in IMAGES {
         expected.push((

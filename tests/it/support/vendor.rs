@@ -118,7 +118,8 @@ pub fn packed_chart(lab: &Lab, release: Release) -> Result<String> {
 
 /// The update under another vendor's signature, with the newer coordinator as its only artifact.
 pub fn foreign(lab: &Lab) -> Result<String> {
-    let (name, storage) = ("stranger.run", lab.storage());
+    let name = "stranger.run";
+    let storage = lab.storage();
     let update = storage.join(installer(lab, Release::Update)?);
     let Installer {
         mut release,
@@ -144,10 +145,8 @@ pub fn foreign(lab: &Lab) -> Result<String> {
 
 fn build(lab: &Lab, release: Release, version: &str) -> Result<()> {
     let host = lab.all().pop().context("no host")?;
-    let (inside, outside) = (
-        format!("{}/build", Lab::STORAGE),
-        lab.storage().join("build"),
-    );
+    let inside = format!("{}/build", Lab::STORAGE);
+    let outside = lab.storage().join("build");
     host.ok(["rm", "-rf", &inside])?;
     host.push_dir(&root().join("packaging/examples/notes"), &inside)?;
     let kubernetes = if release == Release::NewerKubernetes {

@@ -152,7 +152,8 @@ pub fn drill_of_a_follower(production: &Production) -> Result<()> {
 
 /// Every node's connection is still in an HAProxy process that a reload has replaced, as it is right after forming.
 fn dns_recovers_without_local_proxies(production: &Production) -> Result<()> {
-    let (cluster, fleet) = (Cluster::watch(production)?, &production.fleet);
+    let cluster = Cluster::watch(production)?;
+    let fleet = &production.fleet;
     production.may_restart(&["kube-proxy"], "it moves to the endpoint");
     fleet.apply(&edit(&fleet.applied()?, "  nodeLocal: true\n", "")?, FORM)?;
     whole(fleet)?;
@@ -161,7 +162,8 @@ fn dns_recovers_without_local_proxies(production: &Production) -> Result<()> {
     let with_dns = kubernetes::dns_nodes(holder)?;
     let mut others = cluster.others(holder).into_iter();
     let victim = others.find(|it| with_dns.contains(it.name()));
-    let (victim, since) = (victim.context("only the holder has DNS")?, probe::now()?);
+    let victim = victim.context("only the holder has DNS")?;
+    let since = probe::now()?;
     cluster.cut(&victim, Cut::Power)?;
     names_resolve(&cluster.others(&victim), since)?;
     let gap = dns_gap(&cluster.others(&victim), since)?;
@@ -217,7 +219,8 @@ impl<'a> Cluster<'a> {
         let mut ready = kubernetes::readiness(victim)?;
         ready.remove(victim.name());
 
-        let (start, cut_at) = (Instant::now(), probe::now()?);
+        let start = Instant::now();
+        let cut_at = probe::now()?;
         self.cut(victim, cut)?;
         let recovered = names_resolve(&others, cut_at);
         recovered
@@ -249,7 +252,8 @@ impl<'a> Cluster<'a> {
         }
         whole(self.fleet)?;
 
-        let (api, dns) = (self.writes.longest_gap(start), dns_gap(&others, cut_at)?);
+        let api = self.writes.longest_gap(start);
+        let dns = dns_gap(&others, cut_at)?;
         let back = start.elapsed() - away;
         println!(
             "| {victim} | {cut:?} | holder: {held} | DNS pod: {had_dns} | API gap {:.1} s | DNS gap {dns:.1} s | away {} s | back in {} s |",

@@ -68,7 +68,8 @@ fn during_a_join(fleet: &mut Fleet) -> Result<()> {
 fn replaced_from_the_console(fleet: &mut Fleet) -> Result<()> {
     let browser = &Browser::start(&fleet.lab)?;
     // The link is for the leader, and must work at the standby's address too.
-    let (link, leader) = (fleet.quorate(&["console"])?, leader(fleet)?);
+    let link = fleet.quorate(&["console"])?;
+    let leader = leader(fleet)?;
     let standby = fleet.node(if leader.name() == "n2" { "n3" } else { "n2" })?;
     browser.open(&link.replace(&leader.ip().to_string(), &standby.ip().to_string()))?;
     browser.shows("#coordinators", "lost", SOON)?;

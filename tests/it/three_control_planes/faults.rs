@@ -30,18 +30,22 @@ fn setting(name: &str, default: u64) -> Result<u64> {
 
 /// A failed event ends the run only if the cluster stays unhealthy, so that one run can find several defects.
 fn random_events(cluster: &mut Production) -> Result<()> {
-    let (seed, first) = (setting("SEED", 1)?, setting("FROM", 1)?);
+    let seed = setting("SEED", 1)?;
+    let first = setting("FROM", 1)?;
     let time = Duration::from_secs(60 * setting("MINUTES", 5)?);
     let share = schedule::events(seed).take_while(|event| event.round == 0);
     let share = share.inspect(|event| println!("planned: {event}")).count();
     let mut operator = Operator::new(cluster)?;
-    let (begun, mut summary, mut failed) = (Instant::now(), Vec::new(), Vec::new());
+    let begun = Instant::now();
+    let mut summary = Vec::new();
+    let mut failed = Vec::new();
     let is_wanted = |event: &Event| event.number >= first && event.usual_time() <= time;
     for event in schedule::events(seed)
         .take_while(|_| begun.elapsed() < time)
         .filter(is_wanted)
     {
-        let (start, at) = (Instant::now(), Timestamp::now());
+        let start = Instant::now();
+        let at = Timestamp::now();
         println!("\n== {at:.0} {event}");
         let played = play(&mut operator, &event);
         let healthy = wait_healthy(operator.cluster);
@@ -49,7 +53,8 @@ fn random_events(cluster: &mut Production) -> Result<()> {
         let harm = operator.cluster.ensure_no_harm();
         let checks = [played, healthy, harm, operator.ensure_no_write_is_lost()];
         let errors = Vec::from_iter(checks.into_iter().filter_map(Result::err));
-        let (took, repeats) = (start.elapsed(), operator.repeats);
+        let took = start.elapsed();
+        let repeats = operator.repeats;
         let mut line = format!("{at:.0} {event}: {took:.0?}, {repeats} commands repeated");
         line.extend(operator.missed.iter().map(|why| format!(", MISSED: {why}")));
         line.extend(errors.iter().map(|error| format!("\n   FAILED: {error:#}")));

@@ -112,10 +112,8 @@ fn user_settings_are_applied(fleet: &Fleet, members: &[&str]) -> Result<()> {
 
 fn kubeconfig_works(fleet: &Fleet) -> Result<()> {
     fleet.quorate(&["kubeconfig", CLUSTER, "-f", "/root/kubeconfig"])?;
-    let (w1, text) = (
-        fleet.node("w1")?,
-        fleet.coordinator.read_text("/root/kubeconfig")?,
-    );
+    let w1 = fleet.node("w1")?;
+    let text = fleet.coordinator.read_text("/root/kubeconfig")?;
     let server = format!("https://{}", api_on(fleet, "lb1")?);
     ensure!(
         text.contains(&server),

@@ -204,7 +204,8 @@ fn load_balancers_are_patched(cluster: &Production) -> Result<()> {
 }
 
 fn containerds_database_is_damaged(cluster: &Production) -> Result<()> {
-    let (fleet, host) = (&cluster.fleet, bystander(cluster)?);
+    let fleet = &cluster.fleet;
+    let host = bystander(cluster)?;
     cluster.may_restart(&[host.name(), "ledger"], "its containerd is damaged");
     cluster.may_restart(&LEASE_HOLDERS, "etcd may lose its leader");
     sh(host, DAMAGE)?;

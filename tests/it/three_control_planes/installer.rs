@@ -210,7 +210,8 @@ impl Customer {
                 if let Err(error) = visit((at, 30080).into()) {
                     // All hosts share the machine's cores.
                     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-                    let (after, error) = (begun.elapsed(), error.to_string());
+                    let after = begun.elapsed();
+                    let error = error.to_string();
                     failed.push(format!("{after:.0?}, load {load:.4}: {error:.60}"));
                 }
             }
@@ -292,7 +293,8 @@ fn runs_it_again(customer: &Customer) -> Result<()> {
 }
 
 fn foreign_file(customer: &Customer) -> Result<()> {
-    let (file, n1) = (vendor::foreign(customer.lab())?, customer.host("n1")?);
+    let file = vendor::foreign(customer.lab())?;
+    let n1 = customer.host("n1")?;
     let state = || {
         sh(
             &n1,
@@ -320,7 +322,8 @@ fn foreign_file(customer: &Customer) -> Result<()> {
 }
 
 fn adds_two_machines(customer: &Customer) -> Result<()> {
-    let (browser, n1) = (customer.signs_in()?, customer.host("n1")?);
+    let browser = customer.signs_in()?;
+    let n1 = customer.host("n1")?;
     browser.open(&customer.link("#machines .button")?)?;
     browser.click("Create the line")?;
     let line = browser.shows("#line", "enroll", SOON)?;
@@ -402,12 +405,11 @@ fn rolls_back(customer: &Customer, release: Release, cause: &str) -> Result<()> 
 }
 
 fn loses_the_first_machine(customer: &Customer) -> Result<()> {
-    let (browser, n1, n2) = (
-        &customer.browser,
-        customer.host("n1")?,
-        customer.host("n2")?,
-    );
-    let (link, shared) = (sh(&n1, "quorate console")?, virtual_ip::ADDRESS.to_string());
+    let browser = &customer.browser;
+    let n1 = customer.host("n1")?;
+    let n2 = customer.host("n2")?;
+    let link = sh(&n1, "quorate console")?;
+    let shared = virtual_ip::ADDRESS.to_string();
     ensure!(
         link.contains(&format!("//{shared}:")),
         "the link is not at the virtual IP"
@@ -419,7 +421,8 @@ fn loses_the_first_machine(customer: &Customer) -> Result<()> {
     browser.shows("#consoles", "this address moves", SOON)?;
     browser.shows("#state", "ready", SOON)?;
     database::await_standbys(&n2, 2)?;
-    let (primary, notes) = (database::primary(&n2)?, database::notes(&n2)?);
+    let primary = database::primary(&n2)?;
+    let notes = database::notes(&n2)?;
     println!("The primary is {} on {}.", primary.pod, primary.node);
     println!("{}", sh(&n2, "quorate coordinator list")?);
     n1.power_cut()?;

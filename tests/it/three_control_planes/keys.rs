@@ -123,10 +123,8 @@ fn encryption_key(fleet: &Fleet) -> Result<String> {
 
 /// Also keeps the credentials that must stop working.
 fn start_callers(fleet: &Fleet) -> Result<()> {
-    let (n1, image) = (
-        fleet.node("n1")?,
-        kit::image_name(&kit::folder()?, "coredns")?,
-    );
+    let n1 = fleet.node("n1")?;
+    let image = kit::image_name(&kit::folder()?, "coredns")?;
     let manifest = include_str!("keys/caller.yaml").replace("COREDNS_IMAGE", &image);
     kubernetes::apply(n1, &manifest)?;
     kubectl(
@@ -163,7 +161,8 @@ fn take_a_snapshot(fleet: &Fleet) -> Result<()> {
 fn rotate(fleet: &Fleet, flags: &[&str], stages: &[&str]) -> Result<()> {
     let command = [&["certificates", "rotate", "--yes", "--no-wait"], flags].concat();
     println!("{}", fleet.quorate(&command)?);
-    let (operation, n2) = (fleet.newest_operation()?, fleet.node("n2")?);
+    let operation = fleet.newest_operation()?;
+    let n2 = fleet.node("n2")?;
     for stage in stages {
         fleet.during_operation(STAGES, stage, || {
             Ok(n2
@@ -261,17 +260,13 @@ fn only_new_cas_are_published(fleet: &Fleet, from: &str) -> Result<()> {
         ("client-ca-file", "ca.crt"),
         ("requestheader-client-ca-file", "front-proxy-ca.crt"),
     ] {
-        let (map, path) = (
-            "configmap/extension-apiserver-authentication",
-            format!(".data.{key}"),
-        );
+        let map = "configmap/extension-apiserver-authentication";
+        let path = format!(".data.{key}");
         let published = eventually(SOON, map, || system_field(host, map, &path).map(Some))?;
-        let (new, old) = (
-            host.read_text(&format!("/etc/kubernetes/pki/{file}"))?,
-            fleet
-                .node("n1")?
-                .read_text(&format!("/root/old/pki/{file}"))?,
-        );
+        let new = host.read_text(&format!("/etc/kubernetes/pki/{file}"))?;
+        let old = fleet
+            .node("n1")?
+            .read_text(&format!("/root/old/pki/{file}"))?;
         ensure!(
             published == new && !new.contains(&old),
             "{key}: {published}"

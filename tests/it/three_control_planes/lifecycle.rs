@@ -43,7 +43,8 @@ fn by_name() -> Target {
 
 fn rotate_to_a_name(cluster: &Production) -> Result<()> {
     let fleet = &cluster.fleet;
-    let (from, to) = (virtual_ip::api(), by_name());
+    let from = virtual_ip::api();
+    let to = by_name();
     fleet.lab.alias(&to.host, &[to.at])?;
     firewall::open(fleet, to.port)?;
     let (access, load) = start_load(fleet, "n1", &from)?;

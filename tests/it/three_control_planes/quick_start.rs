@@ -216,7 +216,8 @@ fn for_containers(internet: &Internet, text: &str) -> Result<String> {
 
 /// Every node runs the folder's Kubernetes from packages, and a pod reaches a Service on another node by its name.
 fn ensure_runs(nodes: &[Host], folder: &std::path::Path) -> Result<()> {
-    let (version, etcd) = (kit::version(folder)?, kit::image_name(folder, "etcd")?);
+    let version = kit::version(folder)?;
+    let etcd = kit::image_name(folder, "etcd")?;
     let n1 = &nodes[0];
     let kubelets = "--output=jsonpath={.items[*].status.nodeInfo.kubeletVersion}";
     let kubelets = kubectl(n1, &["get", "nodes", kubelets])?;

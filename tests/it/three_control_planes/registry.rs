@@ -101,7 +101,8 @@ fn a_push_outlives_the_coordinators(cluster: &Production) -> Result<()> {
             .iter()
             .filter(|node| node.name() != leader.name()),
     );
-    let (client, node) = (standbys[0], standbys[1]);
+    let client = standbys[0];
+    let node = standbys[1];
     let registry = format!("{}:7444", client.ip());
     let run = |script: String| {
         client.ok([

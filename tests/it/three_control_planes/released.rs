@@ -36,7 +36,8 @@ fn having(cluster: &Production, version: &str) -> Result<usize> {
 }
 
 fn from_the_release(cluster: &Production) -> Result<()> {
-    let (fleet, n1) = (&cluster.fleet, cluster.node("n1")?);
+    let fleet = &cluster.fleet;
+    let n1 = cluster.node("n1")?;
     unpack_new_release(n1)?;
     upgrade(n1, 0, "quorate is upgraded")?;
     let version = sh(n1, "dpkg-deb --field /var/tmp/new/agent.deb Version")?;

@@ -63,7 +63,8 @@ fn removed_without_its_kubelet(fleet: &Fleet, name: &str) -> Result<()> {
 
 /// n1 has bootstrapped the cluster. It keeps serving while the storage check fails.
 fn remove_the_leader_and_join_it_again(fleet: &Fleet) -> Result<()> {
-    let (n1, whole) = (fleet.node("n1")?, fleet.applied()?);
+    let n1 = fleet.node("n1")?;
+    let whole = fleet.applied()?;
     let check = format!("storage: {{check: {{command: [/usr/bin/test, -e, {STORAGE_OK}]}}}}\n");
     fleet.apply(&format!("{whole}{check}"), FORM)?;
     make_etcd_leader(fleet, "n1")?;
@@ -96,7 +97,8 @@ fn replace_a_dead_control_plane(fleet: &mut Fleet) -> Result<()> {
             .quorate(&["node", "remove", "n3", "--dead", "--dry-run"])
             .map(Some)
     })?;
-    let (load, address) = (load(fleet)?, fleet.node("n4")?.ip().to_string());
+    let load = load(fleet)?;
+    let address = fleet.node("n4")?.ip().to_string();
     replaced_despite_crashes(fleet, &["n3", "n4", "--address", &address, "--dead"])?;
     finish_without_failures(load)?;
     ensure_voters(fleet.node("n1")?, &["n1", "n2", "n4"])?;
@@ -120,7 +122,8 @@ fn replaced_despite_crashes(fleet: &Fleet, words: &[&str]) -> Result<()> {
 
 /// A fresh machine gets the name and the address of a running control plane.
 fn reinstall_in_place(fleet: &mut Fleet) -> Result<()> {
-    let (load, address) = (load(fleet)?, fleet.node("n1")?.ip());
+    let load = load(fleet)?;
+    let address = fleet.node("n1")?.ip();
     let begun = fleet.quorate(&["node", "replace", "n1", "--yes", "--no-wait"])?;
     wait_removed(fleet, "n1")?;
     reinstall(fleet, &["n1"])?;

@@ -35,11 +35,9 @@ pub fn an_endpoint_moves_despite_faults_and_nodes_join_at_the_new_one() -> Steps
 }
 
 fn move_and_join(fleet: &Fleet) -> Result<()> {
-    let (n1, from, to) = (
-        fleet.node("n1")?,
-        api_on(fleet, "lb1")?,
-        api_on(fleet, "lb2")?,
-    );
+    let n1 = fleet.node("n1")?;
+    let from = api_on(fleet, "lb1")?;
+    let to = api_on(fleet, "lb2")?;
     let handed_out = n1.ok(JOIN_LINE)?;
     let (access, load) = start_load(fleet, "n1", &from)?;
     // The soak ends by itself once nothing has connected to the old address for a while.

@@ -71,7 +71,8 @@ fn grow(fleet: &Fleet) -> Result<()> {
     ensure_voters(n1, &MEMBERS)?;
     all_ready(fleet, &FIVE_NODES)?;
 
-    let (from, to) = (Target::ip(n1, 6443), virtual_ip::api());
+    let from = Target::ip(n1, 6443);
+    let to = virtual_ip::api();
     let (access, load) = start_load(fleet, "n1", &from)?;
     rotate(fleet, &access, &load, &from, &to)?;
     ensure_undisturbed(load)?;
@@ -93,10 +94,12 @@ fn edits_are_still_kept(fleet: &Fleet) -> Result<()> {
 }
 
 fn upgrade(fleet: &Fleet) -> Result<()> {
-    let (n1, folder) = (fleet.node("n1")?, kit::release(kit::PREVIOUS)?);
+    let n1 = fleet.node("n1")?;
+    let folder = kit::release(kit::PREVIOUS)?;
     let text = kubernetes::with_version(&fleet.applied()?, &folder)?;
     budget::deploy(n1, "w1", 1)?;
-    let (settings, pods) = (own_settings(n1)?, budget::pods(n1)?);
+    let settings = own_settings(n1)?;
+    let pods = budget::pods(n1)?;
     let watch = budget::Watch::start(n1)?;
     faults::upgrade(fleet, &text, &folder)?;
 

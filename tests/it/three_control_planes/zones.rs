@@ -152,7 +152,8 @@ fn halted_zone(fleet: &mut Fleet) -> Result<()> {
     );
     fleet.wait_health(CLUSTER, "healthy", SOON)?;
 
-    let (visitors, halted) = (visitors(fleet)?, Instant::now());
+    let visitors = visitors(fleet)?;
+    let halted = Instant::now();
     each(&zone, Host::power_cut)?;
     let withdrawal = halted..Instant::now() + WITHDRAWAL;
     let withdrawn = probe::now()? + WITHDRAWAL.as_secs_f64();

@@ -11,7 +11,8 @@ impl<X> Model<X> {
     pub(crate) fn discover_cluster(&self, name: &str) -> Option<Box<DiscoveredCluster>> {
         let api = &self.kubernetes;
         let version = self.nodes.get(name)?.discover()?.server_version;
-        let (pods, services) = (&api.created.pod_subnet, &api.created.service_subnet);
+        let pods = &api.created.pod_subnet;
+        let services = &api.created.service_subnet;
         let document = format!(
             r#"{{"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", "kubernetesVersion": "{version}",
                 "encryptionAlgorithm": "{KEY_ALGORITHM}", "networking": {{"podSubnet": "{pods}", "serviceSubnet": "{services}"}}}}"#

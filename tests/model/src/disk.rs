@@ -99,7 +99,8 @@ impl Disk {
 
     pub(crate) fn publish(&mut self, path: &str, order: &str) {
         if let Some(draft) = self.own_draft(path, order) {
-            let (record, content) = (Some(draft.record.clone()), draft.content);
+            let record = Some(draft.record.clone());
+            let content = draft.content;
             self.drafts.remove(path);
             (self.directories).insert(path.to_owned(), Directory { record, content });
         }

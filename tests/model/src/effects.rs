@@ -137,8 +137,10 @@ impl<X> Model<X> {
         effect: Effect<'_>,
         random: &mut impl Randomness,
     ) -> Result<(), Problem> {
-        let (name, cluster) = (run.node, &run.cluster);
-        let (now_ms, now_unix) = (self.now_ms, self.now_unix());
+        let name = run.node;
+        let cluster = &run.cluster;
+        let now_ms = self.now_ms;
+        let now_unix = self.now_unix();
         let node = self.nodes.get_mut(name).ok_or_else(|| run.unknown_node())?;
         let api = &mut self.kubernetes;
         let component = |config| Component {

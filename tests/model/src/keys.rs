@@ -72,7 +72,8 @@ impl Rings {
         stage: KeyStage,
     ) -> Result<(), Problem> {
         let mut ring = self.accepted(key);
-        let (is_trusted, signs) = (ring.contains(&new), ring[0] == new);
+        let is_trusted = ring.contains(&new);
+        let signs = ring[0] == new;
         let is_next = match stage {
             KeyStage::Trust => true,
             KeyStage::Sign => is_trusted,

@@ -68,7 +68,8 @@ impl<X> Model<X> {
     pub fn commit(&mut self, name: &str, change: Change<'_>) -> Result<u64, Refusal> {
         self.admit(name, change)?;
         let cluster = self.read(name)?.0.id;
-        let (new_id, now) = (self.next_id() << 20 | 0xa, self.now_ms);
+        let new_id = self.next_id() << 20 | 0xa;
+        let now = self.now_ms;
         let cluster = self.cluster_mut(cluster).ok_or(Refusal::Timeout)?;
         Ok(match change {
             Change::Add(it) => {

@@ -91,7 +91,8 @@ impl<X> Model<X> {
         let Some(node) = self.nodes.get(name) else {
             return;
         };
-        let (peer_url, partition) = (node.peer_url.clone(), node.partition);
+        let peer_url = node.peer_url.clone();
+        let partition = node.partition;
         let data = match (node.etcd.data, config.start) {
             (Some(data), _) => Some(data),
             (None, Start::New) => Some(self.bootstrap(name, peer_url, random)),
@@ -200,7 +201,8 @@ impl<X> Model<X> {
     }
 
     fn elect(&mut self, at: usize, running: &BTreeMap<u64, u8>, election_ms: u64) {
-        let (cluster, now) = (&mut self.clusters[at], self.now_ms);
+        let cluster = &mut self.clusters[at];
+        let now = self.now_ms;
         let voters_in = |partition: &u8| {
             let ids = cluster.voters().map(|it| it.id);
             let ids: Vec<u64> = ids
@@ -252,7 +254,8 @@ impl<X> Model<X> {
 
     pub(crate) fn record_recovery(&mut self, name: &str, snapshot: &str) {
         let own = self.nodes.get(name).and_then(|it| self.voter_on(it));
-        let (mut enabled, mut ahead) = (Vec::new(), Vec::new());
+        let mut enabled = Vec::new();
+        let mut ahead = Vec::new();
         for other in self.etcd_nodes().filter(|it| it.name != name) {
             let Some(voter) = self.voter_on(other) else {
                 continue;

@@ -26,7 +26,8 @@ impl<X> Model<X> {
             .nodes
             .get_mut(run.node)
             .ok_or_else(|| run.unknown_node())?;
-        let (keys, published) = (&mut node.keys, &mut self.kubernetes.keys);
+        let keys = &mut node.keys;
+        let published = &mut self.kubernetes.keys;
         let sealed = |name: &str| str::from_utf8(run.sealed(name)?).ok();
         let is_kubeadm = run.cluster.distribution() == Distribution::Kubeadm;
         let concerns = |key: &ClusterKey| is_kubeadm || *key == EtcdCa;
@@ -143,7 +144,8 @@ impl<X> Model<X> {
             for node in nodes.iter().filter(|node| node.kubeadm.kubelet.is_some()) {
                 let kubelet = format!("the kubelet on {}", node.name);
                 let pods = format!("the pods on {}", node.name);
-                let (kubelet, pods) = ((&*kubelet, &node.keys.kubelet), (&*pods, &node.keys.pods));
+                let kubelet = (&*kubelet, &node.keys.kubelet);
+                let pods = (&*pods, &node.keys.pods);
                 check(KubernetesCa, own, kubelet);
                 check(KubernetesCa, kubelet, own);
                 check(KubernetesCa, own, pods);

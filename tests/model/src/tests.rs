@@ -176,7 +176,8 @@ fn a_control_plane_is_removed_in_stages() {
     model.run("cp3", action!(StopServing));
     assert!(!model.api_ready("cp3") && model.read("cp3").is_ok());
     let voters: Vec<u64> = model.members().iter().map(|it| it.id).collect();
-    let (id, url) = (voters[2], model.nodes["cp3"].peer_url.clone());
+    let id = voters[2];
+    let url = model.nodes["cp3"].peer_url.clone();
     let remove = action!(RemoveMember, member_id: id, peer_url: url, expected_voters: voters);
     assert_eq!(model.fail("cp3", remove.clone()), REMOVAL_REFUSED);
     model.run("cp1", remove);

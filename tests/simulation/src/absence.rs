@@ -72,7 +72,8 @@ async fn window(world: &World, engine: &Engine, cluster: &Cluster, after_loss: b
         .lock()
         .random
         .between(opens * MINUTE_MS - 90_000, latest * MINUTE_MS);
-    let (members, mut before) = (cluster.members(), out_of_service(world, cluster));
+    let members = cluster.members();
+    let mut before = out_of_service(world, cluster);
     let groups = [
         ("etcd members", members.len() / 2 + 1, members),
         ("servers", 1, cluster.servers()),

@@ -178,7 +178,8 @@ async fn session(process: &Process, at: usize, runner: &Arc<Runner>, outbox: &Ar
     }
     check_epoch(process, welcome.epoch);
     if is_newer_coordinator(hello.highest_epoch, welcome.epoch) {
-        let (world, name) = (Arc::clone(world), process.name.clone());
+        let world = Arc::clone(world);
+        let name = process.name.clone();
         tokio::spawn(world.notify_others(name, at, welcome.epoch));
     }
     outbox.open();
@@ -231,8 +232,10 @@ async fn serve(process: &Process, runner: &Arc<Runner>, outbox: &Arc<Outbox>, li
     };
     let usual_beat = Duration::from_secs(HEARTBEAT_SECONDS.into());
     let mut beat = usual_beat;
-    let (mut beats, mut reports) = (0, 0);
-    let (mut next_beat, mut next_report) = (Instant::now() + beat, Instant::now());
+    let mut beats = 0;
+    let mut reports = 0;
+    let mut next_beat = Instant::now() + beat;
+    let mut next_report = Instant::now();
     loop {
         let mut report = false;
         tokio::select! {

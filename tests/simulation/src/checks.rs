@@ -276,7 +276,8 @@ impl Checks {
             self.violated(format!("{peer_url} is added while {other} is a learner"));
         }
         let alive = voters.iter().filter(|it| it.down_for_ms < NOT_YET_KNOWN_MS);
-        let (alive, target) = (alive.count(), voters.len() + 1);
+        let alive = alive.count();
+        let target = voters.len() + 1;
         // From one voter to two, the promotion itself proves that the new member runs.
         if voters.len() > 1 && alive < target / 2 + 1 {
             self.violated(format!(

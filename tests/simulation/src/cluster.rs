@@ -157,7 +157,8 @@ impl Cluster {
         field("kubernetes", config);
         field("security", self.secured.then(|| "{}".to_owned()));
         let node = |name: &String| {
-            let (address, roles) = (address_of(name), self.roles(name));
+            let address = address_of(name);
+            let roles = self.roles(name);
             format!("\n  - {{name: {name}, address: {address}, roles: [{roles}]}}")
         };
         field("nodes", Some(self.nodes.iter().map(node).collect()));

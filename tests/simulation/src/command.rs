@@ -70,7 +70,8 @@ pub(super) fn run_all(
 ) -> Result<Summary> {
     let summary = Mutex::new(Summary::default());
     let next = AtomicU64::new(*seeds.start());
-    let (began, scratch) = (Instant::now(), scratch());
+    let began = Instant::now();
+    let scratch = scratch();
     let work = || -> Result<()> {
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);

@@ -146,7 +146,8 @@ impl Coordinator {
 
     /// A superseded coordinator is not started: it would only answer reads, and the simulation makes none.
     pub fn start(&self) {
-        let (world, site) = (&self.world, self.site());
+        let world = &self.world;
+        let site = self.site();
         if self.engine().is_some() || !*site.may_decide.borrow() {
             return;
         }
@@ -154,7 +155,8 @@ impl Coordinator {
         let (sender, events) = mpsc::channel::<AgentEvent>(EVENTS);
         let epoch = site.epoch() + 1;
         world.lock().sessions[self.at].events = Some(sender);
-        let (clock, ids) = (Arc::clone(world), Arc::clone(world));
+        let clock = Arc::clone(world);
+        let ids = Arc::clone(world);
         let artifacts: Arc<dyn ArtifactChoice> = match self.setup.state_directory {
             Some(_) => Arc::new(OnlyHelm),
             None => Arc::new(NoArtifacts),
@@ -198,7 +200,8 @@ impl Coordinator {
         let Some(engine) = self.set(None) else {
             return;
         };
-        let (world, site) = (&self.world, self.site());
+        let world = &self.world;
+        let site = self.site();
         site.recorder().crash();
         site.disk.crash();
         engine.stop();
@@ -214,7 +217,8 @@ impl Coordinator {
     /// The process dies, and starts again after this time. If it has standbys, one takes over at once instead, on the same records. The
     /// leader may then have only lost its lease: its writes fail, but it runs on with its agents until it notices.
     pub async fn fail(&self, lasts: Duration) {
-        let (world, site) = (&self.world, self.site());
+        let world = &self.world;
+        let site = self.site();
         let Some(deposed) = world.has_standbys.then(|| self.set(None)).flatten() else {
             self.crash();
             tokio::time::sleep(lasts).await;
@@ -226,7 +230,8 @@ impl Coordinator {
         site.run.send_modify(|number| *number += 1);
         world.lock().sessions[self.at].depose(epoch);
         self.start();
-        let (world, at) = (Arc::clone(world), self.at);
+        let world = Arc::clone(world);
+        let at = self.at;
         // In a task, because the end of the faults drops this call.
         tokio::spawn(async move {
             tokio::time::sleep(lasts.min(DEPOSED_RUNS)).await;

@@ -284,7 +284,8 @@ mod tests {
     #[test]
     fn a_change_is_named_after_the_fields_that_it_changes() {
         let record = |stage: &str, drained: bool| serde_json::json!({"revision": 1, "leaving": {"drained": drained}, "rotation": {"stage": stage}});
-        let (old, new) = (record("accept", false), record("switch", true));
+        let old = record("accept", false);
+        let new = record("switch", true);
         let mut changes = named("cluster/c", &old, &new);
         changes.sort();
         let expected = ["cluster.leaving.drained", "cluster.rotation.stage switch"];

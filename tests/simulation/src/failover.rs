@@ -11,7 +11,8 @@ use std::time::Duration;
 const SESSION_MS: (u64, u64) = (20_000, 200_000);
 
 pub async fn fail_over(world: Arc<World>, coordinators: Arc<Coordinators>) {
-    let (old, new) = (&coordinators.all[0], &coordinators.all[1]);
+    let old = &coordinators.all[0];
+    let new = &coordinators.all[1];
     world.sleep(1_000, 60_000).await;
     // A coordinator whose backup predates the cluster refuses nodes that the old one has formed meanwhile, as those of another cluster.
     while old.site().disk.keys("cluster").is_empty() {

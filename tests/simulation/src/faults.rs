@@ -92,7 +92,8 @@ async fn scatter(
     count: u64,
     random: &mut Random,
 ) {
-    let (names, mut tasks) = (world.names(), JoinSet::new());
+    let names = world.names();
+    let mut tasks = JoinSet::new();
     let window = *random.pick(&WINDOWS_MS);
     for _ in 0..count {
         let at = Duration::from_millis(random.between(50, window));
@@ -103,7 +104,8 @@ async fn scatter(
         let lasts = random.between(10, if long { 50_000 } else { 4_000 });
         let lasts = Duration::from_millis(lasts);
         let after = random.next();
-        let (world, coordinators) = (Arc::clone(world), Arc::clone(coordinators));
+        let world = Arc::clone(world);
+        let coordinators = Arc::clone(coordinators);
         tasks.spawn(async move {
             tokio::time::sleep(at).await;
             if !world.lock().faults_over {
@@ -138,7 +140,8 @@ async fn one(
     after: u64,
 ) {
     let detail = format!("{name} for {} ms", lasts.as_millis());
-    let (coordinator, detail) = (coordinators.any(after), detail.as_str());
+    let coordinator = coordinators.any(after);
+    let detail = detail.as_str();
     let coordinator_dies = |kind| async move {
         world.fault(kind, detail);
         coordinator.fail(lasts).await;
@@ -271,7 +274,8 @@ fn spawn_lasting(
     name: String,
     least_ms: u64,
 ) {
-    let (world, coordinators) = (Arc::clone(world), Arc::clone(coordinators));
+    let world = Arc::clone(world);
+    let coordinators = Arc::clone(coordinators);
     tokio::spawn(async move {
         let lasts = Duration::from_millis(world.lock().random.between(least_ms, 60_000));
         one(&world, &coordinators, fault, &name, lasts, 0).await;
@@ -284,11 +288,9 @@ pub async fn during_operation(world: Arc<World>, coordinators: Arc<Coordinators>
         return;
     }
     let mut random = Random::new(world.lock().random.next());
-    let (which, after, count) = (
-        random.between(0, 5),
-        random.between(0, 19),
-        random.between(0, 2),
-    );
+    let which = random.between(0, 5);
+    let after = random.between(0, 19);
+    let count = random.between(0, 2);
     let lasts = Duration::from_millis(random.between(100, 30_000));
     let first = async {
         let fault = match which {

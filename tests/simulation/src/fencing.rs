@@ -34,7 +34,8 @@ impl State {
     }
 
     fn fence(&mut self, name: &str, with_api: &BTreeSet<u8>) -> Option<String> {
-        let (now, machines) = (self.model.now_ms, &mut self.model.nodes);
+        let now = self.model.now_ms;
+        let machines = &mut self.model.nodes;
         let answering = machines
             .values()
             .filter(|other| answers(other, &machines[name]));

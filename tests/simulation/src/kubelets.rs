@@ -49,7 +49,8 @@ impl State {
         let serving = self.api_servers().into_iter().filter(|it| it.serves);
         let partitions =
             BTreeSet::from_iter(serving.map(|it| self.model.nodes[&it.name].partition));
-        let (now, mut lines) = (self.model.now_ms, self.run_fencing(&partitions));
+        let now = self.model.now_ms;
+        let mut lines = self.run_fencing(&partitions);
         let objects = &mut self.model.kubernetes.nodes;
         for machine in self.model.nodes.values_mut().filter(|it| it.alive) {
             let object = objects.get_mut(&machine.name);

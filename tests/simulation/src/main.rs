@@ -48,7 +48,8 @@ fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
     let wrong = || format!("{text} is not a range of seeds such as 1..1000");
     let (from, to) = text.split_once("..").ok_or_else(wrong)?;
     let number = |text: &str| text.parse::<u64>().map_err(|_| wrong());
-    let (from, to) = (number(from)?, number(to)?);
+    let from = number(from)?;
+    let to = number(to)?;
     match from <= to {
         true => Ok(from..=to),
         false => Err(wrong()),

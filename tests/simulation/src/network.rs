@@ -146,7 +146,8 @@ impl World {
 
     /// Opens the coordinator's side of a session, which ends an older one. A coordinator that learns of a newer epoch steps down instead.
     pub async fn open(&self, name: &str, at: usize, hello: &Hello) -> Option<(u64, Reader)> {
-        let (now, epoch) = (self.now_ms(), self.sites[at].epoch());
+        let now = self.now_ms();
+        let epoch = self.sites[at].epoch();
         if hello.highest_epoch > epoch {
             self.supersede(at, hello.highest_epoch);
             return None;
@@ -261,7 +262,8 @@ impl World {
                 let times = 1 + self.twice("a result arrives twice", name);
                 if let Some(result) = &done.result {
                     self.lock().checks.result(result);
-                    let (id, status) = (&result.id, result.status);
+                    let id = &result.id;
+                    let status = result.status;
                     let code = result.problem.as_ref().map_or("", |it| &it.code);
                     self.trace(&format!("{name} result {id} status {status} {code}"));
                 }
@@ -336,8 +338,10 @@ impl Agents for Network {
 
     fn send(&self, name: &str, message: CoordinatorMessage) -> Result<(), Problem> {
         let away = || Problem::new(Code::AgentAway, "there is no session").at(name);
-        let (world, message) = (&self.world, message.message.ok_or_else(away)?);
-        let (mut times, current) = (1, world.sites[self.at].epoch());
+        let world = &self.world;
+        let message = message.message.ok_or_else(away)?;
+        let mut times = 1;
+        let current = world.sites[self.at].epoch();
         // What a deposed leader sends is judged by its effects, because the store has moved on.
         if let Ours::Delivery(delivery) = &message
             && self.epoch == current
@@ -368,7 +372,8 @@ impl Agents for Network {
         if self.epoch != self.world.sites[self.at].epoch() {
             return Err(quorate_store::StoreError::Closed.into());
         }
-        let (world, at) = (&self.world, self.at);
+        let world = &self.world;
+        let at = self.at;
         if world.machine(name, |it| node_id(it) == id && !it.is_revoked(at)) {
             world.machine(name, |it| it.revoked[at] = Some(it.disk));
             world.lock().sessions[at].reset(name);
@@ -385,7 +390,8 @@ impl World {
         let now = self.now_ms();
         let on_record = self.sites[at].disk.keys("order");
         let kind = order.action.as_ref().map_or("nothing", |it| it.kind());
-        let (id, epoch) = (&order.id, order.epoch);
+        let id = &order.id;
+        let epoch = order.epoch;
         self.trace(&format!("order {id} {kind} to {name}, epoch {epoch:x}"));
         let mut state = self.lock();
         let voters = state.voters();

@@ -22,7 +22,8 @@ pub struct Operator {
 impl Operator {
     /// Pursues the goals one after the other, and returns when the last is met.
     pub async fn run(self, scenario: Scenario) {
-        let (world, mut cluster) = (&self.world, scenario.first);
+        let world = &self.world;
+        let mut cluster = scenario.first;
         for (operation, goals) in &scenario.operations {
             if *operation != Operation::Form {
                 faults::before_operation(world, &self.coordinators, &cluster).await;
@@ -44,7 +45,8 @@ impl Operator {
 
     /// Meets the goal, and checks that the operation has done what it says.
     async fn pursue(&self, task: &Task<'_>) {
-        let (world, goal) = (&self.world, task.goal);
+        let world = &self.world;
+        let goal = task.goal;
         world.trace(&format!("goal: {goal:?}"));
         let now_ms = world.elapsed_ms();
         world.lock().goal_since_ms = now_ms;
@@ -77,7 +79,8 @@ impl Operator {
 
     /// Repeats the request until the goal is met.
     pub async fn meet(&self, task: &Task<'_>) {
-        let (world, goal) = (&self.world, task.goal);
+        let world = &self.world;
+        let goal = task.goal;
         loop {
             match self.ask(task).await {
                 // The operation may be running although its answer was lost.
@@ -109,7 +112,8 @@ impl Operator {
 
     /// Injects the faults that accompany an operation, whenever it begins.
     fn during_operation(&self, goal: &Goal) {
-        let (world, coordinators) = (Arc::clone(&self.world), Arc::clone(&self.coordinators));
+        let world = Arc::clone(&self.world);
+        let coordinators = Arc::clone(&self.coordinators);
         if let Goal::Leave { node, .. } = goal {
             tokio::spawn(faults::another_member_dies(
                 Arc::clone(&world),

@@ -67,7 +67,8 @@ pub fn is_met(cluster: &Cluster, world: &World) -> Verdict {
         require!(machine.gone || is_clean, "{name} was not reset");
     }
     for name in &cluster.nodes {
-        let (machine, wear) = (&state.model.nodes[name], &state.model.nodes[name].wear);
+        let machine = &state.model.nodes[name];
+        let wear = &state.model.nodes[name].wear;
         let is_patched = wear.updates.is_none() && wear.outdated_boot != Some(machine.boots);
         require!(is_patched && !wear.needs_repair(), "{name} has {wear:?}");
     }
@@ -136,14 +137,16 @@ pub fn is_settled(cluster: &Cluster, world: &World) -> Verdict {
         "a member that was added by hand is still there"
     );
     let epoch = world.active_site().map(Site::epoch).unwrap_or_default();
-    let (members, others) = (cluster.members(), cluster.kubernetes_nodes());
+    let members = cluster.members();
+    let others = cluster.kubernetes_nodes();
     for name in members.iter().chain(&others) {
         let machine = &state.model.nodes[name];
         let follows = machine.epoch >> EPOCH_RESTORE_SHIFT == epoch >> EPOCH_RESTORE_SHIFT;
         require!(follows, "{name} has not found the coordinator");
         let marked = !machine.markers.stopped.is_empty();
         require!(marked != runs, "{name} is marked as stopped: {marked}");
-        let (etcd, kubelet) = (machine.etcd.runs(), machine.kubeadm.kubelet_runs());
+        let etcd = machine.etcd.runs();
+        let kubelet = machine.kubeadm.kubelet_runs();
         let wanted = (
             runs && members.contains(name),
             runs && others.contains(name),
@@ -195,14 +198,16 @@ fn api_is_whole(cluster: &Cluster, state: &State) -> Verdict {
 }
 
 fn nodes_are_in_service(cluster: &Cluster, state: &State) -> Verdict {
-    let (objects, wanted) = (&state.model.kubernetes.nodes, cluster.kubernetes_nodes());
+    let objects = &state.model.kubernetes.nodes;
+    let wanted = cluster.kubernetes_nodes();
     let names = BTreeSet::from_iter(objects.keys());
     require!(
         names == BTreeSet::from_iter(&wanted),
         "the Nodes are {names:?}"
     );
     for (name, object) in objects {
-        let (machine, version) = (&state.model.nodes[name], &object.node.kubelet_version);
+        let machine = &state.model.nodes[name];
+        let version = &object.node.kubelet_version;
         let takes_pods = object.takes_pods() && !machine.fence.is_frozen();
         require!(takes_pods, "{name} takes no pods");
         require!(

@@ -165,7 +165,8 @@ impl Owner {
     async fn roll_back(&mut self) {
         let has_snapshot = |name: &String| self.world.machine(name, |it| !it.snapshots.is_empty());
         if self.cluster.members().iter().any(has_snapshot) {
-            let (gone, back) = (Vec::new(), true);
+            let gone = Vec::new();
+            let back = true;
             self.meet(Goal::Recovery { gone, back }).await;
             self.count("etcd is rolled back under the volumes");
         }

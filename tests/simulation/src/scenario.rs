@@ -86,7 +86,8 @@ impl Scenario {
     /// `None` if the operation does not apply to the cluster as it is now.
     fn goals(&self, operation: Operation, random: &mut Random) -> Option<Vec<Goal>> {
         let now = &self.last;
-        let (members, kubernetes) = (now.members(), now.has_kubernetes());
+        let members = now.members();
+        let kubernetes = now.has_kubernetes();
         let is_first = self.operations.len() == 1;
         Some(match operation {
             Operation::Form | Operation::Outage => return None,
@@ -156,7 +157,8 @@ impl Scenario {
             Operation::Recover => vec![recovery(now, false)?],
             Operation::Restore => {
                 let lost = recovery(now, true).filter(|_| random.chance(400));
-                let (gone, back) = (Vec::new(), true);
+                let gone = Vec::new();
+                let back = true;
                 vec![
                     Goal::Snapshot,
                     lost.unwrap_or(Goal::Recovery { gone, back }),

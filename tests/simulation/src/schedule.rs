@@ -139,7 +139,8 @@ async fn run_schedule(seed: u64, folder: &Path, options: &Options) -> Report {
     // In most schedules the faults continue until all goals are met.
     let late = (random.chance(750) || scenario.has(&Goal::Outage { calm: false }))
         && !scenario.has(&Goal::Outage { calm: true });
-    let (first, last) = (&scenario.first, &scenario.last);
+    let first = &scenario.first;
+    let last = &scenario.last;
     let world = World::new(
         seed,
         folder.to_owned(),

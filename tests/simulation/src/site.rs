@@ -31,14 +31,13 @@ pub struct Site {
 
 impl Site {
     pub fn new(seed: u64, index: u64) -> Self {
-        let (writes, marked) = (Arc::new(Trigger::default()), Arc::new(Notify::new()));
+        let writes = Arc::new(Trigger::default());
+        let marked = Arc::new(Notify::new());
         let recorder = Arc::new(Mutex::new(Recorder::new(seed ^ index)));
         let latency = Mutex::new(Random::new(seed ^ 1 ^ index << 8));
-        let (counted, noticed, shared) = (
-            Arc::clone(&writes),
-            Arc::clone(&marked),
-            Arc::clone(&recorder),
-        );
+        let counted = Arc::clone(&writes);
+        let noticed = Arc::clone(&marked);
+        let shared = Arc::clone(&recorder);
         let disk = SimulatedDisk::new(Box::new(move |half, written| {
             let mut recorder = lock(&shared);
             let changes = recorder.changes(half, written);

@@ -62,7 +62,8 @@ impl Model {
     }
 
     fn apply(&mut self, step: &CoordinatorStep) {
-        let (facts, mut absent) = (&mut self.facts, Machine::default());
+        let facts = &mut self.facts;
+        let mut absent = Machine::default();
         let is_named = |machine: &Machine| Some(machine.node.as_str()) == step.node();
         let member = facts
             .members
@@ -116,7 +117,8 @@ impl Model {
 
     /// Adds, removes, revokes or loses a machine. Returns whether an operation is stored with that, which release 0.3.0 does not do.
     fn disturb(&mut self) -> bool {
-        let (node, facts) = (format!("n{}", self.random.between(1, 4)), &mut self.facts);
+        let node = format!("n{}", self.random.between(1, 4));
+        let facts = &mut self.facts;
         let may_add = facts
             .members
             .iter()
@@ -216,7 +218,8 @@ async fn lead(
     let start = Instant::now();
     for epoch in 1..=leaders {
         let clock = Arc::new(move || 1 + start.elapsed().as_millis() as u64);
-        let (store, artifacts) = (Arc::new(Store::simulated(&disk)), Arc::new(NoArtifacts));
+        let store = Arc::new(Store::simulated(&disk));
+        let artifacts = Arc::new(NoArtifacts);
         let shared = Shared::new(store, site.clone(), artifacts, epoch, "simulated", clock);
         let (_sender, events) = tokio::sync::mpsc::channel::<AgentEvent>(1);
         let engine = Engine::start_with(shared, events).unwrap();

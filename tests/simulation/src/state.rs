@@ -163,7 +163,8 @@ impl State {
 
     /// The true state of the voters.
     pub fn voters(&self) -> Vec<Voter> {
-        let (model, now) = (&self.model, self.model.now_ms);
+        let model = &self.model;
+        let now = self.model.now_ms;
         let Some(cluster) = model.etcd() else {
             return Vec::new();
         };
@@ -182,7 +183,8 @@ impl State {
 
     /// The true state of the API servers that serve, and of those on the other control planes that have joined.
     pub fn api_servers(&mut self) -> Vec<ApiServer> {
-        let (model, mut servers) = (&self.model, Vec::new());
+        let model = &self.model;
+        let mut servers = Vec::new();
         for machine in model.nodes.values() {
             let has_pod = (machine.kubeadm.static_pods).contains_key(&StaticPod::ApiServer);
             let serves = has_pod && model.api_ready(&machine.name);
@@ -245,7 +247,8 @@ impl State {
 
     fn check_invariants(&mut self) {
         let joining = (self.own_members()).filter(|it| it.learner || it.name.is_empty());
-        let (joining, voters) = (joining.count(), self.voters());
+        let joining = joining.count();
+        let voters = self.voters();
         self.checks.membership(&voters, joining);
         let runs = |it: &&Machine| !it.markers.stopped.is_empty() && it.etcd.runs();
         if let Some(machine) = self.model.nodes.values().find(runs) {

@@ -36,7 +36,8 @@ pub fn image(name: &str) -> Result<PathBuf> {
         let (version, programs) = nearest(&named)?;
         let top = tempfile::tempdir_in(out)?;
         let top = &top.path().join("root");
-        let (bin, mut layers) = (top.join("usr/local/bin"), vec![libc()?]);
+        let bin = top.join("usr/local/bin");
+        let mut layers = vec![libc()?];
         fs::create_dir_all(&bin)?;
         for program in ["etcd", "etcdctl", "etcdutl"] {
             fs::copy(programs.join(program), bin.join(program))?;

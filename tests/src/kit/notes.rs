@@ -21,7 +21,8 @@ const PATRONI: &str = "patroni python3-minimal python3-cdiff python3-click pytho
 pub fn pack_database(out: &Path) -> Result<()> {
     let scratch = tempfile::tempdir()?;
     let database = scratch.path();
-    let (libc, libpq) = (libc()?, files(LIBPQ)?);
+    let libc = libc()?;
+    let libpq = files(LIBPQ)?;
     fs::create_dir_all(database.join("etc"))?;
     fs::create_dir_all(database.join("usr/local"))?;
     fs::write(
@@ -29,7 +30,9 @@ pub fn pack_database(out: &Path) -> Result<()> {
         "root:x:0:0::/:/bin/sh\npostgres:x:999:999::/:/bin/sh\n",
     )?;
     symlink("../lib/postgresql/15/bin", database.join("usr/local/bin"))?;
-    let (python, postgres, patroni) = (files(PYTHON)?, files(POSTGRES)?, files(PATRONI)?);
+    let python = files(PYTHON)?;
+    let postgres = files(POSTGRES)?;
+    let patroni = files(PATRONI)?;
     let layers: [&Path; 7] = [
         &libc,
         &libpq,
@@ -52,13 +55,13 @@ pub fn pack(version: &str, program: &str, out: &Path) -> Result<()> {
     pack_database(out)?;
     let scratch = tempfile::tempdir()?;
     let web = scratch.path().to_owned();
-    let (libc, libpq, python) = (libc()?, files(LIBPQ)?, files(PYTHON)?);
+    let libc = libc()?;
+    let libpq = files(LIBPQ)?;
+    let python = files(PYTHON)?;
     fs::write(web.join("notes.py"), program)?;
     let layers: [&Path; 4] = [&libc, &libpq, &python, &web];
-    let (name, archive) = (
-        format!("registry.example/notes:{version}"),
-        out.join(format!("notes-{version}.tar")),
-    );
+    let name = format!("registry.example/notes:{version}");
+    let archive = out.join(format!("notes-{version}.tar"));
     image::pack(&name, &layers, &["python3.11", "/notes.py"], &archive)
 }
 

@@ -15,7 +15,8 @@ const PACKAGE: &str = "traefik=3.7.1";
 pub fn image() -> Result<PathBuf> {
     cache::folder("traefik-image", &[REVISION, NAME, PACKAGE], |out| {
         let work = tempfile::tempdir_in(out)?;
-        let (prefix, top) = (work.path().join("conda"), work.path().join("root"));
+        let prefix = work.path().join("conda");
+        let top = work.path().join("root");
         conda::install(&prefix, &[PACKAGE])?;
         let bin = top.join("usr/local/bin");
         fs::create_dir_all(&bin)?;

@@ -90,7 +90,8 @@ pub(super) fn key(release: Debian) -> Vec<&'static str> {
 /// Installs what containers and virtual machines have in common, and `more` packages.
 pub(super) fn install(release: Debian, root: &Path, more: &[&str]) -> Result<()> {
     let include = format!("--include={}", [PACKAGES, more].concat().join(","));
-    let (suite, target) = (release.codename(), root.to_string_lossy());
+    let suite = release.codename();
+    let target = root.to_string_lossy();
     let arguments = ["--variant=minbase", &include, suite, &target, &mirror()?];
     machine::run("debootstrap", arguments)?;
     let etc = root.join("etc");

@@ -159,7 +159,8 @@ fn enter(groups: &[PathBuf]) -> Command {
 /// The folder of one line of /proc/self/cgroup: `9:name=systemd:/path`.
 fn own_group(line: &str) -> Option<PathBuf> {
     let mut fields = line.splitn(3, ':').skip(1);
-    let (controllers, path) = (fields.next()?, fields.next()?);
+    let controllers = fields.next()?;
+    let path = fields.next()?;
     let hierarchy = match controllers {
         "" => "unified",
         named => named.strip_prefix("name=").unwrap_or(named),

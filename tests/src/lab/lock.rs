@@ -43,7 +43,8 @@ pub(super) fn prepare(layout: &Layout) -> Result<Flock<File>> {
 /// each other's.
 pub(super) fn several(first: &Layout, count: usize) -> Result<Vec<(Layout, Flock<File>)>> {
     let _turn = shared_resource(first, &first.home().join("turn"))?;
-    let (mut wanted, mut held) = (first.with_neighbors()?, Vec::new());
+    let mut wanted = first.with_neighbors()?;
+    let mut held = Vec::new();
     let mut waiting = false;
     loop {
         for layout in std::mem::take(&mut wanted) {

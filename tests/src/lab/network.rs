@@ -86,7 +86,9 @@ pub(super) fn make_switch(layout: &Layout) -> Result<()> {
 
 /// Gives a host a fresh network namespace and a cable to the switch, whose link is still down.
 pub(super) fn plug(layout: &Layout, name: &str, address: Ipv4Addr) -> Result<()> {
-    let (switch, netns, cable) = (layout.scoped(SWITCH), layout.scoped(name), cable(name));
+    let switch = layout.scoped(SWITCH);
+    let netns = layout.scoped(name);
+    let cable = cable(name);
     let mac = mac_of(address);
     ip(["netns", "add", &netns])?;
     let peer = format!("name eth0 address {mac} netns {netns}");
@@ -103,14 +105,17 @@ pub(super) fn plug(layout: &Layout, name: &str, address: Ipv4Addr) -> Result<()>
 
 /// Gives a virtual machine a tap device on the switch as its cable, whose link is still down.
 pub(super) fn plug_tap(layout: &Layout, name: &str) -> Result<()> {
-    let (switch, cable) = (layout.scoped(SWITCH), cable(name));
+    let switch = layout.scoped(SWITCH);
+    let cable = cable(name);
     ip_in(&switch, &format!("tuntap add {cable} mode tap"))?;
     ip_in(&switch, &format!("link set {cable} master {BRIDGE}"))
 }
 
 /// Deletes the cable and the namespace, with its connections, routes and firewall rules.
 pub(super) fn unplug(layout: &Layout, name: &str) -> Result<()> {
-    let (switch, netns, cable) = (layout.scoped(SWITCH), layout.scoped(name), cable(name));
+    let switch = layout.scoped(SWITCH);
+    let netns = layout.scoped(name);
+    let cable = cable(name);
     if exists(&switch)? && ip_in(&switch, &format!("link show dev {cable}")).is_ok() {
         ip_in(&switch, &format!("link del dev {cable}"))?;
     }

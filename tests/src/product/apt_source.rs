@@ -69,7 +69,8 @@ impl AptSource {
     /// Serves the packages of these folders, and an empty one that stands for all that `host` has installed, so that apt can resolve
     /// them for an empty system.
     pub fn serve_with_base(lab: &Lab, host: &Host, folders: &[PathBuf]) -> Result<Self> {
-        let (base, debs) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let base = tempfile::tempdir()?;
+        let debs = tempfile::tempdir()?;
         for folder in folders {
             for entry in fs::read_dir(folder)? {
                 let entry = entry?;
@@ -111,7 +112,8 @@ impl AptSource {
         let release = lay_out(&root, debs, layout)?;
         let signer = Signer::new()?;
         signer.sign(&release)?;
-        let (key, expired_key) = (signer.key.clone(), signer.expired_key.clone());
+        let key = signer.key.clone();
+        let expired_key = signer.expired_key.clone();
         let uri = serve_folder(lab, root)? + layout.at;
         Ok(AptSource {
             uri,
@@ -162,7 +164,8 @@ fn lay_out(root: &Path, debs: &Path, layout: &Layout) -> Result<PathBuf> {
     let file = release.join(layout.lists);
     fs::create_dir_all(file.parent().context("no folder")?)?;
     fs::write(&file, &lists)?;
-    let (hash, size) = (hex::encode(Sha256::digest(&lists)), lists.len());
+    let hash = hex::encode(Sha256::digest(&lists));
+    let size = lists.len();
     let date = machine::run("date", ["--utc", "--rfc-email"])?;
     let text = format!(
         "Suite: {SUITE}\nCodename: {SUITE}\n{}Architectures: amd64\nDate: {}\nSHA256:\n {hash} {size} {}\n",

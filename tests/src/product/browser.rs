@@ -250,7 +250,8 @@ impl Browser {
             )
             .as_bytes(),
         )?;
-        let (mut reader, mut length) = (BufReader::new(stream), 0);
+        let mut reader = BufReader::new(stream);
+        let mut length = 0;
         for line in reader.by_ref().lines() {
             match line?.to_ascii_lowercase().split_once(':') {
                 Some(("content-length", value)) => length = value.trim().parse()?,

@@ -19,7 +19,8 @@ HOME=$2 TMPDIR=$2 exec chromium --headless --no-sandbox --no-proxy-server --disa
 pub fn front_page(lab: &Lab, name: &str, at: Ipv4Addr, ca: &str) -> Result<String> {
     let policy = json!({"CACertificates": [BASE64_STANDARD.encode(web::der(ca)?)]}).to_string();
     let profile = tempfile::tempdir()?;
-    let (home, at) = (profile.path().to_string_lossy(), at.to_string());
+    let home = profile.path().to_string_lossy();
+    let at = at.to_string();
     let shell = [
         "timeout", "90", "unshare", "--mount", "sh", "-ec", LOAD, "sh",
     ];

@@ -45,7 +45,10 @@ impl Balancer<'_> {
 
     /// Starts it without backends.
     pub fn start(&self, lab: &Lab, Check { seconds }: Check) -> Result<()> {
-        let (host, kind, unit, address) = (self.host, self.kind, self.unit(), self.target().at);
+        let host = self.host;
+        let kind = self.kind;
+        let unit = self.unit();
+        let address = self.target().at;
         let file = format!("/etc/{unit}");
         let (text, command) = match kind {
             Kind::Proxy => {

@@ -124,7 +124,8 @@ pub fn is_converged(shown: &Value, endpoint: &Target) -> Result<()> {
         shown["rotation"].is_null(),
         "a rotation is in progress: {shown:#}"
     );
-    let (host, port) = (&shown["endpoint"]["host"], &shown["endpoint"]["port"]);
+    let host = &shown["endpoint"]["host"];
+    let port = &shown["endpoint"]["port"];
     ensure!(
         *host == endpoint.host && *port == endpoint.port,
         "the endpoint is {host}:{port}, not {endpoint}"

@@ -354,7 +354,8 @@ impl Fleet {
     }
 
     pub fn ensure_success(&self, what: &str, output: &Output) -> Result<()> {
-        let (status, printed) = (output.status, output.printed());
+        let status = output.status;
+        let printed = output.printed();
         ensure!(
             output.success(),
             "{what} ended with {status}:\n{printed}\n{}",

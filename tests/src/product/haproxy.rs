@@ -73,7 +73,8 @@ impl<'a> Listener<'a> {
 /// Installs HAProxy and a self-signed certificate.
 pub fn install(lab: &Lab, host: &Host) -> Result<()> {
     host.install_folder(&lab.debs(&["haproxy"])?)?;
-    let (key, certificate) = ("/root/own.key", "/root/own.crt");
+    let key = "/root/own.key";
+    let certificate = "/root/own.crt";
     let subject = format!("/CN={}", host.name());
     #[rustfmt::skip]
     host.ok(["openssl", "req", "-x509", "-nodes", "-days", "2", "-subj", &subject,

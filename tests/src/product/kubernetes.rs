@@ -131,7 +131,8 @@ pub fn file(
 ) -> Result<String> {
     let host = balancer.map(|it| fleet.node(it)).transpose()?;
     let endpoint = host.map(|it| format!("{}:6443", it.ip()));
-    let (endpoint, balancers) = (endpoint.as_deref(), balancer.as_slice());
+    let endpoint = endpoint.as_deref();
+    let balancers = balancer.as_slice();
     file_at(fleet, name, endpoint, members, workers, balancers)
 }
 
@@ -248,7 +249,8 @@ pub fn ready_pods(host: &Host, selector: &str) -> Result<Vec<[String; 3]>> {
     let listed: Value = serde_json::from_str(&listed)?;
     let serves = |pod: &&Value| pod["metadata"]["deletionTimestamp"].is_null() && is_ready(pod);
     let describe = |pod: &Value| {
-        let (metadata, node) = (&pod["metadata"], &pod["spec"]["nodeName"]);
+        let metadata = &pod["metadata"];
+        let node = &pod["spec"]["nodeName"];
         [&metadata["labels"]["app"], &metadata["name"], node]
             .map(|value| value.as_str().unwrap_or_default().to_owned())
     };

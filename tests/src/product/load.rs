@@ -235,7 +235,8 @@ async fn drive(shared: Arc<Shared>, mut stopped: oneshot::Receiver<()>) {
                 shared.tally.skipped();
                 continue;
             };
-            let (caller, turn) = (Arc::clone(caller), number / callers.len());
+            let caller = Arc::clone(caller);
+            let turn = number / callers.len();
             let fresh = turn.is_multiple_of(shared.fresh.load(Ordering::Relaxed));
             let sent = Arc::clone(&locked(&shared.sent));
             tokio::spawn(async move {

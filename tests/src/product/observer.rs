@@ -25,7 +25,8 @@ impl Observer {
     pub fn start(hosts: Vec<Host>) -> Self {
         let (stop, stopped) = mpsc::channel();
         let thread = std::thread::spawn(move || {
-            let (mut reads, mut violations) = (0, Vec::new());
+            let mut reads = 0;
+            let mut violations = Vec::new();
             let mut before: Option<(Instant, Vec<etcd::Member>)> = None;
             loop {
                 let asked = Instant::now();
@@ -73,7 +74,8 @@ fn two_at_once(before: &[etcd::Member], after: &[etcd::Member]) -> Option<String
         let new = list.iter().filter(|one| !known(other, one));
         new.cloned().collect()
     };
-    let (gone, new) = (changed(before, after), changed(after, before));
+    let gone = changed(before, after);
+    let new = changed(after, before);
     let stale_replaced = matches!(
         (gone.as_slice(), new.as_slice()),
         ([stale], [next]) if stale.learner && stale.name.is_empty() && next.learner
@@ -107,8 +109,10 @@ mod tests {
 
     #[test]
     fn one_change_at_a_time() {
-        let (one, two) = (member(1, "n1", false), member(2, "n2", false));
-        let (learner, next) = (member(2, "", true), member(3, "", true));
+        let one = member(1, "n1", false);
+        let two = member(2, "n2", false);
+        let learner = member(2, "", true);
+        let next = member(3, "", true);
         let started = member(2, "n2", true);
         let list = |members: &[&etcd::Member]| -> Vec<etcd::Member> {
             members.iter().map(|it| (*it).clone()).collect()

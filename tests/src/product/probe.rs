@@ -101,7 +101,8 @@ fn parse(text: &str, since: f64) -> Attempts {
     let of_kind = |kind: &str| -> Vec<Attempt> {
         let attempt = |line: &str| {
             let (at, status) = line.strip_prefix(kind)?.split_once(' ')?;
-            let (at, ok) = (at.parse().ok()?, status == "0");
+            let at = at.parse().ok()?;
+            let ok = status == "0";
             Some(Attempt { at, ok })
         };
         let all = text.lines().filter_map(attempt);

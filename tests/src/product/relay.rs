@@ -134,7 +134,8 @@ fn accept(
     let (ready, connections) = mpsc::channel(READY);
     runtime.spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (acceptor, ready) = (TlsAcceptor::from(Arc::clone(&config)), ready.clone());
+            let acceptor = TlsAcceptor::from(Arc::clone(&config));
+            let ready = ready.clone();
             tokio::spawn(async move {
                 let Ok(mut stream) = acceptor.accept(stream).await else {
                     return;

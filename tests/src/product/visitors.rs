@@ -46,7 +46,9 @@ impl Visitors {
         let weak = Arc::downgrade(&visitors.0);
         let arrive = move || {
             while let Some(log) = weak.upgrade() {
-                let (began, weak, visit) = (Instant::now(), weak.clone(), visit.clone());
+                let began = Instant::now();
+                let weak = weak.clone();
+                let visit = visit.clone();
                 locked(&log).under_way.push(began);
                 thread::spawn(move || {
                     let error = visit().err().map(|error| format!("{error:#}"));

@@ -26,7 +26,8 @@ fn cluster(nodes: &[&str], pods: &[&str]) -> Snapshot {
     deployment["spec"]["template"]["spec"] = patch["spec"]["template"]["spec"].clone();
     let node = |text: &&str| {
         let mut parts = text.split('/');
-        let (name, zone) = (parts.next(), parts.next());
+        let name = parts.next();
+        let zone = parts.next();
         json!({"metadata": {"name": name, "labels": {ZONE: zone}}, "status": ready()})
     };
     let pod = |node: &&str| json!({"metadata": {"name": node, "creationTimestamp": START}, "spec": {"nodeName": node}, "status": ready()});
@@ -109,7 +110,9 @@ fn useless_evictions_stop_until_much_later_or_until_the_nodes_change() {
 #[test]
 fn every_wait_ends() {
     let crowded = cluster(&["a", "b"], &["a", "a"]);
-    let (mut starting, mut forbidden, mut arriving) = (crowded.clone(), crowded.clone(), crowded);
+    let mut starting = crowded.clone();
+    let mut forbidden = crowded.clone();
+    let mut arriving = crowded;
     starting.pods[0].status = Default::default();
     forbidden.budgets[0].status.disruptions_allowed = 0;
     arriving.nodes[1].spec = json!({"taints": [{"key": "node.kubernetes.io/not-ready"}]}).into();

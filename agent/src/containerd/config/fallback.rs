@@ -37,7 +37,8 @@ pub(super) fn fallback_settings(file: &Table, settings: &Settings) -> Table {
     let needs_transfer =
         has_transfer && is_tuned && get(file, &local_pull).and_then(Item::as_bool) != Some(true);
     let listed = strings(file, &registry("config_path")).concat();
-    let (own, mut changes) = (without_fallback(&listed), Table::new());
+    let own = without_fallback(&listed);
+    let mut changes = Table::new();
     if settings.fallback.is_some() && !is_inline && !needs_transfer {
         let own = own
             .as_deref()

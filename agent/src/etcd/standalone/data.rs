@@ -117,7 +117,8 @@ fn chown_entries(mut folder: Dir, (user, group): (Uid, Gid)) -> Result<(), Errno
         if matches!(name.to_bytes(), b"." | b"..") {
             continue;
         }
-        let (name, no_follow) = (name.as_c_str(), AtFlags::AT_SYMLINK_NOFOLLOW);
+        let name = name.as_c_str();
+        let no_follow = AtFlags::AT_SYMLINK_NOFOLLOW;
         fchownat(&folder, name, Some(user), Some(group), no_follow)?;
         match Dir::openat(&folder, name, flags, Mode::empty()) {
             Ok(below) => chown_entries(below, (user, group))?,

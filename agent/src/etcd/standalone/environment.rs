@@ -222,7 +222,8 @@ mod tests {
 
     /// Renders the environment of n2, which joins with the member ID `id`.
     fn render_n2(address: &str, id: u64, initial: &[MemberAddress]) -> String {
-        let (address, start) = (address.parse().unwrap(), StartMode::Join(id));
+        let address = address.parse().unwrap();
+        let start = StartMode::Join(id);
         render(&cluster(), &node_named("n2"), address, start, initial).unwrap()
     }
 

@@ -149,7 +149,8 @@ mod tests {
                 "ETCD_NAME=n1\nETCD_INITIAL_ADVERTISE_PEER_URLS=u\nETCD_INITIAL_CLUSTER={members}\n"
             )
         };
-        let (requested, own) = (text("n1=u,n2=v"), text("n1=u"));
+        let requested = text("n1=u,n2=v");
+        let own = text("n1=u");
         for (present, has_data, same) in [
             (requested.as_str(), false, true),
             (own.as_str(), true, true),

@@ -90,7 +90,8 @@ struct Level {
 /// can nest more directories than a process may open. `path` is that of `folder`, and is only for messages.
 fn remove_at(mut folder: File, name: &OsStr, mut path: PathBuf) -> Result<(), Problem> {
     let mount = mount_id(folder.as_fd(), &path)?;
-    let (mut levels, mut names) = (Vec::<Level>::new(), vec![name.to_owned()]);
+    let mut levels = Vec::<Level>::new();
+    let mut names = vec![name.to_owned()];
     loop {
         if let Some(name) = names.pop() {
             path.push(&name);

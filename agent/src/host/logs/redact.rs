@@ -40,7 +40,8 @@ pub fn redact(text: &str) -> String {
 /// secret, and a part of a known one may be all that its form gives away.
 pub fn redact_output(text: &str, known: &Secrets) -> String {
     let mut secrets = known.find_in_output(text);
-    let (mut redactor, mut start) = (Redactor::default(), 0);
+    let mut redactor = Redactor::default();
+    let mut start = 0;
     for line in text.split('\n') {
         let found = redactor.find(line).into_iter();
         secrets.extend(found.map(|secret| start + secret.start..start + secret.end));

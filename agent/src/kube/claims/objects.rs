@@ -30,7 +30,8 @@ const ONE_NODE_MODES: [&str; 2] = ["ReadWriteOnce", "ReadWriteOncePod"];
 /// `name` is `NAMESPACE/NAME`.
 pub fn claim_path(name: &str) -> String {
     let (namespace, name) = name.split_once('/').unwrap_or_default();
-    let (namespace, name) = (percent_encode(namespace), percent_encode(name));
+    let namespace = percent_encode(namespace);
+    let name = percent_encode(name);
     format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}")
 }
 

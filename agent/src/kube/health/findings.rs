@@ -206,7 +206,8 @@ async fn assess(api: &mut Api, workload: &Workload) -> Result<Option<Verdict>, P
     let Some(mut rollout) = workload.rollout(api).await? else {
         return Ok(None);
     };
-    let (available, desired) = (rollout.available, rollout.desired);
+    let available = rollout.available;
+    let desired = rollout.desired;
     if available >= desired {
         return Ok(Some(ok(format!("{available} of {desired} pods available"))));
     }

@@ -41,7 +41,8 @@ pub fn pod(name: &str, container: Value) -> Value {
 
 /// Stores a workload in kube-system with one pod for each container status. The pods are named `NAME-0`, `NAME-1` and so on.
 pub fn put_workload(api: &FakeApi, workload: &Workload, containers: &[Value]) {
-    let (name, all) = (&workload.name, containers.len());
+    let name = &workload.name;
+    let all = containers.len();
     let ready = containers.iter().filter(|it| it["ready"] == true).count();
     let object = json!({
         "metadata": {"name": name},

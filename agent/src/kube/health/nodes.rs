@@ -79,7 +79,8 @@ pub async fn stuck_pods(api: &mut Api) -> Result<(Vec<Finding>, usize), Problem>
             .map_or(0, Timestamp::as_second)
     };
     let mut waiting: Vec<Pod> = api.list(&cached(WAITING)).await?;
-    let (mut findings, mut objects) = (Vec::new(), waiting.len());
+    let mut findings = Vec::new();
+    let mut objects = waiting.len();
     waiting.retain(|pod| {
         is_ordinary(pod) && Timestamp::now().as_second() - created(pod) >= STUCK_SECONDS
     });

@@ -72,7 +72,8 @@ impl FailureKind {
 impl PodHealth {
     /// `None` for a pod that has finished or is being deleted.
     pub fn read(pod: &Pod, now: Timestamp) -> Option<PodHealth> {
-        let (metadata, labels) = (&pod.metadata, &pod.metadata.labels);
+        let metadata = &pod.metadata;
+        let labels = &pod.metadata.labels;
         if pod.has_finished() || metadata.is_terminating() {
             return None;
         }
@@ -160,7 +161,8 @@ fn state(pod: &Pod, now: Timestamp) -> State {
 fn failure(container: &ContainerStatus, now: Timestamp) -> Option<PodFailure> {
     let previous = &container.last_state.terminated.clone().unwrap_or_default();
     let waiting = container.state.waiting.clone().unwrap_or_default();
-    let (reason, restarts) = (waiting.reason.as_str(), container.restart_count);
+    let reason = waiting.reason.as_str();
+    let restarts = container.restart_count;
     let blocked = |kind| PodFailure {
         kind,
         attempt: 0,

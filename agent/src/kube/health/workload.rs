@@ -105,7 +105,8 @@ impl Workload {
 
     pub fn path(&self) -> String {
         let resource = self.kind.resource();
-        let (namespace, name) = (percent_encode(&self.namespace), percent_encode(&self.name));
+        let namespace = percent_encode(&self.namespace);
+        let name = percent_encode(&self.name);
         format!("/apis/apps/v1/namespaces/{namespace}/{resource}/{name}")
     }
 
@@ -133,10 +134,8 @@ impl Workload {
     }
 
     pub async fn pods(&self, api: &mut Api, rollout: &Rollout) -> Result<Vec<PodHealth>, Problem> {
-        let (namespace, selector) = (
-            percent_encode(&self.namespace),
-            percent_encode(&rollout.selector),
-        );
+        let namespace = percent_encode(&self.namespace);
+        let selector = percent_encode(&rollout.selector);
         let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}");
         let pods = api.list(&cached(&path)).await?;
         read_pods(api, &pods).await
@@ -145,7 +144,8 @@ impl Workload {
 
 impl Rollout {
     fn read(kind: Controller, object: &WorkloadObject) -> Self {
-        let (spec, status) = (&object.spec, &object.status);
+        let spec = &object.spec;
+        let status = &object.status;
         let (desired, available, updated) = match kind {
             Controller::DaemonSet => (
                 status.desired_number_scheduled,
@@ -226,7 +226,8 @@ impl Rollout {
         let cause = unready.unwrap_or_else(|| {
             "its controller has not created or replaced all of its pods yet".to_owned()
         });
-        let (available, desired) = (self.available, self.desired);
+        let available = self.available;
+        let desired = self.desired;
         let Workload {
             kind,
             namespace,
@@ -248,7 +249,8 @@ fn selector(selector: &Selector) -> String {
         .iter()
         .map(|(key, value)| format!("{key}={value}"));
     let expressions = selector.match_expressions.iter().map(|it| {
-        let (key, values) = (&it.key, it.values.join(","));
+        let key = &it.key;
+        let values = it.values.join(",");
         match it.operator {
             Operator::In => format!("{key} in ({values})"),
             Operator::NotIn => format!("{key} notin ({values})"),

@@ -39,7 +39,8 @@ pub fn find(path: &str, object: Value) -> Option<EndpointRef> {
     let host = value(HOSTS)?;
     let port = value(PORTS).and_then(|it| it.parse().ok()).unwrap_or(PORT);
     let mut words = path.rsplit('/');
-    let (name, kind) = (words.next()?, words.next()?);
+    let name = words.next()?;
+    let kind = words.next()?;
     let namespace = words.next()?;
     Some(EndpointRef {
         location: format!("{namespace}/{kind}/{name}"),

@@ -107,7 +107,8 @@ mod tests {
             ),
             ("panic: no cpuset\ngoroutine 1 [running]:", false),
         ] {
-            let (exited, started) = (format!("{EXITED}, code=exited"), "Started kubelet.service");
+            let exited = format!("{EXITED}, code=exited");
+            let started = "Started kubelet.service";
             for end in [
                 format!("{fatal}\n{info}{exited}"),
                 format!("{exited}\n{info}{fatal}"),

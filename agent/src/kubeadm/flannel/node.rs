@@ -52,7 +52,8 @@ enum Change {
 }
 
 pub async fn run(paths: Paths) {
-    let (mut unjoined, mut looked) = (None, None);
+    let mut unjoined = None;
+    let mut looked = None;
     let is_within = |since: Option<Instant>, time| since.is_some_and(|it| it.elapsed() < time);
     loop {
         if !paths.kubernetes(KUBELET_CONF).exists() {
@@ -69,7 +70,8 @@ pub async fn run(paths: Paths) {
 
 /// This node's Flannel pod and its Node, read with the kubelet's credentials.
 async fn read(paths: &Paths) -> Option<(Api, Pod, Node)> {
-    let (name, mut api) = (node_name(paths)?, Api::at(kubelet_target(paths)?));
+    let name = node_name(paths)?;
+    let mut api = Api::at(kubelet_target(paths)?);
     let pods = format!("{}&labelSelector=app%3Dflannel", pods_path(&name));
     let pods: Vec<Pod> = api.list(&cached(&pods)).await.ok()?;
     let pod = pods.into_iter().find(|it| !it.metadata.is_terminating())?;
@@ -130,9 +132,11 @@ fn decide(
     default: DefaultRoute,
 ) -> Option<Change> {
     let container = pod.spec.containers.iter().find(|it| runs_flannel(it))?;
-    let (family, address) = (usize::from(address.is_ipv6()), address.to_string());
+    let family = usize::from(address.is_ipv6());
+    let address = address.to_string();
     let text = |key: &str| annotations.text(key);
-    let (current, registered) = (text(WANTED[family]), text(REGISTERED[family]));
+    let current = text(WANTED[family]);
+    let registered = text(REGISTERED[family]);
     let (ours, early_pod) = text(RECORD).split_once('/').unwrap_or_default();
     if current != ours || !text(&format!("{}-overwrite", REGISTERED[family])).is_empty() {
         // The user has annotated the Node.

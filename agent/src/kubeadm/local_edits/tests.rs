@@ -42,7 +42,8 @@ fn edits_outlast_an_upgrade() {
         ("Threshold: 8", "Threshold: 20"),
         ("/certs}}]", "/certs}}, {name: scratch, emptyDir: {}}]"),
     ];
-    let (current, next) = (with(BASELINE, &edits), with(BASELINE, &UPGRADE));
+    let current = with(BASELINE, &edits);
+    let next = with(BASELINE, &UPGRADE);
     let merged = upgrade(&current, &next);
     assert_eq!(merged.conflicts, [""; 0]);
     assert_eq!(value(&merged.text), value(&with(&next, &edits)));
@@ -73,7 +74,8 @@ fn what_quorate_changes_is_no_edit_and_leaves_the_generated_text_as_it_is() {
             "/certs}}, {name: etcd-member, hostPath: {path: /m}}]",
         ),
     ];
-    let (current, next) = (with(BASELINE, &ours), with(BASELINE, &UPGRADE));
+    let current = with(BASELINE, &ours);
+    let next = with(BASELINE, &UPGRADE);
     assert_eq!(find(POD, BASELINE, &current).unwrap(), [""; 0]);
     assert_eq!(upgrade(&current, &next).text, next);
 }

@@ -20,10 +20,12 @@ fn reports_certificates_and_their_problems() {
     let (_root, paths) = temp_paths();
     let mut memory = CertificateCache::default();
     assert!(memory.view(&paths).is_empty());
-    let (ours, other) = (ca(), ca());
+    let ours = ca();
+    let other = ca();
     let pki = "/etc/kubernetes/pki";
     write_private(&paths, &format!("{pki}/ca.crt"), ours.cert_pem());
-    let (good, foreign) = (issue(&ours), issue(&other));
+    let good = issue(&ours);
+    let foreign = issue(&other);
     for (name, certificate, key) in [
         ("apiserver", &good.0, &good.1),
         ("apiserver-kubelet-client", &good.0, &foreign.1),
@@ -67,7 +69,8 @@ fn reports_certificates_and_their_problems() {
 fn a_changed_key_or_ca_is_detected() {
     let (_root, paths) = temp_paths();
     let mut memory = CertificateCache::default();
-    let (ours, other) = (ca(), ca());
+    let ours = ca();
+    let other = ca();
     let (certificate, key) = issue(&ours);
     write_private(&paths, "/etc/quorate/etcd/pki/ca.crt", ours.cert_pem());
     write_private(&paths, "/etc/quorate/etcd/pki/peer.crt", &certificate);

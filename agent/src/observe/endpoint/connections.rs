@@ -232,11 +232,14 @@ mod tests {
 
     #[test]
     fn finds_addresses_shared_by_two_endpoints() {
-        let (a, b, c) = ("10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1");
+        let a = "10.0.0.1:1";
+        let b = "10.0.0.2:1";
+        let c = "10.0.0.3:1";
         let parsed = |list: &[&str]| -> Vec<SocketAddr> {
             list.iter().map(|it| it.parse().unwrap()).collect()
         };
-        let (one, two) = (Endpoint::default(), Endpoint::default());
+        let one = Endpoint::default();
+        let two = Endpoint::default();
         let targets = [(&one, parsed(&[a, a, b])), (&two, parsed(&[b, c]))];
         assert_eq!(shared(&targets), parsed(&[b]).into_iter().collect());
     }
@@ -286,7 +289,8 @@ mod tests {
             watch: vec![endpoint(address)],
             ..Pace::default()
         };
-        let (paths, mut connections) = (Paths::default(), Connections::default());
+        let paths = Paths::default();
+        let mut connections = Connections::default();
         let counted = connections
             .count(&paths, &Markers::default(), &pace, None)
             .await;

@@ -156,7 +156,8 @@ mod tests {
     fn finds_every_reference_to_an_api_server() {
         let (root, paths) = temp_paths();
         let write = |path: &str, text: &str| write_private(&paths, path, text);
-        let (lb, local) = ("https://lb.example:6443", "https://10.0.0.11:6443");
+        let lb = "https://lb.example:6443";
+        let local = "https://10.0.0.11:6443";
         write("/etc/kubernetes/admin.conf", &kubeconfig_for(lb));
         write("/etc/kubernetes/kubelet.conf", &kubeconfig_for(local));
         write("/etc/kubernetes/scheduler.conf", &kubeconfig_for(lb));

@@ -55,7 +55,8 @@ mod tests {
     #[tokio::test]
     async fn a_probe_causes_no_warning_in_the_etcd_log() {
         let cluster = TestCluster::start().await;
-        let (access, location) = (cluster.access(1), (cluster.host(1), 2379));
+        let access = cluster.access(1);
+        let location = (cluster.host(1), 2379);
         let log = cluster.home(1).join("log");
         let rejected = || {
             std::fs::read_to_string(&log)

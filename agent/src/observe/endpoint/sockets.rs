@@ -32,7 +32,8 @@ fn established(line: &str) -> Option<Socket> {
     if fields.next()? != ESTABLISHED {
         return None;
     }
-    let (user, inode) = (fields.nth(3)?, fields.nth(1)?);
+    let user = fields.nth(3)?;
+    let inode = fields.nth(1)?;
     Some(Socket {
         local: address(local)?,
         remote: address(remote)?,

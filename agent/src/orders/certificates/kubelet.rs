@@ -122,7 +122,8 @@ pub mod tests {
                 .cert_pem;
             Some(Arc::new(material_of(&[(KUBELET_CERTIFICATE, &signed)])))
         };
-        let (superseded, latest) = (sign(&context), sign(&context));
+        let superseded = sign(&context);
+        let latest = sign(&context);
         context.material = superseded;
         assert_eq!(replace_files(&context).unwrap_err().code, Code::NotSigned);
         context.material = latest;

@@ -15,7 +15,8 @@ use std::time::SystemTime;
 
 pub async fn run(context: &Context, order: &SetServingNames) -> Done {
     let subject = ServerSpec::of(context, context.distro()?)?;
-    let (add, drop) = (parse(&order.names)?, parse(&order.drop)?);
+    let add = parse(&order.names)?;
+    let drop = parse(&order.drop)?;
     for serving in &subject.serving {
         update_sans(context, &subject, serving, &add, &drop)?;
     }

@@ -67,7 +67,8 @@ pub async fn explain(paths: &Paths, pressure: Option<&Problem>, findings: &mut V
 
 /// Walks breadth first, so that a large file near the top is found even if the time runs out. It touches no mount point, which may hang.
 fn largest(root: &Path, mounts: &BTreeSet<PathBuf>) -> String {
-    let (begun, depth) = (Instant::now(), root.components().count() + DEPTH);
+    let begun = Instant::now();
+    let depth = root.components().count() + DEPTH;
     let mut queue = VecDeque::from([root.to_owned()]);
     let mut sums = BTreeMap::<PathBuf, (u64, u64)>::new();
     let mut note = "";

@@ -99,7 +99,8 @@ impl Client {
                 written.map_err(Problem::from)
             }
             Client::Kubernetes(kube) => {
-                let (id, api) = (&kube.id, &mut kube.api);
+                let id = &kube.id;
+                let api = &mut kube.api;
                 let object = json!({
                     "apiVersion": "v1",
                     "kind": "ConfigMap",

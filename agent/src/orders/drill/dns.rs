@@ -47,7 +47,9 @@ impl DnsProbe {
         let mut queries = JoinSet::new();
         loop {
             pace.tick().await;
-            let (server, name, sent) = (self.server, self.name.clone(), since.elapsed());
+            let server = self.server;
+            let name = self.name.clone();
+            let sent = since.elapsed();
             queries.spawn(async move {
                 let answer = timeout(QUERY_TIMEOUT, query(server, &name)).await;
                 (!matches!(answer, Ok(Ok(())))).then_some(sent)

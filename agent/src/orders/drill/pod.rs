@@ -36,7 +36,8 @@ pub async fn run(context: &Context, order: &ReplacePod) -> Done {
         return Err(Problem::new(Code::DrillChanged, what).at(&path));
     }
     context.say(format!("evicted {}/{}", order.namespace, order.name));
-    let (begun, wanted) = (Instant::now(), owner.ready(&before).len());
+    let begun = Instant::now();
+    let wanted = owner.ready(&before).len();
     let mut gap_start: Option<Instant> = None;
     let mut longest_gap = Duration::ZERO;
     let successor = loop {
@@ -150,7 +151,8 @@ async fn volumes(
         .iter()
         .flat_map(|it| &it.persistent_volume_claim)
     {
-        let (namespace, claim) = (&order.namespace, &source.claim_name);
+        let namespace = &order.namespace;
+        let claim = &source.claim_name;
         let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{claim}");
         let claimed: VolumeClaim = api.get_or_empty(&path).await?;
         volumes.insert(claim.clone(), claimed.spec.volume_name);

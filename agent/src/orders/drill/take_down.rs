@@ -201,8 +201,10 @@ mod tests {
             load_balancer,
             ..NodeConfig::default()
         };
-        let (member, worker) = (node(true, false, false), node(false, true, false));
-        let (balancer, both) = (node(false, false, true), node(true, false, true));
+        let member = node(true, false, false);
+        let worker = node(false, true, false);
+        let balancer = node(false, false, true);
+        let both = node(true, false, true);
         let control_plane = Role::Kubernetes(ContainerScope::ControlPlane);
         let all_pods = Role::Kubernetes(ContainerScope::All);
         for (part, node, distribution, expected) in [
@@ -231,7 +233,8 @@ mod tests {
             ..NodeConfig::default()
         });
         let refused = |part| managed_roles(&context, part).map_err(|problem| problem.code);
-        let (balancer, member) = (DrillPart::LoadBalancer, DrillPart::ControlPlane);
+        let balancer = DrillPart::LoadBalancer;
+        let member = DrillPart::ControlPlane;
         assert_eq!(refused(balancer), Err("drill-nothing".to_owned()));
         assert_eq!(refused(member), Err("not-prepared".to_owned()));
         markers::update(&paths, |markers| markers.cluster_id = "c".to_owned()).expect("markers");

@@ -139,7 +139,8 @@ async fn replaced(api: &FakeApi, change: ReplacePod) -> Result<Option<Measured>,
 #[tokio::test]
 async fn a_pod_is_evictable_only_if_other_replicas_are_ready() {
     let api = api_in_cluster().await;
-    let (own, other) = (pod("web-0", "True", set()), pod("web-1", "True", set()));
+    let own = pod("web-0", "True", set());
+    let other = pod("web-1", "True", set());
     let look = ReplacePod {
         only_look: true,
         ..ReplacePod::default()
@@ -180,7 +181,8 @@ async fn a_replacement_on_another_volume_counts_as_data_loss() {
 /// Replaces the pod with one of the same name, whose claim is bound to `volume` instead of pv-1.
 async fn replaced_on(volume: &str) -> Measured {
     let api = api_in_cluster().await;
-    let (own, other) = (pod("web-0", "True", set()), pod("web-1", "True", set()));
+    let own = pod("web-0", "True", set());
+    let other = pod("web-1", "True", set());
     list(&api, &[own, other.clone()]);
     let claim = "/api/v1/namespaces/shop/persistentvolumeclaims/data";
     api.put(claim, json!({"spec": {"volumeName": "pv-1"}}));

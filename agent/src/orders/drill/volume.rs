@@ -101,7 +101,8 @@ async fn measure(
     api.create(&sets, &objects::writer(&node, &image, class))
         .await?;
 
-    let (begun, mut stats) = (Instant::now(), WriteStats::default());
+    let begun = Instant::now();
+    let mut stats = WriteStats::default();
     let first = loop {
         let pod: Pod = api.get_or_empty(&pod_path()).await?;
         if last_write(api).await.is_some() {
@@ -129,7 +130,9 @@ async fn measure(
         .await?;
 
     let begun = Instant::now();
-    let (mut newest, mut reported, mut replaced) = (0, None::<Instant>, None);
+    let mut newest = 0;
+    let mut reported = None::<Instant>;
+    let mut replaced = None;
     let second = loop {
         // A failed call is repeated, because this drill does not measure the API server's availability.
         let pod = api.get::<Pod>(&pod_path()).await.ok().flatten();

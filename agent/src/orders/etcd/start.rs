@@ -47,7 +47,8 @@ mod tests {
 
     #[test]
     fn the_initial_cluster_must_list_this_node_and_another() {
-        let (first, own) = (member_at("n1", "u1"), member_at("n2", "u2"));
+        let first = member_at("n1", "u1");
+        let own = member_at("n2", "u2");
         for (members, good) in [
             (vec![first.clone(), own.clone()], true),
             (vec![own.clone()], false),

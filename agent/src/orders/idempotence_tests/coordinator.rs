@@ -10,7 +10,8 @@ use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
 static IDENTITY: LazyLock<AgentIdentity> = LazyLock::new(|| {
-    let (day, now) = (Duration::from_secs(86_400), SystemTime::now());
+    let day = Duration::from_secs(86_400);
+    let now = SystemTime::now();
     let ca = Ca::create("coordinator", day, now).unwrap();
     let pair = ca.issue(&Leaf::new("n1", Usage::Client, day), now).unwrap();
     let issued = RenewResponse {

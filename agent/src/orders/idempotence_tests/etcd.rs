@@ -69,7 +69,8 @@ pub fn renew_certificates() -> Case {
 
 fn has_certificates(env: &TestEnv<'_>) {
     has_ca(env);
-    let (cluster, node) = (cluster(Etcd), member());
+    let cluster = cluster(Etcd);
+    let node = member();
     let ca = certificates::required(&env.paths, &cluster).expect("a CA");
     certificates::ensure(&env.paths, &ca, &cluster, &node, [10, 0, 0, 1].into()).expect("issued");
     env.runs(UNIT);

@@ -248,7 +248,8 @@ pub fn differences(expected: &State, found: &State) -> Vec<String> {
         .filter(|it| expected.get(*it) != found.get(*it));
     different
         .map(|it| {
-            let (expected, found) = (expected.get(it), found.get(it));
+            let expected = expected.get(it);
+            let found = found.get(it);
             format!("{it}: got {found:?}, expected {expected:?}")
         })
         .collect()
@@ -266,7 +267,8 @@ fn content(path: &Path, root: &Path) -> String {
             let fits = pair_matches(&text, &key.unwrap_or_default());
             // The renewal case asks for certificates that are dated in the future.
             let renewed = info.issued > SystemTime::now();
-            let (subject, names) = (info.subject, info.names);
+            let subject = info.subject;
+            let names = info.names;
             format!("{subject} {names:?}, fits its key: {fits}, renewed: {renewed}")
         }
         None if text.contains("PRIVATE KEY") => "a key".to_owned(),

@@ -198,7 +198,8 @@ pub fn restart_kube_proxy() -> Case {
         let set = json!({"metadata": {"name": "kube-proxy"}, "spec": {"template": {}}});
         env.api.put(kube_proxy::DAEMON_SET, set);
         let pod = |name, endpoint| kube_proxy_pod(name, NODE, endpoint);
-        let (old, new) = (pod("old", OLD), pod("new", NEW));
+        let old = pod("old", OLD);
+        let new = pod("new", NEW);
         let path = "/api/v1/namespaces/kube-system/pods/old?gracePeriodSeconds=0";
         env.api.put(path, old.clone());
         env.api.put(kube_proxy::PODS, json!({"items": [old, new]}));

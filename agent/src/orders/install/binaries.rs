@@ -373,7 +373,8 @@ mod tests {
     fn a_packaged_kubelet_gets_exactly_one_kubeadm_drop_in() {
         let ours = UNIT_DROPIN_TEXT.replace(FOLDER, PACKAGED_FOLDER);
         assert!(ours.contains("ExecStart=/usr/bin/kubelet $KUBELET_KUBECONFIG_ARGS"));
-        let (ours, by_hand) = (Some(&*ours), Some("[Service]"));
+        let ours = Some(&*ours);
+        let by_hand = Some("[Service]");
         let of_program = Some(UNIT_DROPIN_TEXT);
         for (name, package_has_one, current, changes, after) in [
             ("kubeadm is a program", false, None, true, ours),

@@ -42,7 +42,8 @@ impl Downloads {
     /// Starts the downloads that are not running yet, and announces those that the cache does not have in full.
     pub fn add<'a>(&mut self, artifacts: impl IntoIterator<Item = &'a ArtifactRef>) {
         let semaphore = Arc::new(Semaphore::new(MAX_CONCURRENT));
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for artifact in artifacts {
             if self.running.contains_key(&artifact.digest) {
                 continue;
@@ -52,7 +53,8 @@ impl Downloads {
                 count += 1;
                 bytes += artifact.size - received;
             }
-            let (semaphore, source) = (semaphore.clone(), self.context.artifacts.clone());
+            let semaphore = semaphore.clone();
+            let source = self.context.artifacts.clone();
             let wanted = artifact.clone();
             let download = tokio::spawn(async move {
                 let _permit = semaphore.acquire_owned().await.map_err(stopped)?;
@@ -72,7 +74,8 @@ impl Downloads {
 
     /// Waits for one of the artifacts that were started, and meanwhile reports the progress of all.
     pub async fn wait_for(&mut self, artifact: &ArtifactRef) -> Result<PathBuf, Problem> {
-        let (context, started) = (&self.context, &self.started);
+        let context = &self.context;
+        let started = &self.started;
         let sample = || {
             let done = started.iter().map(|it| context.artifacts.received(it));
             let total = started.iter().map(|it| it.size);

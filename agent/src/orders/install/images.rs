@@ -207,7 +207,8 @@ pub async fn ensure_imported(
         }
     }
     let after = list().await?;
-    let (mut imports, mut replaced) = (Imports::new(), Vec::new());
+    let mut imports = Imports::new();
+    let mut replaced = Vec::new();
     for (tag, archive) in sources(archives) {
         let pushed = archives
             .iter()

@@ -67,7 +67,8 @@ async fn package(
         }
         Some(Origin::Source(_)) => {
             let version = context.cluster()?.version.trim_start_matches('v');
-            let (cache, prefix) = (context.paths.at(APT_CACHE), format!("{name}_{version}-"));
+            let cache = context.paths.at(APT_CACHE);
+            let prefix = format!("{name}_{version}-");
             let mut names = files::entries(&cache)?.into_iter();
             Ok(names
                 .find(|it| it.starts_with(&prefix))

@@ -154,12 +154,15 @@ async fn run_apt(
     fetches: &mut Downloads,
     mode: Mode,
 ) -> Result<(), Problem> {
-    let (action, plan, installed) = (inventory.action, &inventory.plan, &inventory.installed);
+    let action = inventory.action;
+    let plan = &inventory.plan;
+    let installed = &inventory.installed;
     let named = match &action.apt {
         Some(source) => apt_source::configure(context, source)?.then_some(source),
         None => None,
     };
-    let (names, wanted) = (plan.names(), plan.wanted_files());
+    let names = plan.names();
+    let wanted = plan.wanted_files();
     let is_complete = names.is_empty() && wanted.is_empty();
     // apt does not even download while dpkg is interrupted.
     if mode == Mode::Install || !is_complete {
@@ -325,7 +328,8 @@ impl StagingDir {
         artifacts: &[ArtifactRef],
         fetches: &mut Downloads,
     ) -> Result<(Vec<PathBuf>, Vec<Control>), Problem> {
-        let (mut paths, mut controls) = (Vec::new(), Vec::new());
+        let mut paths = Vec::new();
+        let mut controls = Vec::new();
         for (number, artifact) in artifacts.iter().enumerate() {
             let cached = fetches.wait_for(artifact).await?;
             let path = self.0.join(format!("{number}.deb"));

@@ -22,7 +22,8 @@ const PASSES: usize = 3;
 
 pub async fn run(context: &Context, order: &RotateKeys) -> Done {
     ownership::require(context)?;
-    let (mut api, signs) = (Api::new(&context.paths)?, order.stage() == KeyStage::Sign);
+    let mut api = Api::new(&context.paths)?;
+    let signs = order.stage() == KeyStage::Sign;
     let has = |key| order.keys().any(|it| it == key);
     if has(ClusterKey::KubernetesCa) || has(ClusterKey::FrontProxyCa) {
         trust::publish(context, &mut api).await?;

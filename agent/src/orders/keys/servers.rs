@@ -11,7 +11,8 @@ use crate::state::next_keys::{self, NextKeys};
 use quorate_proto::v1::{ClusterKey, KeyStage, Problem, RotateKeys};
 
 pub async fn run(context: &Context, order: &RotateKeys) -> Done {
-    let (pki, stage) = (Pki::of(context)?, order.stage());
+    let pki = Pki::of(context)?;
+    let stage = order.stage();
     let keys = pki.keys(order)?;
     if pki.distro == Distro::Kubeadm && stage == KeyStage::Trust {
         survey::obstacles(context, &keys)?

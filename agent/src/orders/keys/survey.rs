@@ -17,7 +17,8 @@ use quorate_proto::v1::{CheckName, ClusterKey, Code, Finding, KeyStage, Problem,
 const NAMED: usize = 10;
 
 pub async fn run(context: &Context, order: &RotateKeys) -> Done {
-    let (keys, mut api) = (KeyFiles::of(order)?, Api::new(&context.paths)?);
+    let keys = KeyFiles::of(order)?;
+    let mut api = Api::new(&context.paths)?;
     let has = |key| keys.iter().any(|it| it.key == key);
     let mut warnings: Vec<Finding> = Vec::new();
     let mut warn = |names: Vec<String>, what: &str, next: &str| {

@@ -32,7 +32,8 @@ fn leaf() -> Leaf {
 /// A node with the files that depend on the Kubernetes CA.
 fn node(paths: &Paths, ca: &Ca) {
     let pair = ca.issue(&leaf(), SystemTime::now()).unwrap();
-    let (certificate, key) = (pair.issued.cert_pem.as_str(), pair.key_pem.as_str());
+    let certificate = pair.issued.cert_pem.as_str();
+    let key = pair.key_pem.as_str();
     store_pair(paths, "ca", ca.cert_pem(), ca.key_pem());
     store_pair(paths, "apiserver", certificate, key);
     install_client_pair(paths, certificate, key).unwrap();
@@ -48,7 +49,8 @@ fn node(paths: &Paths, ca: &Ca) {
 }
 
 pub fn every_stage_is_safe_to_repeat() {
-    let (old, new) = (ca("kubernetes"), ca("kubernetes (new)"));
+    let old = ca("kubernetes");
+    let new = ca("kubernetes (new)");
     let trust = (KeyStage::Trust, vec![&old, &new]);
     let completed = vec![
         trust.clone(),

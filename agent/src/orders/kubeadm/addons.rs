@@ -143,7 +143,8 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
     };
     let mut records = Vec::from_iter(action.manifests.iter().map(record));
     let pins = AddressPins::read(&mut api, context).await?;
-    let (manifests, mut done) = (pinned(&action.manifests, pins), 0);
+    let manifests = pinned(&action.manifests, pins);
+    let mut done = 0;
     pod_security::label_namespaces(&mut api, &manifests, true).await?;
     let mut workloads = Vec::new();
     let mut changed = Vec::new();
@@ -400,7 +401,8 @@ async fn apply<'a>(context: &Context, files: &'a [&'a Manifest]) -> Result<Defer
         let lines = Vec::from_iter(output.stderr.lines().map(str::to_owned));
         let secrets = known_secrets(context.material.as_deref());
         let mentions = |signs: &[&str]| signs.iter().any(|sign| output.stderr.contains(sign));
-        let (not_yet, unavailable) = (mentions(&TRANSIENT_ERRORS), mentions(&UNAVAILABLE));
+        let not_yet = mentions(&TRANSIENT_ERRORS);
+        let unavailable = mentions(&UNAVAILABLE);
         let code = if unavailable && !not_yet {
             Code::ApiUnavailable
         } else {

@@ -29,7 +29,8 @@ pub async fn discover(context: &Context, order: &Discover) -> Done {
 
 /// A node that was enrolled later was not discovered, so the checks are repeated.
 pub async fn adopt(context: &Context, order: &Adopt) -> Done {
-    let (paths, wanted) = (&context.paths, context.node()?);
+    let paths = &context.paths;
+    let wanted = context.node()?;
     let found = order
         .found
         .as_ref()

@@ -31,7 +31,8 @@ pub async fn run(context: &Context, order: &ApproveServing) -> Done {
     let list = api.list(LIST).await?;
     let (valid, refusals) = review(context, order, &list)?;
     for request in valid {
-        let (name, node) = (&request.metadata.name, node(request).unwrap_or_default());
+        let name = &request.metadata.name;
+        let node = node(request).unwrap_or_default();
         context.say(format!("approving CSR {name} of node {node}"));
         // On a conflict, either someone else has decided or the next order will.
         api.merge(&format!("{PATH}/{name}/approval"), &approval(request))
@@ -63,7 +64,8 @@ fn review<'a>(
         .flat_map(|it| &it.names)
         .map(ToString::to_string);
     let names = KubeletNames::new(context.cluster()?, order, served.collect());
-    let (mut valid, mut refusals) = (Vec::new(), BTreeMap::new());
+    let mut valid = Vec::new();
+    let mut refusals = BTreeMap::new();
     for request in pending(list) {
         let config = order
             .nodes

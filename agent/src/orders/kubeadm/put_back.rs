@@ -168,7 +168,8 @@ mod tests {
     #[tokio::test]
     async fn a_node_that_was_registered_again_misses_its_role() {
         let fake = FakeApi::start().await;
-        let (mut api, mut copies) = (Api::new(&fake.paths).unwrap(), Copies::default());
+        let mut api = Api::new(&fake.paths).unwrap();
+        let mut copies = Copies::default();
         for (label, expected) in [
             ("a", false),
             ("node-role.kubernetes.io/control-plane", false),
@@ -193,7 +194,8 @@ mod tests {
     async fn a_deleted_object_returns_with_its_edits_and_one_that_never_existed_is_not_missed() {
         const COREFILE: &str = "/api/v1/namespaces/kube-system/configmaps/coredns";
         let fake = FakeApi::start().await;
-        let (mut api, mut copies) = (Api::new(&fake.paths).unwrap(), Copies::default());
+        let mut api = Api::new(&fake.paths).unwrap();
+        let mut copies = Copies::default();
         let edited = json!({"metadata": {"name": "coredns"}, "data": {"Corefile": "edited"}});
         fake.put(COREFILE, edited.clone());
         fake.put(&Workload::coredns().path(), json!({}));

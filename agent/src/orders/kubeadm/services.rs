@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 
 pub async fn update(context: &Context, order: &UpdateServices) -> Done {
     ownership::require(context)?;
-    let (mut api, mut problems) = (Api::new(&context.paths)?, Problems::default());
+    let mut api = Api::new(&context.paths)?;
+    let mut problems = Problems::default();
     for update in &order.updates {
         problems.note(update_one(&mut api, update).await);
     }
@@ -95,7 +96,8 @@ pub async fn write_certificate(context: &Context, order: &WriteCertificate) -> D
         let content = content.ok_or_else(|| malformed(format!("{name} was not sent")))?;
         data[name] = json!(STANDARD.encode(content));
     }
-    let (mut api, mut problems) = (Api::new(&context.paths)?, Problems::default());
+    let mut api = Api::new(&context.paths)?;
+    let mut problems = Problems::default();
     for namespace in &order.namespaces {
         problems.note(write_secret(&mut api, namespace, &data).await);
     }

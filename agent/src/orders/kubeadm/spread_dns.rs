@@ -29,7 +29,8 @@ pub async fn run(context: &Context) -> Done {
 
 /// Gives a new Deployment its placement rules before its pods start, which spares them a rolling update later.
 pub async fn patch_new_deployment(context: &Context) -> Result<(), Problem> {
-    let (mut api, path) = (Api::new(&context.paths)?, Workload::coredns().path());
+    let mut api = Api::new(&context.paths)?;
+    let path = Workload::coredns().path();
     let deployment = api.get(&path).await?;
     if let Some(mut patch) = deployment.as_ref().and_then(placement::deployment_patch) {
         // The controller is writing the status of the new Deployment, which has not been edited yet.
@@ -40,7 +41,8 @@ pub async fn patch_new_deployment(context: &Context) -> Result<(), Problem> {
 }
 
 async fn spread(context: &Context) -> Result<(), Problem> {
-    let (mut api, mut steps) = (Api::new(&context.paths)?, 0);
+    let mut api = Api::new(&context.paths)?;
+    let mut steps = 0;
     while steps < MAX_STEPS {
         let seen = snapshot::read(&mut api).await?;
         let Some(step) = seen.and_then(|it| placement::next(&it, Timestamp::now())) else {

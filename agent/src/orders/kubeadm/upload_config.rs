@@ -66,7 +66,8 @@ pub async fn set_image(
     workload: &Workload,
     config: &str,
 ) -> Result<(), Problem> {
-    let (mut api, path) = (Api::new(&context.paths)?, workload.path());
+    let mut api = Api::new(&context.paths)?;
+    let path = workload.path();
     let mut deployment: Value = api.get_or_empty(&path).await?;
     let listed = capture_stdout(context, &["config", "images", "list"], config).await?;
     let name = format!("/{}:", workload.name);
@@ -175,7 +176,8 @@ mod tests {
     use crate::orders::testing::{context_at, with_programs};
 
     fn document(kind: Kind, body: &str) -> Vec<String> {
-        let (api_version, kind) = (kind.api_version(), kind.name());
+        let api_version = kind.api_version();
+        let kind = kind.name();
         vec![format!("apiVersion: {api_version}\nkind: {kind}\n{body}\n")]
     }
 

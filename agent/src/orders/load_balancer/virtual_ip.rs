@@ -57,7 +57,8 @@ fn settings(context: &Context, wanted: &VirtualIp, stats_port: u32) -> Result<Se
         let parsed = text.parse::<IpAddr>();
         parsed.map_err(|_| malformed(format!("{text:?} is not an IP address")))
     };
-    let (address, own) = (parse(&wanted.address)?, parse(&context.node()?.address)?);
+    let address = parse(&wanted.address)?;
+    let own = parse(&context.node()?.address)?;
     let all = interfaces::addresses();
     let interface = interfaces::on_segment(&all, address)
         .or_else(|| all.iter().find(|it| it.network.addr() == own))

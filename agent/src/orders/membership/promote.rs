@@ -93,7 +93,8 @@ fn promoted(order: &PromoteMember) -> OrderResult {
 }
 
 fn missing(members: &[Member], order: &PromoteMember) -> Problem {
-    let (id, list) = (order.member_id, describe_all(members));
+    let id = order.member_id;
+    let list = describe_all(members);
     let what = format!("etcd has no member {id:x} with this peer URL; the members are: {list}");
     outdated(Code::MemberMissing, what, &order.peer_url).because("the learner has been removed")
 }

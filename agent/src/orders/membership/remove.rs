@@ -219,7 +219,8 @@ async fn move_leader(via: &LocalMember, target: &Member, healthy: &[(u64, u64)])
 }
 
 fn mismatch(members: &[Member], order: &RemoveMember) -> Problem {
-    let (id, list) = (order.member_id, describe_all(members));
+    let id = order.member_id;
+    let list = describe_all(members);
     let what = format!("etcd member {id:x} has a different peer URL; the members are: {list}");
     outdated(Code::MemberMismatch, what, &order.peer_url)
 }

@@ -56,7 +56,9 @@ pub struct Place {
 /// A policy that refuses this pod may admit the user's, so only an admission that cannot decide is a fault.
 pub async fn choose(api: &mut Api, job: &Value) -> Result<(Finding, Option<Place>), Problem> {
     let restricted = restricted_namespaces(api).await?;
-    let (mut places, mut obstacles, mut admits_users) = (Vec::new(), Vec::new(), false);
+    let mut places = Vec::new();
+    let mut obstacles = Vec::new();
+    let mut admits_users = false;
     for namespace in NAMESPACES {
         let pod = match admit(api, namespace, job).await {
             Ok(Ok(pod)) => pod.spec,

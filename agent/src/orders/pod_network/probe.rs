@@ -43,7 +43,8 @@ pub async fn run(context: &Context, order: &ProbeNetwork) -> Done {
         named => named,
     };
     let service = first_service(subnet).map(|address| SocketAddr::new(address, SERVICE_PORT));
-    let (paths, order) = (context.paths.clone(), order.clone());
+    let paths = context.paths.clone();
+    let order = order.clone();
     let probed = tokio::task::spawn_blocking(move || probe(&paths, &order, service)).await;
     let mut probed = probed
         .unwrap_or_else(|error| Err(io::Error::other(error)))
@@ -154,7 +155,8 @@ async fn call(own: IpAddr, pod: SocketAddr) -> io::Result<u8> {
 
 /// Returns once this many different pods have been answered.
 async fn answer(listener: TcpListener, callers: usize) {
-    let (mut open, mut answered) = (JoinSet::<io::Result<Vec<u8>>>::new(), BTreeSet::new());
+    let mut open = JoinSet::<io::Result<Vec<u8>>>::new();
+    let mut answered = BTreeSet::new();
     while answered.len() < callers {
         tokio::select! {
             // Each caller has one connection at a time, and may have given up on three.

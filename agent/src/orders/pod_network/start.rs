@@ -60,7 +60,8 @@ pub async fn run(context: &Context, order: &StartTrial) -> Done {
     let own_image = host_config::current(&context.paths).sandbox_image();
     let any_image = || nodes.iter().find_map(|node| node.sandbox_image(None));
     let usual_image = own_image.as_deref().or_else(any_image);
-    let (mut outcome, mut trials) = (Outcome::done(), Vec::new());
+    let mut outcome = Outcome::done();
+    let mut trials = Vec::new();
     let result = &mut outcome.result;
     for (at, node) in order.nodes.iter().enumerate() {
         let object = nodes.iter().find(|object| object.metadata.name == *node);
@@ -157,7 +158,8 @@ async fn watch(
     let limit = trials.iter().fold(START_TIMEOUT, |sum, _| sum + PER_NODE);
     let deadline = Instant::now() + limit.min(context.time_left().saturating_sub(2 * LOG_TIMEOUT));
     let events = format!("/api/v1/namespaces/{namespace}/events?fieldSelector=type%3DWarning");
-    let (mut warnings, mut listed) = (Vec::<Warning>::new(), Instant::now());
+    let mut warnings = Vec::<Warning>::new();
+    let mut listed = Instant::now();
     let mut logs = JoinSet::new();
     while !trials.is_empty() {
         sleep(POLL).await;

@@ -54,7 +54,8 @@ mod tests {
                 ("/usr", MsFlags::empty()),
                 ("/var", MsFlags::MS_NOEXEC),
             ] {
-                let (folder, tmpfs) = (paths.at(folder), Some("tmpfs"));
+                let folder = paths.at(folder);
+                let tmpfs = Some("tmpfs");
                 std::fs::create_dir(&folder).unwrap();
                 mount(tmpfs, &folder, tmpfs, flags, None::<&str>).unwrap();
             }

@@ -15,7 +15,8 @@ pub async fn check(peers: &[PeerPort]) -> Vec<Finding> {
     let semaphore = Arc::new(Semaphore::new(MAX_CONCURRENT));
     let mut tries = JoinSet::new();
     for peer in peers {
-        let (peer, semaphore) = (peer.clone(), semaphore.clone());
+        let peer = peer.clone();
+        let semaphore = semaphore.clone();
         tries.spawn(async move {
             let permit = semaphore.acquire_owned().await;
             let answer = connect(&peer.address, peer.port).await;

@@ -40,7 +40,8 @@ pub fn check(paths: &Paths, role: Role) -> Option<Finding> {
 fn evaluate(all: &[(String, Option<IpAddr>)], configured: &str) -> Finding {
     let subnets = configured.split('"').filter_map(cidr::parse);
     let subnets = Vec::from_iter(subnets.filter(|subnet| subnet.prefix_len() > 0));
-    let (mut stale, mut blocks) = (Vec::new(), false);
+    let mut stale = Vec::new();
+    let mut blocks = false;
     for (name, address) in all {
         let is_bridge = BRIDGES.contains(&name.as_str());
         if let Some(address) = address

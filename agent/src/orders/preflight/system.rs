@@ -162,7 +162,8 @@ fn evaluate_forwarding(key: &str, value: &str, installed: bool) -> Finding {
 }
 
 fn evaluate_module(module: Module, active: bool, stored: &str) -> Finding {
-    let (check, name) = (module.check_name(), module.name());
+    let check = module.check_name();
+    let name = module.name();
     if active {
         return ok(check, format!("{name} is active"));
     }

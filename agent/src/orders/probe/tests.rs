@@ -47,8 +47,10 @@ async fn probe(
 
 #[tokio::test]
 async fn detects_where_an_endpoint_leads() {
-    let (ours, other) = (TestCluster::start().await, TestCluster::start().await);
-    let (here, there) = (address(&ours), address(&other));
+    let ours = TestCluster::start().await;
+    let other = TestCluster::start().await;
+    let here = address(&ours);
+    let there = address(&other);
     let host = here.ip().to_string();
     let servers = [server(&ours)];
     let caller = caller(&ours, &host);

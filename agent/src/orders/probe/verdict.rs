@@ -306,7 +306,8 @@ mod tests {
 
     #[test]
     fn probing_continues_until_the_result_is_conclusive() {
-        let (one, two) = (servers(&["1"]), servers(&["1", "2"]));
+        let one = servers(&["1"]);
+        let two = servers(&["1", "2"]);
         let good = vec![member("1"); 4];
         let unreachable = || Attempt::Unreachable(String::new());
         for (attempts, servers, clear) in [

@@ -90,7 +90,8 @@ mod tests {
             .set_alarm(&alarm, AlarmAction::Activate)
             .await
             .unwrap();
-        let (home, write) = (cluster.home(1), async || client.put("key".into(), 0).await);
+        let home = cluster.home(1);
+        let write = async || client.put("key".into(), 0).await;
         let context = context_at(&Paths::under(&home));
 
         let problem = defragment(&context, &client, &home, 50_000)

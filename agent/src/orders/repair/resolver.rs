@@ -42,7 +42,8 @@ pub async fn use_the_hosts_file(context: &Context) -> Result<(), Problem> {
 
 /// An eviction respects the DNS pods' budget. An adopted cluster may have none, so it also waits for another ready pod.
 pub async fn evict_outdated_dns(context: &Context) -> Result<(), Problem> {
-    let (paths, node) = (&context.paths, &context.node()?.name);
+    let paths = &context.paths;
+    let node = &context.node()?.name;
     let Some(resolver) = NodeResolver::of_running_kubelet(paths).await else {
         return Ok(());
     };

@@ -90,7 +90,8 @@ fn open_secretbox(secret: &[u8], data: &[u8]) -> Option<Vec<u8>> {
     let (nonce, rest) = data.split_at_checked(24)?;
     let (tag, sealed) = rest.split_at_checked(16)?;
     let mut stream = XSalsa20::new_from_slices(secret, nonce).ok()?;
-    let (mut tag_key, mut plain) = ([0_u8; 32], sealed.to_vec());
+    let mut tag_key = [0_u8; 32];
+    let mut plain = sealed.to_vec();
     stream.apply_keystream(&mut tag_key);
     stream.apply_keystream(&mut plain);
     let expected = Poly1305::new_from_slice(&tag_key)

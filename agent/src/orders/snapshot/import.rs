@@ -80,7 +80,8 @@ fn copy(file: &Path, part: &Path) -> Result<super::stream::Saved, Problem> {
         .mode(0o600)
         .open(part)
         .map_err(unwritable)?;
-    let (mut verifier, mut chunk) = (Verifier::default(), vec![0; CHUNK_BYTES]);
+    let mut verifier = Verifier::default();
+    let mut chunk = vec![0; CHUNK_BYTES];
     loop {
         let read = from.read(&mut chunk).map_err(unreadable)?;
         if read == 0 {

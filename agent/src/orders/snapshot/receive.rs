@@ -22,7 +22,8 @@ pub async fn run(context: &Context, order: &ReceiveSnapshot) -> Done {
 }
 
 async fn receive(context: &Context, order: &ReceiveSnapshot) -> Result<(), Problem> {
-    let (paths, cluster) = (&context.paths, &order.cluster_id);
+    let paths = &context.paths;
+    let cluster = &order.cluster_id;
     // The IDs become file names.
     if !is_cluster_id(cluster) || !order.snapshot.iter().all(|it| is_order_id(&it.id)) {
         return Err(malformed(

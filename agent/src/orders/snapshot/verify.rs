@@ -101,7 +101,8 @@ async fn count(context: &Context, client: &EtcdClient) -> Done {
         .and_then(|sealed| sealed.files.get(encryption::FLAG));
     let secrets = config.map(|content| encryption::keys(content).unwrap_or_default());
     let mut decryption = Decryption::default();
-    let (mut counts, mut after) = (BTreeMap::<String, u64>::new(), Vec::new());
+    let mut counts = BTreeMap::<String, u64>::new();
+    let mut after = Vec::new();
     loop {
         let keys = client.keys_after(after).await?;
         for key in &keys {

@@ -16,7 +16,9 @@ pub struct Request<'a, T> {
 }
 
 pub async fn run(request: &Request<'_, impl Toolbox>) -> Result<(), Problem> {
-    let (toolbox, state, node) = (request.toolbox, request.state, request.node);
+    let toolbox = request.toolbox;
+    let state = request.state;
+    let node = request.node;
     // A warning may be harmless, such as one about old clients. The daemons' checks or the placement groups decide.
     if state.health == Health::Error || (node.is_empty() && !state.is_clean()) {
         return Err(refusal(format!(
@@ -28,7 +30,8 @@ pub async fn run(request: &Request<'_, impl Toolbox>) -> Result<(), Problem> {
         return set_noout(request, &Vec::from_iter(state.osds.keys().copied())).await;
     }
     // A portable OSD stops with the node, but never leaves with it.
-    let (own, portable) = (state.osds_of(node), state.portable_osds_on(node));
+    let own = state.osds_of(node);
+    let portable = state.portable_osds_on(node);
     let osds = [own.as_slice(), &portable].concat();
     let cannot = format!("Ceph cannot tolerate stopping {node}");
     ask(
@@ -211,7 +214,9 @@ mod tests {
 
     #[tokio::test]
     async fn each_change_is_in_the_ledger_first() {
-        let (monitor, osd, ledger) = ("mon ok-to-stop d", "osd ok-to-stop 3", "config-key set");
+        let monitor = "mon ok-to-stop d";
+        let osd = "osd ok-to-stop 3";
+        let ledger = "config-key set";
         for (node, purpose, calls) in [
             ("w4", Unspecified, vec![monitor, osd]),
             (

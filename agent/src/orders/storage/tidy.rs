@@ -16,7 +16,8 @@ use std::time::Duration;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn run(context: &Context, order: &TidyCeph) -> Done {
-    let (paths, namespace) = (&context.paths, order.rook_namespace.as_str());
+    let paths = &context.paths;
+    let namespace = order.rook_namespace.as_str();
     let toolbox = Rook {
         paths,
         namespace,
@@ -175,13 +176,11 @@ pub mod tests {
             ("purge", 6),
             ("", 9),
         ] {
-            let (toolbox, mut state) = (
-                Recorder {
-                    refuses,
-                    ..Recorder::default()
-                },
-                departure_of_w4(),
-            );
+            let toolbox = Recorder {
+                refuses,
+                ..Recorder::default()
+            };
+            let mut state = departure_of_w4();
             stop(&mut state, "w4");
             for chore in chores(&state, &NodeUids::new(), 0) {
                 if carry_out(&toolbox, &mut &toolbox, &mut state, chore)

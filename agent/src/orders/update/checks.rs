@@ -43,7 +43,8 @@ pub fn removed_apis(metrics: &str, from: Version, to: Version) -> Finding {
 /// `target` is the version in the tag of the image that kubeadm has chosen.
 pub fn etcd(running: Version, target: Version) -> Finding {
     const NAME: CheckName = CheckName::EtcdVersion;
-    let (from, to) = (Minor::of(running), Minor::of(target));
+    let from = Minor::of(running);
+    let to = Minor::of(target);
     let seen = format!("etcd {}", dotted(running));
     let problem = |verb: &str, needed: String| {
         Problem::new(Code::EtcdTooOld, format!("{seen} {verb} be upgraded to {needed} before etcd {to}"))

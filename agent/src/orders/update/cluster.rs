@@ -81,7 +81,8 @@ async fn wait_for_rollout(
     available: u64,
 ) -> Result<(), Problem> {
     let what = format!("the rollout of {}", workload.name);
-    let (mut failures, mut replaced) = (Failures::default(), Replaced::default());
+    let mut failures = Failures::default();
+    let mut replaced = Replaced::default();
     let secrets = known_secrets(context.material.as_deref());
     // The inner result ends the wait.
     wait::until(context, &what, context.time_left(), async || {

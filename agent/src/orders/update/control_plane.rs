@@ -330,7 +330,8 @@ fn serving_names(previous: &[String], current: &[String], config: &Config) -> Se
         }
         names
     };
-    let (mut drop, mut add) = (names(previous), names(current));
+    let mut drop = names(previous);
+    let mut add = names(current);
     add.retain(|it| !drop.contains(it));
     drop.retain(|it| !config.has_cert_san(it));
     SetServingNames { names: add, drop }

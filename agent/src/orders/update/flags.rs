@@ -100,7 +100,8 @@ async fn extra_args(context: &Context) -> Option<Source> {
 /// Runs each of these `images` that has `extraArgs` with them and `--version`, which takes effect once they are parsed.
 pub async fn servers(context: &Context, images: &[String]) -> Result<Vec<Finding>, Problem> {
     let cluster = context.cluster()?;
-    let (documents, mut found) = (Documents::of(cluster)?, Vec::new());
+    let documents = Documents::of(cluster)?;
+    let mut found = Vec::new();
     for (key, program) in SERVERS {
         let given = documents
             .field("ClusterConfiguration", &[key, "extraArgs"])
@@ -204,7 +205,9 @@ fn variable(file: &str, assignment: &str) -> Option<Vec<String>> {
 
 /// Splits at whitespace outside quotes, and removes those and the backslashes.
 fn words(text: &str) -> Vec<String> {
-    let (mut all, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut all = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     let mut chars = text.chars();
     while let Some(next) = chars.next() {
         match next {

@@ -18,7 +18,8 @@ const MEMBERSHIP: &str = "--initial-cluster";
 
 /// The generated manifest with quorate's annotations from the previous one. `files` is a checksum, if mounted files have changed.
 pub fn annotated(generated: &str, previous: &str, files: Option<&str>) -> Result<String, Problem> {
-    let (mut pod, previous) = (parse(generated)?, parse(previous)?);
+    let mut pod = parse(generated)?;
+    let previous = parse(previous)?;
     let annotations = previous["metadata"]["annotations"].as_object();
     for (key, value) in annotations.into_iter().flatten() {
         if key.starts_with(OUR_ANNOTATIONS) {
@@ -34,7 +35,8 @@ pub fn annotated(generated: &str, previous: &str, files: Option<&str>) -> Result
 /// The generated manifest with the member's initial cluster and data guard. The image stays if the new one has a lower version,
 /// unless the user has `chosen` another patch release.
 pub fn for_member(generated: &str, current: &str, chosen: bool) -> Result<String, Problem> {
-    let (mut pod, mut before) = (parse(generated)?, parse(current)?);
+    let mut pod = parse(generated)?;
+    let mut before = parse(current)?;
     let is_membership = |it: &Value| it.as_str().is_some_and(|it| it.starts_with(MEMBERSHIP));
     let command = arguments_mut(&mut pod)?;
     command.retain(|it| !is_membership(it));

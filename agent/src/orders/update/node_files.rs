@@ -60,9 +60,11 @@ fn write(
         }
         Ok::<_, Problem>(())
     };
-    let (wanted, mut written) = (&order.files, written_files::load(&context.paths)?);
+    let wanted = &order.files;
+    let mut written = written_files::load(&context.paths)?;
     for entry in wanted {
-        let (content, mode) = (content(context, entry)?, entry.mode & 0o777);
+        let content = content(context, entry)?;
+        let mode = entry.mode & 0o777;
         let file = context.paths.at(&entry.path);
         if !written.contains_key(&entry.path) {
             keep(&record)?;

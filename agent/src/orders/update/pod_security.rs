@@ -24,7 +24,8 @@ pub async fn check(context: &Context, api: &mut Api) -> Result<Option<Finding>, 
         return Ok(None);
     };
 
-    let (mut names, mut example) = (Vec::new(), None);
+    let mut names = Vec::new();
+    let mut example = None;
     for Object { metadata } in api.list(NAMESPACES).await? {
         if metadata.name != EXEMPT_NAMESPACE
             && metadata.labels.get(LABEL).is_none()

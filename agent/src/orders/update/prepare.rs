@@ -70,7 +70,8 @@ async fn ask_programs(
     sandbox_image: &str,
     next: &NextPrograms,
 ) -> Result<Vec<Finding>, Problem> {
-    let (cluster, node) = (context.cluster()?, context.node()?);
+    let cluster = context.cluster()?;
+    let node = context.node()?;
     let config = Config::build(cluster, node)?;
     let upgrades = !required::same(&order.from_version, &cluster.version);
     let mut found = vec![flags::kubelet(context, next, &config).await?];
@@ -143,7 +144,8 @@ fn refuse_if_fatal(context: &Context, mut found: Vec<Finding>) -> Result<(), Pro
     if found.is_empty() {
         return Ok(());
     }
-    let (mut causes, mut steps) = (Vec::new(), Vec::new());
+    let mut causes = Vec::new();
+    let mut steps = Vec::new();
     for finding in found {
         let problem = finding.problem.unwrap_or_default();
         causes.push(format!(

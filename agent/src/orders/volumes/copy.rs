@@ -17,7 +17,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 pub async fn run(context: &Context, order: &CopyVolumes) -> Done {
-    let (context, order) = (context.clone(), order.clone());
+    let context = context.clone();
+    let order = order.clone();
     let copied = on_thread(move |limit| {
         let claims = order.volumes.iter().filter_map(|it| it.claim.as_ref());
         let names = Vec::from_iter(claims.map(|it| it.name.clone()));
@@ -48,7 +49,8 @@ pub(super) fn copy(
     if let Some(copied) = existing(&volumes)? {
         return Ok(copied);
     }
-    let (mut drafts, mut sources) = (Vec::new(), Vec::new());
+    let mut drafts = Vec::new();
+    let mut sources = Vec::new();
     for volume in &volumes {
         let path = locate(context, volume.claim, find)?;
         let source = open_source(&path)?;
@@ -125,7 +127,8 @@ fn locate(context: &Context, claim: &Claim, find: Find) -> Result<PathBuf> {
     match claim.source() {
         VolumeSource::Own | VolumeSource::Path => Ok(source_path(&context.paths, &claim.path)?),
         VolumeSource::Driver => {
-            let (users, mounts) = (find()?, Mounts::read()?);
+            let users = find()?;
+            let mounts = Mounts::read()?;
             let unmounted = || {
                 Problem::new(
                     Code::VolumeMissing,

@@ -42,7 +42,8 @@ fn deleting(path: &str) -> ChangeDirectories {
 }
 
 pub fn directories_are_made_marked_and_deleted_across_kills() {
-    let (new, old) = (directory(None, InUse), directory(Some(2), Retired));
+    let new = directory(None, InUse);
+    let old = directory(Some(2), Retired);
     let order = ChangeDirectories {
         make: vec![new.clone()],
         mark: vec![directory(Some(1), Retired)],
@@ -114,7 +115,8 @@ pub fn an_interrupted_fill_is_abandoned_and_a_whole_one_is_kept() {
     });
     for effect in 0.. {
         let (_root, context) = temp_context();
-        let (paths, source) = (&context.paths, context.paths.at("/source"));
+        let paths = &context.paths;
+        let source = context.paths.at("/source");
         populate(&source);
         let expected = describe(&source);
         let copy = || copy::copy(&context, &order, &|| Ok(Vec::new()), &Limit::default());
@@ -145,7 +147,8 @@ pub fn an_interrupted_fill_is_abandoned_and_a_whole_one_is_kept() {
 #[tokio::test]
 async fn a_volume_is_received_only_whole_and_with_room() {
     let (_root, paths) = temp_paths();
-    let (source, mut whole) = (paths.at("/source"), Vec::new());
+    let source = paths.at("/source");
+    let mut whole = Vec::new();
     populate(&source);
     archive::pack(&Folder::top(&source).unwrap(), &mut whole).unwrap();
     let receive = async |bytes: &[u8], error: Option<Problem>, used_bytes| {

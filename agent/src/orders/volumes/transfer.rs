@@ -83,7 +83,8 @@ pub(super) async fn fill<S: Stream<Item = Result<Vec<u8>, Problem>> + Unpin>(
     download: impl Future<Output = Result<S, Problem>>,
 ) -> Result<(), Problem> {
     let explain = |failure: failure::Failure| failure.explain(RECEIVE, &wanted.path);
-    let (directory, record) = (Directory::at(paths, &wanted.path)?, wanted.clone());
+    let directory = Directory::at(paths, &wanted.path)?;
+    let record = wanted.clone();
     let begun = on_thread(move |_| begin(&directory, &record)).await;
     let Some((draft, room)) = begun.map_err(explain)? else {
         return Ok(());

@@ -42,8 +42,9 @@ impl Units for FakeSystemd {
             return Err(Problem::new(Code::ToolFailed, "no such bus"));
         }
         self.active.store(true, Ordering::SeqCst);
-        let (executor, active, behavior) =
-            (self.executor.clone(), self.active.clone(), self.behavior);
+        let executor = self.executor.clone();
+        let active = self.active.clone();
+        let behavior = self.behavior;
         let id = order.id.clone();
         tokio::spawn(async move {
             if behavior == Behavior::Works {

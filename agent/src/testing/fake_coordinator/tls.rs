@@ -18,7 +18,8 @@ pub fn accept(
     let (sender, connections) = mpsc::channel(16);
     tokio::spawn(async move {
         while let Ok((tcp, _)) = listener.accept().await {
-            let (acceptor, sender) = (acceptor.clone(), sender.clone());
+            let acceptor = acceptor.clone();
+            let sender = sender.clone();
             tokio::spawn(async move {
                 if let Ok(mut tls) = acceptor.accept(tcp).await {
                     let (mut relay, served) = duplex(64 * 1024);

@@ -85,7 +85,8 @@ async fn traffic_leaves_at_the_second_vote_and_returns_when_the_pod_accepts() {
 #[tokio::test]
 async fn a_pod_that_answers_a_foreign_slice_and_a_conflict_each_prevent_it() {
     let ((silent, _full), (closed, _bound)) = (silent_port().await, closed_port());
-    let (foreign, contested) = (cluster(silent).await, cluster(silent).await);
+    let foreign = cluster(silent).await;
+    let contested = cluster(silent).await;
     let mut slice = foreign.get(SLICE);
     slice["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] = json!("staff");
     foreign.put(SLICE, slice);

@@ -206,7 +206,8 @@ impl Packer<'_> {
 
 /// The parts of a file that are not holes. If they are too many, the last one takes in the rest.
 fn runs(file: &File, size: u64) -> Result<Vec<Range<u64>>> {
-    let (mut runs, mut at) = (Vec::new(), 0);
+    let mut runs = Vec::new();
+    let mut at = 0;
     while let Some(mut run) = next_data(file, at..size)? {
         if runs.len() + 2 >= MAX_RUNS {
             run.end = size;

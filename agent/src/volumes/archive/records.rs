@@ -73,7 +73,8 @@ pub fn attribute_key(name: &[u8]) -> Vec<u8> {
 
 /// `None` for the key of another record.
 pub fn attribute_name(key: &[u8]) -> Option<Vec<u8>> {
-    let (mut rest, mut name) = (key.strip_prefix(ATTRIBUTE)?, Vec::new());
+    let mut rest = key.strip_prefix(ATTRIBUTE)?;
+    let mut name = Vec::new();
     loop {
         let (byte, after) = match rest {
             [b'%', b'2', b'5', after @ ..] => (b'%', after),
@@ -93,7 +94,8 @@ mod tests {
     #[test]
     fn records_of_any_length_and_times_of_any_sign_are_read_back() {
         for length in 0..1_100 {
-            let (mut records, value) = (Vec::new(), vec![b'\n'; length]);
+            let mut records = Vec::new();
+            let value = vec![b'\n'; length];
             append(&mut records, b"k", &value);
             let mut rest = &records[..];
             assert_eq!(take(&mut rest), Some((&b"k"[..], &value[..])));

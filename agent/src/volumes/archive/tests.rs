@@ -29,7 +29,8 @@ fn unpacked(mut archive: &[u8]) -> Result<TempDir, String> {
 fn a_tree_survives_quorate_and_gnu_tar_in_both_directions() {
     let (source, _) = temp_folder();
     populate(source.path());
-    let (expected, archive) = (describe(source.path()), packed(source.path()));
+    let expected = describe(source.path());
+    let archive = packed(source.path());
     assert!(archive.len() < 1 << 20);
     assert_eq!(describe(unpacked(&archive).unwrap().path()), expected);
 

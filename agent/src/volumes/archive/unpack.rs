@@ -207,7 +207,8 @@ impl Unpacker<'_> {
     }
 
     fn member(&mut self, member: Member) -> Result<()> {
-        let (kind, path) = (member.kind, components(&member.path)?);
+        let kind = member.kind;
+        let path = components(&member.path)?;
         if !kind.is_file() && member.size > 0 {
             return Err(invalid_header());
         }
@@ -235,7 +236,8 @@ impl Unpacker<'_> {
 
     /// Makes a member that has no content. Devices are left out.
     fn special(&self, name: &CStr, member: &Member) -> Result<()> {
-        let (folder, kind) = (self.present(), member.kind);
+        let folder = self.present();
+        let kind = member.kind;
         let made = if kind.is_symlink() {
             rustix::fs::symlinkat(&member.link[..], &folder.file, name)?;
             Kind::Symlink
@@ -288,7 +290,8 @@ impl Unpacker<'_> {
         let invalid = || damaged("the map of a file's holes is invalid");
         let mut read = 0;
         let mut number = || -> Result<u64> {
-            let (mut digits, mut byte) = (Vec::new(), [0]);
+            let mut digits = Vec::new();
+            let mut byte = [0];
             while digits.len() <= MAX_DIGITS {
                 self.input.read_exact(&mut byte)?;
                 read += 1;
@@ -300,9 +303,12 @@ impl Unpacker<'_> {
             Err(invalid())
         };
         let count = Some(number()?).filter(|it| *it <= MAX_RUNS as u64);
-        let (mut runs, mut data, mut at) = (Vec::new(), 0, 0);
+        let mut runs = Vec::new();
+        let mut data = 0;
+        let mut at = 0;
         for _ in 0..count.ok_or_else(invalid)? {
-            let (start, length) = (number()?, number()?);
+            let start = number()?;
+            let length = number()?;
             let end = start
                 .checked_add(length)
                 .filter(|end| start >= at && *end <= size);

@@ -84,7 +84,8 @@ fn run(mirror: Mirror, pods: &mut Fake, max_pause: Duration) -> Result<Copied> {
 /// Changes one of a few names at random. Most attempts meet the wrong kind of file, and fail.
 fn change(top: &Path, outside: &Path) -> std::io::Result<()> {
     let name = || top.join(["a", "b", "c", "sub/a", "sub/b"][rand::random_range(0..5)]);
-    let (path, other) = (name(), name());
+    let path = name();
+    let other = name();
     let is_link = path.is_symlink();
     let open = || {
         File::options()
@@ -110,7 +111,8 @@ fn the_copy_equals_the_source_at_the_pause_whatever_a_writer_does() {
     let ((source, from), (outside, _)) = (temp_folder(), temp_folder());
     populate(source.path());
     fs::write(outside.path().join("secret"), "secret").unwrap();
-    let (turn, is_over) = (Mutex::new(()), AtomicBool::new(false));
+    let turn = Mutex::new(());
+    let is_over = AtomicBool::new(false);
     let write = || {
         while !is_over.load(Ordering::Relaxed) {
             let _ = turn
@@ -176,10 +178,8 @@ for line in sys.stdin: data[0] = ord(line[0]); print(flush=True)";
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let (mut input, mut output) = (
-        writer.stdin.take().unwrap(),
-        BufReader::new(writer.stdout.take().unwrap()),
-    );
+    let mut input = writer.stdin.take().unwrap();
+    let mut output = BufReader::new(writer.stdout.take().unwrap());
     let mut write = move |text: &str| {
         writeln!(input, "{text}").unwrap();
         assert_eq!(output.read_line(&mut String::new()).unwrap(), 1);
@@ -187,7 +187,8 @@ for line in sys.stdin: data[0] = ord(line[0]); print(flush=True)";
     let maps = format!("/proc/{}/maps", writer.id());
     let observe =
         || Writers::observe(|| Ok(writable_inodes(&fs::read_to_string(&maps)?).collect())).unwrap();
-    let (mut mirror, limit) = (Mirror::new(from, &to).unwrap(), Limit::default());
+    let mut mirror = Mirror::new(from, &to).unwrap();
+    let limit = Limit::default();
     write("1");
     std::thread::sleep(SETTLED_AFTER + Duration::from_millis(100));
     mirror.pass(&observe(), &limit).unwrap();

@@ -144,12 +144,14 @@ impl Worker<'_> {
 
     /// Shares the blocks if the file system can. Returns how far it got, which is not far between two kinds of file systems.
     fn copy_in_kernel(&self, pair: &Pair, range: Range<u64>) -> Result<u64> {
-        let (mut from, mut to) = (range.start, range.start);
+        let mut from = range.start;
+        let mut to = range.start;
         while from < range.end {
             let length = (range.end - from).min(KERNEL_BYTES);
             self.limit.check()?;
             self.room.spend(length)?;
-            let (source, target) = (&pair.source, &pair.target);
+            let source = &pair.source;
+            let target = &pair.target;
             match copy_file_range(
                 source,
                 Some(&mut from),
@@ -170,7 +172,8 @@ impl Worker<'_> {
         for at in range.clone().step_by(BUFFER_BYTES) {
             self.limit.check()?;
             let length = (range.end - at).min(BUFFER_BYTES as u64) as usize;
-            let (wanted, present) = (&mut self.wanted[..length], &mut self.present[..length]);
+            let wanted = &mut self.wanted[..length];
+            let present = &mut self.present[..length];
             match pair.source.read_exact_at(wanted, at) {
                 // It has shrunk, so the next pass copies it again.
                 Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return Ok(()),

@@ -16,7 +16,8 @@ fn launch_in_thread(paths: &Paths, folder: &Path) -> Result<()> {
     async fn guard(paths: Paths, folder: PathBuf) {
         guard::run(&paths, &folder).await.unwrap();
     }
-    let (paths, folder) = (paths.clone(), folder.to_owned());
+    let paths = paths.clone();
+    let folder = folder.to_owned();
     std::thread::spawn(|| guard(paths, folder));
     Ok(())
 }
@@ -120,10 +121,8 @@ fn a_real_container_stops_and_resumes() {
     for root in roots {
         let ((_root, context), limit) = (temp_context(), Limit::default());
         let path = root.join(format!("quorate-pause-test-{}", std::process::id()));
-        let (container, log) = (
-            path.join("container"),
-            tempfile::NamedTempFile::new().unwrap(),
-        );
+        let container = path.join("container");
+        let log = tempfile::NamedTempFile::new().unwrap();
         fs::create_dir_all(&container).unwrap();
         let script =
             "echo $$ > cgroup.procs; i=0; while [ $((i += 1)) -lt 9999999 ]; do echo; done";

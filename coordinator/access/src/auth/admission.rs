@@ -136,8 +136,10 @@ mod tests {
             revoked_unix: Some(1),
             ..token()
         };
-        let (same, copied) = (holder("m1", false), holder("m1", true));
-        let (other, away) = (holder("m2", true), holder("m2", false));
+        let same = holder("m1", false);
+        let copied = holder("m1", true);
+        let other = holder("m2", true);
+        let away = holder("m2", false);
         let cases = [
             (&live, "key", None, 999, "enroll"),
             (&live, "key", None, 1000, "denied-token-expired"),

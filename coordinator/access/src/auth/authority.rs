@@ -57,7 +57,8 @@ impl Authority {
     }
 
     fn of(files: &Files, record: Option<NextCa>) -> Result<Self, Problem> {
-        let (mut ca, mut next) = (files.load_ca(), None);
+        let mut ca = files.load_ca();
+        let mut next = None;
         let is_installed = |it: &NextCa| ca.as_ref().is_ok_and(|ca| **ca.key_pem() == it.key_pem);
         if let Some(record) = record.filter(|it| !is_installed(it)) {
             let stored = Ca::load(&record.cert_pem, &record.key_pem).map_err(problem)?;

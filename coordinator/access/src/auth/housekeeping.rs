@@ -118,7 +118,8 @@ impl Auth {
     pub(super) async fn prune(&self, now: i64, passed: Duration) -> Result<(), Problem> {
         let trusted_time = self.trusted_time(now, passed).await?;
         let past = |at: i64, kept: Duration| trusted_time.saturating_sub(at) > super::seconds(kept);
-        let (mut certificates, mut tokens) = (self.certificates()?, self.tokens()?);
+        let mut certificates = self.certificates()?;
+        let mut tokens = self.tokens()?;
         let mut nodes = self.nodes()?;
         self.trim_used_tokens(&tokens, now).await?;
         certificates.retain(|one| past(one.expires_unix, EXPIRED_KEPT));

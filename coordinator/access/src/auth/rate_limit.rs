@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn ten_failures_a_minute() {
-        let (mut limit, start) = (FailureLimit::default(), Instant::now());
+        let mut limit = FailureLimit::default();
+        let start = Instant::now();
         for _ in 0..MAX_FAILURES {
             assert!(limit.allows(address(1), start));
             limit.failed(address(1), start);
@@ -83,7 +84,8 @@ mod tests {
 
     #[test]
     fn an_ipv6_subnet_counts_as_one_address() {
-        let (mut limit, start) = (FailureLimit::default(), Instant::now());
+        let mut limit = FailureLimit::default();
+        let start = Instant::now();
         let six =
             |subnet: u16, host: u16| IpAddr::V6(Ipv6Addr::new(0xfd00, 0, 0, subnet, 0, 0, 0, host));
         for host in 0..MAX_FAILURES as u16 {
@@ -99,7 +101,8 @@ mod tests {
 
     #[test]
     fn memory_is_bounded() {
-        let (mut limit, start) = (FailureLimit::default(), Instant::now());
+        let mut limit = FailureLimit::default();
+        let start = Instant::now();
         for last in 0..MAX_ADDRESSES as u32 {
             limit.failed(address(last), start);
         }

@@ -104,7 +104,8 @@ impl Placement {
 
     /// Refuses a desired state that gives the node `name` more than this.
     pub fn exceeded_by(&self, spec: &Spec, name: &str) -> Option<Problem> {
-        let (cluster, member) = (&spec.cluster.name, spec.member_role());
+        let cluster = &spec.cluster.name;
+        let member = spec.member_role();
         let wanted = Role::of(&spec.node(name)?.config, member);
         let has = |role: &Role| self.roles.contains(role);
         // A member has the cluster's CA keys, so a further role gives it nothing.

@@ -47,7 +47,9 @@ impl Denied {
         serving: &TlsMaterial,
     ) -> Result<ServerConfig, Problem> {
         let serials = Vec::from_iter(self.serials.clone());
-        let (now, mut material, mut lists) = (clock::now(), serving.clone(), String::new());
+        let now = clock::now();
+        let mut material = serving.clone();
+        let mut lists = String::new();
         material.ca_bundle_pem.clear();
         for ca in authority.accepted() {
             material.ca_bundle_pem += ca.cert_pem();
@@ -137,7 +139,8 @@ impl Auth {
         let all: Vec<(String, Entry<CertificateRecord>)> =
             self.store.scan_entries(&Prefix::all(Kind::Certificate))?;
         for (serial, entry) in all {
-            let (mut value, revision) = (entry.value, entry.revision);
+            let mut value = entry.value;
+            let revision = entry.revision;
             if value.identity == identity && value.revoked_unix.is_none() {
                 value.revoked_unix = Some(clock::unix());
                 transaction = transaction.replace(Key::certificate(&serial), revision, &value);

@@ -68,7 +68,8 @@ impl Auth {
             (RotationIntent::RollBack, Some(_)) => Direction::Back,
         };
         let next = next.unwrap_or_default();
-        let (course, mut nodes) = (Course { next, direction }, self.nodes()?);
+        let course = Course { next, direction };
+        let mut nodes = self.nodes()?;
         nodes.retain(|it| it.revoked_unix.is_none() && !course.has_moved(it.next_ca.as_ref()));
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
         let certificates = self.certificates()?;
@@ -92,7 +93,8 @@ impl Auth {
         let _alone = self.issuing.write().await;
         // An earlier call may have failed after its commit.
         self.reload_authority()?;
-        let (authority, intent) = (self.authority.load_full(), request.intent());
+        let authority = self.authority.load_full();
+        let intent = request.intent();
         let put = |ca, to| Some(NextCa::new(ca, to));
         let (record, detail) = match (intent, &authority.next) {
             (Complete | RollBack, None) | (Begin, Some((_, Forward))) => return Ok(()),
@@ -147,10 +149,8 @@ impl Auth {
 
     fn reload_authority(&self) -> Result<(), Problem> {
         let names = lock(&self.names);
-        let (loaded, current) = (
-            Authority::load(&self.files, &self.store)?,
-            self.authority.load_full(),
-        );
+        let loaded = Authority::load(&self.files, &self.store)?;
+        let current = self.authority.load_full();
         let state = |it: &Authority| (it.bundle(), it.accepted().count());
         if state(&loaded) == state(&current) {
             return Ok(());
@@ -180,7 +180,8 @@ impl Auth {
         let key = Key::node(id);
         let entry = self.store.entry::<NodeRecord>(&key)?;
         let entry = entry.ok_or_else(super::not_enrolled)?;
-        let (mut node, holding) = (entry.value, course.holding(issuer));
+        let mut node = entry.value;
+        let holding = course.holding(issuer);
         if node.serial == serial && node.next_ca != holding {
             node.next_ca = holding;
             let change = Transaction::new().replace(key, entry.revision, &node);

@@ -117,7 +117,8 @@ fn user(name: &str, role: &str) -> CreateUserRequest {
 #[tokio::test]
 async fn a_machine_brings_its_provider_id_and_a_zone_that_its_token_leaves_open() {
     for (of_token, expected) in [("", "own"), ("given", "given")] {
-        let (env, mut scope) = (setup(), TokenScope::default());
+        let env = setup();
+        let mut scope = TokenScope::default();
         scope.placement = Some(Placement {
             cluster: "c".into(),
             cluster_id: "1".into(),

@@ -52,7 +52,9 @@ impl Auth {
         ttl: Option<Duration>,
         addresses: &[Address],
     ) -> Result<NewToken, Problem> {
-        let (node, count, push) = (scope.node, scope.count, scope.push);
+        let node = scope.node;
+        let count = scope.count;
+        let push = scope.push;
         let (first, further) = addresses
             .split_first()
             .ok_or_else(|| Problem::new(Code::Internal, "the coordinator has no address"))?;
@@ -147,7 +149,8 @@ impl Auth {
             .store
             .scan_entries::<TokenRecord>(&Prefix::all(Kind::Token))?
         {
-            let (key, mut token) = (Key::token(&id), entry.value);
+            let key = Key::token(&id);
+            let mut token = entry.value;
             if is_user(&token.created_by) && token.state(now) == CredentialState::Live {
                 token.revoked_unix = Some(now);
                 transaction =
@@ -160,7 +163,8 @@ impl Auth {
             .store
             .scan_entries::<JoinRecord>(&Prefix::all(Kind::Join))?
         {
-            let (key, mut join) = (Key::join(&name), entry.value);
+            let key = Key::join(&name);
+            let mut join = entry.value;
             if is_user(&join.requested_by) && join.state == JoinState::Waiting {
                 let cause = format!("its token is from {user}, who may no longer add nodes");
                 join.state =

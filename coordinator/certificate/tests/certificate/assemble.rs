@@ -146,7 +146,8 @@ fn only_the_leaf_and_its_intermediates_expire() {
         ),
     ] {
         let made = of(&format!("leaf.key {given}"), HOST).unwrap();
-        let (now, summary) = (SystemTime::now(), made.summary().unwrap());
+        let now = SystemTime::now();
+        let summary = made.summary().unwrap();
         assert_eq!(summary.lacks_issuer, lacks_issuer, "{given}");
         assert_eq!(
             summary.issuer,

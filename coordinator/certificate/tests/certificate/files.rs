@@ -74,7 +74,8 @@ fn every_form_of_a_key_gives_the_same_certificate() {
 
 #[test]
 fn unusable_files_are_explained() {
-    let (huge, many) = (vec![b' '; (1 << 20) + 1], text("aes.p8").repeat(5));
+    let huge = vec![b' '; (1 << 20) + 1];
+    let many = text("aes.p8").repeat(5);
     let headless = cat("leaf.crt int.crt").split_off(3);
     for (file, part) in [
         (b"".as_slice(), "no certificate"),

@@ -11,7 +11,8 @@ use quorate_proto::v1::AdoptRequest;
 use quorate_text::{clean, clean_path};
 
 pub async fn run(session: &Session<'_>, args: AdoptArgs) -> Outcome<Exit> {
-    let (streams, dry_run) = (session.streams, args.plan.dry_run());
+    let streams = session.streams;
+    let dry_run = args.plan.dry_run();
     let output = dry_run
         .is_none()
         .then(|| PrivateFile::create(&args.write, args.force))
@@ -30,7 +31,8 @@ pub async fn run(session: &Session<'_>, args: AdoptArgs) -> Outcome<Exit> {
     let Some(mut output) = output else {
         return Ok(Exit::Ok);
     };
-    let (name, path) = (clean(&plan.cluster), clean_path(&args.write));
+    let name = clean(&plan.cluster);
+    let path = clean_path(&args.write);
     change.confirm(&format!("Adopt {name} and write {path}?"))?;
     output.write(plan.file.as_bytes())?;
     request.file.clone_from(&plan.file);

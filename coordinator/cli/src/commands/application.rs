@@ -438,7 +438,8 @@ impl<'a> Application<'a> {
                     return Ok(());
                 };
                 streams.print_error(&problem.into());
-                let (title, version) = (&status.title, &status.version);
+                let title = &status.title;
+                let version = &status.version;
                 if status.state.parse() == Ok(ApplicationState::Ready) {
                     streams.alert(&clean(&format!("{title} {version} is running.")));
                 } else if !version.is_empty() {

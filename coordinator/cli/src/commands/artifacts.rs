@@ -71,7 +71,8 @@ async fn add(session: &Session<'_>, paths: &[PathBuf]) -> Outcome<Exit> {
 
 /// The artifacts in files, bundles and directories, and the number of other files in those directories.
 pub async fn read(streams: &Streams, paths: &[PathBuf]) -> Outcome<(Vec<LocalArtifact>, usize)> {
-    let (mut all, mut skipped) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut skipped = 0;
     for Candidate { path, named } in candidates(paths)? {
         if bundle::is_bundle(&path) {
             all.extend(bundle::read(&path)?);

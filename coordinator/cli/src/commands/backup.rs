@@ -111,7 +111,8 @@ async fn fetch_artifacts(
         &format!("downloading {}", count(all.len(), "artifact", "artifacts")),
     );
     for (done, sha256) in all.iter().cloned().enumerate() {
-        let (source, state_dir) = (Arc::clone(source), state_dir.to_owned());
+        let source = Arc::clone(source);
+        let state_dir = state_dir.to_owned();
         if let Err(problem) =
             backup::blocking(move || source.fetch_artifact(&sha256, &state_dir)).await
         {
@@ -123,7 +124,8 @@ async fn fetch_artifacts(
 }
 
 fn restore_summary(report: &RestoreReport) -> String {
-    let (init, stale) = (&report.init, &report.invalidated);
+    let init = &report.init;
+    let stale = &report.invalidated;
     let addresses = report.addresses.join(", ");
     let mut lines = vec![
         "Coordinator restored.".to_owned(),

@@ -134,7 +134,8 @@ async fn renew(session: &Session<'_>, args: RenewArgs) -> Outcome<Exit> {
 }
 
 async fn rotate(session: &Session<'_>, args: RotateKeysArgs) -> Outcome<Exit> {
-    let (api, intent) = (&session.open().await?, args.intent.intent());
+    let api = &session.open().await?;
+    let intent = args.intent.intent();
     let cluster = resolve_cluster(api, args.cluster.name()).await?;
     let mut request = RotateKeysRequest {
         cluster,

@@ -68,7 +68,8 @@ impl<'a> Change<'a> {
 
     /// Prints a plan. The command ends here if this is a dry run or the plan is refused.
     pub fn present_plan(&self, plan: &impl Show, refusals: &[Problem]) -> Outcome<()> {
-        let (streams, refused) = (self.api.streams, exit::refused(refusals));
+        let streams = self.api.streams;
+        let refused = exit::refused(refusals);
         if let Some(format) = self.dry_run {
             show(streams, format, plan)?;
             return Err(Failure::silent(refused.unwrap_or(Exit::Ok)));

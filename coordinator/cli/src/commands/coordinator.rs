@@ -90,7 +90,8 @@ async fn change(
     request: ChangeCoordinatorsRequest,
     args: &CoordinatorChangeArgs,
 ) -> Outcome<Exit> {
-    let (api, streams) = (&session.open().await?, session.streams);
+    let api = &session.open().await?;
+    let streams = session.streams;
     let dry_run = ChangeCoordinatorsRequest {
         dry_run: true,
         ..request.clone()
@@ -139,7 +140,8 @@ async fn change(
 /// Follows a change of the coordinators to its end.
 pub async fn settled(api: &Api<'_>, timeout: Duration) -> Outcome<ListCoordinatorsResponse> {
     let streams = api.streams;
-    let (begun, mut shown) = (Instant::now(), BTreeSet::new());
+    let begun = Instant::now();
+    let mut shown = BTreeSet::new();
     let mut last_change = begun;
     while begun.elapsed() < timeout {
         // The leader may be handing over.

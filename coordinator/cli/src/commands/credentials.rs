@@ -131,7 +131,8 @@ fn save(streams: &Streams, credentials: &Credentials, target: Target, force: boo
             let backup = merge_file(&path, credentials, force)?;
             let backup =
                 backup.map(|it| format!("\nBackup of the previous file: {}", clean_path(&it)));
-            let (path, context) = (clean_path(&path), clean(&credentials.cluster));
+            let path = clean_path(&path);
+            let context = clean(&credentials.cluster);
             format!("Merged into {path} and switched to context {context}.")
                 + &backup.unwrap_or_default()
         }

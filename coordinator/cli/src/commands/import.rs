@@ -9,7 +9,8 @@ use quorate_text::{clean_lines, one_line};
 use std::path::PathBuf;
 
 pub fn run(streams: &Streams, paths: &[PathBuf]) -> Outcome<Exit> {
-    let (mut inputs, mut labels) = (Vec::new(), Vec::new());
+    let mut inputs = Vec::new();
+    let mut labels = Vec::new();
     for path in paths {
         let (text, label) = apply::read_text(streams, path)?;
         inputs.push(import::read(&text).map_err(|problem| problem.at(&label))?);

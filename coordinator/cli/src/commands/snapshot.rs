@@ -42,7 +42,8 @@ pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exi
             }
         }
         SnapshotCommand::List(args) => {
-            let (cluster, from) = (args.cluster.name(), args.from);
+            let cluster = args.cluster.name();
+            let from = args.from;
             let list = match &from {
                 Some(from) => archives::list(session.streams, from, cluster).await?,
                 None => list(&session.open().await?, cluster.unwrap_or_default()).await?,

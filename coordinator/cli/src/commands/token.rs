@@ -74,7 +74,8 @@ async fn create(session: &Session<'_>, args: CreateTokenArgs) -> Outcome<Exit> {
         return Err(failure);
     }
     let streams = session.streams;
-    let (id, expires) = (clean(&response.id), rfc3339(ms(response.expires_unix)));
+    let id = clean(&response.id);
+    let expires = rfc3339(ms(response.expires_unix));
     if !push.is_empty() {
         streams.print(&format!("{}\n", clean(&response.token)))?;
         streams.note(format!(

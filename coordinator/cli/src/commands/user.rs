@@ -34,7 +34,8 @@ pub async fn run(session: &Session<'_>, command: UserCommand) -> Outcome<Exit> {
             create(session, &name, role, ttl, &output, force).await
         }
         UserCommand::List(args) => {
-            let (api, all) = (&session.open().await?, ListCertificatesRequest::default());
+            let api = &session.open().await?;
+            let all = ListCertificatesRequest::default();
             let issued = paging::all(api, Client::list_certificates, &all, None, false).await?;
             let users = Users::of(&issued.certificates, clock::unix());
             show(api.streams, args.output, &users)

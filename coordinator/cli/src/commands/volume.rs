@@ -153,11 +153,9 @@ pub async fn revert(
 async fn restore(api: &Api<'_>, args: RestoreVolumeArgs) -> Outcome<Exit> {
     let id = ulid::Ulid::new().to_string();
     let request = request(api, &args.target, To::Imported(id.clone())).await?;
-    let (location, identity, cluster) = (
-        archives::location(&args.from)?,
-        args.identity,
-        request.cluster.clone(),
-    );
+    let location = archives::location(&args.from)?;
+    let identity = args.identity;
+    let cluster = request.cluster.clone();
     let (vault, catalog) = blocking(move || {
         let vault = Vault::open(&location, &identity)?;
         let catalog = Catalog::read(&vault.storage, &cluster, None)?;
@@ -224,11 +222,9 @@ fn choose<'a>(
 fn warnings(plan: &PlanSwitchResponse, chosen: &[Stored<'_>]) -> Vec<String> {
     let mut warnings = Vec::new();
     for Stored { entry, backup, .. } in chosen {
-        let (claim, size, time) = (
-            &backup.claim,
-            bytes(backup.bytes),
-            rfc3339(backup.taken_unix_ms),
-        );
+        let claim = &backup.claim;
+        let size = bytes(backup.bytes);
+        let time = rfc3339(backup.taken_unix_ms);
         warnings.push(format!(
             "{claim} returns to its state at {time} (backup {}, {size})",
             entry.id

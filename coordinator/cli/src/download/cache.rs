@@ -162,7 +162,9 @@ impl<'a> Cache<'a> {
         // Another process may be downloading it, within its own timeouts.
         let mut file = Flock::lock(file, FlockArg::LockExclusive)
             .map_err(|(_, errno)| io_failed(errno.into()))?;
-        let (mut stalled, mut furthest, mut cause) = (0, 0, String::new());
+        let mut stalled = 0;
+        let mut furthest = 0;
+        let mut cause = String::new();
         while digest_of(&mut file).map_err(io_failed)? != digest {
             if stalled >= MAX_STALLED {
                 return Err(failed(label, cause));

@@ -88,7 +88,8 @@ async fn download_and_pack(
     downloads: &str,
     checksums: &Checksums<'_>,
 ) -> Result<[PathBuf; 2], Problem> {
-    let (site, architecture) = (downloads.trim_end_matches('/'), checksums.architecture);
+    let site = downloads.trim_end_matches('/');
+    let architecture = checksums.architecture;
     let download = async |url: String, hex: &str| cache.url(&url, &format!("sha256:{hex}")).await;
     let url = format!(
         "{site}/containerd/containerd/releases/download/v{VERSION}/containerd-{VERSION}-linux-{architecture}.tar.gz"

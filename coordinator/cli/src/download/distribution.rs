@@ -178,7 +178,8 @@ mod tests {
     fn ubuntus_other_architecture_comes_from_its_own_archive() {
         let official = "http://de.archive.ubuntu.example/ubuntu/";
         let ports = "http://ports.ubuntu.example/ubuntu-ports";
-        let (amd64, arm64) = ("ubuntu-24.04/amd64", "ubuntu-24.04/arm64");
+        let amd64 = "ubuntu-24.04/amd64";
+        let arm64 = "ubuntu-24.04/arm64";
         assert_eq!(added(official, &[], amd64), "");
         assert_eq!(added(official, &[], arm64), ports);
         assert_eq!(added(ports, &[], arm64), "");

@@ -110,7 +110,8 @@ fn has_security_suite(folder: &Path) -> bool {
 fn file_name(line: &str) -> Option<String> {
     let (package, rest) = line.strip_prefix("Inst ")?.split_once(" (")?;
     let (rest, _) = rest.split_once("])")?;
-    let (version, architecture) = (rest.split(' ').next()?, rest.rsplit('[').next()?);
+    let version = rest.split(' ').next()?;
+    let architecture = rest.rsplit('[').next()?;
     Some(format!(
         "{}_{}_{architecture}.deb",
         package.split(':').next()?,
@@ -147,12 +148,10 @@ fn configure(
     }
     let status = config.with_file_name("status");
     fs::write(&status, "")?;
-    let (status, parts, folder, architecture) = (
-        status.display(),
-        parts.display(),
-        folder.display(),
-        &platform.architecture,
-    );
+    let status = status.display();
+    let parts = parts.display();
+    let folder = folder.display();
+    let architecture = &platform.architecture;
     let text = format!(
         r#"#clear APT::Architectures;
 #clear APT::Default-Release;
@@ -202,7 +201,8 @@ mod tests {
         if !Path::new("/usr/bin/apt-get").exists() {
             return;
         }
-        let (folder, content) = (tempfile::tempdir().unwrap(), "a package");
+        let folder = tempfile::tempdir().unwrap();
+        let content = "a package";
         let index = format!(
             "Package: open-iscsi\nVersion: 1:2-3\nArchitecture: arm64\nFilename: a.deb\nSize: {}\nSHA256: {}\n",
             content.len(),
@@ -219,7 +219,8 @@ mod tests {
             own_sources: vec![("local.list".into(), line)],
         };
         let cache = cache(folder.path());
-        let (extra, wanted) = (None, ["open-iscsi".to_owned()]);
+        let extra = None;
+        let wanted = ["open-iscsi".to_owned()];
         let files = download(&cache, &Sources { extra, mirrors }, &platform, &wanted).await;
         assert_eq!(fs::read_to_string(&files.unwrap()[0]).unwrap(), content);
     }

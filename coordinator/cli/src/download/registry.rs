@@ -196,7 +196,8 @@ impl Repository<'_> {
     }
 
     pub async fn blob(&self, descriptor: &Value) -> Result<PathBuf, Problem> {
-        let (client, digest) = (&self.client, digest(descriptor));
+        let client = &self.client;
+        let digest = digest(descriptor);
         let open = async |offset| {
             let response = match offset {
                 0 => client

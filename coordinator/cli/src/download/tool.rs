@@ -47,7 +47,8 @@ pub async fn run_with(
     let (Some(stdout), Some(mut stderr)) = (child.stdout.take(), child.stderr.take()) else {
         return Err(failed("it has no output".to_owned()));
     };
-    let (mut output, mut errors) = (String::new(), Vec::new());
+    let mut output = String::new();
+    let mut errors = Vec::new();
     let read = async {
         let mut lines = BufReader::new(stdout).lines();
         while let Some(line) = lines.next_line().await? {

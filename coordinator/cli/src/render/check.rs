@@ -102,10 +102,8 @@ pub(super) fn section(lines: &[&CheckLine], style: &Style) -> String {
     let visible = lines
         .iter()
         .filter(|it| !short || it.severity() != Severity::Ok);
-    let (symbol, passed) = (
-        style.symbol(Tone::Good),
-        lines.len() - visible.clone().count(),
-    );
+    let symbol = style.symbol(Tone::Good);
+    let passed = lines.len() - visible.clone().count();
     let mut visible = Vec::from_iter(
         merged(visible.copied())
             .iter()
@@ -121,7 +119,8 @@ pub(super) fn section(lines: &[&CheckLine], style: &Style) -> String {
 
 /// A failure that several nodes share becomes one line that lists them, in the place of the first.
 fn merged<'a>(lines: impl Iterator<Item = &'a CheckLine>) -> Vec<CheckLine> {
-    let (mut merged, mut failures) = (Vec::<CheckLine>::new(), BTreeMap::new());
+    let mut merged = Vec::<CheckLine>::new();
+    let mut failures = BTreeMap::new();
     for line in lines {
         let mut at = merged.len();
         let mut general = line.finding.clone();

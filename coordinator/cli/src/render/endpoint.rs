@@ -183,7 +183,8 @@ fn manual_steps(all: &[EndpointRefStatus], style: &Style) -> String {
             continue;
         }
         let symbol = style.symbol(Tone::Warn);
-        let (location, value) = (clean(&one.location), clean(&one.value));
+        let location = clean(&one.location);
+        let value = clean(&one.value);
         let next = style.paint(Tone::Dim, "next: ");
         out.push_str(&format!(
             "{symbol} {}  {location}: {value}\n    {next}{}\n",

@@ -30,7 +30,8 @@ pub fn summary(ports: &[PublishedPort], external_balancer: bool) -> String {
 }
 
 pub fn https(https: &HttpsStatus) -> String {
-    let (hostname, until) = (&https.hostname, rfc3339(ms(https.expires_unix)));
+    let hostname = &https.hostname;
+    let until = rfc3339(ms(https.expires_unix));
     match (https.issuer.as_str(), https.ca_pem.as_str()) {
         ("", _) => format!("{hostname}, without a certificate yet"),
         (issuer, "") => format!("{hostname}, with a certificate from {issuer} until {until}"),

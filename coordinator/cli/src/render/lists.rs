@@ -91,11 +91,9 @@ impl Show for VerifySnapshotResponse {
             .objects
             .values()
             .fold(0_u64, |sum, it| sum.saturating_add(*it));
-        let (id, cluster, node) = (
-            clean(&self.snapshot),
-            clean(&self.cluster),
-            clean(&self.node),
-        );
+        let id = clean(&self.snapshot);
+        let cluster = clean(&self.cluster);
+        let node = clean(&self.node);
         let mut text = format!(
             "{}\nSnapshot {id} of {cluster} restores on {node}. Objects: {total}\n",
             table.render_or("It is empty.", style)

@@ -70,7 +70,8 @@ pub fn result_line(operation: &OperationInfo, style: &Style) -> String {
         if operation.pending_settings.is_empty() {
             return format!("{} {line}\n", style.symbol(Tone::Good));
         }
-        let (symbol, pending) = (style.symbol(Tone::Warn), &operation.pending_settings);
+        let symbol = style.symbol(Tone::Warn);
+        let pending = &operation.pending_settings;
         let lines = clean_lines(pending.iter().map(|one| format!("  {}", one.message)));
         return format!("{symbol} {line}, but the cluster still differs from its file:\n{lines}");
     }

@@ -117,7 +117,8 @@ fn stages(stages: &[PlanStage], style: &Style) -> String {
         let cells = lines.iter().flatten().map(|line| of(line).chars().count());
         cells.max().unwrap_or_default()
     };
-    let (nodes, actions) = (width(|line| &line.nodes), width(|line| &line.action));
+    let nodes = width(|line| &line.nodes);
+    let actions = width(|line| &line.action);
     let numbers = stages.len().to_string().len();
     let mut out = String::from("\n");
     for (at, stage) in lines.iter().enumerate() {

@@ -40,6 +40,7 @@ fn heading(plan: &PlanRemovalResponse, style: &Style) -> String {
         }
         new => format!("Plan to replace {node} with {}", clean(new)),
     };
-    let (cluster, revision) = (clean(&plan.cluster), plan.revision);
+    let cluster = clean(&plan.cluster);
+    let revision = plan.revision;
     format!("{what} in {cluster} (revision {revision})\n")
 }

@@ -75,7 +75,8 @@ fn cluster(status: &ClusterStatus, style: &Style) -> String {
     let balancers = load_balancers(&status.load_balancers, style);
     add("Load balancers", &virtual_ip(status), &balancers);
     if status.shutdown_unix == 0 {
-        let (ports, problems) = (&status.published_ports, &status.entrance_problems);
+        let ports = &status.published_ports;
+        let problems = &status.entrance_problems;
         let body = entrances::table(ports, style) + &with_next_steps(problems);
         add(
             "Services",
@@ -157,7 +158,8 @@ fn heading(status: &ClusterStatus, etcd: &EtcdStatus, style: &Style) -> String {
         ));
     }
     for postponed in &status.postponed {
-        let (work, reason) = (clean(&postponed.work), one_line(&postponed.reason));
+        let work = clean(&postponed.work);
+        let reason = one_line(&postponed.reason);
         out.push_str(&format!("  postponed: {work}: {reason}\n"));
     }
     if !status.operation.is_empty() {
@@ -327,7 +329,8 @@ fn load_balancers(balancers: &[LoadBalancerStatus], style: &Style) -> String {
         }
         for name in names {
             let backends = || balancer.backends.iter().filter(|b| b.frontend == name);
-            let (up, all) = (backends().filter(|b| b.up).count(), backends().count());
+            let up = backends().filter(|b| b.up).count();
+            let all = backends().count();
             let detail = match balancer.detail.is_empty() {
                 true => down(backends()),
                 false => balancer.detail.clone(),

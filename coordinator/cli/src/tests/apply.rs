@@ -66,10 +66,8 @@ async fn outcome_decides_the_exit_code() {
     let cli = Harness::formed(file(3, false)).await;
     edit_node(&cli.world, "n4", |it| it.refuses = Some("install"));
     let id = begin_apply(&cli.engine, file(4, false)).await;
-    let (watch, show) = (
-        format!("operation watch {id}"),
-        format!("operation show {id}"),
-    );
+    let watch = format!("operation watch {id}");
+    let show = format!("operation show {id}");
     let lines = cli
         .run(1, &format!("{watch} --progress json"))
         .await

@@ -11,7 +11,8 @@ use std::os::unix::fs::{PermissionsExt, chown, symlink};
 
 /// Initializes another coordinator, and backs it up into the file `b`.
 async fn initialized(cli: &Harness) {
-    let (state, etc) = (cli.path("state"), cli.path("etc"));
+    let state = cli.path("state");
+    let etc = cli.path("etc");
     initialize(&state, &etc, &["10.0.0.1:7443".to_owned()])
         .await
         .unwrap();
@@ -62,7 +63,8 @@ async fn root_does_not_follow_symlinks_in_the_state_directory() {
     assert!(geteuid().is_root(), "this test needs root");
     let cli = Harness::new().await;
     initialized(&cli).await;
-    let (lock, outside) = (cli.path("state/store/lock"), cli.path("made"));
+    let lock = cli.path("state/store/lock");
+    let outside = cli.path("made");
     std::fs::remove_file(&lock).unwrap();
     symlink(&outside, &lock).unwrap();
     std::fs::set_permissions(cli.folder.path(), Permissions::from_mode(0o755)).unwrap();

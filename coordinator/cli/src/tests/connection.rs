@@ -54,7 +54,8 @@ async fn the_coordinator_is_not_found_or_not_trusted() {
 #[tokio::test]
 async fn the_client_certificate_is_expiring_expired_or_foreign() {
     let mut cli = Harness::new().await;
-    let (now, files) = (SystemTime::now(), Files::new(&cli.env.state()));
+    let now = SystemTime::now();
+    let files = Files::new(&cli.env.state());
     let ca = files.load_ca().unwrap();
     // The certificate is backdated by five minutes, and the warning begins in the last tenth of its life.
     for (seconds, warns) in [(3_600, false), (30, true)] {

@@ -75,7 +75,8 @@ pub fn direct_file() -> String {
 impl Harness {
     /// A coordinator without machines, in real time.
     pub async fn new() -> Self {
-        let (env, world) = (TestEnv::new().await, World::new(&[]));
+        let env = TestEnv::new().await;
+        let world = World::new(&[]);
         env.daemon.parts.engine.stop();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let context = ContextFile {
@@ -214,7 +215,8 @@ impl Harness {
 
     /// Streams that read `input`, and the captures of their standard output and standard error.
     pub fn streams(&self, input: &'static str) -> (Streams, [Capture; 2]) {
-        let (out, err) = (Capture::default(), Capture::default());
+        let out = Capture::default();
+        let err = Capture::default();
         let writers: [Box<dyn Write + Send>; 2] = [Box::new(out.clone()), Box::new(err.clone())];
         (Streams::of_test(writers, self.width, input), [out, err])
     }

@@ -25,7 +25,8 @@ impl ActivityLines {
         let many = nodes.len() > ROWS;
         let active = nodes.filter_map(|it| Some((&it.node, it.node.activity.as_ref()?)));
         let line = |node: &NodeProgress| {
-            let (name, phase) = (clean(&node.node), clean(&node.phase));
+            let name = clean(&node.node);
+            let phase = clean(&node.phase);
             format!("{name}  {phase}  {}", current(node))
         };
         let mut lines = Vec::new();
@@ -74,7 +75,8 @@ mod tests {
 
     #[test]
     fn a_task_is_printed_when_it_begins_and_every_ten_seconds() {
-        let (mut lines, mut printed) = (ActivityLines::default(), Vec::new());
+        let mut lines = ActivityLines::default();
+        let mut printed = Vec::new();
         for second in 0..15 {
             let node = match second {
                 ..12 => node("n1", "downloading artifacts", "bytes", "", second),

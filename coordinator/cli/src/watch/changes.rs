@@ -69,7 +69,8 @@ mod tests {
     #[test]
     fn reports_only_changed_nodes() {
         let mut changes = Changes::default();
-        let (a, b) = (progress("a", "install", ""), progress("b", "waiting", ""));
+        let a = progress("a", "install", "");
+        let b = progress("b", "waiting", "");
         assert_eq!(
             changes.take(&event(&[a.clone(), b.clone()]), 5),
             [a.clone(), b.clone()]

@@ -31,7 +31,8 @@ impl Lines {
         let mut lines: Vec<(String, String)> = Vec::new();
         let mut wait = None;
         for node in changed {
-            let (name, detail) = (clean(&node.node).into_owned(), detail(node));
+            let name = clean(&node.node).into_owned();
+            let detail = detail(node);
             if state(node) == State::Ready {
                 // The coordinator attaches what the whole operation waits for to every ready node.
                 if !["", IMPORTING].contains(&detail.as_str()) {
@@ -90,7 +91,8 @@ mod tests {
 
     /// Each event lists nodes as name, phase and detail. An empty one ends the operation.
     fn printed(events: &[&[(&str, &str, &str)]]) -> Vec<String> {
-        let (mut changes, mut lines) = (Changes::default(), Lines::default());
+        let mut changes = Changes::default();
+        let mut lines = Lines::default();
         let of_event = |nodes: &&[(&str, &str, &str)]| {
             let nodes = nodes
                 .iter()

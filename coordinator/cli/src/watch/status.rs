@@ -26,7 +26,8 @@ const CLEAR_LINE_END: &str = "\x1b[K\n";
 
 /// Runs until Ctrl-C, and reconnects while the coordinator is unreachable.
 pub async fn follow(api: &Api<'_>, cluster: String, format: Format) -> Outcome<Exit> {
-    let (streams, mut client) = (api.streams, api.client.clone());
+    let streams = api.streams;
+    let mut client = api.client.clone();
     let mut detach = interrupt();
     let mut healthy = true;
     loop {

@@ -54,7 +54,8 @@ fn node_line(seen: &TrackedNode, slow: bool, now_ms: i64) -> String {
         true => format!(" for {}", elapsed(seen.since_ms, now_ms)),
         false => String::new(),
     };
-    let (name, phase) = (clean(&seen.node.node), clean(&seen.node.phase));
+    let name = clean(&seen.node.node);
+    let phase = clean(&seen.node.phase);
     let line = format!("{name}  {phase}{since}  {}", detail(&seen.node));
     line.trim_end().to_owned()
 }

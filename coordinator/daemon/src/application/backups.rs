@@ -35,7 +35,8 @@ impl Application {
         let cluster = state.cluster.as_ref().filter(|_| state.installed.is_some());
         let cluster = cluster
             .ok_or_else(|| refused("the application is not installed", "install it first"))?;
-        let (mut file, mut attachments) = (state.current_file(cluster)?, state.attachments.clone());
+        let mut file = state.current_file(cluster)?;
+        let mut attachments = state.attachments.clone();
         let s3 = bucket_access(&request, cluster.spec.backups.as_ref(), &mut attachments)?;
         let section = section(&request, file.backups.take(), s3)?;
         volumes::backups(section.volumes.as_ref(), true).map_err(invalid)?;
@@ -139,7 +140,8 @@ fn bucket_access(
     if !request.location.trim().starts_with("s3://") {
         return Ok(None);
     }
-    let (endpoint, id) = (given(&request.endpoint), given(&request.access_key_id));
+    let endpoint = given(&request.endpoint);
+    let id = given(&request.access_key_id);
     let saved = old.and_then(|old| match &old.location {
         Location::Bucket(bucket) => {
             let is_same = bucket.endpoint == endpoint && id.as_ref() == Some(&bucket.access_key_id);

@@ -44,7 +44,8 @@ pub fn updated(
     old: &ApplicationRelease,
     new: &ApplicationRelease,
 ) -> Result<ClusterFile, Problem> {
-    let (mut current, new) = (parse(current)?, of_vendor(new)?);
+    let mut current = parse(current)?;
+    let new = of_vendor(new)?;
     let charts = format!("{APPLICATION}/");
     current
         .kubernetes
@@ -222,7 +223,8 @@ mod tests {
             ("local: {}", "", json!({})),
             ("local: {}", "local: false", json!(false)),
         ] {
-            let (old, new) = (release(old), release(new));
+            let old = release(old);
+            let new = release(new);
             let current = old
                 .cluster_file
                 .replace("[]", "[{name: n1, roles: worker}]");

@@ -90,7 +90,8 @@ impl Application {
 
     /// The digests that have both a record and a file. A coordinator that was restored has only the records.
     pub(super) fn held_artifacts(&self) -> Result<Vec<String>, Problem> {
-        let (mut held, recorded) = (self.artifacts.files()?, self.artifacts.list()?);
+        let mut held = self.artifacts.files()?;
+        let recorded = self.artifacts.list()?;
         held.retain(|digest| recorded.iter().any(|artifact| artifact.digest == *digest));
         Ok(held)
     }
@@ -115,7 +116,8 @@ impl Application {
             ..known.unwrap_or(new).clone()
         };
         quorate_installer::check_succeeds(new, &known)?;
-        let (name, version) = (&new.name, &new.version);
+        let name = &new.name;
+        let version = &new.version;
         if installed.version == *version
             && (installed.charts != new.charts || installed.artifacts != new.artifacts)
             && !is_completed_by(installed, new)
@@ -226,10 +228,8 @@ impl Application {
             self.remove_artifacts(who, move |_| is_unused).await?;
             return Ok(Default::default());
         }
-        let (discards, problems) = (
-            request.discard || request.discard_file,
-            answer(&mut state, request)?,
-        );
+        let discards = request.discard || request.discard_file;
+        let problems = answer(&mut state, request)?;
         if discards {
             files::remove(&self.staged)?;
         }
@@ -289,7 +289,8 @@ pub fn answer(
             quorate_system::clock::now(),
         )?);
     }
-    let (drafted, mut problems) = (state.drafted()?, Vec::new());
+    let drafted = state.drafted()?;
+    let mut problems = Vec::new();
     drafted.licence()?;
     if !request.data_directory.is_empty() {
         choose_data_directory(state, &drafted.release, &request.data_directory)?;

@@ -55,7 +55,8 @@ impl Application {
                 "add machines in the console, or with: quorate token create --count 2\na worker must first leave the cluster: quorate node remove NAME",
             ));
         }
-        let (address, all) = (host_port(&endpoint), machines.join(", "));
+        let address = host_port(&endpoint);
+        let all = machines.join(", ");
         plan.changes.extend([
             format!("{all} each run a coordinator, with the console, the images and the key of its CA."),
             format!("The endpoint moves to {address}."),

@@ -43,7 +43,8 @@ impl Attempts {
         let is_first = self.copies.first() == Some(&copy.id);
         let late = "there is no copy from before the first attempt, so this one may have the damage of that attempt";
         let newer = existing.map(|newer| {
-            let (id, time) = (&newer.id, rfc3339(newer.taken_unix_ms));
+            let id = &newer.id;
+            let time = rfc3339(newer.taken_unix_ms);
             format!("a newer copy of {time} may have the damage of an earlier attempt; to return to it instead: quorate application revert-data --copy {id}")
         });
         let late = (!is_first).then(|| late.to_owned());
@@ -91,7 +92,8 @@ impl Application {
 
     /// Names each claim that has no copy at the end of the step. `failure` is that of its operation or request.
     pub(super) fn copy_warnings(&self, state: &State, failure: Option<Problem>) -> Vec<String> {
-        let (volumes, foreseen) = (self.volumes(state), self.uncopied(state));
+        let volumes = self.volumes(state);
+        let foreseen = self.uncopied(state);
         let cause = failure.map(|problem| format!(": {}", problem.reason()));
         if volumes.is_empty() {
             return Vec::from_iter(cause.map(|cause| format!("no claim has a local copy{cause}")));

@@ -50,7 +50,8 @@ impl Application {
 
     async fn link_failure(&self) -> Option<Problem> {
         let state = self.load().ok()?;
-        let (cluster, link) = (state.cluster?, state.installed?.release.link);
+        let cluster = state.cluster?;
+        let link = state.installed?.release.link;
         Box::pin(self.engine.try_link(&cluster, &link)).await
     }
 }

@@ -66,10 +66,8 @@ impl Application {
             plan.refusals.extend(invalid(&state.drafted()?, problems));
             return Ok(());
         }
-        let (cluster, has_failed) = (
-            state.drafted()?.release.name,
-            state.change.failure.is_some(),
-        );
+        let cluster = state.drafted()?.release.name;
+        let has_failed = state.change.failure.is_some();
         state.change = Change {
             ordered_by: who.to_owned(),
             cluster,
@@ -151,7 +149,8 @@ impl Application {
         plan: &mut Plan,
     ) -> Result<(), Problem> {
         let target = state.drafted()?;
-        let (release, old) = (&target.release, state.installed.as_ref());
+        let release = &target.release;
+        let old = state.installed.as_ref();
         // A restore may have brought another version since the file was staged.
         self.check_release(state, release)?;
         let is_new = old.is_none_or(|old| old.release.version != release.version);

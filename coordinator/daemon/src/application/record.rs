@@ -217,7 +217,8 @@ impl State {
 
     /// What a step of the change applies.
     pub fn request(&self, step: ChangeStep) -> Result<PlanRequest, Problem> {
-        let (target, change) = (self.target()?, &self.change);
+        let target = self.target()?;
+        let change = &self.change;
         let deployment = match (step, self.installed.clone(), &self.applied) {
             (ChangeStep::Install, ..) | (ChangeStep::UpdateApplication, _, Some(_)) => target,
             (ChangeStep::UpdateCluster, Some(installed), _) => installed.on(&target.release),

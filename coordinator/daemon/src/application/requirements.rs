@@ -18,10 +18,8 @@ impl Application {
         is_ignored: bool,
     ) -> Vec<CheckLine> {
         let agent = self.engine.agent(node).unwrap_or_default();
-        let (host, needs) = (
-            agent.host().cloned().unwrap_or_default(),
-            release.requirements.unwrap_or_default(),
-        );
+        let host = agent.host().cloned().unwrap_or_default();
+        let needs = release.requirements.unwrap_or_default();
         let is_new = |artifact: &&ArtifactRef| {
             agent.platform().supports(artifact)
                 && matches!(self.artifacts.get(&artifact.digest), Ok(None))

@@ -21,8 +21,9 @@ impl Application {
         let Ok(drafted) = state.drafted() else {
             return Ok(ApplicationStatus::default());
         };
-        let (release, change, installed) =
-            (&drafted.release, &state.change, state.installed.as_ref());
+        let release = &drafted.release;
+        let change = &state.change;
+        let installed = state.installed.as_ref();
         let cluster = state
             .cluster
             .as_ref()

@@ -206,7 +206,8 @@ impl Application {
 
     /// Returns the ID of the step's operation, which is empty if the step is done.
     async fn start(&self, step: ChangeStep, state: &State) -> Result<String, Problem> {
-        let (change, release) = (&state.change, state.target()?.release);
+        let change = &state.change;
+        let release = state.target()?.release;
         let who = &change.ordered_by;
         let installed = artifacts_of(state.installed.clone());
         match step {

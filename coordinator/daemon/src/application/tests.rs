@@ -36,7 +36,8 @@ async fn an_installation_needs_its_licence_settings_and_checks_and_shows_no_secr
     assert_contains(&site.refusals(Default::default()).await, "n1");
     edit_node(&site.world, "n1", |node| node.unfit = false);
 
-    let (status, values) = (site.deploy(Default::default()).await, site.values());
+    let status = site.deploy(Default::default()).await;
+    let values = site.values();
     assert_eq!(
         (&*status.state, &*status.link),
         ("ready", "http://10.0.0.1:30080/"),
@@ -48,7 +49,8 @@ async fn an_installation_needs_its_licence_settings_and_checks_and_shows_no_secr
         json!({"customer": "ACME", "expires": "", "fields": {}})
     );
     assert_eq!(status.forms[0].secrets, ["pin"]);
-    let (export, audit) = (site.export().await, site.app.store.audit(99));
+    let export = site.export().await;
+    let audit = site.app.store.audit(99);
     assert!(!format!("{status:?} {export} {audit:?}").contains("hunter2"));
     assert_eq!(site.app.secrets().unwrap().mask(SECRET), MASK);
     assert!(site.app.show("operator/bob").unwrap().forms.is_empty());
@@ -68,7 +70,8 @@ async fn an_installation_needs_its_licence_settings_and_checks_and_shows_no_secr
 #[tokio::test(start_paused = true)]
 async fn wrong_files_and_an_expired_licence_change_nothing() {
     let site = Site::installed(EXPIRY).await;
-    let (newer, before) = (file(1, "2.0.0", "v1.33.4"), site.newest_artifact());
+    let newer = file(1, "2.0.0", "v1.33.4");
+    let before = site.newest_artifact();
     let cut = newer[..newer.len() - 1].to_vec();
     for wrong in [
         file(2, "2.0.0", "v1.33.4"),
@@ -200,7 +203,8 @@ async fn one_request_makes_three_machines_highly_available() {
 
 #[tokio::test(start_paused = true)]
 async fn the_file_and_attachments_of_a_backup_bring_the_application_to_a_new_coordinator() {
-    let (lost, new) = (Site::installed(0).await, Site::staged().await);
+    let lost = Site::installed(0).await;
+    let new = Site::staged().await;
     new.set(json!({"pin": "other", "size": 7})).await;
     let attachments = lost.app.store.read(&Key::source_attachments("c"));
     let plan = Some(PlanRequest {

@@ -10,7 +10,8 @@ impl Application {
     /// The claims that have a volume. There are none while they are unknown.
     pub(super) fn volumes(&self, state: &State) -> Vec<VolumeLine> {
         let with_volume = [VolumeState::Bound, VolumeState::Held, VolumeState::Missing];
-        let (mut lines, namespaces) = (self.engine.volume_lines(), state.namespaces());
+        let mut lines = self.engine.volume_lines();
+        let namespaces = state.namespaces();
         lines.retain(|line| {
             state.is_cluster(&line.cluster)
                 && namespaces.iter().any(|own| own == namespace(&line.claim))
@@ -37,7 +38,8 @@ impl Application {
                 true => "the application".to_owned(),
                 false => named(&line.workloads),
             };
-            let (claim, node) = (line.claim, line.node);
+            let claim = line.claim;
+            let node = line.node;
             format!("the data of {claim} stays on {node}, so {users} survives the loss of that machine only if it replicates the data itself")
         });
         let fragile = self.fragile(state).into_iter();

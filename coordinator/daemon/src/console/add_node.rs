@@ -24,7 +24,8 @@ impl Choose {
             load_balancers,
             ..
         } = &self.cluster;
-        let (kubernetes, balanced) = (self.cluster.is_kubernetes(), !load_balancers.is_empty());
+        let kubernetes = self.cluster.is_kubernetes();
+        let balanced = !load_balancers.is_empty();
         let own_etcd = !kubernetes || nodes.iter().any(|node| node.roles.contains("etcd"));
         let all = [
             (kubernetes, ("worker", "Worker", "Runs your pods.")),

@@ -177,7 +177,8 @@ pub fn of(cluster: &ClusterStatus) -> Drawing {
         (Row::Etcd, "etcd members"),
         (Row::Workers, "Workers"),
     ];
-    let (mut placed, mut y) = (Vec::new(), drawing.zones_top + 28);
+    let mut placed = Vec::new();
+    let mut y = drawing.zones_top + 28;
     for (row, label) in rows
         .into_iter()
         .filter(|(row, _)| cluster.nodes.iter().any(|it| row.has(it)))
@@ -266,7 +267,10 @@ fn connect(drawing: &mut Drawing, cluster: &ClusterStatus, placed: &[(Row, Tile)
     };
     drawing.rows.push((endpoint.y, "Endpoint"));
     let mut edge = |from: &Tile, to: &Tile, class| {
-        let (x1, y1, x2, y2) = (from.x + WIDTH / 2, from.y + HEIGHT, to.x + WIDTH / 2, to.y);
+        let x1 = from.x + WIDTH / 2;
+        let y1 = from.y + HEIGHT;
+        let x2 = to.x + WIDTH / 2;
+        let y2 = to.y;
         drawing.edges.push((
             format!("M{x1} {y1}C{x1} {0} {x2} {0} {x2} {y2}", y1.midpoint(y2)),
             class,

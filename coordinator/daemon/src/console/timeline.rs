@@ -140,7 +140,8 @@ pub fn of(
                 "busy" => ("busy", it.description.clone()),
                 _ => ("step", it.description.clone()),
             };
-            let (from, to) = (it.started_unix_ms, or_now(it.finished_unix_ms));
+            let from = it.started_unix_ms;
+            let to = or_now(it.finished_unix_ms);
             let beside = from < busy_until && !it.membership_change;
             busy_until = if beside { busy_until } else { to };
             Bar {

@@ -226,7 +226,8 @@ impl Coordinators {
     }
 
     async fn move_to_etcd(&self, local: Local) -> Result<(), Problem> {
-        let (state_dir, client) = (&self.config.state_dir, local.client());
+        let state_dir = &self.config.state_dir;
+        let client = local.client();
         let elected = timeout(
             ELECTION_TIMEOUT,
             Leadership::campaign(&client, &local.candidacy(&self.config)?, |_| {}),

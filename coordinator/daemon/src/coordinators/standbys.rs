@@ -32,7 +32,8 @@ impl Coordinators {
                 ..StandbyInstructions::default()
             });
         }
-        let (begun, changes) = (Instant::now(), self.store.changes(Kind::Artifact));
+        let begun = Instant::now();
+        let changes = self.store.changes(Kind::Artifact);
         lock(&self.state.reports).insert(node_id.to_owned(), (begun, report.clone()));
         let is_complete = self
             .artifacts
@@ -45,7 +46,8 @@ impl Coordinators {
         {
             sleep(POLL).await;
         }
-        let (mut fetch, mut delete) = (self.artifacts.list()?, report.artifacts.clone());
+        let mut fetch = self.artifacts.list()?;
+        let mut delete = report.artifacts.clone();
         delete.retain(|digest| fetch.iter().all(|it| it.digest != *digest));
         fetch.retain(|it| !report.artifacts.contains(&it.digest));
         Ok(StandbyInstructions {
@@ -81,10 +83,12 @@ impl Coordinators {
 
     /// Tells the agents that the leader lives, and where the others are.
     pub async fn pulse(self: Arc<Self>) {
-        let (mut before, mut was_shared) = (self.endpoints(), false);
+        let mut before = self.endpoints();
+        let mut was_shared = false;
         loop {
             sleep(PULSE).await;
-            let (endpoints, is_shared) = (self.endpoints(), self.state.leadership().is_some());
+            let endpoints = self.endpoints();
+            let is_shared = self.state.leadership().is_some();
             let has_moved = std::mem::replace(&mut before, endpoints.clone()) != endpoints;
             if std::mem::replace(&mut was_shared, is_shared) || is_shared || has_moved {
                 let pulse = pulse(is_shared, endpoints);

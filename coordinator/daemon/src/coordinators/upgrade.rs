@@ -59,10 +59,8 @@ impl Coordinators {
         for node in &facts.old_coordinators {
             self.install_order(&release, node, PACKAGE)?;
         }
-        let (kind, afresh) = (
-            OperationKind::CoordinatorUpgrade,
-            Transaction::new().put(hand_overs(), &0),
-        );
+        let kind = OperationKind::CoordinatorUpgrade;
+        let afresh = Transaction::new().put(hand_overs(), &0);
         let operation = self
             .engine
             .begin_for_coordinators(who, kind, Request::Upgrade(release), afresh)
@@ -122,7 +120,8 @@ impl Coordinators {
                 "enroll the machine or start its agent; or, on it: apt install ./{package}_*.deb"
             )));
         };
-        let (mut given, architecture) = (self.artifacts.list()?, agent.platform().architecture);
+        let mut given = self.artifacts.list()?;
+        let architecture = agent.platform().architecture;
         given.retain(|artifact| release.digests.contains(&artifact.digest));
         let artifacts = closure(
             &[format!("{package}={}", release.version)],

@@ -62,7 +62,8 @@ impl VirtualIp {
 
 impl Coordinators {
     pub(super) fn virtual_ips(&self, record: &Record) -> Vec<VirtualIp> {
-        let (own, clusters) = (self.own_node(record), self.engine.shared.cached_clusters());
+        let own = self.own_node(record);
+        let clusters = self.engine.shared.cached_clusters();
         let found = clusters
             .iter()
             .filter_map(|it| VirtualIp::of(&it.record, record, own.as_deref()));

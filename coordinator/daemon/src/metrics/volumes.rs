@@ -95,7 +95,8 @@ mod tests {
             line(VolumeState::Missing, None),
             line(VolumeState::Deleted, Some(7)),
         ];
-        let (mut registry, mut text) = (Registry::default(), String::new());
+        let mut registry = Registry::default();
+        let mut text = String::new();
         register(&lines, &mut registry);
         prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
         for end in [r#"state="missing"} 1"#, r#"code="volume-backup-stale"} 1"#] {

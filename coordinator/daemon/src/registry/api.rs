@@ -201,7 +201,8 @@ fn put_manifest(repository: &Repository<'_>, reference: &str, body: &mut Receive
 }
 
 fn blob(blob: Blob, digest: &str, range: Option<&str>) -> Answer {
-    let (size, mut file) = (blob.limit(), blob.into_inner());
+    let size = blob.limit();
+    let mut file = blob.into_inner();
     let mut response = Response::builder()
         .header(header::CONTENT_TYPE, "application/octet-stream")
         .header(DIGEST, digest);

@@ -135,7 +135,8 @@ impl Repository<'_> {
 
     /// Returns once the standbys have the artifact too. `tag` is empty for a push by digest.
     pub fn publish(&self, tag: &str, manifest: Document) -> Result<(), Refusal> {
-        let (artifacts, runtime) = (&self.coordinators.artifacts, Handle::current());
+        let artifacts = &self.coordinators.artifacts;
+        let runtime = Handle::current();
         let turn = lock(&self.staging.publishing);
         if artifacts
             .list()
@@ -159,7 +160,8 @@ impl Repository<'_> {
             .staging
             .begin(content.blobs.values().map(Blob::limit).sum())?;
         oci::write(&mut archive, &names, &content.documents, content.blobs)?;
-        let (digest, size) = (archive.digest(), archive.size);
+        let digest = archive.digest();
+        let size = archive.size;
         (artifact.digest, artifact.size) = (digest.clone(), size);
         let is_new = artifacts.get(&digest).map_err(Problem::from)?.is_none();
         runtime.block_on(artifacts.keep(&self.who(), artifact, archive.file))?;
@@ -198,11 +200,9 @@ impl Repository<'_> {
             .into_iter()
             .filter(|(_, pushed)| is_part(pushed))
         {
-            let (artifacts, who, whole) = (
-                Arc::downgrade(&self.coordinators.artifacts),
-                self.who(),
-                whole.clone(),
-            );
+            let artifacts = Arc::downgrade(&self.coordinators.artifacts);
+            let who = self.who();
+            let whole = whole.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(kept).await;
                 let artifacts = artifacts.upgrade()?;
@@ -226,8 +226,10 @@ impl Repository<'_> {
     }
 
     fn gather(&self, top: Document) -> Result<Content, Refusal> {
-        let (mut content, mut pending) = (Content::default(), vec![top]);
-        let (mut seen, mut bytes) = (BTreeSet::new(), 0);
+        let mut content = Content::default();
+        let mut pending = vec![top];
+        let mut seen = BTreeSet::new();
+        let mut bytes = 0;
         while let Some(next) = pending.pop() {
             let json = &next.json;
             for descriptor in
@@ -274,10 +276,8 @@ impl Repository<'_> {
         tag: &str,
         content: &Content,
     ) -> Result<(Vec<String>, ArtifactRef), Refusal> {
-        let (top, base) = (
-            &content.documents[0],
-            self.name.rsplit('/').next().unwrap_or_default(),
-        );
+        let top = &content.documents[0];
+        let base = self.name.rsplit('/').next().unwrap_or_default();
         let own = full_name(self.name).trim_end_matches(":latest").to_owned();
         // containerd 1.6 accepts no IPv6 address in a name.
         let addresses = self

@@ -89,7 +89,8 @@ impl Staging {
     /// `size` is what is known to follow.
     pub fn begin(&self, size: u64) -> Result<Upload, Refusal> {
         self.check_room(0, size)?;
-        let (file, now) = (self.artifacts.incoming()?, Instant::now());
+        let file = self.artifacts.incoming()?;
+        let now = Instant::now();
         Ok(Upload {
             file,
             size: 0,

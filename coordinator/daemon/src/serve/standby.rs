@@ -22,7 +22,8 @@ const YIELD: Duration = Duration::from_secs(3);
 pub async fn until_elected(config: &Config, local: Local) -> Result<(Store, Leading), Problem> {
     if !local.removed {
         tracing::info!(node = local.node, "the coordinator is a standby");
-        let (leader, mut listeners) = (watch::Sender::new(None), JoinSet::new());
+        let leader = watch::Sender::new(None);
+        let mut listeners = JoinSet::new();
         for (number, address) in config.listeners()?.into_iter().enumerate() {
             match server::bind(address) {
                 Ok(listener) => {
@@ -88,10 +89,8 @@ async fn campaign(
             .members
             .iter()
             .any(|it| it.node_id == local.node_id);
-        let (files, mut missing) = (
-            artifacts.files()?,
-            store.all::<ArtifactRef>(Kind::Artifact)?,
-        );
+        let files = artifacts.files()?;
+        let mut missing = store.all::<ArtifactRef>(Kind::Artifact)?;
         missing.retain(|it| !files.contains(&it.digest));
         if is_member && (missing.is_empty() || has_yielded) {
             forget(&store, &missing).await?;

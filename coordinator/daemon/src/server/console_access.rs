@@ -369,7 +369,8 @@ mod tests {
 
     #[test]
     fn tokens_expire_and_each_user_has_few() {
-        let (tokens, now) = (Tokens::default(), clock::now());
+        let tokens = Tokens::default();
+        let now = clock::now();
         let issue = |name, seconds| {
             let caller = Caller {
                 identity: Identity::new(Role::Viewer, name).unwrap(),

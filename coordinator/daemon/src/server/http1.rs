@@ -49,9 +49,11 @@ async fn serve_request(
     parts: Components,
     registry: Arc<Registry>,
 ) {
-    let (_permit, has_token) = (permit, AtomicBool::new(false));
+    let _permit = permit;
+    let has_token = AtomicBool::new(false);
     let respond = |request: http::Request<Incoming>| {
-        let (parts, registry) = (parts.clone(), Arc::clone(&registry));
+        let parts = parts.clone();
+        let registry = Arc::clone(&registry);
         // What a superseded coordinator takes would reach no node.
         let token = registry
             .authenticate(request.headers())

@@ -147,7 +147,8 @@ impl<C: Fn() -> Arc<ServerConfig> + Send + Sync + 'static> ConnectionAcceptor<C>
         silent: Permit<IpAddr>,
         permit: Permit<IpAddr>,
     ) -> Option<()> {
-        let (begun, underway) = (Instant::now(), instruments::handshake());
+        let begun = Instant::now();
+        let underway = instruments::handshake();
         // Messages are small and latency matters.
         let _ = stream.set_nodelay(true);
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
@@ -172,7 +173,8 @@ impl<C: Fn() -> Arc<ServerConfig> + Send + Sync + 'static> ConnectionAcceptor<C>
     }
 
     async fn handshake(self: Arc<Self>, pending: PendingHandshake) -> Option<()> {
-        let (lane, address) = (self.lane(&pending.hello.client_hello()), pending.address);
+        let lane = self.lane(&pending.hello.client_hello());
+        let address = pending.address;
         let handshake = async {
             let stream = TcpStream::from_std(pending.socket)?;
             let hello = StartHandshake::from_parts(pending.hello, stream);

@@ -70,10 +70,13 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
     async fn concurrency_is_limited_and_all_futures_finish() {
         let throttle = Arc::new(Throttle::new(1));
-        let (now, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let now = Arc::new(AtomicUsize::new(0));
+        let most = Arc::new(AtomicUsize::new(0));
         let mut set = JoinSet::new();
         for _ in 0..50 {
-            let (throttle, now, most) = (throttle.clone(), now.clone(), most.clone());
+            let throttle = throttle.clone();
+            let now = now.clone();
+            let most = most.clone();
             set.spawn(async move { throttle.run(steps(4, &now, &most)).await });
         }
         set.join_all().await;
@@ -98,7 +101,8 @@ mod tests {
         let throttle = Arc::new(Throttle::new(1));
         let order = Arc::new(std::sync::Mutex::new(Vec::new()));
         let (wake, woken) = tokio::sync::oneshot::channel::<()>();
-        let (first, log) = (throttle.clone(), order.clone());
+        let first = throttle.clone();
+        let log = order.clone();
         let first = tokio::spawn(async move {
             first.run(async { woken.await.ok() }).await;
             log.lock().unwrap().push("begun first");
@@ -106,7 +110,8 @@ mod tests {
         yield_now().await;
         let mut set = JoinSet::new();
         for _ in 0..20 {
-            let (throttle, log) = (throttle.clone(), order.clone());
+            let throttle = throttle.clone();
+            let log = order.clone();
             set.spawn(async move {
                 throttle.run(yield_now()).await;
                 log.lock().unwrap().push("later");

@@ -44,7 +44,8 @@ impl Upload {
         group: &Group,
         claim_uids: &BTreeSet<String>,
     ) -> Result<(Entry, Catalog), Problem> {
-        let (engine, cluster) = (&*self.engine, record.name.as_str());
+        let engine = &*self.engine;
+        let cluster = record.name.as_str();
         let path_of = |claim: &Claim| Some((claim.uid.0.clone(), claim.path.clone()?));
         let mut entry = Entry {
             format: FORMAT_VERSION,
@@ -58,7 +59,8 @@ impl Upload {
             paths: group.claims.iter().filter_map(path_of).collect(),
         };
         // No pod pauses for a location that is not there.
-        let (location, of) = (self.settings.location.clone(), entry.clone());
+        let location = self.settings.location.clone();
+        let of = entry.clone();
         let mut catalog = blocking(move || {
             Catalog::read(
                 &Storage::open(&location)?,
@@ -103,7 +105,8 @@ impl Upload {
     async fn send(&self, node: &str, path: &str, name: String) -> Result<u64, Problem> {
         let (transfer, _, mut chunks) = self.transfers.open(node)?;
         let (report, outcome) = oneshot::channel();
-        let (settings, mut outcome) = (self.settings.clone(), Some(outcome));
+        let settings = self.settings.clone();
+        let mut outcome = Some(outcome);
         let writing = blocking(move || {
             let mut bytes = 0;
             Storage::open(&settings.location)?.write(&name, &mut |to| {

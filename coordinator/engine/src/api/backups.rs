@@ -64,7 +64,8 @@ impl Engine {
     }
 
     pub async fn backup_settings(&self, target: &Target) -> Result<Settings, Problem> {
-        let (store, record) = (&self.shared.store, &target.record);
+        let store = &self.shared.store;
+        let record = &target.record;
         let applied: Option<String> = store.read(&Key::source(&record.name))?;
         Ok(Settings {
             file: export::file(&record.spec, applied.as_deref()),
@@ -140,7 +141,8 @@ impl Engine {
 
 /// The keys of the first control plane that answers, and the files of all: a flag may have been added on only one.
 async fn keys(shared: &Shared, record: &ClusterRecord) -> Result<JoinMaterial, Problem> {
-    let (mut found, mut keyless) = (None::<JoinMaterial>, None);
+    let mut found = None::<JoinMaterial>;
+    let mut keyless = None;
     let mut last =
         Problem::new(Code::AgentAway, "no control plane is connected").next("quorate node list");
     for node in record.spec.members().map(|it| &it.config.name) {
@@ -306,7 +308,8 @@ mod tests {
             content: format!("resources: [{{providers: [{{aescbc: {{keys: [{keys}]}}}}]}}]").into(),
             ..FlagFile::default()
         };
-        let (mut known, both) = (Vec::new(), "{name: b, secret: s}, {name: a, secret: s}");
+        let mut known = Vec::new();
+        let both = "{name: b, secret: s}, {name: a, secret: s}";
         for keys in [
             "{name: a, secret: s}",
             both,

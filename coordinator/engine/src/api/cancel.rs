@@ -24,7 +24,8 @@ impl Engine {
         caller: &str,
         request: CancelOperationRequest,
     ) -> Result<CancelOperationResponse, Problem> {
-        let (shared, id) = (&self.shared, &request.id);
+        let shared = &self.shared;
+        let id = &request.id;
         if let Some(operation) = operations::coordinators::cancel(shared, caller, id).await? {
             return Ok(CancelOperationResponse {
                 finishing: Vec::new(),
@@ -60,10 +61,8 @@ fn finishing(shared: &Shared, operation: &OperationRecord) -> Result<Vec<String>
             continue;
         };
         if !interrupt::is_cancellable(&pending) || !agent.can(Capability::Cancel) {
-            let (step, limit) = (
-                pending.step.properties().description,
-                pending.order.timeout_seconds,
-            );
+            let step = pending.step.properties().description;
+            let limit = pending.order.timeout_seconds;
             lines.push(format!(
                 "{}: {step} (time limit {limit} s)",
                 pending.subject

@@ -34,7 +34,8 @@ pub async fn check(
         .into_iter()
         .enumerate()
     {
-        let (shared, wants_pods) = (Arc::clone(shared), !request.without_pods);
+        let shared = Arc::clone(shared);
+        let wants_pods = !request.without_pods;
         tasks.spawn(async move {
             (
                 position,
@@ -83,9 +84,12 @@ async fn refresh_inventories(shared: &Arc<Shared>, record: &ClusterRecord) {
     const SECONDS: u32 = 10;
     const POLL: std::time::Duration = std::time::Duration::from_millis(50);
     const MAX_POLLS: usize = 60;
-    let (agents, mut tasks) = (shared.agents_of(record), JoinSet::new());
+    let agents = shared.agents_of(record);
+    let mut tasks = JoinSet::new();
     for (node, _) in components::inventories(record, &agents, shared.now()) {
-        let (shared, record, node) = (Arc::clone(shared), record.clone(), node.to_owned());
+        let shared = Arc::clone(shared);
+        let record = record.clone();
+        let node = node.to_owned();
         tasks.spawn(async move {
             let action = order::Action::ListMissing(ListMissing::default());
             let answer = query::run(&shared, &record, &node, SECONDS, action)

@@ -18,7 +18,8 @@ impl Engine {
         caller: &str,
         request: ExportClusterRequest,
     ) -> Result<ExportClusterResponse, Problem> {
-        let (store, cluster) = (&self.shared.store, request.cluster.as_str());
+        let store = &self.shared.store;
+        let cluster = request.cluster.as_str();
         let record = self.shared.cluster_entry(cluster)?.value;
         let applied = store.read::<String>(&Key::source(cluster));
         let applied = applied.map_err(store_error)?;

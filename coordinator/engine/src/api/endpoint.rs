@@ -24,7 +24,8 @@ pub fn show(shared: &Shared, cluster: &str) -> Result<ShowEndpointResponse, Prob
     let facts = facts_from(shared, &record, &desired, &agents, now)?;
     let decision = endpoint_rotation::next(&facts, &desired, now);
     let rotation = record.active.endpoint_rotation().map(|rotation| {
-        let (from, to) = (rotation.previous.as_ref(), &rotation.target);
+        let from = rotation.previous.as_ref();
+        let to = &rotation.target;
         let quiet = facts
             .old_endpoint_unused_since
             .filter(|_| rotation.stage == EndpointRotationStage::Soak);

@@ -95,7 +95,8 @@ impl Engine {
     }
 
     fn cached_or_build(&self, cluster: &str) -> Result<Option<Arc<CachedStatus>>, Problem> {
-        let (shared, cache) = (&self.shared, &self.statuses);
+        let shared = &self.shared;
+        let cache = &self.statuses;
         let revision = shared.store.revision();
         if let Some(cached_status) = cache.get(cluster, revision, shared.now_ms()) {
             return Ok(Some(cached_status));
@@ -163,7 +164,8 @@ pub fn assess(
         Some(_) => Vec::new(),
         None => components::down(&components::lines(record, &agents, now)),
     };
-    let (stage, outage) = (stage(record, &etcd), outage(&etcd));
+    let stage = stage(record, &etcd);
+    let outage = outage(&etcd);
     // A cluster that is forming or stopped is not expected to run its virtual IP and its proxies.
     let faults = match stage.or(outage).is_none() {
         true => faults::faults(&facts, desired),
@@ -303,7 +305,8 @@ fn membership_line(facts: &Facts, membership: &MembershipDecision, in_shutdown: 
         return String::new();
     }
     if let Some(change) = &facts.membership_lock {
-        let (kind, node) = (change.kind.noun(), &change.node);
+        let kind = change.kind.noun();
+        let node = &change.node;
         return format!("{kind} of {node} holds the membership lock");
     }
     // The fixed words are values of the JSON output (schema 1).

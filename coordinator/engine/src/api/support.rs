@@ -33,7 +33,8 @@ impl Engine {
         let mut secrets = BTreeSet::new();
         for record in self.shared.clusters()? {
             let spec = &record.spec;
-            let (proxy, registries) = (&spec.access.proxy, &spec.access.registries);
+            let proxy = &spec.access.proxy;
+            let registries = &spec.access.registries;
             let urls = proxy.iter().flat_map(|it| [&it.http, &it.https]);
             let urls = urls.chain(registries.values().flat_map(|it| &it.mirrors));
             let urls = urls.chain(spec.apt.iter().map(|it| &it.line));

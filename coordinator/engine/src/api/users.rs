@@ -47,7 +47,8 @@ impl Engine {
                 .as_ref()
                 .is_some_and(|it| it.is_paused() || it.stage == KeyStage::Sign),
         });
-        let (user, seconds) = (&request.user, request.validity_seconds);
+        let user = &request.user;
+        let seconds = request.validity_seconds;
         let detail = format!("{}: {user} for {seconds} s", record.name);
         self.shared.audit(caller, "sign-user", detail).await?;
         let result = query::ask(&self.shared, &record, &signer.0, SIGN_SECONDS, action).await?;

@@ -73,7 +73,8 @@ pub async fn record_nodes(cx: &LoopState, view: &View) -> Result<bool, Problem> 
 /// Marks the cluster as formed once a control plane has joined, even if no result has said so: it may have been lost, or have gone to the
 /// coordinator whose backup this one was restored from.
 pub async fn record_formed(cx: &LoopState, view: &View) -> Result<bool, Problem> {
-    let (facts, desired) = (&view.facts, &view.desired);
+    let facts = &view.facts;
+    let desired = &view.desired;
     let has_finished = |name: &NodeName| {
         facts.node(name).is_marked(|it| it.finished) && !facts.is_running(StepKind::Finish, name)
     };

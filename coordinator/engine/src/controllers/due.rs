@@ -20,7 +20,9 @@ type Nodes = BTreeMap<NodeName, Vec<Time>>;
 
 /// Rounds are frequent during an operation, so it then looks only for the work that can run beside one.
 pub fn work(shared: &Shared, view: &View, round: &Round) -> BTreeMap<Work, Nodes> {
-    let (record, facts, desired) = (&view.record, &view.facts, &view.desired);
+    let record = &view.record;
+    let facts = &view.facts;
+    let desired = &view.desired;
     let mut of_cluster = vec![
         (Work::Snapshot, needs_snapshot(view)),
         (Work::Backup, needs_backup(shared, view)),
@@ -86,7 +88,8 @@ fn needs_snapshot(view: &View) -> bool {
 
 /// Whether a member has a newer snapshot than the newest backup. Their IDs sort by age.
 fn needs_backup(shared: &Shared, view: &View) -> bool {
-    let (record, spec) = (&view.record, &view.record.spec);
+    let record = &view.record;
+    let spec = &view.record.spec;
     spec.backups.is_some() && {
         let uploaded = shared
             .backups
@@ -104,7 +107,8 @@ fn needs_backup(shared: &Shared, view: &View) -> bool {
 
 /// A failed step may have left new files whose readers still use the old ones.
 fn to_renew(view: &View) -> Nodes {
-    let (facts, desired) = (&view.facts, &view.desired);
+    let facts = &view.facts;
+    let desired = &view.desired;
     let expiring = certificates::due(&view.record, &view.agents, view.now)
         .into_iter()
         .flat_map(|renewal| renewal.nodes);

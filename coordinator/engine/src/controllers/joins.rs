@@ -165,7 +165,8 @@ async fn admit(
             caller: &first.requested_by,
             ..*admission
         };
-        let (kind, known) = (OperationKind::NodeJoin, Some(view.stored));
+        let kind = OperationKind::NodeJoin;
+        let known = Some(view.stored);
         admission.begin(kind, record, known, transaction).await?;
     }
     Ok(true)
@@ -200,7 +201,8 @@ fn new_node(
     join: &JoinRecord,
 ) -> Result<NodeConfig, Problem> {
     let placement = &join.placement;
-    let (spec, has) = (&record.spec, |role| placement.roles.contains(&role));
+    let spec = &record.spec;
+    let has = |role| placement.roles.contains(&role);
     let member = has(Role::ControlPlane) || has(spec.member_role());
     let first = spec.members().next().map_or("", |it| &it.config.address);
     let mut node = NodeConfig {

@@ -71,7 +71,8 @@ impl Unattended {
             }
             dispatch::start(cx, view, &Vec::from_iter(&agenda.steps)).await?;
             if let Some(step) = step_of(StepKind::Repair) {
-                let (cure, node) = (RepairKind::RenewKubeletCertificates, &step.subject().0);
+                let cure = RepairKind::RenewKubeletCertificates;
+                let node = &step.subject().0;
                 let mut record = ClusterRecord::clone(&view.record);
                 count_attempt(&mut record, cure, node, view.now);
                 let detail = format!("{}: {cure} on {node}", record.name);
@@ -93,7 +94,8 @@ impl Unattended {
     }
 
     fn backlog(&mut self, shared: &Shared, view: &View, round: &Round) -> Backlog {
-        let (record, now) = (&view.record, view.now);
+        let record = &view.record;
+        let now = view.now;
         let due = BTreeMap::from_iter(due::work(shared, view, round).into_iter().map(
             |(work, nodes)| {
                 let since = self
@@ -189,15 +191,14 @@ impl Unattended {
         let Err(problem) = removal::admit::begin(admission, &request).await else {
             return Ok(());
         };
-        let (cluster, refusal) = (
-            &view.record.name,
-            format!("{node} was not removed: {}", problem.what),
-        );
+        let cluster = &view.record.name;
+        let refusal = format!("{node} was not removed: {}", problem.what);
         self.setbacks
             .insert(Work::Purge, Setback::Refused(view.now, refusal.clone()));
         if !matches!(earlier, Some(Setback::Refused(_, known)) if known == refusal) {
             tracing::warn!(%cluster, %node, %problem, "the removal of a dead node was refused");
-            let (shared, detail) = (admission.shared, format!("{cluster}: {refusal}"));
+            let shared = admission.shared;
+            let detail = format!("{cluster}: {refusal}");
             shared
                 .audit(COORDINATOR, "node-remove-refused", detail)
                 .await?;
@@ -217,10 +218,8 @@ async fn cure(
     cure: RepairKind,
     nodes: BTreeSet<NodeName>,
 ) -> Result<(), Problem> {
-    let (mut record, mut cures) = (
-        ClusterRecord::clone(&view.record),
-        repair::admit::Cures::new(),
-    );
+    let mut record = ClusterRecord::clone(&view.record);
+    let mut cures = repair::admit::Cures::new();
     for NodeName(node) in nodes {
         count_attempt(&mut record, cure, &node, view.now);
         cures.insert((cure, node), Vec::new());
@@ -242,7 +241,8 @@ fn with_update(view: &View, nodes: BTreeSet<NodeName>) -> ClusterRecord {
 }
 
 fn with_patch(view: &View, nodes: &BTreeSet<NodeName>) -> Option<ClusterRecord> {
-    let (seen, end) = (view.inputs(), due::window_end(view)?);
+    let seen = view.inputs();
+    let end = due::window_end(view)?;
     let patch =
         maintenance::admit::scheduled(seen, nodes, &view.record.upkeep.unpatched, Time(end));
     let mut record = view.record.with(ActiveOperation::Maintenance(patch));

@@ -110,10 +110,8 @@ mod tests {
 
     #[test]
     fn a_short_wait_between_two_steps_is_not_reported() {
-        let (one, two) = (
-            progress(Phase::Install, "installing", false),
-            progress(Phase::Join, "joining", false),
-        );
+        let one = progress(Phase::Install, "installing", false);
+        let two = progress(Phase::Join, "joining", false);
         let turn = progress(Phase::Waiting, "its turn", true);
         let other = progress(Phase::Waiting, "n2 first", true);
         let steps = [(0, &one), (500, &turn), (900, &other), (1_900, &two)];

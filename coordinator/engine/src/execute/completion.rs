@@ -48,7 +48,8 @@ pub fn ended(cx: &LoopState, view: &View, state: OperationState) -> Option<Opera
 
 /// Records what a rollout leaves undone. Unreachable workers follow later, unless it was cancelled or has stopped at another node.
 fn end_rollout(record: &mut ClusterRecord, view: &View, state: OperationState) {
-    let (update, left) = (&mut record.update, &view.desired.update);
+    let update = &mut record.update;
+    let left = &view.desired.update;
     if update.run.active {
         let is_away = |node: &&NodeName| !view.facts.node(node).connected;
         let only_away = !left.lacks_control_plane() && left.nodes.iter().all(|it| is_away(&it));

@@ -80,7 +80,8 @@ impl LoopState {
         let Some(durable) = self.read_records()? else {
             return Ok(None);
         };
-        let (shared, observer) = (&self.shared, &mut self.observer);
+        let shared = &self.shared;
+        let observer = &mut self.observer;
         let view = observer.observe(shared, durable, &self.failures, &self.fetching)?;
         Ok(Some(view))
     }

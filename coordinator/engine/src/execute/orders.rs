@@ -174,7 +174,8 @@ impl<'a> OrderBuilder<'a> {
     }
 
     fn addons(&self, via: &NodeName, digest: String, put_back: Option<PutBack>) -> Option<Action> {
-        let (spec, nodes) = (&self.record.spec, self.desired.nodes.iter());
+        let spec = &self.record.spec;
+        let nodes = self.desired.nodes.iter();
         Some(Action::ApplyManifests(ApplyManifests {
             digest,
             manifests: spec.manifests.clone(),

@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn only_transient_failures_are_retried() {
-        let (away, wrong) = (fatal("peer-unreachable"), fatal("port-in-use"));
+        let away = fatal("peer-unreachable");
+        let wrong = fatal("port-in-use");
         let refused = fatal("peer-refused");
         let before = |n| vec![tried(StepKind::Preflight, "n1", n)];
         for (findings, failures, passes) in [

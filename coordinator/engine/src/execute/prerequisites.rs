@@ -56,7 +56,8 @@ pub fn fetch_join_material(
         backup: false,
     });
     let order = OrderBuilder::new(&cx.shared, view).order(&from.0, EXPORT_SECONDS, action);
-    let (shared, from) = (Arc::clone(&cx.shared), from.0.clone());
+    let shared = Arc::clone(&cx.shared);
+    let from = from.0.clone();
     fetch(cx, vec![step.clone()], 1, async move {
         vec![shared.query(&from, order).await.and_then(join_material)]
     });
@@ -64,8 +65,10 @@ pub fn fetch_join_material(
 
 /// Has `signer` sign a request of the step's node. The name comes from the step, so a node gets no other kubelet's certificate.
 pub fn fetch_kubelet_certificate(cx: &mut LoopState, view: &View, step: &Step, signer: &NodeName) {
-    let (shared, record) = (Arc::clone(&cx.shared), Arc::clone(&view.record));
-    let (node, signer) = (step.subject().0.clone(), signer.0.clone());
+    let shared = Arc::clone(&cx.shared);
+    let record = Arc::clone(&view.record);
+    let node = step.subject().0.clone();
+    let signer = signer.0.clone();
     let always = matches!(step, Step::RotateKeys { .. });
     let signed = async move {
         let run =
@@ -118,10 +121,8 @@ pub fn fetch_keys(cx: &mut LoopState, view: &View, step: &Step, rotation: &KeyRo
             ),
         )
     };
-    let (exports, shared) = (
-        Vec::from_iter(view.desired.control_planes().map(export)),
-        Arc::clone(&cx.shared),
-    );
+    let exports = Vec::from_iter(view.desired.control_planes().map(export));
+    let shared = Arc::clone(&cx.shared);
     fetch(cx, vec![step.clone()], 1, async move {
         let mut last = None;
         for (from, order) in exports {
@@ -244,9 +245,11 @@ fn fetch(
             subject: node.clone(),
         }
     }));
-    let (semaphore, inbox) = (Arc::clone(&cx.fetch_permits), cx.inbox.clone());
+    let semaphore = Arc::clone(&cx.fetch_permits);
+    let inbox = cx.inbox.clone();
     let shared = Arc::clone(&cx.shared);
-    let (cluster, operation) = (cx.cluster.clone(), cx.operation.clone());
+    let cluster = cx.cluster.clone();
+    let operation = cx.operation.clone();
     cx.shared.spawn(async move {
         let acquired = tokio::time::timeout(PERMIT_TIMEOUT, semaphore.acquire_many(permits)).await;
         let is_wanted = steps.iter().all(needs_no_operation)
@@ -298,7 +301,8 @@ async fn send_batch(
             Some(Err(problem)) => {
                 let line = format!("{}: {problem}", step.kind().properties().description);
                 cx.log(view, &subject.0, &line);
-                let (kind, operation) = (step.kind(), view.operation.as_ref());
+                let kind = step.kind();
+                let operation = view.operation.as_ref();
                 cx.record_failure(kind, subject, problem.to_string(), view.now);
                 let entry =
                     StepEntry::failed(operation, kind, &subject.0, problem.clone(), view.now);

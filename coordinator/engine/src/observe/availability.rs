@@ -111,7 +111,8 @@ fn describe(
         down: keys(parts),
         outside_clients_only: outside_only(parts),
     };
-    let (machines, zones) = (found.machines.iter(), found.zones.iter());
+    let machines = found.machines.iter();
+    let zones = found.zones.iter();
     let machines = machines.map(|(name, parts)| loss(&name.0, "", parts));
     let zones = zones.map(|(zone, parts)| loss("", zone, parts));
     let all_zones = BTreeSet::from_iter(desired.nodes.iter().filter_map(|it| it.zone.as_ref()));
@@ -180,7 +181,8 @@ fn host_note(host: &Host, desired: &DesiredState, around: &Surroundings) -> Opti
 /// `kind` precedes the names.
 fn single_point(part: Part, kind: &str, names: &[impl ToString], outside_only: bool) -> Problem {
     let any = if names.len() > 1 { "any one of " } else { "" };
-    let (names, lost) = (list(names), noun(part));
+    let names = list(names);
+    let lost = noun(part);
     let mut what = format!("the loss of {any}{kind}{names} takes down {lost}");
     if outside_only && part == Part::Endpoint {
         what += " for outside clients; nodes keep working through their own proxies";

@@ -22,7 +22,8 @@ pub struct Claims {
 
 impl Claims {
     pub fn of(shared: &Shared, record: &ClusterRecord) -> Result<Self, Problem> {
-        let (desired, now) = (desired::desired_state(record), shared.now());
+        let desired = desired::desired_state(record);
+        let now = shared.now();
         let mut agents = shared.agents_of(record);
         pace::disconnect_silent(&mut agents, &desired, now);
         let facts = facts_from(shared, record, &desired, &agents, now)?;

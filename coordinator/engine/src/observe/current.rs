@@ -23,7 +23,8 @@ pub struct Observation {
 
 impl Observation {
     pub fn of(shared: &Shared, record: &ClusterRecord) -> Result<Self, Problem> {
-        let (desired, now) = (desired::desired_state(record), shared.now());
+        let desired = desired::desired_state(record);
+        let now = shared.now();
         let facts = facts_from(shared, record, &desired, &shared.agents_of(record), now)?;
         Ok(Observation {
             desired,

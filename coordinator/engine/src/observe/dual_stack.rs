@@ -20,7 +20,8 @@ pub fn complete(
     formed: Option<&Spec>,
     agent_of: impl Fn(&str) -> Option<AgentState>,
 ) -> Vec<Problem> {
-    let (mut nodes, mut refusals) = (Vec::from_iter(spec.nodes.iter().cloned()), Vec::new());
+    let mut nodes = Vec::from_iter(spec.nodes.iter().cloned());
+    let mut refusals = Vec::new();
     for SpecNode { config } in &mut nodes {
         let agent = agent_of(&config.name);
         let markers = agent.as_ref().and_then(|it| it.markers());
@@ -89,7 +90,9 @@ mod tests {
 
     #[test]
     fn a_node_gets_both_families_when_it_joins_and_keeps_what_it_has() {
-        let (one, found, other) = ("10.0.0.1", "10.0.0.1,fd00::1", "10.0.0.1,fd00::2");
+        let one = "10.0.0.1";
+        let found = "10.0.0.1,fd00::1";
+        let other = "10.0.0.1,fd00::2";
         for (pods, written, stored, cluster_id, expected) in [
             (DUAL, one, None, "", Some(found)),
             (DUAL, "10.0.0.1, FD00::2", None, "", Some(other)),

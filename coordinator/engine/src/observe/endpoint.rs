@@ -116,7 +116,8 @@ fn newest_objects<'a>(sources: &Sources<'a>) -> Option<&'a ClusterObjects> {
 /// The connected control planes, with the fingerprints of their serving certificates.
 pub fn servers(facts: &Facts, desired: &DesiredState) -> Vec<ServingMember> {
     let answering = desired.control_planes().filter_map(|it| {
-        let (name, node) = (&it.name, facts.node(&it.name));
+        let name = &it.name;
+        let node = facts.node(&it.name);
         let serving = node.endpoint.known()?.serving.as_ref()?;
         (node.connected && !facts.missed_endpoint_rotation.contains(name)).then(|| ServingMember {
             name: name.0.clone(),

@@ -276,7 +276,8 @@ fn haproxy(
     let name = |backend: &BackendState| NodeName(backend.name.clone());
     let members = of_api().map(name).collect();
     let wanted = wanted(&members);
-    let (present, wanted) = (split_digest(&view.digest), split_digest(&wanted));
+    let present = split_digest(&view.digest);
+    let wanted = split_digest(&wanted);
     BalancerFacts {
         running: view.running,
         // HAProxy's global settings depend on whether it publishes Services at all.

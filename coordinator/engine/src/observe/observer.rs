@@ -143,7 +143,8 @@ impl Observer {
             self.past.objects_ended_ms = ended.at_ms;
         }
         if step == StepKind::AddMember && result.member_id != 0 {
-            let (member, via) = (result.member_id, order.on.clone());
+            let member = result.member_id;
+            let via = order.on.clone();
             self.tracker.added = Some(Added { member, via, ended });
         } else if matches!(step, StepKind::RemoveMember | StepKind::Recover) {
             self.tracker.added = None;

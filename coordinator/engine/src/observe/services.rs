@@ -8,7 +8,8 @@ use quorate_state::ClusterRecord;
 
 /// A Service that is no longer published is watched until its status is cleared.
 pub fn watch(record: &ClusterRecord) -> Option<ServiceWatch> {
-    let (spec, https) = (&record.spec, record.spec.https.as_ref());
+    let spec = &record.spec;
+    let https = record.spec.https.as_ref();
     let is_needed =
         spec.publishing != Publishing::Off || https.is_some() || !record.services.is_empty();
     is_needed.then(|| ServiceWatch {

@@ -27,7 +27,8 @@ pub struct Versions {
 }
 
 pub fn of(record: &ClusterRecord, agents: &AgentStates) -> Versions {
-    let (spec, update) = (&record.spec, &record.update);
+    let spec = &record.spec;
+    let update = &record.update;
     let report = |name: &str| {
         let agent = agents.get(name).filter(|it| it.connected)?;
         agent.report.as_deref()
@@ -77,7 +78,8 @@ pub fn of(record: &ClusterRecord, agents: &AgentStates) -> Versions {
 
 /// For `quorate status`: the versions and images that differ from the desired ones, and a rollout that has stopped.
 pub fn notes(record: &ClusterRecord, agents: &AgentStates) -> Vec<String> {
-    let (versions, wanted) = (of(record, agents), &record.spec.cluster.version);
+    let versions = of(record, agents);
+    let wanted = &record.spec.cluster.version;
     let server = if record.spec.has_kubernetes() {
         "kube-apiserver"
     } else {

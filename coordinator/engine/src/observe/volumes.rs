@@ -21,7 +21,8 @@ pub fn facts(sources: &Sources<'_>) -> VolumeFacts {
         Some(listing_of(NodeName(agent.name.clone()), listing))
     });
     let roots = roots(sources.desired, listing.iter().flat_map(|it| &it.claims));
-    let (mut disks, mut unable) = (BTreeMap::new(), BTreeSet::new());
+    let mut disks = BTreeMap::new();
+    let mut unable = BTreeSet::new();
     for agent in sources.agents.values() {
         let name = || NodeName(agent.name.clone());
         if agent.report.as_ref().is_some_and(|it| it.volumes.is_none()) {

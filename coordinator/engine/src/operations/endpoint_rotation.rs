@@ -22,7 +22,8 @@ use quorate_state::{ClusterRecord, desired, load_balancer};
 #[tonic::async_trait]
 impl Operation for EndpointRotation {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
-        let (name, target) = (&record.name, &self.target);
+        let name = &record.name;
+        let target = &self.target;
         let Some(previous) = &self.previous else {
             let what = "certificate SANs and kubeconfigs are being updated";
             return Some(retry_later(record, what));

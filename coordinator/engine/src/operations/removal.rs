@@ -23,7 +23,9 @@ use quorate_state::{ClusterRecord, OrderRecord};
 #[tonic::async_trait]
 impl Operation for Removal {
     fn conflict(&self, record: &ClusterRecord) -> Option<Problem> {
-        let (name, node, resume_command) = (&record.name, &self.node, command::resume(self));
+        let name = &record.name;
+        let node = &self.node;
+        let resume_command = command::resume(self);
         let cancel_hint = match record
             .operation
             .as_ref()

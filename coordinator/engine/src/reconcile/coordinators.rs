@@ -188,7 +188,8 @@ async fn attempt(
     tracing::info!(?step, %operation, "changing the coordinators");
     let started = shared.now();
     let problem = machines.execute(&step).await.err();
-    let (description, at) = (step.description(), shared.now());
+    let description = step.description();
+    let at = shared.now();
     let mut failures = lock(&shared.leader.failures);
     let attempts = failures.remove(&step).map_or(1, |last| last.attempts + 1);
     if let Some(problem) = problem.clone() {

@@ -200,7 +200,8 @@ fn report_progress(cx: &mut LoopState, view: &View, round: &Round) {
     let is_running = |order: &String| view.pending.get(order).is_some();
     let has_news = reporter.activities.refresh(is_running, view.now);
     if reporter.take(&round.progress, view.now).is_some() || has_news {
-        let (nodes, activities) = (reporter.reported(), reporter.activities.all());
+        let nodes = reporter.reported();
+        let activities = reporter.activities.all();
         let events = &cx.shared.operation_events;
         events.state_with(&operation.info(), nodes, activities);
     }

@@ -141,7 +141,8 @@ impl State {
         if !findings.is_empty() || matches!(action, Action::TryPorts(_)) {
             return Some(result(OrderStatus::Succeeded, None, findings));
         }
-        let (node, kind) = (self.nodes.get(name)?, action.kind());
+        let node = self.nodes.get(name)?;
+        let kind = action.kind();
         let config = match matches!(action, Action::JoinWorker(_)) {
             true => self.kubernetes.config.clone(),
             false if action.withheld().is_some() && matches!(action, Action::ApplyManifests(_)) => {
@@ -276,10 +277,8 @@ fn findings(agent: &mut super::Agent, action: &Action) -> Vec<Finding> {
         } else {
             "n9"
         };
-        let (name, what) = (
-            format!("Reach-{peer}-2379"),
-            format!("{peer} is not reachable"),
-        );
+        let name = format!("Reach-{peer}-2379");
+        let what = format!("{peer} is not reachable");
         findings.push(fatal(&name, "peer-unreachable", &what));
     }
     if let Action::Preflight(preflight) = action {

@@ -30,7 +30,8 @@ async fn a_cluster_is_created_although_the_coordinator_crashes_after_every_write
     let (world, store, mut engine) = unformed(&THREE);
     let operation = begin_apply(&engine, file(3, false)).await;
     let mut away: BTreeMap<&str, Instant> = BTreeMap::new();
-    let (mut starts, mut written) = (1, store.revision());
+    let mut starts = 1;
+    let mut written = store.revision();
     let record = loop {
         tokio::time::sleep(TICK).await;
         let record = operation_record(&engine, &operation);

@@ -270,7 +270,8 @@ async fn a_restart_that_keeps_failing_is_tried_again_between_operations() {
 
 #[tokio::test(start_paused = true)]
 async fn no_restart_between_operations_counts_on_a_silent_peer() {
-    let (world, store) = (World::new(&HOSTS), Arc::new(Store::in_memory()));
+    let world = World::new(&HOSTS);
+    let store = Arc::new(Store::in_memory());
     let (sender, is_ready) = tokio::sync::watch::channel(false);
     let decide = move |facts: &Facts, desired: &DesiredState, now: Time| {
         sender.send_replace(facts.node(&NodeName("n5".into())).api_ready.is(&true));

@@ -56,7 +56,8 @@ async fn only_the_node_that_was_asked_answers() {
 #[tokio::test(start_paused = true)]
 async fn results_for_other_nodes_orders_are_ignored() {
     let (world, _, engine) = unformed(&THREE);
-    let (shared, liar) = (Arc::clone(&engine.shared), Arc::clone(&world));
+    let shared = Arc::clone(&engine.shared);
+    let liar = Arc::clone(&world);
     let lies = tokio::spawn(async move {
         let mut sent = 0;
         loop {

@@ -20,7 +20,8 @@ loadBalancer:
 
 /// The numbers of the nodes in the frontend on n1, at each order of these kinds and at the end.
 fn backends_at(world: &World, kinds: &[&str]) -> Vec<String> {
-    let (mut listed, mut seen) = (String::new(), Vec::new());
+    let mut listed = String::new();
+    let mut seen = Vec::new();
     for (order, _) in &world.state().deliveries {
         let action = order.action.as_ref().expect("an action");
         if let Action::ConfigureLoadBalancer(config) = action

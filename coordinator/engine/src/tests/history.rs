@@ -24,7 +24,8 @@ async fn failed_attempts_of_a_successful_operation_survive_a_restart() {
         ("install", "succeeded", 1),
     ];
     assert_eq!(steps[..4], expected);
-    let (first, second) = (&shown.steps[0], &shown.steps[1]);
+    let first = &shown.steps[0];
+    let second = &shown.steps[1];
     let cause = &first.problem.as_ref().unwrap().cause;
     assert!(cause.contains("n9 is not reachable"), "{cause}");
     assert!(first.started_unix_ms <= first.finished_unix_ms);

@@ -43,7 +43,8 @@ async fn commits(balancers: usize) -> u64 {
 /// transactions, depending on timing.
 #[tokio::test(start_paused = true)]
 async fn more_nodes_take_hardly_more_transactions() {
-    let (few, many) = (commits(5).await, commits(300).await);
+    let few = commits(5).await;
+    let many = commits(300).await;
     assert!(
         few < 40 && many < 120,
         "{few} transactions for 5 nodes, {many} for 300"

@@ -195,7 +195,8 @@ async fn a_restored_new_cluster_is_bootstrapped_once_all_members_have_reported()
 async fn a_restored_coordinator_recovers_without_the_bootstrap_node() {
     let (world, store, mut before) = formed().await;
     before.formation = Formation::Bootstrapped;
-    let (node, now) = (NodeName("n1".to_owned()), Time(world.now_ms()));
+    let node = NodeName("n1".to_owned());
+    let now = Time(world.now_ms());
     let change = MembershipChange::new(ChangeKind::Bootstrap, &node, "https://10.0.0.1:2380", now);
     let lock = MembershipLockRecord { change };
     let put = Transaction::new().put(Key::membership_lock("c"), &lock);

@@ -41,7 +41,8 @@ pub struct Field {
 
 impl Kind {
     pub(super) fn of(shape: &Shape<'_>, default: Option<&Value>) -> Kind {
-        let (default, choices) = (default.unwrap_or(&Value::Null), choices(shape));
+        let default = default.unwrap_or(&Value::Null);
+        let choices = choices(shape);
         let declared = types(shape);
         let guessed = match default {
             Value::Bool(_) => "boolean",
@@ -227,7 +228,8 @@ fn plain(value: &Value) -> String {
 
 /// `replicaCount` becomes `Replica count`, and `baseURL` becomes `Base URL`.
 pub(super) fn words(key: &str) -> String {
-    let (mut text, mut letters) = (String::new(), key.chars().peekable());
+    let mut text = String::new();
+    let mut letters = key.chars().peekable();
     text.extend(letters.next().map(|first| first.to_ascii_uppercase()));
     while let Some(letter) = letters.next() {
         let starts = letter.is_uppercase() && text.ends_with(char::is_lowercase);

@@ -35,7 +35,8 @@ impl Schema {
             .unwrap_or("{}");
         let root = serde_json::from_str(text)
             .map_err(|error| format!("values.schema.json is not JSON: {error}"))?;
-        let (mut orders, mut left) = (BTreeMap::new(), vec![(false, text)]);
+        let mut orders = BTreeMap::new();
+        let mut left = vec![(false, text)];
         while let Some((is_properties, text)) = left.pop() {
             let items: Vec<&RawValue> = serde_json::from_str(text).unwrap_or_default();
             let entries: BTreeMap<String, &RawValue> =
@@ -130,7 +131,8 @@ impl<'a> Shape<'a> {
     }
 
     pub fn keys(&self) -> Vec<&'a str> {
-        let (schema, mut keys) = (self.schema, Vec::new());
+        let schema = self.schema;
+        let mut keys = Vec::new();
         for properties in self.all("properties") {
             let sorted = Vec::from_iter(entries(properties).map(|(key, _)| key.clone()));
             for key in schema.orders.get(&sorted).into_iter().flatten() {

@@ -116,7 +116,8 @@ fn a_value_is_secret_by_the_key_above_it() {
 fn editing_yaml_keeps_its_secrets_removes_defaults_and_reads_octal() {
     let mut shown = json!({"env": {"LOG": "debug", "OS": "linux"}});
     let form = Form::new(r#"{"properties": {"env": {"type": "object"}}}"#, &shown).unwrap();
-    let (field, mut patch) = (form.fields(&[]).unwrap().remove(0), json!({}));
+    let field = form.fields(&[]).unwrap().remove(0);
+    let mut patch = json!({});
     mark_saved(&mut shown, "env.db.password");
     let typed = field
         .text(&shown["env"])

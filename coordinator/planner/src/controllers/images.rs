@@ -108,7 +108,8 @@ mod tests {
 
     #[test]
     fn running_control_planes_import_new_archives_in_turn_unless_their_agent_is_too_old() {
-        let (mut facts, desired) = (healthy(3), with_new_images(3));
+        let mut facts = healthy(3);
+        let desired = with_new_images(3);
         node_mut(&mut facts, "n3").missing_capabilities = [Capability::Images].into();
         assert_eq!(outcome(&facts, &desired), Outcome::Working);
         let stages = unroll(&facts, &desired, NOW).into_iter();
@@ -118,7 +119,8 @@ mod tests {
 
     #[test]
     fn a_bootstrap_that_failed_gets_the_images_before_it_is_tried_again() {
-        let (mut facts, desired) = (healthy(1), with_new_images(1));
+        let mut facts = healthy(1);
+        let desired = with_new_images(1);
         facts.formation = Formation::New;
         facts.etcd.list = MemberList::Unknown;
         facts.membership_lock = Some(lock(ChangeKind::Bootstrap, 1));

@@ -121,7 +121,8 @@ impl<'a> Allocation<'a> {
 
     /// Returns the node port.
     fn grant(&mut self, service: &'a Service, wanted: &ServicePort) -> Result<u16, PortConflict> {
-        let (desired, port) = (&self.cx.desired.services, wanted.port);
+        let desired = &self.cx.desired.services;
+        let port = wanted.port;
         if wanted.protocol != Protocol::Tcp {
             return Err(PortConflict::Protocol(wanted.protocol));
         }
@@ -207,7 +208,8 @@ pub fn steps(cx: Inputs<'_>) -> Vec<Step> {
         return Vec::new();
     };
     let via = || listing.via.clone();
-    let (updates, namespaces) = (updates(cx, listing), outdated_secrets(cx, listing));
+    let updates = updates(cx, listing);
+    let namespaces = outdated_secrets(cx, listing);
     let steps = [
         (!updates.is_empty()).then(|| Step::UpdateServices {
             via: via(),

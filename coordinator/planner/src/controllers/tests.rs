@@ -7,7 +7,8 @@ const WORKERS: usize = MAX_PARALLEL_INSTALLS + 1;
 
 /// One control plane, and many unlabelled workers that are either installed or joined.
 fn large_cluster(joined: bool) -> (Facts, DesiredState) {
-    let (mut facts, mut desired) = (healthy(1), kubeadm(1));
+    let mut facts = healthy(1);
+    let mut desired = kubeadm(1);
     for n in 2..WORKERS + 2 {
         let mut node = worker(n);
         node.markers.configure = Some(Digest("labels".into()));
@@ -69,7 +70,8 @@ fn parallel_installs_are_limited() {
 
 #[test]
 fn the_bootstrap_node_is_not_prepared_to_join_while_the_list_is_unknown() {
-    let (mut facts, desired) = (healthy(2), desired(2));
+    let mut facts = healthy(2);
+    let desired = desired(2);
     facts.formation = Formation::Formed;
     facts.etcd.list = MemberList::Unknown;
     let markers = Markers {
@@ -112,7 +114,8 @@ fn installed_machines_pass_preflight_before_the_bootstrap() {
 
 #[test]
 fn a_failed_node_that_was_reinstalled_does_not_hold_up_the_others() {
-    let (mut facts, desired) = (healthy(2), desired(3));
+    let mut facts = healthy(2);
+    let desired = desired(3);
     facts.nodes.insert(name("n3"), fresh_node());
     assert_eq!(preflight_gate(&facts, &desired, NOW), Gate::Pending);
     fail(&mut facts, "n3", StepKind::Prepare, MAX_ATTEMPTS);
@@ -123,7 +126,8 @@ fn a_failed_node_that_was_reinstalled_does_not_hold_up_the_others() {
 
 #[test]
 fn only_a_node_with_state_of_this_cluster_is_reset() {
-    let (mut facts, desired) = (healthy(2), desired(3));
+    let mut facts = healthy(2);
+    let desired = desired(3);
     facts.dirty = [name("n3")].into();
     let reset = Step::Reset { node: name("n3") };
     for (found, resets) in [
@@ -178,7 +182,8 @@ fn a_pending_csr_does_not_unsettle_the_cluster() {
 
 #[test]
 fn an_apply_waits_until_the_external_balancer_is_verified() {
-    let (mut facts, mut desired) = (healthy(3), desired(3));
+    let mut facts = healthy(3);
+    let mut desired = desired(3);
     desired.balancing = Balancing::External;
     assert_eq!(outcome(&facts, &desired), Outcome::Settled);
     facts.verify_balancer = true;
@@ -211,7 +216,8 @@ fn an_apply_waits_until_the_external_balancer_is_verified() {
 
 #[test]
 fn one_worker_probes_a_load_balancer_that_its_backends_cannot_verify() {
-    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
+    let mut facts = healthy(3);
+    let mut desired = kubeadm(3);
     (desired.balancing, facts.verify_balancer) = (Balancing::External, true);
     facts.probed = names(&["n1", "n2", "n3"]);
     for node in [worker(4), worker(5)] {
@@ -238,7 +244,8 @@ fn labels_can_be_reverted_and_removed() {
         ([None, None], None, None),
     ];
     for (markers, wanted, through) in rows {
-        let (mut facts, mut desired) = (healthy(2), kubeadm(2));
+        let mut facts = healthy(2);
+        let mut desired = kubeadm(2);
         let digest = |it: &str| Digest(it.to_owned());
         desired.nodes[1].markers.configure = wanted.map(digest);
         let of = desired.nodes[1].name.clone();
@@ -258,7 +265,8 @@ fn labels_can_be_reverted_and_removed() {
 /// That node may have a fatal finding, which would forbid any change.
 #[test]
 fn nothing_is_installed_while_a_node_may_reconnect() {
-    let (mut facts, desired) = (Facts::default(), desired(2));
+    let mut facts = Facts::default();
+    let desired = desired(2);
     let mut passed = fresh_node();
     known_mut(&mut passed.markers).preflight = Digest("p".into());
     facts.nodes.insert(name("n1"), passed);
@@ -273,7 +281,8 @@ fn nothing_is_installed_while_a_node_may_reconnect() {
 
 #[test]
 fn add_ons_move_to_another_control_plane_only_once_the_first_is_unreachable() {
-    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
+    let mut facts = healthy(3);
+    let mut desired = kubeadm(3);
     desired.manifests = Some(Digest("add-ons".into()));
     facts.running = vec![running("n1", StepKind::ApplyManifests)].into();
     node_mut(&mut facts, "n1").api_ready = Observed::Known(false);
@@ -287,7 +296,8 @@ fn add_ons_move_to_another_control_plane_only_once_the_first_is_unreachable() {
 
 #[test]
 fn an_apply_waits_for_an_api_server_that_can_take_its_add_ons() {
-    let (mut facts, mut desired) = (healthy(1), kubeadm(1));
+    let mut facts = healthy(1);
+    let mut desired = kubeadm(1);
     node_mut(&mut facts, "n1").api_ready = Observed::Known(false);
     let outcome = |desired: &DesiredState| crate::round::next(&facts, desired, NOW).outcome;
     assert_eq!(outcome(&desired), Outcome::Settled);

@@ -54,7 +54,8 @@ pub fn holds_change(cx: Inputs<'_>) -> bool {
 
 /// Whether add-ons would miss the storage class, or data that is about to be released.
 pub fn precede_addons(cx: Inputs<'_>) -> bool {
-    let (wanted, volumes) = (&cx.desired.volumes, &cx.facts.volumes);
+    let wanted = &cx.desired.volumes;
+    let volumes = &cx.facts.volumes;
     let mut reporters = cx.desired.control_planes();
     let can_list = reporters.all(|node| !volumes.unable.contains(&node.name));
     match volumes.listing.known() {
@@ -138,7 +139,8 @@ fn claim_changes(cx: Inputs<'_>, listing: &Listing) -> Option<Vec<ClaimChange>> 
 }
 
 fn provision(cx: Inputs<'_>, claim: &Claim) -> Option<ClaimChange> {
-    let (facts, node) = (cx.facts, claim.node.as_ref()?);
+    let facts = cx.facts;
+    let node = claim.node.as_ref()?;
     let place = first_directory(cx, claim).on(node);
     let is_made = facts.volumes.directory(&place).is_some();
     let failure = facts.failure(StepKind::TendDirectories, node);

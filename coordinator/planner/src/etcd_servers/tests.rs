@@ -5,7 +5,8 @@ use crate::testing::*;
 
 /// n1 to n3 hold etcd, and n4 and n5 are control planes that have been installed.
 fn installed() -> (Facts, DesiredState) {
-    let (mut facts, mut desired) = (healthy(3), kubeadm(5));
+    let mut facts = healthy(3);
+    let mut desired = kubeadm(5);
     for (at, node) in desired.nodes.iter_mut().enumerate() {
         (node.control_plane, node.etcd) = match at < 3 {
             true => (false, EtcdPlacement::Dedicated),

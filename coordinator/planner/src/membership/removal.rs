@@ -143,7 +143,8 @@ pub fn awaited_replacement(cx: Inputs<'_>, removal: &Removal) -> Option<NodeName
         .replacement
         .as_ref()
         .filter(|it| **it != removal.node)?;
-    let (old, new) = (desired.node(&removal.node)?, desired.node(replacement)?);
+    let old = desired.node(&removal.node)?;
+    let new = desired.node(replacement)?;
     let serves = !new.is_server() || health::serves(facts, desired, new) == Some(true);
     if health::joined(facts, new) && serves {
         return None;

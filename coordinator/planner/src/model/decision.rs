@@ -25,7 +25,8 @@ impl<'a> Inputs<'a> {
 
     /// Whether the step is neither running nor in backoff, and its node has not failed permanently.
     pub fn can_start(&self, step: &Step) -> bool {
-        let (kind, subject) = (step.kind(), step.subject());
+        let kind = step.kind();
+        let subject = step.subject();
         self.facts.may_try(kind, subject, self.now) && self.facts.failed(subject).is_none()
     }
 }

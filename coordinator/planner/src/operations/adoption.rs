@@ -33,7 +33,8 @@ mod tests {
 
     /// One control plane that has been adopted, and a worker that has not.
     fn being_adopted() -> (Facts, DesiredState, NodeName) {
-        let (mut facts, mut desired) = (healthy(1), kubeadm(1));
+        let mut facts = healthy(1);
+        let mut desired = kubeadm(1);
         desired.nodes.push(worker(2));
         let node = desired.nodes[1].name.clone();
         facts.unadopted.insert(node.clone());

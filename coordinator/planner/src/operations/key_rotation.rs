@@ -182,7 +182,8 @@ impl Rollout for Part<'_> {
     }
 
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
-        let (name, kinds) = (node.name.clone(), [self.part.step(), StepKind::Drain]);
+        let name = node.name.clone();
+        let kinds = [self.part.step(), StepKind::Drain];
         if cx.facts.is_running_any(&kinds, &name) {
             NodeState::Blocked(WaitReason::StepRunning(name))
         } else if !cx.facts.node(&name).connected {
@@ -237,7 +238,8 @@ impl Rollout for Part<'_> {
                 Some(node.name.clone())
             }
         };
-        let (part, node) = (self.part, node.name.clone());
+        let part = self.part;
+        let node = node.name.clone();
         Some(Decision::through(via, |via| {
             rollout::attempt(cx, vec![Step::RotateKeys { part, node, via }])
         }))

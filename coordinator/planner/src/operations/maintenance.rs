@@ -70,7 +70,8 @@ fn each(
 fn upgrade_agents(maintenance: &NodeMaintenance, cx: Inputs<'_>) -> Decision {
     let mut decision = Decision::default();
     for node in maintenance.current() {
-        let (name, known) = (node.name.clone(), cx.facts.node(&node.name));
+        let name = node.name.clone();
+        let known = cx.facts.node(&node.name);
         if node.stage == AgentInstalled {
             let is_back = known.agent_package.is(&node.agent_package);
             decision
@@ -87,7 +88,8 @@ fn upgrade_agents(maintenance: &NodeMaintenance, cx: Inputs<'_>) -> Decision {
 
 /// What a node of a reboot or a patch needs next. `None` if it is done.
 fn next_step(maintenance: &NodeMaintenance, cx: Inputs<'_>, node: &MaintainedNode) -> Option<Step> {
-    let (name, known) = (node.name.clone(), cx.facts.node(&node.name));
+    let name = node.name.clone();
+    let known = cx.facts.node(&node.name);
     if maintenance.action == Maintenance::Patch && node.stage < Rebooting {
         let is_up = node.stage < Drained && !is_going_down(cx.facts, &name);
         match known.markers.known().map(|it| it.patch) {
@@ -146,7 +148,8 @@ impl Rollout for NodeMaintenance {
     }
 
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
-        let (name, known) = (node.name.clone(), cx.facts.node(&node.name));
+        let name = node.name.clone();
+        let known = cx.facts.node(&node.name);
         match self.node(&name) {
             None => NodeState::Done,
             Some(it) if next_step(self, cx, it).is_none() => NodeState::Done,
@@ -209,7 +212,8 @@ impl Rollout for NodeMaintenance {
     fn health_blockers(&self, cx: Inputs<'_>, batch: &[&DesiredNode]) -> Vec<WaitReason> {
         let Inputs { facts, desired, .. } = cx;
         let blocker = |node: &&DesiredNode| {
-            let (name, known) = (node.name.clone(), facts.node(&node.name));
+            let name = node.name.clone();
+            let known = facts.node(&node.name);
             if node.holds_etcd()
                 && !facts
                     .member(&node.peer_url)

@@ -68,7 +68,8 @@ impl Rollout for StopOthers<'_> {
     }
 
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
-        let (name, known) = (&node.name, cx.facts.node(&node.name));
+        let name = &node.name;
+        let known = cx.facts.node(&node.name);
         // A node that was reset or never prepared has nothing that could start, and would refuse the order.
         let unprepared =
             !node.holds_etcd() && known.is_marked(|it| !it.prepared) && !cx.facts.busy(name);

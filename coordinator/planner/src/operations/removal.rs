@@ -68,7 +68,8 @@ impl Rollout for Removal {
     }
 
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
-        let (facts, name) = (cx.facts, node.name.clone());
+        let facts = cx.facts;
+        let name = node.name.clone();
         if let Some(replacement) = removal::awaited_replacement(cx, self) {
             return NodeState::Blocked(WaitReason::ReplacementPending(replacement));
         }
@@ -173,7 +174,8 @@ fn serving<'a>(cx: Inputs<'a>, node: &DesiredNode) -> &'a Observed<bool> {
 
 /// Whether that server has yet to be stopped. A membership change that holds the lock completes first.
 fn has_clients(removal: &Removal, cx: Inputs<'_>, node: &DesiredNode) -> bool {
-    let (facts, name) = (cx.facts, &node.name);
+    let facts = cx.facts;
+    let name = &node.name;
     let serves = match node.holds_etcd() {
         true => {
             serving(cx, node).is(&true)
@@ -236,7 +238,8 @@ impl Teardown<'_> {
 
     /// A node whose join has failed runs nothing of the cluster, but may hold its passwords, files and CA keys.
     fn reset(&self) -> Option<Decision> {
-        let (facts, node) = (self.cx.facts, self.node.name.clone());
+        let facts = self.cx.facts;
+        let node = self.node.name.clone();
         let has_remains = !self.removal.reset
             && presence(facts, self.node) == Presence::Clean
             && !facts.is_untouched(&node);

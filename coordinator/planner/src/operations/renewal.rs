@@ -34,7 +34,8 @@ impl Rollout for Renewal {
 
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
         let Inputs { facts, desired, .. } = cx;
-        let (name, known) = (&node.name, facts.node(&node.name));
+        let name = &node.name;
+        let known = facts.node(&node.name);
         if !known.connected {
             return NodeState::Skipped(WaitReason::Offline(name.clone()));
         }

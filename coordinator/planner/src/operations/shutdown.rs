@@ -67,7 +67,8 @@ impl Rollout for Shutdown {
 
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
         let Inputs { facts, now, .. } = cx;
-        let (name, known) = (&node.name, facts.node(&node.name));
+        let name = &node.name;
+        let known = facts.node(&node.name);
         let done = match self.wanted {
             ShutdownTarget::Stopped if known.may_reconnect(now) => {
                 return NodeState::Blocked(WaitReason::Reconnecting(name.clone()));

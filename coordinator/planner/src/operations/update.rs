@@ -52,7 +52,8 @@ pub(crate) fn is_due(cx: Inputs<'_>) -> bool {
 
 impl Operation for Update {
     fn next(&self, cx: Inputs<'_>) -> Decision {
-        let (work, mut decision) = (Work::of(cx), Decision::default());
+        let work = Work::of(cx);
+        let mut decision = Decision::default();
         if !work.is_empty() && !is_halted(cx) {
             decision.merge(stages(cx, &work));
         }

@@ -107,7 +107,8 @@ fn unmoved<'a>(cx: Inputs<'a>, planned: &VolumeMove) -> Option<&'a Claim> {
 
 /// A deletion that was ordered before the operation may still remove the directory.
 fn await_directory(cx: Inputs<'_>, planned: &VolumeMove, claim: &Claim) -> Option<Decision> {
-    let (volumes, place) = (&cx.facts.volumes, planned.to.place()?);
+    let volumes = &cx.facts.volumes;
+    let place = planned.to.place()?;
     let node = place.node.clone();
     if cx.facts.is_running(StepKind::TendDirectories, &node) {
         return Some(Decision::wait([WaitReason::StepRunning(node)]));
@@ -136,7 +137,8 @@ fn await_directory(cx: Inputs<'_>, planned: &VolumeMove, claim: &Claim) -> Optio
 
 /// The directory that a person has replaced. On a node that is down it stays in use, and so is never deleted.
 fn retire(cx: Inputs<'_>, planned: &VolumeMove) -> Option<Decision> {
-    let (volumes, from) = (&cx.facts.volumes, planned.from.as_ref()?);
+    let volumes = &cx.facts.volumes;
+    let from = planned.from.as_ref()?;
     let node = from.node.clone();
     if cx.facts.node(&node).is_unreported() {
         return Some(Decision::wait([WaitReason::StateUnknown(node)]));
@@ -161,7 +163,9 @@ pub(super) fn carry(cx: Inputs<'_>, removal: &Removal) -> Option<Decision> {
         ..(cx.desired.volumes).directory(claim, Some(id), DirectoryState::Staged, cx.now)
     };
     let transfer = |claim: &&Claim| {
-        let (node, from, to) = (node.clone(), (*claim).clone(), Box::new(target(claim)));
+        let node = node.clone();
+        let from = (*claim).clone();
+        let to = Box::new(target(claim));
         if !cx.facts.volumes.disks.contains_key(&node) {
             return Some(Decision::wait([WaitReason::StateUnknown(node)]));
         }

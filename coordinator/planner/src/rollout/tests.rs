@@ -55,7 +55,8 @@ impl Rollout for Reboot {
 
 /// The control planes n1 to n3, behind the load balancer n8.
 fn cluster() -> (Facts, DesiredState) {
-    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
+    let mut facts = healthy(3);
+    let mut desired = kubeadm(3);
     let known = balancer_node(&["n1", "n2", "n3"]);
     add_node(&mut facts, &mut desired, balancer(8), known);
     for node in facts.nodes.values_mut() {

@@ -100,7 +100,8 @@ fn a_bootstrap_node_that_fails_before_the_bootstrap_ends_the_apply() {
 
 #[test]
 fn a_failed_load_balancer_ends_the_apply_that_a_worker_waits_in() {
-    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
+    let mut facts = healthy(3);
+    let mut desired = kubeadm(3);
     desired.balancing = Balancing::Managed;
     add_node(&mut facts, &mut desired, worker(4), installed_node());
     add_node(&mut facts, &mut desired, balancer(8), installed_node());
@@ -111,7 +112,8 @@ fn a_failed_load_balancer_ends_the_apply_that_a_worker_waits_in() {
 
 #[test]
 fn an_apply_waits_for_the_first_backend() {
-    let (mut facts, mut desired) = (healthy(1), kubeadm(1));
+    let mut facts = healthy(1);
+    let mut desired = kubeadm(1);
     desired.balancing = Balancing::Managed;
     desired.nodes.push(balancer(8));
     facts.verify_balancer = true;

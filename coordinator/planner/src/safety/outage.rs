@@ -85,7 +85,8 @@ pub fn schedulable_workers(cx: Inputs<'_>) -> impl Iterator<Item = &DesiredNode>
 
 /// Whether the node takes pods unless it is cordoned.
 pub fn is_live_worker(cx: Inputs<'_>, node: &DesiredNode) -> bool {
-    let (name, known) = (&node.name, cx.facts.node(&node.name));
+    let name = &node.name;
+    let known = cx.facts.node(&node.name);
     node.worker
         && (known.connected || cx.facts.runs_without_agent(name))
         && !known.node_ready.is(&false)

@@ -27,7 +27,8 @@ pub fn check(cx: Inputs<'_>, node: &NodeName, purpose: StoragePurpose) -> Option
         .as_ref()
         .filter(|it| &it.node == node && it.purpose == purpose);
     let age = answer.map_or(u64::MAX, |it| cx.now.since(it.at));
-    let (verdict, name) = (answer.map(|check| check.verdict.clone()), node.clone());
+    let verdict = answer.map(|check| check.verdict.clone());
+    let name = node.clone();
     let due = verdict == Some(StorageVerdict::Approved) || age >= RECHECK_AFTER_MS;
     let wait = match verdict {
         Some(StorageVerdict::Approved) if age < APPROVAL_VALID_MS => return None,

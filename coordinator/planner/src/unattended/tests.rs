@@ -74,7 +74,8 @@ fn a_failure_delays_only_its_own_kind() {
 
 #[test]
 fn a_patch_needs_a_whole_cluster_and_spares_the_only_coordinator() {
-    let (mut facts, mut due) = (healthy(3), backlog(&[Work::Patch], 0));
+    let mut facts = healthy(3);
+    let mut due = backlog(&[Work::Patch], 0);
     node_mut(&mut facts, "n2").boot_id = Observed::Known("boot".into());
     assert!(agenda(&facts, &due).operation.is_some());
     let held = |hold: Hold| Agenda {
@@ -115,7 +116,8 @@ fn an_operation_only_delays_a_kubelets_renewal() {
 
 #[test]
 fn a_renewal_that_keeps_failing_holds_back_the_others_for_a_day() {
-    let (mut facts, mut due) = (healthy(3), backlog(&[Work::Renewal], 0));
+    let mut facts = healthy(3);
+    let mut due = backlog(&[Work::Renewal], 0);
     fail(&mut facts, "n1", StepKind::Renew, 1);
     let renewal = due.due.get_mut(&Work::Renewal).unwrap();
     renewal.nodes.insert(name("n1"), Vec::new());

@@ -127,7 +127,8 @@ pub fn read<T>(
     from: impl Read,
     then: impl FnOnce(Contents, &mut dyn Read) -> io::Result<T>,
 ) -> io::Result<T> {
-    let (mut archive, mut contents) = (tar::Archive::new(from), Contents::default());
+    let mut archive = tar::Archive::new(from);
+    let mut contents = Contents::default();
     let mut room = MAX_CONTENTS_BYTES;
     for file in archive.entries()? {
         let mut file = file?;

@@ -96,12 +96,14 @@ pub(super) fn read_entries<T: DeserializeOwned>(
     files: &[String],
     is_valid: impl Fn(&T, &str) -> bool,
 ) -> Result<(Vec<T>, Vec<String>), Problem> {
-    let (mut entries, mut unreadable) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut unreadable = Vec::new();
     for file in files
         .iter()
         .filter(|it| it.strip_suffix(".json").and_then(time_ms).is_some())
     {
-        let (name, mut text) = (format!("{folder}{file}"), Vec::new());
+        let name = format!("{folder}{file}");
+        let mut text = Vec::new();
         let read = storage
             .read(&name)?
             .take(MAX_ENTRY_BYTES)
@@ -213,10 +215,8 @@ mod tests {
 
     #[test]
     fn retention_deletes_only_the_clusters_own_old_backups_and_what_they_alone_use() {
-        let (earlier, old) = (
-            entry("earlier", 1, &["a"]),
-            entry("own", 2, &["a", "b", "c"]),
-        );
+        let earlier = entry("earlier", 1, &["a"]);
+        let old = entry("own", 2, &["a", "b", "c"]);
         let mut entries = vec![earlier, old.clone()];
         entries.extend([3, 4, 1_000].map(|time| entry("own", time, &["c"])));
         let mut catalog = Catalog {

@@ -67,7 +67,8 @@ impl Inventory {
 
     /// The packages, programs and images that the cluster needs and that no artifact has.
     pub fn lacking(&self) -> BTreeSet<String> {
-        let (spec, held) = (&self.spec, &self.artifacts);
+        let spec = &self.spec;
+        let held = &self.artifacts;
         let has_program = |name: &str| held.iter().any(|artifact| is_program(artifact, name));
         let mut packages = BTreeSet::from([PACKAGE, AGENT_PACKAGE].map(str::to_owned));
         let mut lacking = BTreeSet::new();

@@ -17,7 +17,8 @@ pub struct Key {
 #[expect(deprecated, reason = "every release of age reads X25519 keys")]
 pub fn generate(application: &str) -> Key {
     let identity = age::x25519::Identity::generate();
-    let (recipient, secret) = (identity.to_public().to_string(), identity.to_string());
+    let recipient = identity.to_public().to_string();
+    let secret = identity.to_string();
     let file = Zeroizing::new(format!(
         "# The key of the backups of {application}. Keep it away from the site. They cannot be read without it.\n\
          # To restore a lost site: sudo sh INSTALLER --restore-from LOCATION --identity THIS-FILE\n\

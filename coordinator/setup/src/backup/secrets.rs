@@ -66,7 +66,8 @@ pub fn ensure_readable(
     let Some(old) = of_backup(contents, lost) else {
         return Ok(None);
     };
-    let (new, at) = (restored(contents, file, attachments), old.path.display());
+    let new = restored(contents, file, attachments);
+    let at = old.path.display();
     let is_ours = |config: &Configuration| config.path == Path::new(ENCRYPTION_CONFIG);
     let keys_of = |config: &Configuration| keys(config.content.as_deref()?);
     let cause = match (keys_of(&old), &new) {

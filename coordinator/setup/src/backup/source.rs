@@ -79,7 +79,8 @@ impl Source {
 
     /// Writes an artifact into a coordinator's state directory, unless it is there.
     pub fn fetch_artifact(&self, sha256: &str, state_dir: &Path) -> Result<(), Problem> {
-        let (name, folder) = (self.entry.artifact(sha256), state_dir.join("artifacts"));
+        let name = self.entry.artifact(sha256);
+        let folder = state_dir.join("artifacts");
         if folder.join(sha256).exists() {
             return Ok(());
         }
@@ -184,7 +185,8 @@ mod tests {
 
     /// Writes a backup whose snapshot has this content into a new directory, and its identity beside it.
     fn written(mut snapshot: &[u8]) -> (TempDir, Entry, Result<(), Problem>) {
-        let (folder, identity) = (tempfile::tempdir().unwrap(), age::pq::Identity::generate());
+        let folder = tempfile::tempdir().unwrap();
+        let identity = age::pq::Identity::generate();
         let key = identity.to_string();
         std::fs::write(folder.path().join("key"), key.expose_secret()).unwrap();
         let entry = Entry {

@@ -210,7 +210,8 @@ mod tests {
     #[test]
     fn a_claim_whose_backups_have_stopped_keeps_its_last_three() {
         let entries = [1, 2, 3, 4].map(|day| entry(day, "a"));
-        let (deleted, newest) = (entry(5, "d"), entry(100, "b"));
+        let deleted = entry(5, "d");
+        let newest = entry(100, "b");
         let catalog = Catalog {
             entries: [&entries[..], &[deleted.clone(), newest.clone()]].concat(),
             unlisted: vec![

@@ -25,7 +25,8 @@ pub(super) fn chown_tree(folder: &Path, to: &User) -> Result<(), Problem> {
 /// Changes a directory after its contents, so that nobody else can modify root's entries in the meantime.
 fn chown_opened(opened: File, path: &Path, to: &User) -> Result<(), Problem> {
     let fail = |error: io::Error| problem("change the owner of", path, &error);
-    let (uid, gid) = (to.uid.as_raw(), to.gid.as_raw());
+    let uid = to.uid.as_raw();
+    let gid = to.gid.as_raw();
     let found = opened.metadata().map_err(fail)?;
     if !found.is_dir() {
         if found.nlink() > 1 && found.uid() != uid {
@@ -84,11 +85,10 @@ mod tests {
     fn links_out_of_the_directory_are_not_followed() {
         let other = User::from_name("daemon").unwrap().unwrap();
         let location = tempfile::tempdir().unwrap();
-        let (state, outside) = (
-            location.path().join("state"),
-            location.path().join("shadow"),
-        );
-        let (own, second) = (state.join("store/tail"), state.join("store/second"));
+        let state = location.path().join("state");
+        let outside = location.path().join("shadow");
+        let own = state.join("store/tail");
+        let second = state.join("store/second");
         create_dir_all(state.join("store")).unwrap();
         write(&outside, "root's").unwrap();
         write(&own, "").unwrap();

@@ -52,7 +52,8 @@ pub(crate) fn with_owner<T: Send>(
 /// `None` unless this is root in another user's directory.
 fn other_owner(folder: &Path) -> Result<Option<(Uid, Gid)>, Problem> {
     let found = metadata(folder).map_err(|error| problem("use", folder, &error))?;
-    let (uid, gid) = (Uid::from_raw(found.uid()), Gid::from_raw(found.gid()));
+    let uid = Uid::from_raw(found.uid());
+    let gid = Gid::from_raw(found.gid());
     Ok((!uid.is_root() && geteuid().is_root()).then_some((uid, gid)))
 }
 
@@ -78,14 +79,14 @@ mod tests {
     async fn root_is_limited_to_the_owners_permissions() {
         assert!(geteuid().is_root(), "this test needs root");
         let nobody = User::from_name("nobody").unwrap().unwrap();
-        let (uid, gid) = (nobody.uid.as_raw(), nobody.gid.as_raw());
+        let uid = nobody.uid.as_raw();
+        let gid = nobody.gid.as_raw();
         let location = tempfile::tempdir().unwrap();
         set_permissions(location.path(), Permissions::from_mode(0o755)).unwrap();
-        let (folder, outside) = (
-            location.path().join("state"),
-            location.path().join("shadow"),
-        );
-        let (own, link) = (folder.join("own"), folder.join("link"));
+        let folder = location.path().join("state");
+        let outside = location.path().join("shadow");
+        let own = folder.join("own");
+        let link = folder.join("link");
         create_dir(&folder).unwrap();
         chown(&folder, Some(uid), Some(gid)).unwrap();
         write(&outside, "root's").unwrap();

@@ -22,7 +22,9 @@ fn is_blank(text: &str) -> bool {
 }
 
 pub fn parse(text: &str) -> Result<(Value, Vec<Mention>), Problem> {
-    let (mut groups, mut mentions, mut current) = (json!({}), Vec::new(), "all");
+    let mut groups = json!({});
+    let mut mentions = Vec::new();
+    let mut current = "all";
     for (number, line) in (1..)
         .zip(text.lines().map(str::trim))
         .filter(|it| !is_blank(it.1))

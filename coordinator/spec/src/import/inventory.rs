@@ -34,7 +34,8 @@ impl Groups {
 
     /// The hosts of a group and of all groups below it.
     fn members(&self, group: &str) -> Vec<&String> {
-        let (mut pending, mut seen) = (vec![group], BTreeSet::new());
+        let mut pending = vec![group];
+        let mut seen = BTreeSet::new();
         while let Some(name) = pending.pop() {
             let children = self.children.get(name).filter(|_| !seen.contains(name));
             pending.extend(children.into_iter().flatten().map(String::as_str));

@@ -115,7 +115,8 @@ impl Resolver<'_> {
     }
 
     fn check_document(&mut self, document: &mut Document, managed: &ManagedFields<'_>) {
-        let (kind, cluster) = (document.kind, managed.cluster);
+        let kind = document.kind;
+        let cluster = managed.cluster;
         let mut found = Findings::default();
         schema::check(kind, &document.value, &cluster.version, &mut found);
         arguments::check(kind, &document.value, self.containerd_driver(), &mut found);

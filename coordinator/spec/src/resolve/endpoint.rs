@@ -108,7 +108,8 @@ impl Resolver<'_> {
         for frontend in frontends.iter().filter(|it| it.leads_to(node)) {
             let port = frontend.backend_port;
             if listens.iter().any(|(_, it)| *it == u32::from(port)) {
-                let (to, name) = (&frontend.name, &node.name);
+                let to = &frontend.name;
+                let name = &node.name;
                 self.report(FRONTENDS, format!("frontend {to} forwards to port {port} on {name}, where the load balancer itself listens: set backendPort to a free port"));
             }
         }

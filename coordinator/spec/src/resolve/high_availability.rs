@@ -31,7 +31,8 @@ impl Resolver<'_> {
             return None;
         };
         for node in nodes.iter().map(|node| &node.config) {
-            let (name, own) = (&node.name, node.address.parse::<IpAddr>().ok());
+            let name = &node.name;
+            let own = node.address.parse::<IpAddr>().ok();
             if own == Some(ip) {
                 self.report(
                     VIRTUAL_IP,

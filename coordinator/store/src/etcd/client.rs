@@ -88,8 +88,9 @@ impl Client {
 
     /// The keys below a directory, in order and as of one moment.
     pub async fn list(&self, folder: &str) -> Result<Vec<KeyValue>, Unreachable> {
-        let (mut all, mut from, mut revision) =
-            (Vec::<KeyValue>::new(), self.key(&format!("{folder}/")), 0);
+        let mut all = Vec::<KeyValue>::new();
+        let mut from = self.key(&format!("{folder}/"));
+        let mut revision = 0;
         loop {
             let page = self
                 .range(from, self.key(&format!("{folder}0")), revision)
@@ -184,10 +185,8 @@ impl Client {
         &self,
         attempt: impl Fn(Channel) -> F,
     ) -> Result<T, Unreachable> {
-        let (end, first) = (
-            Instant::now() + CALL_TIMEOUT,
-            self.preferred.load(Ordering::Relaxed),
-        );
+        let end = Instant::now() + CALL_TIMEOUT;
+        let first = self.preferred.load(Ordering::Relaxed);
         let mut last = "there is no member".to_owned();
         let members = self.members.load_full();
         for (count, (at, (address, channel))) in
@@ -220,7 +219,8 @@ impl Client {
 
 fn channel(address: String, credentials: Credentials) -> Channel {
     let connector = tower::service_fn(move |_| {
-        let (address, credentials) = (address.clone(), Arc::clone(&credentials));
+        let address = address.clone();
+        let credentials = Arc::clone(&credentials);
         async move {
             let it = credentials().map_err(io::Error::other)?;
             let tls = plain_https_client_config(

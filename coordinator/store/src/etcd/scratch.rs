@@ -99,12 +99,10 @@ impl Drop for Scratch {
 
 /// Runs a program in a directory as its owner, who could otherwise lead root astray with a link.
 pub fn as_owner_of(folder: &Path, program: &Path) -> Result<Command, Problem> {
-    let (owner, mut command) = (
-        folder
-            .metadata()
-            .map_err(|error| problem("use", folder, &error))?,
-        quorate_proto::environment::command(program),
-    );
+    let owner = folder
+        .metadata()
+        .map_err(|error| problem("use", folder, &error))?;
+    let mut command = quorate_proto::environment::command(program);
     command
         .uid(owner.uid())
         .gid(owner.gid())
@@ -114,10 +112,8 @@ pub fn as_owner_of(folder: &Path, program: &Path) -> Result<Command, Problem> {
 
 fn material(address: Ipv4Addr) -> Result<TlsMaterial, PkiError> {
     let now = quorate_system::clock::now();
-    let (ca, mut leaf) = (
-        Ca::create("etcd", VALIDITY, now)?,
-        Leaf::new("member", Usage::Both, VALIDITY),
-    );
+    let ca = Ca::create("etcd", VALIDITY, now)?;
+    let mut leaf = Leaf::new("member", Usage::Both, VALIDITY);
     leaf.names = vec![Name::Ip(address.into())];
     let pair = ca.issue(&leaf, now)?;
     Ok(pair.trusting(ca.cert_pem()))

@@ -20,7 +20,8 @@ impl TestEtcd {
         let folder = tempfile::tempdir().unwrap();
         let scratch = Scratch::start("etcd".as_ref(), folder.path(), size, &[]);
         let etcd = TestEtcd(scratch.unwrap(), folder);
-        let (leadership, local) = (etcd.campaign("first").await, etcd.1.path().join("store"));
+        let leadership = etcd.campaign("first").await;
+        let local = etcd.1.path().join("store");
         let store = Store::open(&local).unwrap();
         store.commit(set("seed", "a password")).await.unwrap();
         let move_with = |switched| {
@@ -98,7 +99,8 @@ async fn the_next_leader_finds_every_record_and_etcd_holds_nothing_else_or_in_cl
 async fn both_cas_open_the_store_until_its_key_is_replaced() {
     let etcd = TestEtcd::start(1).await;
     let ((leadership, store), client) = (lead(&etcd, "a").await, etcd.client());
-    let (old, new) = (wrapping(1), wrapping(2));
+    let old = wrapping(1);
+    let new = wrapping(2);
     let leaked = Keys::find(&client, &client.list(STORE).await.unwrap(), &old).unwrap();
     block_in_place(|| store.rewrap(Arc::clone(&leadership), &old, Some(&new))).unwrap();
     store.commit(set("between", "")).await.unwrap();

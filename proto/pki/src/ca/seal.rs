@@ -42,7 +42,8 @@ mod tests {
     #[test]
     fn only_a_holder_of_the_key_can_create_a_seal() {
         let make = |name| Ca::create(name, Duration::from_secs(60), SystemTime::now());
-        let (one, other) = (make("one").unwrap(), make("other").unwrap());
+        let one = make("one").unwrap();
+        let other = make("other").unwrap();
         let seal = one.seal("epoch", b"7");
         let loaded = Ca::load(one.cert_pem(), one.key_pem()).unwrap();
         assert!(loaded.is_sealed("epoch", b"7", &seal));

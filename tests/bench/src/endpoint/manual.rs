@@ -29,7 +29,8 @@ pub fn rotate(members: &[Host], from: &Target, to: &Target) -> Result<()> {
     ] {
         replace_in_object(first, namespace, name, from, to)?;
     }
-    let (namespace, proxy) = ("--namespace=kube-system", "daemonset/kube-proxy");
+    let namespace = "--namespace=kube-system";
+    let proxy = "daemonset/kube-proxy";
     kubernetes::kubectl(first, &[namespace, "rollout", "restart", proxy])?;
     eventually(ROLLOUT, "kube-proxy to be restarted", || {
         rolled_out(first, proxy).map(Some)
@@ -39,7 +40,8 @@ pub fn rotate(members: &[Host], from: &Target, to: &Target) -> Result<()> {
 fn control_plane(member: &Host, from: &Target, to: &Target) -> Result<()> {
     let pair = ["crt", "key"].map(|ending| format!("{KUBERNETES}/pki/apiserver.{ending}"));
     member.ok(["rm", pair[0].as_str(), pair[1].as_str()])?;
-    let (address, endpoint) = (member.ip().to_string(), to.to_string());
+    let address = member.ip().to_string();
+    let endpoint = to.to_string();
     let version = member.ok(["kubeadm", "version", "-o", "short"])?;
     // The clients keep using the old address until the end.
     #[rustfmt::skip]
@@ -79,7 +81,8 @@ fn replace_in_object(
 ) -> Result<()> {
     let get = ["-n", namespace, "get", "configmap", name, "-o", "json"];
     let text = kubernetes::kubectl(member, &get)?;
-    let (old, new) = (from.to_string(), to.to_string());
+    let old = from.to_string();
+    let new = to.to_string();
     ensure!(text.contains(&old), "{name} does not contain {old}: {text}");
     member.write("/root/object.json", text.replace(&old, &new), 0o600)?;
     kubernetes::kubectl(member, &["replace", "-f", "/root/object.json"]).map(drop)

@@ -47,7 +47,8 @@ pub fn file(nodes: &[Node], mark: usize) -> String {
             0 => format!(", labels: {{mark: m{mark}}}"),
             _ => String::new(),
         };
-        let (name, address) = (&node.name, &node.address);
+        let name = &node.name;
+        let address = &node.address;
         // Writing to a string cannot fail.
         let _ = writeln!(
             text,

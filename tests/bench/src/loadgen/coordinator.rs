@@ -37,7 +37,8 @@ impl Coordinator {
         machine::finish(extract.arg(folder.join("package")), &[])?;
         let program = folder.join("package/usr/bin/quorate");
         let address = format!("127.0.0.1:{}", free_port()?);
-        let (state, config) = (folder.join("state"), folder.join("etc"));
+        let state = folder.join("state");
+        let config = folder.join("etc");
         let mut init = Command::new(&program);
         init.args(["init", "--no-start", "--advertise", &address]);
         init.arg("--state-dir").arg(&state);

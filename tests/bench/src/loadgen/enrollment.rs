@@ -29,7 +29,8 @@ pub async fn enroll_all(operator: &Operator, nodes: &[Node]) -> Result<Vec<Agent
 }
 
 async fn enroll_one(operator: Operator, name: String) -> Result<AgentIdentity> {
-    let (token, key) = (operator.token(&name).await?, KeyRequest::generate()?);
+    let token = operator.token(&name).await?;
+    let key = KeyRequest::generate()?;
     // Each machine needs a unique machine ID, and the token's ID serves as one.
     let machine = EnrollRequest {
         node_name: token.node.clone(),

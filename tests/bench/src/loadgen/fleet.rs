@@ -149,7 +149,8 @@ impl Fleet {
 
     /// Ends the sessions of these agents and waits until all are back. They redial at once, as after a certificate renewal.
     pub fn redial<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> Result<()> {
-        let (before, mut count) = (self.presence.entered(), 0);
+        let before = self.presence.entered();
+        let mut count = 0;
         for link in names.into_iter().filter_map(|name| self.links.get(name)) {
             link.redial.send_replace(());
             count += 1;
@@ -161,7 +162,8 @@ impl Fleet {
     fn returned(&self, before: usize, count: usize) -> Result<()> {
         let all = async { timeout(CONNECTED, self.presence.returned(before, count)).await };
         self.runtime.block_on(all).with_context(|| {
-            let (there, log) = (self.presence.there(), self.coordinator.log_tail());
+            let there = self.presence.there();
+            let log = self.coordinator.log_tail();
             format!("only {there} of {count} agents are connected; the coordinator's log ends with: {log}")
         })
     }

@@ -38,7 +38,9 @@ fn median(samples: &[f64]) -> f64 {
 
 impl fmt::Display for Trend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (early, late, growth) = (self.early, self.late, self.growth() * 100.0);
+        let early = self.early;
+        let late = self.late;
+        let growth = self.growth() * 100.0;
         write!(f, "{early:.1}, later {late:.1}: {growth:+.2} %")
     }
 }

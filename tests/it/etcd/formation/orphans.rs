@@ -19,7 +19,8 @@ const PKI: &str = "/etc/quorate/etcd/pki";
 /// Requires a cluster formed from `text`, with these voters behind the load balancer lb.
 pub fn removed_or_reported(fleet: &Fleet, text: &str, voters: &[&str]) -> Result<()> {
     fleet.apply(&format!("{text}{AFTER}"), FORM)?;
-    let (n1, lb) = (fleet.node("n1")?, fleet.node("lb")?);
+    let n1 = fleet.node("n1")?;
+    let lb = fleet.node("lb")?;
     let url = format!("https://{NOWHERE}:2380");
     add_member(n1, &["nobody", "--learner"], &url)?;
     let server = format!("\nlisten api\n    server nobody {NOWHERE}:2379 check");

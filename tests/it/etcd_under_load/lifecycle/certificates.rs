@@ -25,7 +25,8 @@ const PKI: &str = "/etc/quorate/etcd/pki";
 fn install_expiring_certificate(member: &Host) -> Result<String> {
     let text = |file: &str| member.read_text(&format!("{PKI}/{file}"));
     let ca = Ca::load(&text("ca.crt")?, &text("ca.key")?)?.of_cluster();
-    let (certificate, key) = (text("server.crt")?, text("server.key")?);
+    let certificate = text("server.crt")?;
+    let key = text("server.key")?;
     let names = inspect_pem(&certificate)?.remove(0).names;
     let begun = SystemTime::now() + REMAINING - LIFETIME;
     let short = ca.reissue(&certificate, &key, &names, LIFETIME, begun)?;
@@ -57,10 +58,8 @@ fn renews_automatically(fleet: &Fleet) -> Result<()> {
 
 /// Requires three members behind the load balancer lb.
 pub fn change_under_load(fleet: &Fleet) -> Result<()> {
-    let (access, one) = (
-        &Access::etcd(fleet, CLUSTER)?,
-        &Target::ip(fleet.node("lb")?, 2379),
-    );
+    let access = &Access::etcd(fleet, CLUSTER)?;
+    let one = &Target::ip(fleet.node("lb")?, 2379);
     let load = Load::start(&fleet.lab, access.clone(), std::slice::from_ref(one))?;
 
     let before = certificate_serials(fleet, CLUSTER)?;

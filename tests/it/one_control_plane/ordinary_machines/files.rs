@@ -19,7 +19,8 @@ apiServer:
 
 /// The cluster's file, with these kubeadm documents beside the lab's own settings.
 pub fn file_with(fleet: &Fleet, documents: &str) -> Result<String> {
-    let (version, n1) = (kit::version(&kit::folder()?)?, fleet.node("n1")?.ip());
+    let version = kit::version(&kit::folder()?)?;
+    let n1 = fleet.node("n1")?.ip();
     let config = format!("{}\n---\n{documents}", kubernetes::lab_config().trim());
     let config = config.replace('\n', "\n    ");
     Ok(format!(

@@ -33,7 +33,8 @@ fn query(n1: &Host, sql: &str) -> Result<String> {
 }
 
 pub fn start_the_database(fleet: &Fleet) -> Result<()> {
-    let (n1, labels) = (fleet.node("n1")?, json!({"app": "db"}));
+    let n1 = fleet.node("n1")?;
+    let labels = json!({"app": "db"});
     let mut pod = ceph::pod_spec(&["sh", "-c", SERVER], &[])?;
     let container = &mut pod["containers"][0];
     container["volumeMounts"]
@@ -145,7 +146,8 @@ fn outage(
 }
 
 pub fn no_row_is_lost(fleet: &Fleet) -> Result<()> {
-    let (n1, committed) = (fleet.node("n1")?, committed(fleet)?);
+    let n1 = fleet.node("n1")?;
+    let committed = committed(fleet)?;
     let stored = eventually(FORM, "the rows", || {
         query(n1, "select n from rows").map(Some)
     })?;

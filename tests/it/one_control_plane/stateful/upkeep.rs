@@ -165,7 +165,8 @@ pub fn keeps_the_last_three(fleet: &Fleet) -> Result<()> {
 
 /// With two nodes left, Ceph cannot restore the third copy, so the OSD stays until the replacement has one.
 pub fn replaces_a_dead_node(fleet: &Fleet) -> Result<()> {
-    let (n1, w4) = (fleet.node("n1")?, fleet.node("w4")?);
+    let n1 = fleet.node("n1")?;
+    let w4 = fleet.node("w4")?;
     fleet.enroll_again(w4)?;
     fleet.stop_agent_and_cut_power(fleet.node("w3")?)?;
     let words = ["replace", "w3", "w4", "--dead"];

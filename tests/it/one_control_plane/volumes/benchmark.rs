@@ -61,7 +61,8 @@ pub fn small_files(fleet: &Fleet) -> Result<()> {
 
 /// `fill` writes the files. A backup's time ends when it is listed, before the backup of the cluster that follows.
 fn compare(fleet: &Fleet, fill: &str) -> Result<()> {
-    let (offsite, w2) = (Offsite::of(fleet)?, fleet.node("w2")?);
+    let offsite = Offsite::of(fleet)?;
+    let w2 = fleet.node("w2")?;
     w2.install_folder(&fleet.lab.debs(&["age"])?)?;
     long(
         w2,
@@ -99,7 +100,8 @@ fn compare(fleet: &Fleet, fill: &str) -> Result<()> {
 
 fn back_up(fleet: &Fleet) -> Result<Duration> {
     let newest = || anyhow::Ok(volume(fleet, "default/files")?["newest_backup"]["id"].take());
-    let (before, began) = (newest()?, Instant::now());
+    let before = newest()?;
+    let began = Instant::now();
     let mut command = fleet
         .coordinator
         .spawn(["quorate", "volume", "backup", "files"])?;

@@ -49,7 +49,8 @@ fn orders(host: &Host, text: &str) -> Vec<String> {
 
 /// Runs the command, and kills the victim once the host has the order. Returns when the cluster is idle again.
 fn crash(fleet: &Fleet, words: &str, host: &Host, order: &str, victim: Victim) -> Result<()> {
-    let (offsite, before) = (Offsite::of(fleet)?, orders(host, order));
+    let offsite = Offsite::of(fleet)?;
+    let before = orders(host, order);
     let output = std::thread::scope(|scope| {
         let command = scope.spawn(|| offsite.quorate(fleet, words));
         await_order(host, order, &before)?;
@@ -76,10 +77,13 @@ fn crash(fleet: &Fleet, words: &str, host: &Host, order: &str, victim: Victim) -
 }
 
 pub fn in_a_backup(fleet: &Fleet) -> Result<()> {
-    let (host, n1) = (host_of(fleet, DATA)?, fleet.node("n1")?);
+    let host = host_of(fleet, DATA)?;
+    let n1 = fleet.node("n1")?;
     let container = || field(n1, "pod/db-0", ".status.containerStatuses[0].containerID");
-    let (before, directories) = (container()?, site::directories(host)?);
-    let (writer, _load) = (start_writer(fleet)?, start_pgbench(fleet)?);
+    let before = container()?;
+    let directories = site::directories(host)?;
+    let writer = start_writer(fleet)?;
+    let _load = start_pgbench(fleet)?;
     let backup = format!("volume backup {DATA}");
     for order in ["CopyVolumes", "SendVolume"] {
         for victim in [Victim::Agent, Victim::Coordinator] {
@@ -122,7 +126,8 @@ fn the_agent_stays_dead_in_the_pause(fleet: &Fleet, host: &Host, writer: &Writer
 /// The database has the data of the backup or its newer data, and never a part of either.
 pub fn in_a_restore(fleet: &Fleet) -> Result<()> {
     let rows = site::back_up_under_writes(fleet)?;
-    let (host, n1) = (host_of(fleet, DATA)?, fleet.node("n1")?);
+    let host = host_of(fleet, DATA)?;
+    let n1 = fleet.node("n1")?;
     let words = Offsite::reading(&format!("volume restore {DATA} --yes --timeout 3m"));
     for (host, order) in [
         (host, "ReceiveVolume"),

@@ -17,7 +17,8 @@ fn containers(fleet: &Fleet) -> Result<String> {
 }
 
 pub fn a_full_disk_fails_the_backup(fleet: &Fleet) -> Result<()> {
-    let (w2, before) = (fleet.node("w2")?, containers(fleet)?);
+    let w2 = fleet.node("w2")?;
+    let before = containers(fleet)?;
     sh(w2, &format!("mount -t tmpfs -o size=2m small {DIRECTORY}"))?;
     let failed = says(fleet, "volume backup files", 1, &["has no room"])
         .and_then(|()| soon_says(fleet, "status", 0, &["default/files has failed"]));
@@ -32,7 +33,8 @@ pub fn a_full_disk_fails_the_backup(fleet: &Fleet) -> Result<()> {
 
 /// Each pass has to read a file whose time keeps changing, and no machine reads this one in a second.
 pub fn a_pause_that_cannot_fit_fails_the_backup(fleet: &Fleet) -> Result<()> {
-    let (text, before) = (fleet.applied()?, containers(fleet)?);
+    let text = fleet.applied()?;
+    let before = containers(fleet)?;
     fleet.apply(
         &edit(&text, "every: 24h", "every: 24h, maxPause: 1s")?,
         FORM,
@@ -83,7 +85,8 @@ pub fn a_volume_threatens_etcds_disk(fleet: &Fleet) -> Result<()> {
 
 /// The database returns to an older backup on another node. Meanwhile etcd stops for longer than its clients wait.
 pub fn a_restore_outlasts_a_stalled_etcd(fleet: &Fleet) -> Result<()> {
-    let (n1, offsite) = (fleet.node("n1")?, Offsite::of(fleet)?);
+    let n1 = fleet.node("n1")?;
+    let offsite = Offsite::of(fleet)?;
     let rows = site::back_up_under_writes(fleet)?;
     let older = site::volume(fleet, DATA)?["newest_backup"]["id"].take();
     let older = older.as_str().unwrap_or_default();

@@ -86,7 +86,8 @@ pub fn ensure_intact(fleet: &Fleet, rows: &Rows) -> Result<()> {
 
 /// Backs up every volume under writes, and returns the rows from before it.
 pub fn back_up_under_writes(fleet: &Fleet) -> Result<Rows> {
-    let (writer, _load) = (start_writer(fleet)?, start_pgbench(fleet)?);
+    let writer = start_writer(fleet)?;
+    let _load = start_pgbench(fleet)?;
     writer.await_write(SOON)?;
     let rows = writer.rows();
     says(

@@ -21,7 +21,8 @@ pub fn print_rules(fleet: &Fleet, text: &str) -> Result<()> {
 
 /// The tests also call each API server, and take a refusal at port 1 as a sign of life.
 pub fn turn_on(host: &Host) -> Result<()> {
-    let (storage, tests) = (Lab::STORAGE, Lab::GATEWAY);
+    let storage = Lab::STORAGE;
+    let tests = Lab::GATEWAY;
     let script = format!(
         "sh {storage}/{RULES}
         ufw allow {SERVICE_PORT}/tcp

@@ -68,7 +68,8 @@ fn add_artifacts(fleet: &Fleet) -> Result<()> {
 }
 
 fn apply_the_starter(fleet: &Fleet) -> Result<()> {
-    let (n1, address) = (&fleet.coordinator, virtual_ip::ADDRESS);
+    let n1 = &fleet.coordinator;
+    let address = virtual_ip::ADDRESS;
     sh(
         n1,
         &format!(

@@ -100,7 +100,8 @@ impl Watch {
     }
 
     fn check_visits(&self) -> Result<()> {
-        let (visits, outages) = (self.visitors.visits(), locked(&self.outages));
+        let visits = self.visitors.visits();
+        let outages = locked(&self.outages);
         let start = visits.first().context("the shop had no visitor")?.began;
         let by_second = |visits: &[&Visit]| {
             let mut counts = BTreeMap::<u64, usize>::new();
@@ -130,7 +131,8 @@ impl Watch {
     }
 
     fn check_containers(&self, fleet: &Fleet) -> Result<()> {
-        let (now, mut ended) = (running(fleet)?, locked(&self.guarded).clone());
+        let now = running(fleet)?;
+        let mut ended = locked(&self.guarded).clone();
         ended.retain(|id, _| !now.contains_key(id));
         ensure!(
             ended.is_empty(),

@@ -200,10 +200,12 @@ fn guarded_node(host: &Host) -> Result<String> {
 
 pub fn blocked_drain(cluster: &Production) -> Result<()> {
     let fleet = &cluster.fleet;
-    let (n1, text) = (fleet.node("n1")?, fleet.applied()?);
+    let n1 = fleet.node("n1")?;
+    let text = fleet.applied()?;
     fleet.apply(&format!("{text}rollout: {{drainTimeout: 10s}}\n"), FORM)?;
     budget::deploy(n1, "n2", budget::REPLICAS)?;
-    let (pods, node) = (budget::pods(n1)?, guarded_node(n1)?);
+    let pods = budget::pods(n1)?;
+    let node = guarded_node(n1)?;
     cluster.may_restart(
         &[&format!("{node}/default/"), "coredns", "traefik"],
         "the node is drained",

@@ -30,7 +30,9 @@ pub fn undo(fleet: &Fleet) -> Result<()> {
 
 /// Starts with n3 down, and stops etcd on n2.
 pub fn without_the_api(fleet: &Fleet) -> Result<()> {
-    let (n1, n2, co) = (fleet.node("n1")?, fleet.node("n2")?, &fleet.coordinator);
+    let n1 = fleet.node("n1")?;
+    let n2 = fleet.node("n2")?;
+    let co = &fleet.coordinator;
     n2.ok(["sh", "-ec", PLANT, "sh", "/etc/kubernetes/pki/ca.key"])?;
     sh(
         n2,

@@ -188,7 +188,8 @@ fn partition(target: &Target<'_>) -> Result<()> {
 
 /// The machine hears no holder of the virtual IP, and so takes that too.
 fn incoming_packets_lost(target: &Target<'_>) -> Result<()> {
-    let (host, others) = (target.host, target.others());
+    let host = target.host;
+    let others = target.others();
     target.is_unreachable(SHORT + 2 * WITHDRAWAL);
     others
         .iter()
@@ -257,7 +258,8 @@ fn fail_writes(host: &Host, daemon: &str, etcd: &str) -> Result<()> {
 
 fn kill_control_plane(target: &Target<'_>) -> Result<()> {
     let host = target.host;
-    let (etcd, server) = (format!("/etcd-{host}/"), format!("/kube-apiserver-{host}/"));
+    let etcd = format!("/etcd-{host}/");
+    let server = format!("/kube-apiserver-{host}/");
     target
         .cluster
         .may_restart(&[&etcd, &server], "they are killed");

@@ -88,7 +88,8 @@ fn others(operator: &Operator<'_>, host: &Host) -> Vec<String> {
 
 /// There is no later release, so this has nothing to do a second time.
 fn upgrade_kubernetes(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
-    let (fleet, folder) = (&operator.cluster.fleet, kit::release(kit::NEWEST)?);
+    let fleet = &operator.cluster.fleet;
+    let folder = kit::release(kit::NEWEST)?;
     kubernetes::add_release(fleet, &folder)?;
     fleet.add_artifacts(&kit::etcd::patch_image()?)?;
     operator
@@ -109,7 +110,8 @@ fn upgrade_quorate(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
 
 fn change_a_setting(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
     const KIND: &str = "kind: KubeletConfiguration";
-    let (text, changed) = (exported(operator)?, format!("{KIND}\n    maxPods: 77"));
+    let text = exported(operator)?;
+    let changed = format!("{KIND}\n    maxPods: 77");
     let text = edit(&text, &changed, KIND).or_else(|_| edit(&text, KIND, &changed))?;
     apply(operator, &text)
 }
@@ -172,7 +174,8 @@ fn patch(operator: &mut Operator<'_>, host: &Host) -> Result<()> {
 }
 
 fn other_endpoint(operator: &Operator<'_>) -> Result<String> {
-    let (lab, address) = (&operator.cluster.fleet.lab, virtual_ip::api());
+    let lab = &operator.cluster.fleet.lab;
+    let address = virtual_ip::api();
     lab.alias("api.lab", &[address.at])?;
     Ok(match operator.endpoint()? == address {
         true => "api.lab:9443".to_owned(),
@@ -188,7 +191,8 @@ fn rotate_endpoint(operator: &mut Operator<'_>, host: &Host) -> Result<()> {
 }
 
 fn roll_back_endpoint(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
-    let (before, to) = (operator.endpoint()?, other_endpoint(operator)?);
+    let before = operator.endpoint()?;
+    let to = other_endpoint(operator)?;
     operator.confirm(&format!("endpoint rotate {to} --soak 30m --no-wait"))?;
     endpoint::reached(&operator.cluster.fleet, CLUSTER, "soak")?;
     operator.confirm("endpoint rollback")?;
@@ -211,7 +215,8 @@ fn rotate_keys(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
     operator.confirm("certificates rotate")?;
     // The completion ends what a copy of admin.conf may do.
     operator.start_writing_with(operator.endpoint()?, |cluster| {
-        let (node, file) = (cluster.alive()?, "/root/rotated.conf");
+        let node = cluster.alive()?;
+        let file = "/root/rotated.conf";
         let text = cluster.quorate(&["kubeconfig", CLUSTER, "-f", "-"])?;
         node.write(file, text, 0o600)?;
         Access::kubeconfig(node, file)
@@ -281,7 +286,8 @@ fn recover(operator: &mut Operator<'_>, survivor: &Host) -> Result<()> {
     // A recovery loses what the survivor lacks. It answers a read only once it has all earlier writes.
     operator.stop_writing()?;
     etcd::get(survivor, None, "/any")?;
-    let (cluster, lost) = (&*operator.cluster, others(operator, survivor));
+    let cluster = &*operator.cluster;
+    let lost = others(operator, survivor);
     cluster.may_restart(&["/kube-system/"], "the control planes stop");
     cluster.may_fail_visits(UPGRADED, "two nodes are reset without a drain");
     for name in &lost {

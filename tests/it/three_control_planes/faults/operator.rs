@@ -214,7 +214,8 @@ impl<'a> Operator<'a> {
         to: load::Target,
         credentials: impl Fn(&Production) -> Result<Access>,
     ) -> Result<()> {
-        let (writes, targets) = (Arc::new(Writes::default()), [to]);
+        let writes = Arc::new(Writes::default());
+        let targets = [to];
         let load = eventually(SOON, "the API", || {
             let access = credentials(self.cluster)?.recording(&writes);
             Load::start(&self.cluster.fleet.lab, access, &targets).map(Some)
@@ -259,7 +260,8 @@ fn stays_up(host: &Host) -> bool {
 /// No fault strikes that machine, so a command outlives the loss of any node.
 fn move_to_own_machine(fleet: &mut Fleet) -> Result<()> {
     const CONTEXT: &str = "/root/operator.yaml";
-    let (n1, own) = (&fleet.coordinator, fleet.lab.host(COORDINATOR)?);
+    let n1 = &fleet.coordinator;
+    let own = fleet.lab.host(COORDINATOR)?;
     own.install_debs(&[&fleet.packages.coordinator])?;
     fleet.quorate(&["user", "create", "alice", "--role=admin", "-o", CONTEXT])?;
     own.write(

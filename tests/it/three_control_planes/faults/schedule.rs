@@ -39,7 +39,8 @@ impl fmt::Display for Event {
             write!(f, ", {name} ({:?})", self.subject)?;
         }
         if let Some(strike) = self.strike {
-            let (name, victim) = (strike.fault.0, strike.victim);
+            let name = strike.fault.0;
+            let victim = strike.victim;
             write!(f, ", {name} ({victim:?}) after {:?}", strike.delay)?;
         }
         Ok(())
@@ -66,7 +67,8 @@ fn deck(random: &mut StdRng, round: u64) -> Vec<Event> {
     let mut deck = Vec::new();
     for (operation, fault) in cards {
         let mut machine = || Machine::ALL[random.random_range(0..Machine::ALL.len())];
-        let (subject, victim) = (machine(), machine());
+        let subject = machine();
+        let victim = machine();
         // The operation may be faster than usual.
         let latest = operation.map_or(0, |(_, seconds, _)| seconds / 2);
         let strike = fault.map(|fault| Strike {

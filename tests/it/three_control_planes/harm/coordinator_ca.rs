@@ -15,7 +15,8 @@ fn service(host: &Host, verb: &str) -> Result<()> {
 
 /// Only the coordinators' processes are lost, so no visit may fail.
 pub fn rotates_with_standbys(cluster: &Production) -> Result<()> {
-    let (fleet, old) = (&cluster.fleet, cluster.node("n1")?.read_text(CA)?);
+    let fleet = &cluster.fleet;
+    let old = cluster.node("n1")?.read_text(CA)?;
     let rotated = rotate_and_lose_leaders(cluster);
     fleet
         .nodes
@@ -47,7 +48,8 @@ pub fn rotates_with_standbys(cluster: &Production) -> Result<()> {
 }
 
 fn rotate_and_lose_leaders(cluster: &Production) -> Result<()> {
-    let (fleet, first) = (&cluster.fleet, cluster.leader()?);
+    let fleet = &cluster.fleet;
+    let first = cluster.leader()?;
     let rotate = |flags: &str, exit, says: &str| {
         let words = format!("rotate-ca --yes --timeout=1m{flags}");
         answers(fleet, &words, exit, says)

@@ -7,10 +7,8 @@ use anyhow::Result;
 use quorate_tests::lab::eventually;
 
 pub fn a_reboot_keeps_their_quorum(cluster: &Production) -> Result<()> {
-    let (n3, reason) = (
-        cluster.node("n3")?,
-        "without n2, the coordinators would lose their quorum",
-    );
+    let n3 = cluster.node("n3")?;
+    let reason = "without n2, the coordinators would lose their quorum";
     n3.ok(["systemctl", "stop", "quorate-etcd"])?;
     let refused = eventually(SOON, "the refusal", || {
         cluster

@@ -217,7 +217,8 @@ pub fn a_pod_of_a_crowded_node_is_replaced_once(cluster: &Production) -> Result<
 
 /// A firewall closes the witness's port on n2, and the cgroups are read-only for the fencing service on n3.
 pub fn check_names_what_hinders_fencing(cluster: &Production) -> Result<()> {
-    let (n2, n3) = (cluster.node("n2")?, cluster.node("n3")?);
+    let n2 = cluster.node("n2")?;
+    let n3 = cluster.node("n3")?;
     let firewall = |change| {
         n2.ok([
             "iptables", change, "INPUT", "-p", "tcp", "--dport", "7442", "-j", "DROP",

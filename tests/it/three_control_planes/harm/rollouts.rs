@@ -90,7 +90,8 @@ pub fn all_nodes_reboot_unnoticed(cluster: &Production) -> Result<()> {
 
 /// A lab host powers off when it reboots itself, so this boots it again, as its firmware would.
 fn boot_next(cluster: &Production) -> Result<()> {
-    let (lab, nodes) = (&cluster.fleet.lab, &cluster.fleet.nodes);
+    let lab = &cluster.fleet.lab;
+    let nodes = &cluster.fleet.nodes;
     let mut kubelets_ran = Instant::now();
     let host = eventually(3 * SOON, "a node to power off", || {
         let listens =
@@ -162,7 +163,8 @@ pub fn a_key_rotation_drains_and_spares_a_workflow(cluster: &Production) -> Resu
 /// The storage check passes only while the node is not cordoned, and the drain lasts longer than a pass is valid.
 pub fn a_refusal_after_the_drain_ends_the_reboot(cluster: &Production) -> Result<()> {
     const CHECK: &str = r#"storage: {check: {command: [/bin/sh, -c, 'echo a replica is missing; ! kubectl --kubeconfig /etc/kubernetes/admin.conf get node "$QUORATE_NODE" | grep -q SchedulingDisabled']}}"#;
-    let (fleet, original) = (&cluster.fleet, cluster.fleet.applied()?);
+    let fleet = &cluster.fleet;
+    let original = cluster.fleet.applied()?;
     cluster.may_restart(
         &["n3/default/", "coredns", "traefik", "slow"],
         "n3 is drained",

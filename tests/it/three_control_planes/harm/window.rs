@@ -9,7 +9,8 @@ use quorate_tests::lab::each;
 
 /// Only the node's agent stops, so that etcd's quorum is not what protects the others.
 pub fn waits_while_a_node_is_down(cluster: &Production) -> Result<()> {
-    let (fleet, n3) = (&cluster.fleet, cluster.node("n3")?);
+    let fleet = &cluster.fleet;
+    let n3 = cluster.node("n3")?;
     let original = fleet.applied()?;
     n3.ok(["systemctl", "stop", "quorate-agent"])?;
     let apply = fleet.begin_apply(&format!(
@@ -26,7 +27,8 @@ pub fn waits_while_a_node_is_down(cluster: &Production) -> Result<()> {
 }
 
 pub fn stops_after_a_failed_patch(cluster: &Production) -> Result<()> {
-    let (fleet, original) = (&cluster.fleet, cluster.fleet.applied()?);
+    let fleet = &cluster.fleet;
+    let original = cluster.fleet.applied()?;
     cluster.may_restart(
         &["/default/", "coredns", "traefik"],
         "the first node is drained",

@@ -37,7 +37,8 @@ fn stays_ready(cluster: &Production, set_fault: impl Fn(bool) -> Result<()>) -> 
                 .map(Some)
         })
     };
-    let (before, noticed) = (ready_since()?, logged(cluster, NOTICED)?);
+    let before = ready_since()?;
+    let noticed = logged(cluster, NOTICED)?;
     set_fault(true)?;
     sleep(FAULT);
     set_fault(false)?;
@@ -85,7 +86,8 @@ pub fn a_stopped_kubelet_moves_no_traffic(cluster: &Production) -> Result<()> {
 }
 
 pub fn one_cut_link_moves_no_traffic(cluster: &Production) -> Result<()> {
-    let (one, other) = (cluster.node("n2")?, cluster.node("n3")?);
+    let one = cluster.node("n2")?;
+    let other = cluster.node("n3")?;
     cluster.may_fail_visits(FAULT + WITHDRAWAL, "some visits cross the link");
     cluster.may_restart(&LEASE_HOLDERS, "an etcd member may lose its leader");
     let noticed = stays_ready(cluster, |on| match on {
@@ -129,7 +131,8 @@ pub fn traffic_leaves_and_returns_without_a_coordinator(cluster: &Production) ->
             host.ok(["systemctl", verb, unit]).map(drop)
         })
     };
-    let (node, before) = (cluster.node("n3")?, logged(cluster, WITHDREW)?);
+    let node = cluster.node("n3")?;
+    let before = logged(cluster, WITHDREW)?;
     systemctl("stop", "quorate-coordinator")?;
     systemctl("restart", "quorate-agent")?;
     // The agents have to hear the node once.

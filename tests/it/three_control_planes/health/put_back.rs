@@ -51,7 +51,8 @@ fn copied(cluster: &Production, word: &str) -> Result<()> {
 
 fn an_addon_gets_its_level_and_deleted_objects_return(cluster: &Production) -> Result<()> {
     const APPLY: &str = "apply -f /root/cluster.yaml --yes";
-    let (fleet, n1) = (&cluster.fleet, cluster.node("n1")?);
+    let fleet = &cluster.fleet;
+    let n1 = cluster.node("n1")?;
     let kubectl = |words: &str| cluster.kubectl(&Vec::from_iter(words.split(' ')));
     cluster.may_restart(
         &["kube-proxy", "coredns", "on-host"],

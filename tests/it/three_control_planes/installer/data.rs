@@ -37,10 +37,8 @@ fn writes(customer: &Customer, host: &str, note: &str) -> Result<()> {
 }
 
 pub(super) fn chooses_the_directory(customer: &Customer) -> Result<()> {
-    let (file, n1) = (
-        installer(customer.lab(), Release::First)?,
-        customer.host("n1")?,
-    );
+    let file = installer(customer.lab(), Release::First)?;
+    let n1 = customer.host("n1")?;
     let values = format!("heading: {HEADING}\ndatabase:\n  password: {PASSWORD}\n");
     n1.write("/root/settings.yaml", values, 0o600)?;
     let flags = "--licence vendor.licence --values /root/settings.yaml --yes";
@@ -54,7 +52,8 @@ pub(super) fn chooses_the_directory(customer: &Customer) -> Result<()> {
 }
 
 fn sets_up_backups(customer: &Customer) -> Result<()> {
-    let (browser, n1) = (customer.signs_in()?, customer.host("n1")?);
+    let browser = customer.signs_in()?;
+    let n1 = customer.host("n1")?;
     customer.page("no-backups", "#backups", "has no backup")?;
     browser.click("Set up backups")?;
     browser.fill("location", &location())?;
@@ -118,10 +117,8 @@ fn tries_a_bucket(customer: &Customer) -> Result<()> {
 
 /// The second attempt copies the damaged data, which must not become the default.
 fn undoes_a_migration(customer: &Customer) -> Result<()> {
-    let (file, n1) = (
-        installer(customer.lab(), Release::Damaging)?,
-        customer.host("n1")?,
-    );
+    let file = installer(customer.lab(), Release::Damaging)?;
+    let n1 = customer.host("n1")?;
     for offer in ["application revert-data", "a newer copy"] {
         customer.is_refused("n1", &format!("./{file} --yes"), offer)?;
     }
@@ -148,9 +145,11 @@ fn undoes_a_migration(customer: &Customer) -> Result<()> {
 
 /// The new machine has another name and another address.
 fn restores_with_the_same_file(customer: &Customer) -> Result<()> {
-    let (n1, n2) = (customer.host("n1")?, customer.host("n2")?);
+    let n1 = customer.host("n1")?;
+    let n2 = customer.host("n2")?;
     let count = format!("ls {}/notes/volumes/*.json | wc -l", location());
-    let (notes, before) = (database::notes(&n1)?, sh(&n1, &count)?);
+    let notes = database::notes(&n1)?;
+    let before = sh(&n1, &count)?;
     customer.signs_in()?.open("/application/backups")?;
     customer.browser.click("Back up now")?;
     eventually(FORM, "the backup", || {

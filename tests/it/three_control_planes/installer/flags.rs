@@ -93,7 +93,8 @@ fn restores_elsewhere(customer: &Customer) -> Result<()> {
 
 /// The chart is rendered again, so the page's heading and licence now come from the new coordinator, and not from etcd's snapshot.
 fn own_load_balancer(customer: &Customer) -> Result<()> {
-    let (n1, spare) = (customer.host("n1")?, customer.host("spare")?);
+    let n1 = customer.host("n1")?;
+    let spare = customer.host("spare")?;
     let others = [customer.host("n2")?, customer.host("n3")?];
     let enroll = sh(&n1, "quorate token create --count 2 --install")?;
     let enroll = format!("test -e /var/lib/quorate-agent/identity || {enroll}");

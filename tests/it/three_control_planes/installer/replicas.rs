@@ -48,7 +48,8 @@ fn loses_each_machine(customer: &Customer) -> Result<()> {
     let first = database::primary(&hosts[0])?.node;
     hosts.sort_by_key(|host| host.name() != first);
     for (lost, survivor) in hosts.iter().zip(hosts.iter().cycle().skip(1)) {
-        let (writer, primary) = (start_writer(customer)?, database::primary(survivor)?);
+        let writer = start_writer(customer)?;
+        let primary = database::primary(survivor)?;
         lost.power_cut()?;
         writer.await_write(4 * SOON)?;
         println!(
@@ -65,7 +66,8 @@ fn loses_each_machine(customer: &Customer) -> Result<()> {
 }
 
 fn reboots_all(customer: &Customer) -> Result<()> {
-    let (hosts, writer) = (customer.lab().all(), start_writer(customer)?);
+    let hosts = customer.lab().all();
+    let writer = start_writer(customer)?;
     each(&hosts, Host::power_cut)?;
     each(&hosts, Host::boot)?;
     writer.await_write(FORM)?;
@@ -76,7 +78,8 @@ fn reboots_all(customer: &Customer) -> Result<()> {
 
 /// The three members return to copies from three instants. Only what was written before the first is promised.
 fn undoes_a_migration(customer: &Customer) -> Result<()> {
-    let (n1, writer) = (customer.host("n1")?, start_writer(customer)?);
+    let n1 = customer.host("n1")?;
+    let writer = start_writer(customer)?;
     let file = installer(customer.lab(), Release::Damaging)?;
     let rows = writer.rows();
     customer.is_refused("n1", &format!("./{file} --yes"), "revert-data")?;
@@ -89,7 +92,8 @@ fn undoes_a_migration(customer: &Customer) -> Result<()> {
 }
 
 fn replaces_a_machine(customer: &Customer) -> Result<()> {
-    let (n1, writer) = (customer.host("n1")?, start_writer(customer)?);
+    let n1 = customer.host("n1")?;
+    let writer = start_writer(customer)?;
     let line = sh(&n1, "quorate token create --install")?;
     sh(&customer.lab().host("n4")?, enrolling(&line)?)?;
     let replaced = customer.types("n1", "quorate node replace n3 n4 --yes --progress plain")?;
@@ -107,7 +111,9 @@ fn enrolling(printed: &str) -> Result<&str> {
 }
 
 fn loses_the_site(customer: &Customer) -> Result<()> {
-    let (lab, location, writer) = (customer.lab(), location(), start_writer(customer)?);
+    let lab = customer.lab();
+    let location = location();
+    let writer = start_writer(customer)?;
     let notes = database::notes(&customer.host("n1")?)?;
     let line = format!(
         "mkdir -m 777 {location}; quorate application backups {location} --key {KEY} --yes; quorate volume backup"

@@ -95,7 +95,8 @@ fn ensure_all_take_writes(fleet: &Fleet) -> Result<()> {
 fn restored(cluster: &Production) -> Result<()> {
     let fleet = &cluster.fleet;
     cluster.may_restart(&["n3/kube-system/"], "its member is rebuilt");
-    let (n1, n3) = (fleet.node("n1")?, fleet.node("n3")?);
+    let n1 = fleet.node("n1")?;
+    let n3 = fleet.node("n3")?;
     make_etcd_leader(fleet, "n1")?;
     sh(
         n3,
@@ -156,7 +157,8 @@ fn corrupt(cluster: &Production) -> Result<()> {
     cluster.may_restart(&["n2/kube-system/"], "its member is rebuilt");
     cluster.may_restart(&LEASE_HOLDERS, "etcd takes no writes");
     const VALUE: &str = "a-value-that-rots";
-    let (n1, n2) = (fleet.node("n1")?, fleet.node("n2")?);
+    let n1 = fleet.node("n1")?;
+    let n2 = fleet.node("n2")?;
     make_etcd_leader(fleet, "n1")?;
     etcd::put(n1, None, "/rots", VALUE)?;
     eventually(FORM, "n2 to read another value", || {

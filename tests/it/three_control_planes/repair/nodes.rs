@@ -36,7 +36,8 @@ fn drift(cluster: &Production) -> Result<()> {
         &["kube-scheduler-n2"],
         "the kubelet takes the manifest's copy for a new pod",
     );
-    let (n2, w1) = (fleet.node("n2")?, fleet.node("w1")?);
+    let n2 = fleet.node("n2")?;
+    let w1 = fleet.node("w1")?;
     w1.write(
         "/etc/containerd/config.toml",
         "disabled_plugins = [\"cri\"]\n",
@@ -68,7 +69,8 @@ fn drift(cluster: &Production) -> Result<()> {
 fn kubelet_certificate(cluster: &Production) -> Result<()> {
     let fleet = &cluster.fleet;
     const REQUEST: &str = "openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout /tmp/key -subj";
-    let (n1, w1) = (fleet.node("n1")?, fleet.node("w1")?);
+    let n1 = fleet.node("n1")?;
+    let w1 = fleet.node("w1")?;
     let ca = "-CA /etc/kubernetes/pki/ca.crt -CAkey /etc/kubernetes/pki/ca.key -set_serial 7";
     let expired = sh(
         n1,
@@ -108,7 +110,8 @@ fn ensure_patched(host: &Host) -> Result<()> {
 /// virtual IP's holder ends the connections through it. any_machine measures such a reboot.
 fn patch(cluster: &Production) -> Result<()> {
     let fleet = &cluster.fleet;
-    let (rebooted, w1) = (standby(fleet)?, fleet.node("w1")?);
+    let rebooted = standby(fleet)?;
+    let w1 = fleet.node("w1")?;
     cluster.may_restart(&[rebooted.name(), "w1"], "they are patched");
     for host in &fleet.nodes {
         offer_updates(

@@ -127,7 +127,8 @@ fn held_up_by(fleet: &Fleet, host: &Host) -> Result<()> {
 pub fn members_are_off(fleet: &Fleet) -> Result<()> {
     let fixture = Fixture::of(fleet)?;
     let Fixture { one, two, .. } = &fixture;
-    let (n2, n3) = (fleet.node("n2")?, fleet.node("n3")?);
+    let n2 = fleet.node("n2")?;
+    let n3 = fleet.node("n3")?;
 
     // With --without-absent the rotation finishes, and the member is updated when it returns.
     power_off(fleet, n3)?;
@@ -170,7 +171,8 @@ pub fn both_die_in_every_stage(fleet: &Fleet) -> Result<()> {
         }),
         ("agents", &|| kill_agents(fleet)),
     ];
-    let (mut from, mut to) = (&fixture.one, &fixture.two);
+    let mut from = &fixture.one;
+    let mut to = &fixture.two;
     for first in 0..victims.len() {
         let one_dies = |turn: usize, stage: &str| -> Result<()> {
             let (victim, kill) = victims[(first + turn) % victims.len()];

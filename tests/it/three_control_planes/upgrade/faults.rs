@@ -36,7 +36,8 @@ pub fn jump_is_refused(fleet: &Fleet) -> Result<()> {
 /// A removed API is in use, a budget cannot be met, and the pod `client` has no controller.
 pub fn checks_refuse(fleet: &Fleet) -> Result<()> {
     const REMOVED: &str = "flowcontrol.apiserver.k8s.io/v1beta3";
-    let (n1, before) = (fleet.node("n1")?, Processes::of(fleet)?);
+    let n1 = fleet.node("n1")?;
+    let before = Processes::of(fleet)?;
     // The pods with the budget stay off the worker that will lose power.
     kubectl(n1, &["taint", "node", "w2", "away:NoSchedule"])?;
     budget::deploy(n1, "w1", budget::REPLICAS)?;
@@ -63,7 +64,9 @@ pub fn flags_that_the_target_lacks(fleet: &Fleet) -> Result<()> {
     const DEFAULTS: &str = "/etc/default/kubelet";
     /// Kubernetes 1.31 has this feature gate, and 1.32 does not.
     const GATE: &str = "PodHostIPs";
-    let (text, w1, before) = (fleet.applied()?, fleet.node("w1")?, Processes::of(fleet)?);
+    let text = fleet.applied()?;
+    let w1 = fleet.node("w1")?;
+    let before = Processes::of(fleet)?;
     let first = "- name: audit-log-maxage";
     let flag = format!("- {{name: feature-gates, value: {GATE}=true}}\n      {first}");
     without_failed_requests(fleet, || {
@@ -94,7 +97,8 @@ pub fn upgrade(fleet: &Fleet, text: &str, folder: &Path) -> Result<()> {
     last.power_cut()?;
     last.boot()?;
 
-    let (n1, version) = (fleet.node("n1")?, kit::version(folder)?);
+    let n1 = fleet.node("n1")?;
+    let version = kit::version(folder)?;
     fleet.during_operation(
         UPGRADED,
         "the control planes' kubelets to be upgraded",

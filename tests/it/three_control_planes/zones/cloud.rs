@@ -41,7 +41,8 @@ pub fn open() -> Result<Fleet> {
 
 /// The cluster file is that of the examples, with the lab's Kubernetes and pod network.
 pub fn configure(fleet: &Fleet) -> Result<()> {
-    let (host, tests) = (&fleet.coordinator, Path::new(env!("CARGO_MANIFEST_DIR")));
+    let host = &fleet.coordinator;
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     host.push_dir(&tests.join("../packaging/opentofu"), "/root")?;
     host.push(&tests.join("opentofu/main.tf"), "/root/main.tf", 0o644)?;
     let text = kubernetes::with_version(&fleet.applied()?, &kit::folder()?)?;
@@ -61,10 +62,8 @@ pub fn configure(fleet: &Fleet) -> Result<()> {
 /// Runs a command line that ends with `tofu apply` or `tofu destroy` and their flags.
 pub fn run(fleet: &mut Fleet, line: &str) -> Result<Output> {
     let script = format!("cd /root; {line} -auto-approve -no-color");
-    let (mut tofu, start) = (
-        fleet.coordinator.spawn(["sh", "-c", &script])?,
-        Instant::now(),
-    );
+    let mut tofu = fleet.coordinator.spawn(["sh", "-c", &script])?;
+    let start = Instant::now();
     let mut serve_all = || -> Result<i32> {
         loop {
             if let Some(status) = tofu.ended()? {

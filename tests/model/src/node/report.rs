@@ -63,7 +63,8 @@ impl<X> Node<X> {
 
     /// A worker's kubelet and every kube-proxy keep one connection each.
     pub(crate) fn dial_count(&self, endpoint: &Endpoint) -> DialCount {
-        let (kubeadm, watched) = (&self.kubeadm, host_port(Some(endpoint)));
+        let kubeadm = &self.kubeadm;
+        let watched = host_port(Some(endpoint));
         let kubelet = (!self.has_ca && kubeadm.endpoint == watched).then_some("kubelet");
         let proxy = (kubeadm.proxy_endpoint == watched).then_some("kube-proxy");
         let programs: Vec<String> = kubelet.into_iter().chain(proxy).map(Into::into).collect();

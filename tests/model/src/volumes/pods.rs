@@ -118,7 +118,8 @@ impl<X> Model<X> {
             return None;
         }
         let disk = &mut self.nodes.get_mut(&pod.node)?.volumes;
-        let (mut mounts, mut contents) = (Vec::new(), Vec::<(String, Content)>::new());
+        let mut mounts = Vec::new();
+        let mut contents = Vec::<(String, Content)>::new();
         for claim in &workload.claims {
             let volume = storage.claims.get(claim)?.volume.as_ref();
             let volume = volume.filter(|volume| volume.node == pod.node)?;

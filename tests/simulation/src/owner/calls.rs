@@ -55,7 +55,8 @@ impl Owner {
     }
 
     async fn follow(&mut self, id: String, may_cancel: bool) -> Answer {
-        let (world, coordinators) = (&self.world, &self.operator.coordinators);
+        let world = &self.world;
+        let coordinators = &self.operator.coordinators;
         let faults = faults::during_operation(Arc::clone(world), Arc::clone(coordinators), true);
         tokio::spawn(faults);
         tokio::spawn(faults::during_transfer(
@@ -83,7 +84,8 @@ impl Owner {
             if let Some(Ok(Some(record))) = record
                 && record.finished_ms != 0
             {
-                let (state, problem) = (record.state, record.problem);
+                let state = record.state;
+                let problem = record.problem;
                 world.trace(&format!("operation {id}: {state} {problem:?}"));
                 return Answer::Ended(state);
             }

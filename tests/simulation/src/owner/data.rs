@@ -123,7 +123,8 @@ impl Owner {
         let cluster_id = self.await_record(|_| true).await.id;
         for uid in claims {
             let is_partial = self.world.lock().fault_occurs(100);
-            let (transfer, content) = (self.new_id(), Content { write, is_partial });
+            let transfer = self.new_id();
+            let content = Content { write, is_partial };
             (self.world.lock().model.volumes.transfers).insert(transfer.clone(), content);
             let header = ImportVolumeHeader {
                 node: request.node.clone(),

@@ -30,7 +30,8 @@ pub async fn run(seed: u64, folder: &Path, options: &Options) -> Report {
     let (nodes, spares) = *random.pick(&LAYOUTS);
     let mut cluster = Cluster::new(Topology::Stacked, nodes);
     (cluster.checks_storage, cluster.has_volumes) = (false, true);
-    let (folder, has_standbys) = (folder.to_owned(), random.chance(250));
+    let folder = folder.to_owned();
+    let has_standbys = random.chance(250);
     let world = World::new(
         seed,
         folder,

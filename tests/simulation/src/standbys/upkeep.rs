@@ -41,7 +41,8 @@ impl Upkeep {
 
 impl Model {
     pub(super) fn keep_up(&mut self, step: &CoordinatorStep) {
-        let (upkeep, facts) = (&mut self.upkeep, &mut self.facts);
+        let upkeep = &mut self.upkeep;
+        let facts = &mut self.facts;
         match (step, facts.ca.stage) {
             (CoordinatorStep::ShareKey, CaStage::Forward) => {
                 upkeep.next_key = Some(upkeep.current + 1)
@@ -112,10 +113,8 @@ async fn rehearse(seed: u64, planner: Planner, request: &Request) -> Arc<Site> {
             kind = OperationKind::CoordinatorRotateCa;
             model().next_stage();
         }
-        let (mut lost, mut lasts_ms) = (
-            *random.pick(&["", "n1", "n2", "n3"]),
-            random.between(0, 8_000),
-        );
+        let mut lost = *random.pick(&["", "n1", "n2", "n3"]);
+        let mut lasts_ms = random.between(0, 8_000);
         if is_last {
             (lost, lasts_ms, model().failures_per_mille) = ("", 60_000, 0);
         }
@@ -137,7 +136,8 @@ async fn every_coordinator_opens_the_store_throughout_rotations() {
         blind.ca.standbys_behind.clear();
         next(&blind)
     };
-    let (mut completed, mut is_caught) = (0, false);
+    let mut completed = 0;
+    let mut is_caught = false;
     for seed in 0..30 {
         let broken = rehearse(seed, hasty, &Request::RotateCa).await;
         is_caught |= broken.0.lock().unwrap().violations.contains(LOCKED_OUT);

@@ -38,7 +38,8 @@ fn a_carry_beside_a_running_pod_is_caught() {
 
 #[test]
 fn a_carry_that_loses_writes_is_caught() {
-    let (actions, expected) = ([Action::Copy, REPLACE], "lacks an acknowledged write");
+    let actions = [Action::Copy, REPLACE];
+    let expected = "lacks an acknowledged write";
     assert_caught(broken::without_newest_data, &actions, expected);
 }
 

@@ -38,11 +38,14 @@ fn image(host: &Host) -> PathBuf {
 
 /// Creates a root disk over the image, a swap disk, and the seed of cloud-init's NoCloud data source.
 pub(in crate::lab) fn make_disks(host: &Host, cached: &Path, user_data: &str) -> Result<()> {
-    let (disks, seed) = (host.disk(), host.dir().join("seed"));
+    let disks = host.disk();
+    let seed = host.dir().join("seed");
     fs::create_dir_all(&disks)?;
     fs::create_dir(&seed)?;
     symlink(cached, image(host))?;
-    let (mac, ip, gateway) = (network::mac_of(host.ip()), host.ip(), network::GATEWAY);
+    let mac = network::mac_of(host.ip());
+    let ip = host.ip();
+    let gateway = network::GATEWAY;
     let meta_data = format!("instance-id: {host}\nlocal-hostname: {host}\n");
     let netplan = format!(
         r#"version: 2
@@ -74,7 +77,8 @@ ethernets:
 
 /// Adds program and arguments to a command that enters the host's cgroups.
 pub(super) fn complete(command: &mut Command, host: &Host) -> Result<()> {
-    let (image, disks) = (image(host), host.disk());
+    let image = image(host);
+    let disks = host.disk();
     command.args(network::enter_switch(host.layout()));
     if !Layout::keep() {
         // Unlike a container, an abandoned virtual machine would keep a core busy until the next test sweeps the lab.
@@ -91,7 +95,8 @@ pub(super) fn complete(command: &mut Command, host: &Host) -> Result<()> {
         let drive = format!("file={file},format={format},if=virtio,cache=unsafe");
         command.args(["-drive", &drive]);
     }
-    let (cable, mac) = (network::cable(host.name()), network::mac_of(host.ip()));
+    let cable = network::cable(host.name());
+    let mac = network::mac_of(host.ip());
     let tap = format!("tap,id=lab,ifname={cable},script=no,downscript=no");
     let card = format!("virtio-net-pci,netdev=lab,mac={mac}");
     command.args(["-netdev", &tap, "-device", &card]);

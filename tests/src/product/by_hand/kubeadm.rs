@@ -30,7 +30,8 @@ impl Kubeadm {
 
     /// Creates a cluster with the folder's pod network. `settings` are lines of the ClusterConfiguration.
     pub fn init(first: &Host, folder: &Path, settings: &str) -> Result<Self> {
-        let (ip, version) = (first.ip(), kit::version(folder)?);
+        let ip = first.ip();
+        let version = kit::version(folder)?;
         let config = format!(
             "apiVersion: kubeadm.k8s.io/v1beta4\nkind: InitConfiguration\nbootstrapTokens: [{{token: {TOKEN}}}]\n\
              certificateKey: {CERTIFICATE_KEY}\n{}localAPIEndpoint: {{advertiseAddress: {ip}}}\n---\n\

@@ -43,7 +43,8 @@ impl Writes {
 }
 
 fn longest_gap(since: Instant, times: impl Iterator<Item = Instant>, until: Instant) -> Duration {
-    let (mut last, mut longest) = (since, Duration::ZERO);
+    let mut last = since;
+    let mut longest = Duration::ZERO;
     for at in times.filter(|at| *at > since).chain([until]) {
         longest = longest.max(at.duration_since(last));
         last = at;

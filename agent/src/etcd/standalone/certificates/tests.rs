@@ -18,7 +18,8 @@ fn cluster(id: &str) -> ClusterConfig {
 #[test]
 fn issues_and_reissues_a_members_certificates() {
     let (_root, paths) = temp_paths();
-    let (one, address) = (cluster("one"), IpAddr::from([10, 0, 0, 1]));
+    let one = cluster("one");
+    let address = IpAddr::from([10, 0, 0, 1]);
     assert!(load(&paths, &one).unwrap().is_none());
     assert_eq!(
         required(&paths, &one).unwrap_err().code,

@@ -89,7 +89,8 @@ fn kubeconfigs(
             continue;
         };
         let config = Kubeconfig::read(&file)?;
-        let (certificate, key) = (&config.certificate_pem, &config.key_pem);
+        let certificate = &config.certificate_pem;
+        let key = &config.key_pem;
         let info = first_certificate(certificate).ok_or_else(|| unreadable(&file))?;
         if info.issued >= since {
             continue;
@@ -142,7 +143,8 @@ mod tests {
         assert!(pair_matches(&certificate, &key));
         assert_eq!(read("apiserver-kubelet-client").0, before.1);
         let life = |pem: &str| lifetime(&first_certificate(pem).unwrap());
-        let (old, new) = (life(&before.0), life(&certificate));
+        let old = life(&before.0);
+        let new = life(&certificate);
         assert!(
             old.abs_diff(new) < Duration::from_secs(5),
             "{old:?} {new:?}"

@@ -82,7 +82,8 @@ pub mod tests {
         let desired = |present: &[Name], add: &[&str], drop: &[&str]| {
             desired_sans(present, &names(add), &names(drop), &own)
         };
-        let (a, b) = ("a.example", "b.example");
+        let a = "a.example";
+        let b = "b.example";
         // The SANs besides kubeadm's, those to add, those to drop, and the result besides kubeadm's.
         let table: [[&[&str]; 4]; 8] = [
             [&[a], &[b], &[], &[a, b]],

@@ -89,7 +89,8 @@ async fn serve(paths: &Paths) -> anyhow::Result<()> {
         tls: acceptor(paths)?,
         state: Mutex::default(),
     });
-    let (mut ticks, mut connections) = (tokio::time::interval(INTERVAL), JoinSet::new());
+    let mut ticks = tokio::time::interval(INTERVAL);
+    let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             _ = ticks.tick() => fallback.write_hosts()?,
@@ -107,7 +108,8 @@ fn ca_file(paths: &Paths) -> PathBuf {
 
 /// The keys end with the process, and the certificates hold whatever the clock is set to later.
 fn acceptor(paths: &Paths) -> anyhow::Result<TlsAcceptor> {
-    let (since, validity) = (UNIX_EPOCH + 30 * YEAR, 99 * YEAR);
+    let since = UNIX_EPOCH + 30 * YEAR;
+    let validity = 99 * YEAR;
     let ca = Ca::create("quorate-agent", validity, since)?;
     let mut leaf = Leaf::new("imported images", Usage::Server, validity - YEAR);
     leaf.names.push(Name::Ip(Ipv4Addr::LOCALHOST.into()));
@@ -127,7 +129,8 @@ impl Fallback {
 
     /// Keeps a folder for each registry that an imported image names, and for no other.
     fn write_hosts(&self) -> anyhow::Result<()> {
-        let (paths, state) = (&self.paths, &mut *self.state());
+        let paths = &self.paths;
+        let state = &mut *self.state();
         let configured = paths
             .at(CONFIG)
             .metadata()
@@ -153,7 +156,8 @@ impl Fallback {
         let named = BTreeSet::from_iter(
             named.filter(|registry| registry.starts_with(char::is_alphanumeric)),
         );
-        let (root, mut positions) = (paths.at(FALLBACK_HOSTS), BTreeMap::new());
+        let root = paths.at(FALLBACK_HOSTS);
+        let mut positions = BTreeMap::new();
         for registry in named {
             let Some(hosts) = Hosts::read(&state.folders, registry) else {
                 continue;
@@ -289,7 +293,8 @@ impl Fallback {
         addresses: Option<Vec<(String, u16)>>,
     ) -> bool {
         let mut is_reachable = addresses.is_none() || may_have_proxy().await;
-        let (begun, mut dials) = (Instant::now(), JoinSet::new());
+        let begun = Instant::now();
+        let mut dials = JoinSet::new();
         for (host, port) in addresses.filter(|_| !is_reachable).unwrap_or_default() {
             dials.spawn(async move { connect(&host, port.into()).await });
         }
@@ -371,7 +376,9 @@ mod tests {
         .unwrap();
         crate::state::markers::update(&paths, |markers| markers.cluster_id = "c".into()).unwrap();
         files::write_atomic(&paths.at(CONFIG), b"version = 2", 0o644).unwrap();
-        let (url, tls, state) = ("agent".into(), acceptor(&paths).unwrap(), Mutex::default());
+        let url = "agent".into();
+        let tls = acceptor(&paths).unwrap();
+        let state = Mutex::default();
         let fallback = Arc::new(Fallback {
             paths: paths.clone(),
             url,

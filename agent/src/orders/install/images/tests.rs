@@ -32,10 +32,12 @@ fn a_worker_skips_archives_of_the_control_plane() {
 
 #[test]
 fn a_tag_is_current_only_with_the_digest_from_its_newest_archive() {
-    let (bundle, fix) = (archive("bundle", &["a", "b"]), archive("fix", &["a"]));
+    let bundle = archive("bundle", &["a", "b"]);
+    let fix = archive("fix", &["a"]);
     // The tag, the archive that it was imported from, and its digest now. Every import gave the digest 1.
     type Tag<'a> = (&'a str, &'a str, &'a str);
-    let (a_bundled, b_bundled) = (("a", "bundle", "1"), ("b", "bundle", "1"));
+    let a_bundled = ("a", "bundle", "1");
+    let b_bundled = ("b", "bundle", "1");
     let a_fixed = ("a", "fix", "1");
     let table: [(&[&ArtifactRef], &[Tag], &[&str]); 8] = [
         (&[&bundle, &fix], &[], &["bundle", "fix"]),
@@ -49,7 +51,8 @@ fn a_tag_is_current_only_with_the_digest_from_its_newest_archive() {
         (&[&fix], &[("a", "fix", "2")], &["fix"]),
     ];
     for (archives, tags, expected) in table {
-        let (mut imports, mut there) = (Imports::new(), ImageDigests::new());
+        let mut imports = Imports::new();
+        let mut there = ImageDigests::new();
         for (tag, archive, now) in tags {
             imports.insert((*tag).to_owned(), Imported::new(archive, "1", false));
             there.insert((*tag).to_owned(), (*now).to_owned());

@@ -61,7 +61,8 @@ mod tests {
     /// Installs from a source for 1.33 that has the expired key, while 1.35 has `published`. Returns the key that the next order leaves.
     async fn install(published: String) -> (Result<(), Problem>, Option<Keyring>) {
         let (_root, paths) = temp_paths();
-        let (context, file) = (context_at(&paths), paths.at(KEY));
+        let context = context_at(&paths);
+        let file = paths.at(KEY);
         let key = move || Keyring::parse(&std::fs::read_to_string(&file).unwrap());
         let source = AptSource {
             line: "Types: deb\nURIs: http://a.example/v1.33/deb/\nSuites: /\n".into(),

@@ -278,7 +278,8 @@ mod tests {
         ];
         let kube = [deb("kubeadm", "1.33.13-1.1"), deb("kubeadm", "1.34.0-1.1")];
         let programs = [binary_artifact("kubeadm")];
-        let (older, current) = (Some("1.32.0-1.1"), Some("1.33.13-1.1"));
+        let older = Some("1.32.0-1.1");
+        let current = Some("1.33.13-1.1");
         // The package, its installed version, the artifacts, whether apt has a source, and the choice.
         let table: [(_, _, &[ArtifactRef], _, _); 13] = [
             ("runc", Some("1.1.5"), &[], false, "present"),

@@ -96,7 +96,8 @@ async fn repack(context: &Context, package: &str, deb: &Path) -> Result<(), Prob
         &contents,
     );
     files::write_atomic(&meta.join("conffiles"), conffiles.as_bytes(), 0o644)?;
-    let (tree, file) = (root.display().to_string(), deb.display().to_string());
+    let tree = root.display().to_string();
+    let file = deb.display().to_string();
     let build = Tool::new("dpkg-deb").args(["-Znone", "--build", &tree, &file]);
     build.timeout(context.time_left()).ok().await?;
     files::flush(deb)?;
@@ -149,7 +150,8 @@ fn conffiles(listed: &str, contents: &[String]) -> String {
 }
 
 fn control(status: &str) -> String {
-    let (mut text, mut skipping) = (String::new(), false);
+    let mut text = String::new();
+    let mut skipping = false;
     for line in status.lines() {
         if !line.starts_with(' ') {
             skipping = STATUS_FIELDS.iter().any(|it| line.starts_with(it));

@@ -229,7 +229,8 @@ mod tests {
     #[test]
     fn a_volume_is_left_out_of_a_list_too() {
         let volume = |name| format!("{{kind: PersistentVolume, metadata: {{name: {name}}}}}");
-        let (held, free) = (volume("held"), volume("free"));
+        let held = volume("held");
+        let free = volume("free");
         let left = |text: &str| without(text, &BTreeSet::from(["held"]));
         assert_eq!((left(&held), left(&free)), (String::new(), free.clone()));
         assert_eq!(left(&format!("{{kind: List, items: [{held}]}}")), "");

@@ -91,7 +91,8 @@ async fn renew_tokens(
     workload: &Workload,
     names: &[String],
 ) -> Result<(), Problem> {
-    let (path, namespace) = (workload.path(), &workload.namespace);
+    let path = workload.path();
+    let namespace = &workload.namespace;
     let object: Value = api.get_or_empty(&path).await?;
     let name = object["spec"]["template"]["spec"]["serviceAccountName"]
         .as_str()

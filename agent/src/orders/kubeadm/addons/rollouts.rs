@@ -230,7 +230,8 @@ mod tests {
 
     /// Each observation has a time in seconds, a container status, and whether the failure is excused.
     fn persists(looks: &[(u64, Value, bool)]) -> bool {
-        let (mut failures, start) = (Failures::default(), Instant::now());
+        let mut failures = Failures::default();
+        let start = Instant::now();
         looks.iter().any(|(second, container, excused)| {
             let pod = read(container.clone());
             failures.persists(
@@ -244,7 +245,8 @@ mod tests {
 
     #[test]
     fn a_failure_is_permanent_once_it_lasts_with_nothing_left_to_wait_for() {
-        let (twice, thrice) = (|| crashing(2), || crashing(3));
+        let twice = || crashing(2);
+        let thrice = || crashing(3);
         assert!(persists(&[(0, twice(), false), (10, twice(), false)]));
         assert!(!persists(&[(0, twice(), true), (30, twice(), false)]));
         assert!(persists(&[(0, twice(), true), (30, thrice(), false)]));
@@ -276,7 +278,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_failing_pods_are_replaced() {
-        let (fake, workloads) = (FakeApi::start().await, [Workload::coredns()]);
+        let fake = FakeApi::start().await;
+        let workloads = [Workload::coredns()];
         let containers = [
             crashing(3),
             waiting("CreateContainerConfigError"),

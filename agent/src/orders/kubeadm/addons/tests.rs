@@ -32,7 +32,8 @@ async fn installed(
 ) -> (Result<(), Problem>, Vec<String>, String) {
     let (context, said) = recording_at(&api.paths);
     let applied = Rc::new(RefCell::new(Vec::new()));
-    let (inputs, mut errors) = (Rc::clone(&applied), Vec::from(errors).into_iter());
+    let inputs = Rc::clone(&applied);
+    let mut errors = Vec::from(errors).into_iter();
     let play = move |words: &[&str], input: &str| {
         assert!(words.contains(&"--force-conflicts"), "{words:?}");
         inputs.borrow_mut().push(input.to_owned());
@@ -78,7 +79,8 @@ items:
 ---
 ";
     let manifests = [file(yaml), file("# nothing yet\n---\n")];
-    let (files, all) = (parse(&manifests).unwrap(), objects::read(yaml));
+    let files = parse(&manifests).unwrap();
+    let all = objects::read(yaml);
     let names = Vec::from_iter(
         all.iter()
             .filter_map(Workload::from_object)

@@ -97,7 +97,8 @@ pub async fn await_end(
 }
 
 fn still_runs(pod: &Pod, claim: &Metadata) -> Problem {
-    let (name, node) = (pod.metadata.qualified_name(), &pod.spec.node_name);
+    let name = pod.metadata.qualified_name();
+    let node = &pod.spec.node_name;
     let what = format!(
         "pod {name}, which uses the claim {}, has not stopped",
         claim.qualified_name()

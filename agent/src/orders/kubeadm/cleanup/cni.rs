@@ -40,7 +40,8 @@ pub fn retire(context: &Context) -> Result<Vec<String>, Problem> {
     // containerd uses the first by name.
     let first = networks(&folder)?.into_iter().next();
     if let Some(name) = first.filter(|name| is_new(name) && !ADDON_FILES.contains(&name.as_str())) {
-        let (file, retired) = (folder.join(&name), folder.join(name + RETIRED));
+        let file = folder.join(&name);
+        let retired = folder.join(name + RETIRED);
         release_addresses(context, &file)?;
         files::rename(&file, &retired)?;
         context.say(format!(

@@ -70,7 +70,8 @@ async fn install_addons(context: &Context, config: &str) -> Result<(), Problem> 
 
 /// A restored cluster keeps its add-ons with their edits. Only the endpoint may have changed.
 async fn move_kube_proxy(context: &Context) -> Result<(), Problem> {
-    let (url, mut api) = (endpoint_url(context)?, Api::new(&context.paths)?);
+    let url = endpoint_url(context)?;
+    let mut api = Api::new(&context.paths)?;
     api.update(kube_proxy::PATH, |object| {
         kube_proxy::server_patch(object, &url)
     })

@@ -17,7 +17,8 @@ const UPDATE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn run(context: &Context) -> Done {
     ownership::require(context)?;
-    let (paths, servers) = (&context.paths, &context.cluster()?.etcd_servers);
+    let paths = &context.paths;
+    let servers = &context.cluster()?.etcd_servers;
     if servers.is_empty() {
         return Err(malformed("the order has no etcd servers"));
     }
@@ -65,7 +66,8 @@ pub async fn run(context: &Context) -> Done {
 
 /// `kubeadm upgrade` writes the API server's manifest from kubeadm-config.
 async fn update_kubeadm_config(context: &Context, servers: &[String]) -> Result<(), Problem> {
-    let (mut api, path) = (Api::new(&context.paths)?, kubeadm_config::PATH);
+    let mut api = Api::new(&context.paths)?;
+    let path = kubeadm_config::PATH;
     wait::until(context, "kubeadm-config", UPDATE_TIMEOUT, async || {
         let patch = |object: &ConfigMap| kubeadm_config::etcd_patch(object, servers);
         api.update(path, patch).await.map(drop)

@@ -57,7 +57,8 @@ pub async fn pull_missing(context: &Context, wanted: &[String]) -> Result<(), Pr
             missing.push(image);
         }
     }
-    let (mut meter, total) = (Meter::default(), missing.len() as u64);
+    let mut meter = Meter::default();
+    let total = missing.len() as u64;
     for (done, image) in (0..).zip(missing) {
         let sample = || Some(Task::PullImages.at(done, total, image));
         let pull = cri.pull_if_missing(image, context.time_left());
@@ -81,10 +82,12 @@ pub async fn pull_missing(context: &Context, wanted: &[String]) -> Result<(), Pr
 /// Awaits `work`, and meanwhile reports the kubelet's pulls for the static pods. The first control plane pulls nothing in advance.
 pub async fn report_pulls_during<T>(context: &Context, work: impl Future<Output = T>) -> T {
     let report = async {
-        let (mut cri, mut meter) = (Cri::new(&context.paths), Meter::default());
+        let mut cri = Cri::new(&context.paths);
+        let mut meter = Meter::default();
         loop {
             let wanted = of_static_pods(&context.paths);
-            let (mut done, total) = (0, wanted.len() as u64);
+            let mut done = 0;
+            let total = wanted.len() as u64;
             for image in &wanted {
                 // An image counts as missing only if containerd says so.
                 done += u64::from(cri.has(image, context.time_left()).await != Ok(false));
@@ -102,7 +105,8 @@ pub async fn report_pulls_during<T>(context: &Context, work: impl Future<Output 
 }
 
 fn of_static_pods(paths: &Paths) -> Vec<String> {
-    let (folder, mut images) = (paths.manifests(), Vec::new());
+    let folder = paths.manifests();
+    let mut images = Vec::new();
     for name in files::entries(&folder).unwrap_or_default() {
         let text = files::text_or_empty(&folder.join(name));
         let lines = text.lines().map(|it| it.trim_start_matches([' ', '-']));

@@ -91,7 +91,8 @@ mod tests {
     #[tokio::test]
     async fn only_a_kubelet_that_uses_the_other_server_is_diverted() {
         let fake = FakeApi::start().await;
-        let (paths, endpoint) = (&fake.paths, "https://api.example:8443");
+        let paths = &fake.paths;
+        let endpoint = "https://api.example:8443";
         let own = server_in(paths, "controller-manager.conf").unwrap();
         let write = |name: &str, server: &str| {
             write_file(&paths.kubernetes(name), &kubeconfig_for(server), 0o600)

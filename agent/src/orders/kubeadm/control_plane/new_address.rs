@@ -33,7 +33,8 @@ pub async fn change_files(
     config: &Config,
     previous: &str,
 ) -> Result<(), Problem> {
-    let (paths, address) = (&context.paths, &context.node()?.address);
+    let paths = &context.paths;
+    let address = &context.node()?.address;
     context.say(format!("replacing {previous} with {address}"));
     let address = address
         .parse()

@@ -180,7 +180,8 @@ async fn is_shutting_down(context: &Context) -> Result<bool, Problem> {
 /// Whether a connection through the endpoint reaches another API server. A machine that has the endpoint's address cannot find out.
 async fn may_lead_elsewhere(context: &Context) -> Option<bool> {
     let endpoint = context.cluster().ok()?.endpoint.as_ref()?;
-    let (host, port) = (endpoint.host.as_str(), u16::try_from(endpoint.port).ok()?);
+    let host = endpoint.host.as_str();
+    let port = u16::try_from(endpoint.port).ok()?;
     let stream = TcpStream::connect((host, port)).await.ok()?;
     let front = stream.peer_addr().ok()?;
     if stream.local_addr().ok()?.ip() == front.ip() {

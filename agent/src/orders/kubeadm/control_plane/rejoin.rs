@@ -31,7 +31,8 @@ pub fn start_etcd(paths: &Paths, members: &[MemberAddress]) -> Result<(), Proble
 
 /// For a recovery from a node whose new member has no data yet. Returns whether the discarded data is back in place.
 pub fn take_back_data(paths: &Paths, data: &Path) -> Result<bool, Problem> {
-    let (member, discarded) = (data.join("member"), data.join(DISCARDED_DATA));
+    let member = data.join("member");
+    let discarded = data.join(DISCARDED_DATA);
     if !is_rejoining(paths)
         || !markers::load(paths)?.finished.is_empty()
         || member.join("snap/db").exists()

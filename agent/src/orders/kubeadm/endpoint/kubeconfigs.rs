@@ -46,8 +46,10 @@ mod tests {
     #[test]
     fn only_kubeconfigs_that_follow_the_endpoint_are_updated() {
         let location = |host: &str| (host.to_owned(), 6443);
-        let (lb, own) = (location("lb"), location("10.0.0.1"));
-        let (first, old) = ("https://10.0.0.1:6443", "https://old:6443");
+        let lb = location("lb");
+        let own = location("10.0.0.1");
+        let first = "https://10.0.0.1:6443";
+        let old = "https://old:6443";
         for (name, server, own, moves) in [
             ("admin.conf", old, Some(&own), true),
             ("admin.conf", first, Some(&own), true),
@@ -71,7 +73,8 @@ mod tests {
 
     #[test]
     fn a_control_planes_kubelet_moves_between_its_api_server_and_the_proxy() {
-        let (proxy, lb) = (("127.0.0.1".to_owned(), 6444), ("lb".to_owned(), 6443));
+        let proxy = ("127.0.0.1".to_owned(), 6444);
+        let lb = ("lb".to_owned(), 6443);
         let own = ("10.0.0.1".to_owned(), 6443);
         let at = |server| kubeconfig_for(&url(server));
         for (name, from, endpoint, to) in [
@@ -89,7 +92,8 @@ mod tests {
     #[test]
     fn a_user_kubeconfig_is_updated_only_if_it_uses_the_old_endpoint() {
         let location = |host: &str| (host.to_owned(), 6443);
-        let (lb, old) = (location("lb"), location("old"));
+        let lb = location("lb");
+        let old = location("old");
         let moved = Some(kubeconfig_for("https://lb:6443"));
         assert_eq!(
             rewrite_user(&kubeconfig_for("https://old:6443"), &lb, Some(&old)),

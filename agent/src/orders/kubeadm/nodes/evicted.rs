@@ -37,7 +37,8 @@ pub async fn record(api: &mut Api, node: &str) -> Result<(), Problem> {
     let owners = local.iter().filter(|pod| serves(pod));
     let owners = owners.filter_map(|pod| Some((&pod.metadata.namespace, &restarter(pod)?.uid)));
     let owners = BTreeSet::from_iter(owners);
-    let (mut ready, mut pods) = (Ready::new(), Vec::new());
+    let mut ready = Ready::new();
+    let mut pods = Vec::new();
     for (namespace, owner) in owners {
         if !ready.contains_key(namespace) {
             pods = pods_in(api, namespace).await?;

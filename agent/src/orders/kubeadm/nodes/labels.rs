@@ -59,7 +59,8 @@ pub fn are_lacking(node: &Node, target: &NodeConfig) -> bool {
 
 /// Like [`patch`], but only adds what [`are_lacking`]. A startup taint would evict the pods of a node that has long started.
 pub fn restore(node: &Node, target: &NodeConfig) -> Option<Value> {
-    let (mut applied, mut labels) = (last_applied(node), desired_labels(target));
+    let mut applied = last_applied(node);
+    let mut labels = desired_labels(target);
     applied.labels.extend(labels.keys().cloned());
     labels.retain(|key, _| node.metadata.labels.get(key).is_none());
     let mut taints = node.spec.taints.clone();
@@ -78,7 +79,8 @@ pub fn restore(node: &Node, target: &NodeConfig) -> Option<Value> {
 
 /// The zone and provider ID of a Node, and the labels and taints that quorate has given it.
 pub fn read(node: &Node) -> NodeConfig {
-    let (ours, labels) = (last_applied(node), &node.metadata.labels);
+    let ours = last_applied(node);
+    let labels = &node.metadata.labels;
     let keys = ours.labels.iter().filter(|it| *it != ZONE);
     let taints = node
         .spec

@@ -42,7 +42,8 @@ pub async fn configure(context: &Context, action: &ConfigureNode) -> Done {
 
 /// A kubelet sets the ID only when it registers, and Kubernetes lets no one change it.
 fn provider_id_patch(node: &Node, target: &NodeConfig) -> Result<Option<Value>, Problem> {
-    let (name, wanted) = (&target.name, &target.provider_id);
+    let name = &target.name;
+    let wanted = &target.provider_id;
     match node.spec.provider_id.as_str() {
         "" => Ok(Some(json!({"spec": {"providerID": wanted}}))),
         present if present == wanted => Ok(None),

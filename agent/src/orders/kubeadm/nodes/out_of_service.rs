@@ -67,8 +67,10 @@ async fn verify_still_dead(api: &mut Api, order: &TaintNode) -> Result<(), Probl
 /// was terminating before does not show that its turn has come, so the time for the whole queue has to pass too.
 async fn force_delete_pods(context: &Context, api: &mut Api, order: &TaintNode) -> Done {
     let deadline = Instant::now() + EVICTION_TIMEOUT.min(context.time_left() / 2);
-    let (taint, mut freed) = (nodes::out_of_service(), 0);
-    let (mut known_taints, mut evicted_at) = (0, Instant::now());
+    let taint = nodes::out_of_service();
+    let mut freed = 0;
+    let mut known_taints = 0;
+    let mut evicted_at = Instant::now();
     loop {
         let mut left: Vec<Pod> = api.list(&nodes::pods_path(&order.name)).await?;
         left.retain(|pod| pods::must_force_delete(pod, &taint));

@@ -46,7 +46,8 @@ pub async fn run(
     target: &NodeConfig,
     copy: Option<&Value>,
 ) -> Result<(), Problem> {
-    let (name, path) = (&target.name, node_path(&target.name));
+    let name = &target.name;
+    let path = node_path(&target.name);
     if !api.exists(&path).await? {
         let others: Vec<Value> = api.list(NODES).await?;
         let mut node = json!({"metadata": {"name": name}});

@@ -223,7 +223,9 @@ pub mod tests {
 
     #[test]
     fn a_drain_leaves_the_replicas_that_no_other_node_takes() {
-        let (old, starting, mut pending) = (pod("old", true), pod("new", false), pod("new", false));
+        let old = pod("old", true);
+        let starting = pod("new", false);
+        let mut pending = pod("new", false);
         pending.status =
             json!({"conditions": [{"type": "PodScheduled", "status": "False"}]}).into();
         let group = Group {
@@ -237,8 +239,11 @@ pub mod tests {
     }
 
     pub fn a_controller_loses_one_ready_pod_at_a_time() {
-        let (a, b, broken) = (pod("old-a", true), pod("old-b", true), pod("old-c", false));
-        let (starting, started) = (pod("new", false), pod("new", true));
+        let a = pod("old-a", true);
+        let b = pod("old-b", true);
+        let broken = pod("old-c", false);
+        let starting = pod("new", false);
+        let started = pod("new", true);
         let decide = |ready: &[&str], pods: &[&Pod]| {
             let group = Group {
                 old: ["old-a", "old-b", "old-c"].map(str::to_owned).into(),

@@ -16,7 +16,8 @@ fn evaluate(paths: &Paths, start: &str, joined: bool) -> Option<Finding> {
     // A shell that starts containerd has a `-c` of its own.
     let (_, arguments) = start.split_once("argv[]=")?.1.split_once("containerd")?;
     let file = flags::value(arguments, &["--config", "-config", "-c"])?;
-    let (named, ours) = (paths.at(file), paths.at(CONFIG));
+    let named = paths.at(file);
+    let ours = paths.at(CONFIG);
     if named == ours || named.canonicalize().is_ok_and(|target| target == ours) {
         return None;
     }

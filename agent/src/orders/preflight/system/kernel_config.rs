@@ -43,7 +43,8 @@ pub fn check(paths: &Paths, kernel: &str) -> Finding {
             .fatal(NAME);
     };
     let is_set = |option: &str| {
-        let (built_in, module) = (format!("CONFIG_{option}=y"), format!("CONFIG_{option}=m"));
+        let built_in = format!("CONFIG_{option}=y");
+        let module = format!("CONFIG_{option}=m");
         text.lines().any(|line| line == built_in || line == module)
     };
     let missing: Vec<&str> = OPTIONS.into_iter().filter(|it| !is_set(it)).collect();

@@ -31,7 +31,8 @@ async fn update(context: &Context, image: &str, rollback: &mut Rollback) -> Resu
     images::pull_missing(context, &[image.to_owned()]).await?;
     // An earlier update may have been left half done.
     rollback.restore_files()?;
-    let (mut wanted, running) = (rollback.record.manifests.clone(), current(context, ETCD)?);
+    let mut wanted = rollback.record.manifests.clone();
+    let running = current(context, ETCD)?;
     if let Some(text) = wanted.get_mut(ETCD) {
         let kept = if manifests::lowers_etcd(&running, text) {
             &running
@@ -57,7 +58,8 @@ fn verify(image: &str, reported: &str) -> Result<(), Problem> {
     let Some(rule) = rule.filter(|it| parse_version(reported) < Some(it.required)) else {
         return Ok(());
     };
-    let (to, required) = (rule.to, dotted(rule.required));
+    let to = rule.to;
+    let required = dotted(rule.required);
     let what = format!("{image} runs etcd {reported}, and etcd {to} requires {required} or later");
     Err(Problem::new(Code::EtcdTooOld, what)
         .next("replace that image in the registry or the artifacts, and on this node"))

@@ -42,7 +42,8 @@ pub async fn provide(api: &Api<'_>, request: &PlanRequest) -> Outcome<()> {
 /// A node that has a containerd keeps it for as long as its Kubernetes runs on it.
 fn platforms(spec: &Spec, machines: &[NodeInfo]) -> BTreeSet<Platform> {
     let lacking = |machine: &NodeInfo| {
-        let (node, host) = (spec.node(&machine.name)?, machine.host.as_ref()?);
+        let node = spec.node(&machine.name)?;
+        let host = machine.host.as_ref()?;
         let platform = Platform::of(host);
         let is_needed = match containerd::need(&spec.cluster, &platform)? {
             Need::Recommended => !host.versions.contains_key(PACKAGE),

@@ -65,10 +65,8 @@ pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
     };
     let path = clean_path(args.output.as_deref().unwrap_or(output.path()));
     bundle::write(output, &found.0)?;
-    let (number, size) = (
-        count(found.0.len(), "artifact", "artifacts"),
-        bytes(found.0.iter().map(|it| it.artifact.size).sum()),
-    );
+    let number = count(found.0.len(), "artifact", "artifacts");
+    let size = bytes(found.0.iter().map(|it| it.artifact.size).sum());
     streams.note(format!(
         "Wrote {number} ({size}) to {path}. Inside the air gap, run: quorate artifacts add {path}"
     ));
@@ -83,7 +81,8 @@ pub async fn gather(
     spec: &Spec,
     platforms: &BTreeSet<Platform>,
 ) -> Result<(), Problem> {
-    let (cache, streams) = (registries.cache, registries.cache.streams);
+    let cache = registries.cache;
+    let streams = registries.cache.streams;
     let defaults = add_packages(found, cache, args, spec, platforms).await?;
     let wanted = images_of_nodes(spec, &defaults);
     let architectures = BTreeSet::from_iter(platforms.iter().map(|it| it.architecture.as_str()));
@@ -106,7 +105,8 @@ pub async fn gather(
             }
             let archive = match images::archive(registries, image, architecture).await {
                 Err(problem) if patch.as_ref() == Some(image) => {
-                    let (image, cause) = (clean(image), problem.to_string());
+                    let image = clean(image);
+                    let cause = problem.to_string();
                     streams.note(format!("warning: {image} is left out, which only an upgrade from the previous minor version needs: {}", clean(&cause)));
                     continue;
                 }
@@ -252,7 +252,8 @@ async fn add_packages(
             wanted.retain(|package| package.split('=').next() != Some(containerd::PACKAGE));
         }
         files.extend(packages::download(cache, &sources, platform, &wanted).await?);
-        let (number, mut size) = (count(files.len(), "package", "packages"), 0);
+        let number = count(files.len(), "package", "packages");
+        let mut size = 0;
         for file in files {
             size += found.add(file, Some(&platform.release)).await?;
         }

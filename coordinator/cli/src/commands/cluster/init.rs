@@ -72,7 +72,8 @@ pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
     // Nothing is downloaded or written for a file that would be invalid.
     starter::text(&starter)?;
     if available.is_none() {
-        let (cache, named) = (Cache::of_user(streams)?, &args.kubernetes_repository);
+        let cache = Cache::of_user(streams)?;
+        let named = &args.kubernetes_repository;
         (version, starter.software) =
             software::from_repository(&cache, named.as_deref(), wanted, &folder, now).await?;
         starter.version = software::text(version);
@@ -87,7 +88,8 @@ pub async fn run(session: &Session<'_>, args: &StarterArgs) -> Outcome<Exit> {
             "warning: the support of Kubernetes {minor} {when}, so it gets no security fixes; choose a later release with --kubernetes-version"
         ));
     }
-    let (path, version) = (clean_path(&args.output), &starter.version);
+    let path = clean_path(&args.output);
+    let version = &starter.version;
     streams.note(match starter.software {
         Software::Missing => {
             format!("Wrote {path} for Kubernetes {version}. Its first lines say how to bring Kubernetes into an air gap.")

@@ -72,10 +72,12 @@ pub async fn restore(
     site: &Site,
     change: Change<'_>,
 ) -> Outcome<Exit> {
-    let (streams, name) = (api.streams, source.entry.cluster.clone());
+    let streams = api.streams;
+    let name = source.entry.cluster.clone();
     let refused = Failure::refused;
     let lost = contents.cluster_file()?;
-    let (mut attachments, mut addons) = (contents.attachments.clone(), BTreeMap::new());
+    let mut attachments = contents.attachments.clone();
+    let mut addons = BTreeMap::new();
     let artifacts = list_artifacts(api).await?;
     let stored = Inventory::read(&contents, &source.entry.cluster)?;
     for (addon, content) in stored.addons(&contents.file) {

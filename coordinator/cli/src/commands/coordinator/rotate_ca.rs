@@ -29,7 +29,8 @@ struct Rotation<'a> {
 pub async fn run(session: &Session<'_>, args: &RotateCaArgs) -> Outcome<Exit> {
     let api = session.open().await?;
     let mut rotation = Rotation { session, args, api };
-    let (before, intent) = (rotation.look().await?, args.intent.intent());
+    let before = rotation.look().await?;
+    let intent = args.intent.intent();
     if args.dry_run {
         session.streams.print(&summary(&before, intent))?;
         return Ok(Exit::of_health(before.pending.is_empty()));
@@ -106,7 +107,8 @@ impl Rotation<'_> {
             return Ok(ready);
         }
         self.advance().await?;
-        let (after, streams) = (self.wait_for_agents().await?, self.api.streams);
+        let after = self.wait_for_agents().await?;
+        let streams = self.api.streams;
         streams.alert(lists(&ready).trim_end());
         streams.note("The new CA is discarded.");
         Ok(after)
@@ -205,7 +207,8 @@ async fn renew(session: &Session<'_>, api: &mut Api<'_>, state: &RotateCaRespons
         return Ok(());
     }
     let path = context_path(session)?;
-    let (mut file, key) = (context_file(&path)?, make_key()?);
+    let mut file = context_file(&path)?;
+    let key = make_key()?;
     let own = quorate_pki::inspect_pem(&context.cert_pem).unwrap_or_default();
     let left = own
         .first()

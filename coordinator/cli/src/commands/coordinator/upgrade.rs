@@ -36,13 +36,15 @@ struct Upgrade<'a> {
 }
 
 pub async fn run(session: &Session<'_>, args: &UpgradeQuorateArgs) -> Outcome<Exit> {
-    let (packages, streams) = (Packages::read(&args.packages)?, session.streams);
+    let packages = Packages::read(&args.packages)?;
+    let streams = session.streams;
     let api = &session.open().await?;
     // Only an admin may read it. An operator would otherwise be denied halfway.
     api.call(Client::list_audit, ListAuditRequest { limit: 1 })
         .await?;
     let upgrade = Upgrade { api, packages };
-    let (nodes, version) = (upgrade.nodes().await?, clean(&upgrade.packages.version));
+    let nodes = upgrade.nodes().await?;
+    let version = clean(&upgrade.packages.version);
     let plan = upgrade.plan(&nodes).await?;
     if args.dry_run {
         streams.print(&plan)?;

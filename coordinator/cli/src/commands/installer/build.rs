@@ -103,7 +103,8 @@ pub async fn run(streams: &Streams, args: &BuildArgs, key: &SigningKey) -> Outco
         &quorate_installer::head(&release, key)?,
         &build.found.0,
     )?;
-    let (path, size) = (clean_path(&args.output), bytes(size));
+    let path = clean_path(&args.output);
+    let size = bytes(size);
     streams.note(format!(
         "Wrote {path} ({size}), signed with {}.",
         key.public()
@@ -119,11 +120,9 @@ fn renaming(from: &str, to: &str) -> impl Fn(Failure) -> Failure {
 /// The cluster as it is first installed, with the files beside `path`.
 fn collect(streams: &Streams, mut cluster: Value, path: &Path) -> Outcome<PlanRequest> {
     cluster["nodes"] = json!([{"name": "first", "roles": ["control-plane", "worker"]}]);
-    let (text, folder, label) = (
-        to_yaml(&cluster),
-        Path::new(".").join(path.with_file_name("")),
-        clean_path(path),
-    );
+    let text = to_yaml(&cluster);
+    let folder = Path::new(".").join(path.with_file_name(""));
+    let label = clean_path(path);
     outside_files::review(streams, &text, &folder, &label)?;
     Ok(attachments::collect(text, &folder, &label)?)
 }
@@ -325,7 +324,8 @@ impl<'a> Build<'a> {
     /// What the file lacks, a customer in an air gap cannot get.
     fn check(&self, spec: &Spec) -> Result<(), Problem> {
         for platform in &self.platforms {
-            let (all, architecture) = (self.artifacts(platform), &platform.architecture);
+            let all = self.artifacts(platform);
+            let architecture = &platform.architecture;
             let mut missing = BTreeSet::from(["helm".to_owned()]);
             for node in &spec.nodes {
                 missing.extend(
@@ -368,9 +368,8 @@ fn write(
     streams.note(format!("Packing {} artifacts.", all.len()));
     let bar = progress::bytes(streams, "packing", Some(size));
     output.write(head)?;
-    let (mut file, failed) = (output.temporary.as_file(), |error: io::Error| {
-        problem("write", output.path(), &error)
-    });
+    let mut file = output.temporary.as_file();
+    let failed = |error: io::Error| problem("write", output.path(), &error);
     for local in all {
         bar.inc(io::copy(&mut local.open()?, &mut file).map_err(failed)?);
     }

@@ -60,10 +60,8 @@ pub fn read(path: &Path, name: &str) -> Result<Value, Problem> {
     // The text has the right line numbers, but nothing can be appended to JSON.
     let typed =
         file::parse(&text).or_else(|error| file::parse(&to_yaml(&written)).map_err(|_| error));
-    let (mut typed, mut texts) = (
-        json!(typed.map_err(|error| invalid(path, "", error))?),
-        BTreeMap::<String, Value>::new(),
-    );
+    let mut typed = json!(typed.map_err(|error| invalid(path, "", error))?);
+    let mut texts = BTreeMap::<String, Value>::new();
     each_scalar(&mut typed, "", &mut |field, value| {
         texts.extend(value.is_string().then(|| (field.to_owned(), value.take())))
     });
@@ -87,7 +85,8 @@ pub fn ship(
             section.remove(field);
         }
     }
-    let (paths, mut attachments) = (path_fields(&to_yaml(&cluster)), BTreeMap::new());
+    let paths = path_fields(&to_yaml(&cluster));
+    let mut attachments = BTreeMap::new();
     let mut attach = |name: String, content: &str| {
         let path = format!("{INSTALLER}{name}");
         attachments.insert(path.clone(), content.to_owned());

@@ -59,7 +59,8 @@ impl LostSite {
     }
 
     pub async fn restore(self, application: &Application<'_>, args: &DeployArgs) -> Outcome<Exit> {
-        let (api, streams) = (&application.api, application.api.streams);
+        let api = &application.api;
+        let streams = application.api.streams;
         let machines = await_machines(application, self.file.nodes.len(), args).await?;
         let mut nodes = self.file.nodes.clone();
         nodes.sort_by_key(|node| !node.roles.contains(&Role::ControlPlane));
@@ -121,7 +122,8 @@ fn ensure_same_release(lost: &ApplicationRelease, own: &ApplicationRelease) -> O
             "use the file that had installed the lost site",
         ));
     }
-    let (version, own) = (&lost.version, &own.version);
+    let version = &lost.version;
+    let own = &own.version;
     match version == own {
         true => Ok(()),
         false => Err(refused(
@@ -141,7 +143,8 @@ async fn await_machines(
 ) -> Outcome<Vec<String>> {
     let api = &application.api;
     let limit = args.watch.timeout.unwrap_or(MACHINES_AWAITED_FOR);
-    let (begun, mut has_invited) = (Instant::now(), false);
+    let begun = Instant::now();
+    let mut has_invited = false;
     let mut machines = loop {
         let nodes = crate::commands::list_nodes(api).await?.into_iter();
         let ready = nodes.filter(|node| node.connected && node.host.is_some());

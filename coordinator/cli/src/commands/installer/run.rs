@@ -67,7 +67,8 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
         config_home: None,
         ..session.paths.clone()
     };
-    let (session, is_local) = (&Session { streams, paths }, paths.explicit.is_none());
+    let session = &Session { streams, paths };
+    let is_local = paths.explicit.is_none();
     let mut answers = Answers::read(&args.answers)?;
     answers.data_directory = args.data_directory;
     let Installer { release, offsets } = verify(streams, &args.file, &args.vendor)?;

@@ -20,10 +20,8 @@ static KEYWORD: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 pub async fn inline(cache: &Cache<'_>, chart: &mut Chart, offline: bool) -> io::Result<()> {
-    let (mut schemas, mut documents) = (
-        BTreeMap::<String, String>::new(),
-        BTreeMap::<String, Value>::new(),
-    );
+    let mut schemas = BTreeMap::<String, String>::new();
+    let mut documents = BTreeMap::<String, Value>::new();
     replace(chart, &mut |schema| {
         schemas
             .entry(schema.to_owned())
@@ -70,7 +68,8 @@ async fn inlined(schema: &str, fetch: &mut impl AsyncFnMut(&Url) -> Value) -> io
         .captures_iter(schema)
         .filter(|found| &found[1] == "id");
     let embedded = Vec::from_iter(ids.filter_map(|found| document(&unquoted(&found))));
-    let (mut targets, mut parts) = (Vec::new(), Vec::new());
+    let mut targets = Vec::new();
+    let mut parts = Vec::new();
     let text = redirect(schema, &mut targets, |text| {
         locate(text).filter(|_| document(text).is_some_and(|url| !embedded.contains(&url)))
     });

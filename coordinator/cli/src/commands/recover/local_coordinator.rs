@@ -37,10 +37,8 @@ pub async fn follow(
         let next = "name an address of the same family that `ip address` shows on this machine";
         return Err(Failure::usage(&what, next));
     }
-    let (old, new) = (
-        lost.advertised,
-        SocketAddr::new(address, lost.advertised.port()),
-    );
+    let old = lost.advertised;
+    let new = SocketAddr::new(address, lost.advertised.port());
     if args.dry_run().is_some() {
         streams.alert(&format!(
             "This machine's coordinator would move from {old} to {new}, and then plan the rest."
@@ -62,7 +60,8 @@ pub async fn follow(
 
 /// If it does not connect in time, the plan says so.
 async fn await_agent(session: &Session<'_>, address: IpAddr) -> Outcome<()> {
-    let (api, begun) = (&session.open().await?, Instant::now());
+    let api = &session.open().await?;
+    let begun = Instant::now();
     let has_address = |node: &NodeInfo| {
         let mut addresses = node.host.iter().flat_map(|host| &host.addresses);
         node.connected && addresses.any(|own| own.parse() == Ok(address))

@@ -16,11 +16,10 @@ pub fn backup(
     source: &Source,
     bar: &ProgressBar,
 ) -> Result<(BackupReport, Option<JoinMaterial>), Problem> {
-    let (contents, entry) = (source.contents()?, &source.entry);
-    let (lost, mut stored) = (
-        contents.cluster_file()?,
-        Inventory::read(&contents, &entry.cluster)?,
-    );
+    let contents = source.contents()?;
+    let entry = &source.entry;
+    let lost = contents.cluster_file()?;
+    let mut stored = Inventory::read(&contents, &entry.cluster)?;
     let mut report = BackupReport::default();
 
     let all = std::mem::take(&mut stored.artifacts);
@@ -38,7 +37,8 @@ pub fn backup(
         bar.set_position((100 * (done + 1) / all.len()) as u64);
     }
 
-    let (spec, mut attachments) = (&stored.spec, contents.attachments.clone());
+    let spec = &stored.spec;
+    let mut attachments = contents.attachments.clone();
     for (addon, content) in stored.addons(&contents.file) {
         attachments.entry(addon.key()).or_insert(content);
     }
@@ -102,14 +102,16 @@ pub fn backup(
 
 /// Downloads and decrypts the data that a restore of the backup would bring back, and names the claims that would have none.
 fn examine_volumes(source: &Source, spec: &Spec, report: &mut BackupReport) -> Result<(), Problem> {
-    let (entry, catalog) = (&source.entry, source.volumes()?);
+    let entry = &source.entry;
+    let catalog = source.volumes()?;
     let volumes = catalog.of_backup(entry, source.is_newest);
     let stale_after_ms = spec
         .volume_backups
         .as_ref()
         .map(|it| 2_000 * u64::from(it.every_seconds));
     for stored in &volumes {
-        let (claim, time) = (&stored.backup.claim, rfc3339(stored.backup.taken_unix_ms));
+        let claim = &stored.backup.claim;
+        let time = rfc3339(stored.backup.taken_unix_ms);
         let incomplete = |what: String| {
             Problem::new(Code::BackupIncomplete, what)
                 .at(stored.archive())

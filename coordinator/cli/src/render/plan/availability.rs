@@ -10,7 +10,8 @@ pub fn append(out: &mut String, indent: &str, note: &str, of: &Availability, sty
     let mut body = losses(of, style);
     for problem in single_points(of) {
         let symbol = style.symbol(Tone::Warn);
-        let (what, next) = (one_line(&problem.what), one_line(&problem.next));
+        let what = one_line(&problem.what);
+        let next = one_line(&problem.next);
         body.push_str(&format!(
             "{symbol} single point of failure: {what}\n  {next}\n"
         ));

@@ -192,7 +192,8 @@ async fn backups_need_a_key_and_a_writable_location_and_keep_the_key_for_good() 
 #[tokio::test(start_paused = true)]
 async fn the_secret_of_a_bucket_outlasts_an_update_and_is_never_shown() {
     let site = Site::installed(0).await;
-    let (recipient, path) = (key::generate("c").recipient, record::S3_SECRET);
+    let recipient = key::generate("c").recipient;
+    let path = record::S3_SECRET;
     let s3 = format!(
         "{{endpoint: 'https://s3.invalid', accessKeyID: a, secretAccessKeyFile: '{path}'}}"
     );
@@ -212,7 +213,8 @@ async fn the_secret_of_a_bucket_outlasts_an_update_and_is_never_shown() {
     let status = site.deploy(Default::default()).await;
     assert_eq!(status.version, "2.0.0");
     assert_eq!(site.app.load().unwrap().attachments[path], "open-sesame");
-    let (export, audit) = (site.export().await, site.app.store.audit(99));
+    let export = site.export().await;
+    let audit = site.app.store.audit(99);
     assert!(!format!("{status:?} {export} {audit:?}").contains("open-sesame"));
     let viewed = site.app.show("viewer/bob").unwrap().backups.unwrap();
     assert_eq!((&*viewed.location, &*viewed.access_key_id), ("s3://b", ""));

@@ -158,7 +158,8 @@ impl Action {
     }
 
     pub fn call(self, fields: &Fields) -> Result<Call, Problem> {
-        let (cluster, node) = (fields.cluster.clone(), fields.node.clone());
+        let cluster = fields.cluster.clone();
+        let node = fields.node.clone();
         let invalid = |what: String| Problem::new(Code::InvalidForm, what);
         let maintenance = |action: MaintenanceAction| {
             Call::Maintenance(MaintenanceRequest {
@@ -233,7 +234,9 @@ impl Action {
             .unwrap_or_default()
         };
         let flag = |set: bool, name| if set { name } else { "" };
-        let (cluster, node, dead) = (&*fields.cluster, &*fields.node, flag(fields.dead, "--dead"));
+        let cluster = &*fields.cluster;
+        let node = &*fields.node;
+        let dead = flag(fields.dead, "--dead");
         let lost = fields.lost_volumes().into_iter();
         let lost = Vec::from_iter(lost.flat_map(|claim| ["--lose-volume", claim]));
         match self {

@@ -93,7 +93,8 @@ pub async fn save(
 }
 
 pub async fn now(session: Session) -> Result<Redirect, PageError> {
-    let (cluster, mut api) = (session.application().await?.name, session.api());
+    let cluster = session.application().await?.name;
+    let mut api = session.api();
     let request = BackUpVolumesRequest {
         cluster: cluster.clone(),
         claims: Vec::new(),

@@ -46,7 +46,8 @@ pub async fn update(session: Session) -> Shown {
 pub async fn upload(session: Session, body: Body) -> Result<Redirect, PageError> {
     let (chunks, received) = tokio::sync::mpsc::channel(4);
     let pass_on = async move {
-        let (mut body, mut data) = (body.into_data_stream(), Vec::new());
+        let mut body = body.into_data_stream();
+        let mut data = Vec::new();
         while let Ok(Some(Ok(bytes))) = tokio::time::timeout(UPLOAD_SILENCE, body.next()).await {
             data.extend_from_slice(&bytes);
             if data.len() >= ARTIFACT_CHUNK_BYTES {
@@ -258,7 +259,8 @@ pub async fn save_settings(
 ) -> Result<Response, PageError> {
     let app = session.application().await?;
     let inputs = inputs(&app)?;
-    let (mut request, mut problems) = (ConfigureApplicationRequest::default(), Vec::new());
+    let mut request = ConfigureApplicationRequest::default();
+    let mut problems = Vec::new();
     for chart in &app.forms {
         let ([defaults, settings], mut patch) = (defaults_and_settings(chart), json!({}));
         let clear = format!("clear:{}.", chart.chart);
@@ -296,7 +298,9 @@ pub async fn save_settings(
         return Ok(Redirect::to(REVIEW).into_response());
     }
     let place = |problem: SettingProblem| {
-        let (chart, path, message) = (problem.chart, problem.path, problem.message);
+        let chart = problem.chart;
+        let path = problem.path;
+        let message = problem.message;
         let name = format!("{chart}.{path}");
         if let Some(input) = inputs.iter().find(|input| is_within(&name, &input.name)) {
             let title = name.replacen(&input.name, &input.field.title, 1);

@@ -20,7 +20,8 @@ struct Machines {
 
 /// A post also creates the line to paste. Its token names no cluster, so the machines wait for the step to high availability.
 pub async fn add(session: Session, method: Method) -> Shown {
-    let (app, mut token) = (session.application().await?, None);
+    let app = session.application().await?;
+    let mut token = None;
     if method == Method::POST {
         let request = CreateTokenRequest {
             count: 2,

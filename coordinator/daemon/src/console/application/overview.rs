@@ -56,10 +56,8 @@ pub async fn show(
     session: Session,
     headers: HeaderMap,
 ) -> Result<Response, PageError> {
-    let (app, may_change) = (
-        session.application().await?,
-        session.may("DeployApplication"),
-    );
+    let app = session.application().await?;
+    let may_change = session.may("DeployApplication");
     if may_change && !app.is_installed() && app.steps.is_empty() {
         let first = match app.takes_licence() && app.licence.is_none() {
             true => "/application/licence",

@@ -81,7 +81,8 @@ pub async fn plan(session: Session, Query(mut options): Query<Options>) -> Shown
         "" => "Apply the changes".to_owned(),
         version => format!("Update to {version}"),
     };
-    let (mut checks, mut lacks_requirements) = (Vec::new(), false);
+    let mut checks = Vec::new();
+    let mut lacks_requirements = false;
     for line in &plan.checks {
         let Some((finding, problem)) = line.finding.as_ref().zip(line.problem()) else {
             continue;

@@ -38,7 +38,8 @@ pub async fn one(session: Session, Path(id): Path<String>) -> Shown {
     let request = ShowOperationRequest { id: id.clone() };
     let shown = answer(session.api().show_operation(request)).await?;
     let operation = shown.operation.clone().unwrap_or_default();
-    let (mut progress, mut waits) = (Vec::new(), Vec::new());
+    let mut progress = Vec::new();
+    let mut waits = Vec::new();
     if operation.finished_unix_ms == 0 {
         // An operation on the coordinators may have no cluster.
         if let Ok(cluster) = session.cluster(&operation.cluster).await {

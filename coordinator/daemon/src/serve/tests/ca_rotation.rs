@@ -30,8 +30,10 @@ async fn is_refused(env: &TestEnv, intent: RotationIntent, force: bool) -> bool 
 #[tokio::test]
 async fn a_completion_waits_for_every_agent_and_then_refuses_the_old_ca() {
     let mut env = TestEnv::new().await;
-    let (mut n1, mut ann) = (env.node("n1").await, env.user("ann", "viewer").await);
-    let (before, token) = (env.backup().await, env.token("").await);
+    let mut n1 = env.node("n1").await;
+    let mut ann = env.user("ann", "viewer").await;
+    let before = env.backup().await;
+    let token = env.token("").await;
     let (restored, _) = TestEnv::restored(&before).await;
     let mut open = env.operator(&ann).await;
     let mut session = n1.session().await;
@@ -103,9 +105,11 @@ async fn a_completion_waits_for_every_agent_and_then_refuses_the_old_ca() {
 #[tokio::test]
 async fn a_rollback_waits_for_an_agent_that_may_have_a_new_certificate() {
     let env = TestEnv::new().await;
-    let (mut n1, _away) = (env.node("n1").await, env.node("n2").await);
+    let mut n1 = env.node("n1").await;
+    let _away = env.node("n2").await;
     rotate(&env, Begin, false).await.unwrap();
-    let (old, ann) = (n1.material.clone(), env.user("ann", "viewer").await);
+    let old = n1.material.clone();
+    let ann = env.user("ann", "viewer").await;
     n1.renew().await.unwrap();
     n1.material = old;
 

@@ -62,7 +62,8 @@ async fn a_scrape_reports_nodes_and_their_certificates_as_documented() {
         let record = env.daemon.parts.auth.node(&node.id).unwrap();
         record.unwrap().certificate_expires_unix
     };
-    let (issued, other) = (end(&node), end(&other));
+    let issued = end(&node);
+    let other = end(&other);
     for line in [
         format!("quorate_build_info{{version=\"{}\"}} 1", quorate_setup::VERSION),
         "quorate_agents_connected 1".to_owned(),

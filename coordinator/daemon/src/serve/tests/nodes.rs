@@ -61,7 +61,8 @@ async fn a_newer_session_ends_the_older_one() {
 #[tokio::test]
 async fn a_hello_of_another_node_is_refused() {
     let env = TestEnv::new().await;
-    let (one, two) = (env.node("n1").await, env.node("n2").await);
+    let one = env.node("n1").await;
+    let two = env.node("n2").await;
     let mut session = one.open(&two.id).await;
     session.assert_dismissed().await;
     assert!(!env.listed("n1").await.connected && !env.listed("n2").await.connected);

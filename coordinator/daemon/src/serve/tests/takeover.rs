@@ -33,7 +33,8 @@ async fn a_backup_under_load_contains_all_acknowledged_commits() {
     let stop = Arc::new(AtomicBool::new(false));
     let callers: Vec<_> = (0..CALLERS)
         .map(|number| {
-            let (env, stop) = (Arc::clone(&env), Arc::clone(&stop));
+            let env = Arc::clone(&env);
+            let stop = Arc::clone(&stop);
             tokio::spawn(async move {
                 let mut made = BTreeSet::new();
                 while !stop.load(Ordering::Relaxed) {
@@ -72,7 +73,8 @@ async fn a_backup_under_load_contains_all_acknowledged_commits() {
 #[tokio::test]
 async fn a_restored_coordinator_supersedes_the_old_one() {
     let old = TestEnv::new().await;
-    let (one, two) = (old.node("n1").await, old.node("n2").await);
+    let one = old.node("n1").await;
+    let two = old.node("n2").await;
     let file = old.backup().await;
     let mut still_there = two.session().await;
     let (new, report) = TestEnv::restored(&file).await;
@@ -209,7 +211,8 @@ async fn a_failed_restore_changes_nothing() {
     let file = old.backup().await;
     let bytes = std::fs::read(&file).unwrap();
     let folder = tempfile::tempdir().unwrap();
-    let (state, etc) = (folder.path().join("state"), folder.path().join("etc"));
+    let state = folder.path().join("state");
+    let etc = folder.path().join("etc");
     let path = folder.path().join("wrong");
     let restoring = async |file: &Path, advertise: &str| {
         let options = RestoreOptions {

@@ -73,7 +73,8 @@ async fn an_upload_without_a_header_is_refused() {
 #[tokio::test]
 async fn an_old_connection_stays_open_only_for_a_volume() {
     let env = TestEnv::new().await;
-    let (mut first, mut second) = (env.as_admin().await, env.as_admin().await);
+    let mut first = env.as_admin().await;
+    let mut second = env.as_admin().await;
     let (volume, parts) = tokio::sync::mpsc::channel(1);
     let lengthy =
         tokio::spawn(async move { first.import_volume(ReceiverStream::new(parts)).await });

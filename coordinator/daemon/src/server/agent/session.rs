@@ -62,7 +62,8 @@ async fn begin(
             return None;
         }
     };
-    let (epoch, proof) = (hello.highest_epoch, &hello.epoch_proof);
+    let epoch = hello.highest_epoch;
+    let proof = &hello.epoch_proof;
     let follows_newer = parts.epoch.heard(&node.name, epoch, proof).await;
     if follows_newer || hello.epoch_only || parts.epoch.newer().is_some() {
         let _ = outbox.try_send(Box::new(goodbye(SUPERSEDED)));
@@ -137,8 +138,10 @@ async fn listen(
 ) -> bool {
     let old = sleep(lifetime(rand::random()));
     // Create these once, not per message: timers and tokens take locks that all sessions share.
-    let (ended, shutdown) = (session.ended.cancelled(), shutdown.cancelled());
-    let (silence, next_stage) = (sleep(LOST_AFTER), next_stage.cancelled());
+    let ended = session.ended.cancelled();
+    let shutdown = shutdown.cancelled();
+    let silence = sleep(LOST_AFTER);
+    let next_stage = next_stage.cancelled();
     tokio::pin!(old, ended, shutdown, silence, next_stage);
     loop {
         silence

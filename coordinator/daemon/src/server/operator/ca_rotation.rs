@@ -16,7 +16,8 @@ pub async fn rotate(
 ) -> Result<RotateCaResponse, Problem> {
     let intent = RotationIntent::try_from(request.intent)
         .map_err(|_| Problem::new(Code::InvalidRequest, "the intent is unknown"))?;
-    let (auth, who) = (&parts.auth, caller.identity.to_string());
+    let auth = &parts.auth;
+    let who = caller.identity.to_string();
     if !request.dry_run {
         parts
             .coordinators
@@ -24,7 +25,8 @@ pub async fn rotate(
             .await?;
     }
     let settling = parts.coordinators.is_ca_settling()?;
-    let (stage, dependents) = (auth.rotation_stage(), auth.dependents(intent)?);
+    let stage = auth.rotation_stage();
+    let dependents = auth.dependents(intent)?;
     let mut outside = Vec::from_iter(dependents.users.iter().filter_map(|it| {
         let (role, name) = it.split_once('/')?;
         (*it != who).then(|| {
@@ -65,7 +67,8 @@ fn pending(parts: &Components, node: String) -> PendingAgent {
 }
 
 fn at_completion(parts: &Components) -> Result<Vec<String>, Problem> {
-    let (tokens, now) = (parts.auth.tokens()?, clock::unix());
+    let tokens = parts.auth.tokens()?;
+    let now = clock::unix();
     let live = tokens
         .iter()
         .filter(|it| it.state(now) == CredentialState::Live);

@@ -17,7 +17,8 @@ pub async fn show(
     let first = request.cluster.is_empty() && request.page_token.is_empty();
     let mut own = Vec::new();
     if first && pagination::matches_pattern(&request.node, COORDINATOR) {
-        let (all, now) = (parts.auth.own_certificates()?, clock::unix());
+        let all = parts.auth.own_certificates()?;
+        let now = clock::unix();
         own.extend(all.into_iter().map(|one| coordinator_certificate(one, now)));
         own.retain(|one| in_state(&request.state, one));
     }

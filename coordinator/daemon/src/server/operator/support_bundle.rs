@@ -57,7 +57,8 @@ pub async fn create(
     files = files.finish(&secrets, COORDINATOR_BYTES);
 
     let budget = NODE_BYTES.min(ALL_NODES_BYTES / asked.len().max(1));
-    let (mut waiting, mut tasks) = (asked.into_iter(), JoinSet::new());
+    let mut waiting = asked.into_iter();
+    let mut tasks = JoinSet::new();
     let deadline = Instant::now() + TIMEOUT;
     loop {
         for node in waiting.by_ref().take(NODES_AT_ONCE - tasks.len()) {
@@ -90,7 +91,8 @@ async fn of_coordinator(
     who: &str,
     cluster: &str,
 ) -> Result<(Evidence, Files), Problem> {
-    let (engine, named) = (&parts.engine, || cluster.to_owned());
+    let engine = &parts.engine;
+    let named = || cluster.to_owned();
     let checks = engine
         .check(
             who,

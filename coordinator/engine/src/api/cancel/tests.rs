@@ -226,7 +226,8 @@ async fn a_refused_cancel_names_the_command_to_use_instead() {
         ),
     ] {
         assert_eq!(next.is_some(), expected.is_some(), "{next:?} {expected:?}");
-        let (next, expected) = (next.unwrap_or_default(), expected.unwrap_or_default());
+        let next = next.unwrap_or_default();
+        let expected = expected.unwrap_or_default();
         assert!(next.contains(expected), "{next:?} lacks {expected:?}");
     }
 }

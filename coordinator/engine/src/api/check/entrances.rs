@@ -124,11 +124,9 @@ impl<'a> Visitor<'a> {
         }
         let mut tasks = JoinSet::new();
         for (node, (positions, visits)) in by_node {
-            let (shared, record, node) = (
-                Arc::clone(self.shared),
-                self.record.clone(),
-                node.to_owned(),
-            );
+            let shared = Arc::clone(self.shared);
+            let record = self.record.clone();
+            let node = node.to_owned();
             let action = Action::TryEntrances(TryEntrances { visits });
             tasks.spawn(async move {
                 let result = query::ask(&shared, &record, &node, SECONDS, action).await;
@@ -217,7 +215,8 @@ impl<'a> Visitor<'a> {
         &self,
         entrances: &[&'e Entrance],
     ) -> BTreeMap<(&'e str, u32), Inside> {
-        let (mut visits, mut ranges) = (Vec::new(), BTreeMap::new());
+        let mut visits = Vec::new();
+        let mut ranges = BTreeMap::new();
         for Entrance { visit, .. } in entrances {
             let key = (visit.address.as_str(), visit.port);
             if let Some(balancer) = self

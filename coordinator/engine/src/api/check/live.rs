@@ -72,7 +72,8 @@ async fn follow(shared: Arc<Shared>, name: String, id: String) {
             shared.checked.remove(&id);
             return stored::save(&shared, &name, &id).await;
         };
-        let (record, mut known) = (&cached.record, Checked::default());
+        let record = &cached.record;
+        let mut known = Checked::default();
         shared.checked.update(&id, |stored| {
             stored
                 .nodes
@@ -254,17 +255,16 @@ async fn check_nodes(
     only: Option<&Checked>,
 ) -> BTreeMap<String, Vec<CheckLine>> {
     let agents = shared.agents_of(record);
-    let (voters, reviewer) = (voters(&agents), serving_control_plane(record, &agents));
+    let voters = voters(&agents);
+    let reviewer = serving_control_plane(record, &agents);
     let reported = components::node_findings(record, &agents, shared.now());
     let full_disks = Vec::from_iter(
         failures(reported, CheckName::NodePressure)
             .filter(|finding| finding.reason() == Some(Reason::DiskPressure))
             .filter_map(|finding| finding.problem.as_ref()),
     );
-    let (mut tasks, mut answers) = (
-        JoinSet::<(String, Vec<CheckLine>)>::new(),
-        BTreeMap::<String, Vec<CheckLine>>::new(),
-    );
+    let mut tasks = JoinSet::<(String, Vec<CheckLine>)>::new();
+    let mut answers = BTreeMap::<String, Vec<CheckLine>>::new();
     for node in &record.spec.nodes {
         let name = node.config.name.clone();
         if only.is_some_and(|known| !known.nodes.contains_key(&name)) {

@@ -167,8 +167,10 @@ impl Trial {
 
     /// The nodes that get a pod, and why the others do not. A dead kubelet's Node stays Ready for a while, and is not worth the wait.
     fn nodes(&self) -> (Vec<String>, Vec<Finding>) {
-        let (spec, agents) = (&self.record.spec, self.shared.agents_of(&self.record));
-        let (mut nodes, mut skipped) = (Vec::new(), Vec::new());
+        let spec = &self.record.spec;
+        let agents = self.shared.agents_of(&self.record);
+        let mut nodes = Vec::new();
+        let mut skipped = Vec::new();
         for node in spec
             .nodes
             .iter()
@@ -235,7 +237,9 @@ impl Trial {
                     .cloned(),
             );
             let tried = Vec::from_iter(peers.iter().map(|peer| peer.name.clone()));
-            let (trial, name, own) = (self.clone(), own.name.clone(), Some(own.clone()));
+            let trial = self.clone();
+            let name = own.name.clone();
+            let own = Some(own.clone());
             tasks.spawn(async move {
                 let answer = trial
                     .ask(
@@ -247,7 +251,8 @@ impl Trial {
                 (name, tried, answer)
             });
         }
-        let (mut answers, mut silent) = (Answers::new(), Vec::new());
+        let mut answers = Answers::new();
+        let mut silent = Vec::new();
         for (name, tried, answer) in tasks.join_all().await {
             match answer.map(|result| result.network_probed.unwrap_or_default()) {
                 Ok(probed) if probed.from_pod => answers.extend([(name, (probed, tried))]),

@@ -60,10 +60,8 @@ impl Reported<'_> {
     }
 
     fn of_nodes(&self) -> Vec<CheckLine> {
-        let (mut lines, objects) = (
-            Vec::new(),
-            nodes::kube_nodes(self.record, self.agents, self.now),
-        );
+        let mut lines = Vec::new();
+        let objects = nodes::kube_nodes(self.record, self.agents, self.now);
         let ignored = &self.record.spec.cluster.ignore_preflight_errors;
         let mut add = |node: &str, mut finding: Finding| {
             // `all` applies only to preflight.
@@ -262,7 +260,9 @@ fn quorum_finding(record: &ClusterRecord, etcd: &EtcdStatus) -> Finding {
             .next(format!("quorate node list; quorate logs {member} etcd"));
         return fatal(CheckName::EtcdQuorum, problem);
     }
-    let (name, healthy, voters) = (&record.name, etcd.healthy_voters, etcd.voters);
+    let name = &record.name;
+    let healthy = etcd.healthy_voters;
+    let voters = etcd.voters;
     if healthy >= voters {
         return passed(CheckName::EtcdQuorum);
     }
@@ -321,7 +321,8 @@ fn virtual_ip_finding(facts: &Facts, desired: &DesiredState) -> Option<Finding> 
 /// The load balancers that could not take over the virtual IP.
 fn standby_findings(facts: &Facts, desired: &DesiredState) -> Vec<Finding> {
     let finding = |node: &DesiredNode| {
-        let (address, name) = (desired.virtual_ip.as_ref()?, &node.name);
+        let address = desired.virtual_ip.as_ref()?;
+        let name = &node.name;
         let balancer = facts.node(name).balancer.known().filter(|it| it.running)?;
         let problem = Problem::new(Code::KeepalivedFailed, format!("{name} cannot take over {address}"))
             .at(&name.0)

@@ -133,7 +133,8 @@ fn remedy(refusal: &PortRefusal) -> &'static str {
 
 fn expiry(https: &HttpsStatus, now: Time) -> Finding {
     const NAME: CheckName = CheckName::HTTPS;
-    let (hostname, left) = (&https.hostname, https.expires_unix - now.unix());
+    let hostname = &https.hostname;
+    let left = https.expires_unix - now.unix();
     let date = rfc3339(https.expires_unix * 1_000);
     let what = match (https.expires_unix, left) {
         (0, _) => format!("no certificate has been issued for {hostname} yet"),

@@ -40,7 +40,8 @@ async fn a_cluster_is_degraded_while_a_component_is_down() {
 
     let problem = Problem::unlisted("x", "it crashes").because("bad flag");
     let finding = |name: &str, severity| finding(name, severity, Some(problem.clone()));
-    let (up, down) = (Severity::Ok, Severity::Fatal);
+    let up = Severity::Ok;
+    let down = Severity::Fatal;
     for (dns, scheduler_of_n2, expected) in [
         ([up, down, down], up, None),
         ([down, down, down], up, Some("DNS")),

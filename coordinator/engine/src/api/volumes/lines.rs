@@ -94,7 +94,8 @@ impl<'a> Volumes<'a> {
     }
 
     fn of_claim(&self, claim: &Claim) -> VolumeLine {
-        let (volumes, place) = (&self.cx.facts.volumes, self.place(claim));
+        let volumes = &self.cx.facts.volumes;
+        let place = self.place(claim);
         let is_live = claim.phase != ClaimPhase::Deleted && claim.phase != ClaimPhase::Retained;
         let directory = place.as_ref().and_then(|place| volumes.directory(place));
         let kept_until = directory.filter(|_| claim.phase == ClaimPhase::Deleted);

@@ -86,7 +86,8 @@ fn missing(volumes: &Volumes<'_>, claim: &Claim) -> Problem {
         }
         None => String::new(),
     };
-    let (name, cluster) = (&claim.name, &volumes.record.name);
+    let name = &claim.name;
+    let cluster = &volumes.record.name;
     let location = volumes
         .record
         .spec
@@ -107,7 +108,8 @@ fn missing(volumes: &Volumes<'_>, claim: &Claim) -> Problem {
 }
 
 fn unserved(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
-    let (cx, name) = (volumes.cx, &claim.name);
+    let cx = volumes.cx;
+    let name = &claim.name;
     let unserved = |why: &str| {
         Problem::new(
             Code::VolumeUnserved,
@@ -156,7 +158,9 @@ fn fills_disk(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
     } else {
         0
     };
-    let (name, node, free) = (&claim.name, &place.node, bytes(disk.free_bytes));
+    let name = &claim.name;
+    let node = &place.node;
+    let free = bytes(disk.free_bytes);
     let of_etcd = if disk.holds_etcd {
         " that also has etcd's data"
     } else {
@@ -188,7 +192,8 @@ fn fills_disk(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
 
 /// A cluster without `backups` has none of anything, which needs no line for each claim.
 fn of_backups(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
-    let (spec, name) = (&volumes.record.spec, &claim.name);
+    let spec = &volumes.record.spec;
+    let name = &claim.name;
     spec.backups.as_ref()?;
     if let Err(why) = backups::source(volumes.cx, claim, volumes.mounts.as_ref()?) {
         return Some(left_out(claim, &why));

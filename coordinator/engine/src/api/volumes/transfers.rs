@@ -20,7 +20,8 @@ impl Engine {
         group: &Group,
         id: &str,
     ) -> Result<(Vec<String>, Copied), Problem> {
-        let (shared, node) = (&self.shared, &group.node.0);
+        let shared = &self.shared;
+        let node = &group.node.0;
         let desired = desired::desired_state(record).volumes;
         let copy = |claim: &Claim| {
             desired.directory(claim, Some(id), DirectoryState::Outgoing, shared.now())
@@ -63,7 +64,8 @@ impl Engine {
         header: ImportVolumeHeader,
         transfer: &str,
     ) -> Result<(), Problem> {
-        let (shared, node) = (&self.shared, &header.node);
+        let shared = &self.shared;
+        let node = &header.node;
         let is_old =
             |agent: crate::agents::AgentState| agent.report.is_some_and(|it| it.volumes.is_none());
         if shared.connected(node).is_some_and(is_old) {

@@ -36,7 +36,8 @@ mod tests {
             seen_since: Time(0),
             health: Observed::Unknown,
         };
-        let (first, by_hand) = (member(1, Some("n1")), member(0xb, None));
+        let first = member(1, Some("n1"));
+        let by_hand = member(0xb, None);
         // The joining member has no name when it is added, and has one if its start is retried.
         for joiner in [member(3, None), member(3, Some("n3"))] {
             let members = [first.clone(), joiner, by_hand.clone()];

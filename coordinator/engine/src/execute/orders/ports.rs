@@ -55,7 +55,8 @@ pub fn ports_of(spec: &Spec, from: &NodeConfig, to: &NodeConfig, peer: Peer) -> 
 }
 
 fn between<'a>(spec: &'a Spec, from: &NodeConfig, to: &NodeConfig) -> BTreeMap<u32, Purpose<'a>> {
-    let (mut ports, etcd) = (BTreeMap::new(), EtcdPorts::of(to));
+    let mut ports = BTreeMap::new();
+    let etcd = EtcdPorts::of(to);
     let mut add = |port: u32, purpose: &'a str, listens: bool| {
         ports.entry(port).or_insert((purpose, listens));
     };
@@ -93,7 +94,8 @@ fn between<'a>(spec: &'a Spec, from: &NodeConfig, to: &NodeConfig) -> BTreeMap<u
 /// The cluster's endpoint, unless it is already listed. It may become reachable only when the cluster is up.
 fn endpoint(spec: &Spec, from: &NodeConfig, found: &[PeerPort]) -> Option<PeerPort> {
     let endpoint = spec.cluster.endpoint.as_ref()?;
-    let (host, port) = (&endpoint.host, endpoint.port);
+    let host = &endpoint.host;
+    let port = endpoint.port;
     let called = |it: &PeerPort| it.address == *host && it.port == port;
     // The virtual IP has a check of its own.
     let is_virtual = spec.virtual_ip.as_ref() == Some(host);

@@ -19,7 +19,8 @@ pub fn withhold(spec: &Spec, order: &mut Order) {
 
 /// The parts of the cluster file that the order must not be stored with, and their digest.
 fn withheld(spec: &Spec, order: &Order) -> Option<(String, Withheld)> {
-    let (action, mut parts) = (order.action.as_ref()?, Withheld::default());
+    let action = order.action.as_ref()?;
+    let mut parts = Withheld::default();
     if let Action::ApplyManifests(_) = action {
         parts.manifests.clone_from(&spec.manifests);
     }

@@ -26,7 +26,8 @@ impl OrderBuilder<'_> {
     }
 
     pub(super) fn prepare_update(&self, node: &NodeName) -> Option<Action> {
-        let (record, update) = (self.record, &self.desired.update);
+        let record = self.record;
+        let update = &self.desired.update;
         Some(Action::PrepareUpdate(PrepareUpdate {
             digest: desired::update_digest(record),
             install: Some(self.update_install(node)?),
@@ -61,7 +62,8 @@ impl OrderBuilder<'_> {
     }
 
     pub(super) fn update_cluster(&self) -> Action {
-        let (record, cluster) = (self.record, &self.record.spec.cluster);
+        let record = self.record;
+        let cluster = &self.record.spec.cluster;
         let attempted = record.update.attempted_objects.as_ref();
         let attempted = attempted.filter(|it| **it != cluster.kubeadm_documents);
         let previous = attempted.or(record.uploaded_documents.as_ref());

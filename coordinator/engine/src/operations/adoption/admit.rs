@@ -73,7 +73,8 @@ fn replaced(
     admission: &Admission<'_>,
     request: &AdoptRequest,
 ) -> Result<Option<Entry<ClusterRecord>>, Problem> {
-    let (name, from) = (&request.cluster, &request.from);
+    let name = &request.cluster;
+    let from = &request.from;
     if !is_name(name) {
         return Err(Problem::new(Code::InvalidName, format!("{name:?} is not a valid name for a cluster"))
             .next("use at most 63 lower-case letters, digits, '-' and '.', starting and ending with a letter or digit"));

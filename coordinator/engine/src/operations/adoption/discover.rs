@@ -51,10 +51,8 @@ pub async fn run(
     };
     let mut agents = shared.agents.all();
     agents.retain(|it| {
-        let (owner, token) = (
-            shared.cluster_of(&it.name),
-            shared.token_placement(&it.name),
-        );
+        let owner = shared.cluster_of(&it.name);
+        let token = shared.token_placement(&it.name);
         let is_free = owner.is_none_or(|it| it == request.cluster);
         let is_allowed = token.is_ok_and(|it| it.is_none_or(|it| it.cluster == request.cluster));
         it.connected
@@ -82,7 +80,8 @@ async fn ask_all(
     for agents in agents.chunks(AT_ONCE) {
         let mut asks = JoinSet::new();
         for agent in agents.iter().cloned() {
-            let (shared, about) = (Arc::clone(shared), (config.clone(), found.assumed(&agent)));
+            let shared = Arc::clone(shared);
+            let about = (config.clone(), found.assumed(&agent));
             asks.spawn(async move {
                 let answer = ask(&shared, &agent, Some(about)).await;
                 let answer = answer.map(|it| *it.discovered_node.unwrap_or_default());

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 
 /// The refusals that follow from the cluster's own configuration.
 pub fn of_cluster(found: &Found) -> Vec<Problem> {
-    let (cluster, from) = (&found.cluster, &found.from);
+    let cluster = &found.cluster;
+    let from = &found.from;
     let mut refusals = cluster.refusals.clone();
     if adopted::has_external_etcd(cluster) {
         refusals.push(
@@ -95,13 +96,11 @@ pub fn of_nodes(request: &AdoptRequest, found: &Found, nodes: &[NodeConfig]) -> 
 }
 
 fn lacks_member(found: &Found, node: &NodeConfig) -> Option<Problem> {
-    let (members, url) = (
-        found.members(),
-        SpecNode {
-            config: node.clone(),
-        }
-        .peer_url(),
-    );
+    let members = found.members();
+    let url = SpecNode {
+        config: node.clone(),
+    }
+    .peer_url();
     let is_voter = members
         .iter()
         .any(|it| it.peer_urls.contains(&url) && !it.learner && !it.name.is_empty());

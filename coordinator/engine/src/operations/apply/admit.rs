@@ -96,7 +96,8 @@ pub async fn begin(
     }
     // Discard the findings of earlier attempts, so that the preflight checks run again.
     let transaction = source.delete_all(Prefix::under(Kind::Finding, &[name]));
-    let (kind, expected) = (OperationKind::Apply, entry.map(|e| e.revision));
+    let kind = OperationKind::Apply;
+    let expected = entry.map(|e| e.revision);
     let mut record = proposal.record;
     // An operation without a conflict is superseded.
     record.active.clear();
@@ -125,7 +126,8 @@ pub fn check_storage_command(
         Some(Check::Command(words)) => Some(words.clone()),
         Some(Check::RookCeph(_)) | None => None,
     };
-    let (before, wanted) = (commands(before), commands(wanted));
+    let before = commands(before);
+    let wanted = commands(wanted);
     let admin = caller.starts_with("admin/");
     (wanted.is_some() && wanted != before && !admin).then(|| {
         let action = "set the storage check command";
@@ -148,7 +150,8 @@ mod tests {
             check: Check::RookCeph("rook-ceph".into()),
             seconds: 30,
         };
-        let (a, b) = (command("/a"), command("/b"));
+        let a = command("/a");
+        let b = command("/b");
         for (caller, before, wanted, denies) in [
             ("admin/eve", None, Some(&a), false),
             ("operator/bob", None, Some(&a), true),

@@ -50,7 +50,8 @@ pub fn removed_files(
     changes: &mut Vec<String>,
 ) -> Option<Problem> {
     let adoption = old.adoption.as_ref()?;
-    let (mut removed, mut too_old) = (BTreeMap::<&str, Vec<&str>>::new(), Vec::new());
+    let mut removed = BTreeMap::<&str, Vec<&str>>::new();
+    let mut too_old = Vec::new();
     for node in record.spec.nodes.iter().map(|it| &it.config) {
         let updated = if node.member {
             &work.servers

@@ -26,7 +26,8 @@ pub fn warnings(
             platform: Platform::default(),
             ..needs.clone()
         };
-        let (all, own) = (artifacts.choose(&any), artifacts.choose(needs));
+        let all = artifacts.choose(&any);
+        let own = artifacts.choose(needs);
         let missing = missing(needs, &all, &own, spec.apt.is_some());
         (!missing.is_empty()).then(|| {
             format!(

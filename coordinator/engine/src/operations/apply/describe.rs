@@ -103,10 +103,8 @@ fn warnings(spec: &Spec, desired: &DesiredState, facts: &Facts) -> Vec<String> {
     let mut warnings = Vec::new();
     // Fewer voters are reported as single points of failure.
     if voters > 2 && voters.is_multiple_of(2) {
-        let (even, odd) = (
-            quorum::tolerance(voters, voters),
-            quorum::tolerance(voters - 1, voters - 1),
-        );
+        let even = quorum::tolerance(voters, voters);
+        let odd = quorum::tolerance(voters - 1, voters - 1);
         warnings.push(format!(
             "an even number of voters adds no failure tolerance: {voters} tolerate {even}, and {} tolerate {odd}; use {} or {}",
             voters - 1,

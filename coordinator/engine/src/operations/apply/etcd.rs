@@ -28,7 +28,8 @@ pub fn new_minor(spec: &Spec) -> Option<String> {
     let kubernetes = Minor::parse(&spec.cluster.version)?;
     let rule = releases::etcd_upgrade_with(kubernetes)?;
     images::etcd_patch(spec)?;
-    let (from, to) = (Minor::of(rule.through), rule.to);
+    let from = Minor::of(rule.through);
+    let to = rule.to;
     Some(format!(
         "etcd goes from {from} to {to} with Kubernetes {kubernetes}, and cannot go back once all members run {to}"
     ))

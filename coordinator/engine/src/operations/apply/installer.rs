@@ -46,10 +46,8 @@ pub async fn preflight(
     admission: &Admission<'_>,
     request: &PlanRequest,
 ) -> Result<Vec<CheckLine>, Problem> {
-    let (shared, proposal) = (
-        admission.shared,
-        resolve::evaluate(admission, request)?.map_err(combine_for_file)?,
-    );
+    let shared = admission.shared;
+    let proposal = resolve::evaluate(admission, request)?.map_err(combine_for_file)?;
     let view = View {
         agents: shared.agents_of(&proposal.record),
         facts: proposal.observation.facts,
@@ -63,7 +61,8 @@ pub async fn preflight(
             now: shared.now(),
         },
     };
-    let (mut lines, seconds) = (Vec::new(), StepKind::Preflight.properties().timeout_seconds);
+    let mut lines = Vec::new();
+    let seconds = StepKind::Preflight.properties().timeout_seconds;
     for node in view.record.spec.nodes.iter() {
         let name = &node.config.name;
         if shared.cluster_of(name).is_none() {

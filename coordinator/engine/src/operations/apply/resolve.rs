@@ -63,12 +63,15 @@ pub fn evaluate(
     admission: &Admission<'_>,
     request: &PlanRequest,
 ) -> Result<Result<Proposal, Vec<Problem>>, Problem> {
-    let (shared, is_viewer) = (admission.shared, viewers::is_viewer(admission.caller));
+    let shared = admission.shared;
+    let is_viewer = viewers::is_viewer(admission.caller);
     let (examined, text) = match examine(shared, request, is_viewer)? {
         Ok(examined) => examined,
         Err(problems) => return Ok(Err(problems)),
     };
-    let (mut spec, mistakes, mut warnings) = (examined.spec, examined.mistakes, examined.warnings);
+    let mut spec = examined.spec;
+    let mistakes = examined.mistakes;
+    let mut warnings = examined.warnings;
     let documents_as_written = examined.documents_as_written;
     let base = shared
         .store
@@ -185,7 +188,8 @@ pub fn evaluate(
             }
         }
         changes = changes::lines(old, &record, &seen.desired.update);
-        let (work, agents) = (&seen.desired.update, shared.agents_of(&record));
+        let work = &seen.desired.update;
+        let agents = shared.agents_of(&record);
         let removed = adopted::removed_files(old, &record, work, &agents, &mut changes);
         refusals.extend(removed);
     }

@@ -56,7 +56,8 @@ pub fn begin(
     }
     // A node that does not report its version has the one of the earlier file.
     for node in record.spec.members().filter(|it| has_joined(it)) {
-        let (node, version) = (node.config.name.clone(), old.spec.cluster.version.clone());
+        let node = node.config.name.clone();
+        let version = old.spec.cluster.version.clone();
         if parse_version(&version).is_some() && running.servers.iter().all(|it| it.node != node) {
             running.servers.push(Running {
                 node,

@@ -142,7 +142,8 @@ fn part(request: &DrillRequest) -> Result<DrillTarget, Problem> {
 fn seconds(request: &DrillRequest, part: DrillTarget) -> Result<u32, Problem> {
     let valid = part == DrillTarget::Pod || SECONDS.contains(&request.seconds);
     valid.then_some(request.seconds).ok_or_else(|| {
-        let (min, max) = (SECONDS.start(), SECONDS.end());
+        let min = SECONDS.start();
+        let max = SECONDS.end();
         invalid(format!("--for must be between {min} and {max} seconds"))
     })
 }

@@ -191,7 +191,8 @@ pub async fn set_names(
     let normalize_all = |names: &[String]| -> Result<BTreeSet<String>, Problem> {
         names.iter().map(|name| normalized(name)).collect()
     };
-    let (add, drop) = (normalize_all(&request.add)?, normalize_all(&request.drop)?);
+    let add = normalize_all(&request.add)?;
+    let drop = normalize_all(&request.drop)?;
     let endpoint = desired::address(entry.value.spec.cluster.endpoint.as_ref());
     if let Some(name) = drop.iter().find(|name| **name == endpoint.host) {
         return Err(Problem::new(

@@ -46,7 +46,8 @@ fn unhealthy(record: &ClusterRecord, facts: &Facts, desired: &DesiredState) -> V
     let Ok(members) = facts.member_list() else {
         return vec![refusal("no etcd member returns a linearizable member list")];
     };
-    let (count, healthy) = (facts.voters(), safety::healthy_voters(members));
+    let count = facts.voters();
+    let healthy = safety::healthy_voters(members);
     let needed = quorum::quorum(count);
     let mut problems = Vec::new();
     if healthy < needed {

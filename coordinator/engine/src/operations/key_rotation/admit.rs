@@ -55,10 +55,8 @@ pub fn propose(
             .at(&record.name)
             .next(format!("{command}{flag}"))
     };
-    let (keys, intent) = (
-        requested_keys(&record.spec, &request.keys)?,
-        request.intent(),
-    );
+    let keys = requested_keys(&record.spec, &request.keys)?;
+    let intent = request.intent();
     // Keys that may not exist yet are given up, so that no two nodes create different ones under one ID.
     let waiting = record.keys.rotation.as_ref();
     let Some(waiting) = waiting
@@ -208,7 +206,8 @@ pub fn obstacles(record: &ClusterRecord, cx: Inputs<'_>, rotation: &KeyRotation)
         .iter()
         .filter(|it| it.is_server() || it.worker)
     {
-        let (name, known) = (&node.name, cx.facts.node(&node.name));
+        let name = &node.name;
+        let known = cx.facts.node(&node.name);
         if let Some(problem) = refusals::agent_too_old(cx.facts, name, Capability::Security) {
             found.push(problem.next("quorate node upgrade-agent"));
         } else if known.may_reconnect(cx.now) {
@@ -287,7 +286,8 @@ pub fn with_rotation(record: &ClusterRecord, rotation: KeyRotation) -> ClusterRe
 
 /// The record with what the coordinator begins by itself: catching up workers that have returned, or the first encryption of Secrets.
 pub fn due(shared: &Shared, view: &View) -> Option<ClusterRecord> {
-    let (record, cx) = (&view.record, view.inputs());
+    let record = &view.record;
+    let cx = view.inputs();
     let has_returned = |name: &&NodeName| {
         cx.facts.node(name).is_marked(|it| it.worker && !it.stopped)
             && cx.facts.is_able(name, Capability::Security)

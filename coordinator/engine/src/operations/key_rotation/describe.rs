@@ -94,7 +94,8 @@ fn stages(cx: Inputs<'_>, rotation: &KeyRotation) -> Vec<PlanStage> {
         Some(key_rotation::following(it, cx.desired, cx.now))
     });
     let stage = |it: KeyRotation| {
-        let (kind, goal) = (it.part?.step(), goal(it.stage));
+        let kind = it.part?.step();
+        let goal = goal(it.stage);
         let steps = it.todo.iter().flat_map(|node| {
             let drain = key_rotation::needs_drain(&it, cx, node).then_some(StepKind::Drain);
             let rows = drain.into_iter().chain([kind]).map(StepKind::properties);

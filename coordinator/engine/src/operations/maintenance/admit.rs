@@ -29,7 +29,8 @@ pub async fn begin(
 ) -> Result<ApplyResponse, Problem> {
     let proposal = evaluate(admission, request)?;
     ensure_none(proposal.refusals)?;
-    let (entry, maintenance) = (proposal.entry, proposal.maintenance);
+    let entry = proposal.entry;
+    let maintenance = proposal.maintenance;
     if maintenance.batches.is_empty() {
         return Ok(admission::nothing_to_do());
     }
@@ -83,7 +84,8 @@ pub fn evaluate(
     let nodes: Vec<&DesiredNode> = nodes
         .filter(|it| !request.only_required || needs_reboot(it))
         .collect();
-    let (mut refusals, mut warnings) = (Vec::new(), Vec::new());
+    let mut refusals = Vec::new();
+    let mut warnings = Vec::new();
     let batches = match action == Maintenance::UpgradeAgent {
         true => agents::select(shared, request, nodes, &mut refusals, &mut warnings),
         false => {
@@ -187,7 +189,8 @@ pub fn reboot(seen: Inputs<'_>, nodes: &BTreeSet<NodeName>) -> NodeMaintenance {
 
 fn refusal(seen: &Observation, action: Maintenance, node: &DesiredNode) -> Option<Problem> {
     let Observation { facts, desired, .. } = seen;
-    let (name, known) = (&node.name, facts.node(&node.name));
+    let name = &node.name;
+    let known = facts.node(&node.name);
     let refused = |code, what: String, next: String| {
         Some(Problem::new(code, what).at(name.0.clone()).next(next))
     };

@@ -17,7 +17,8 @@ pub fn select(
     refusals: &mut Vec<Problem>,
     warnings: &mut Vec<String>,
 ) -> Vec<Vec<MaintainedNode>> {
-    let (mut workers, mut others) = (Vec::new(), Vec::new());
+    let mut workers = Vec::new();
+    let mut others = Vec::new();
     let mut lacking = BTreeSet::new();
     for node in nodes {
         let agent = shared.agents.get(&node.name.0);

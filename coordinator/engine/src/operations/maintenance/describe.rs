@@ -57,7 +57,8 @@ async fn drain_blockers(shared: &Shared, proposal: &Proposal, stages: &[PlanStag
     let steps = stages.iter().flat_map(|it| &it.steps);
     let drains = steps.filter(|it| it.action == StepKind::Drain.properties().action);
     let drains = Vec::from_iter(drains.map(|it| it.node.clone()));
-    let (record, seen) = (&proposal.entry.value, &proposal.seen);
+    let record = &proposal.entry.value;
+    let seen = &proposal.seen;
     let via = health::api_control_plane(&seen.facts, &seen.desired);
     let Some(via) = via.filter(|_| !drains.is_empty()) else {
         return Vec::new();
@@ -90,7 +91,8 @@ async fn drain_blockers(shared: &Shared, proposal: &Proposal, stages: &[PlanStag
 }
 
 fn stages(proposal: &Proposal, batch: &[MaintainedNode]) -> Vec<PlanStage> {
-    let (action, desired) = (proposal.maintenance.action, &proposal.seen.desired);
+    let action = proposal.maintenance.action;
+    let desired = &proposal.seen.desired;
     let kinds: &[StepKind] = match action {
         Maintenance::Reboot => &[StepKind::Drain, StepKind::Reboot, StepKind::Uncordon],
         Maintenance::Patch => &[

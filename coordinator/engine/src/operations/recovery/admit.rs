@@ -270,7 +270,8 @@ fn lost_writes_warning(recovery: &Recovery, applied: Option<u64>) -> String {
 
 /// Warns about the writes that the snapshot does not contain.
 fn snapshot_warnings(survey: &Survey<'_>, snapshot: &SnapshotInfo) -> Vec<String> {
-    let (restored, last) = (snapshot.revision, survey.last_revision());
+    let restored = snapshot.revision;
+    let last = survey.last_revision();
     let lost = match last {
         0 => "their number is unknown, because no member has reported its revision since this coordinator started".to_owned(),
         last if last <= restored => "none are known".to_owned(),

@@ -28,7 +28,8 @@ pub fn propose(
             return Err(refused(what).next(next));
         }
     };
-    let (name, previous) = (NodeName(node.name.clone()), node.address.clone());
+    let name = NodeName(node.name.clone());
+    let previous = node.address.clone();
     let agent = shared.connected(&node.name);
     let Some(own) = agent.as_ref().and_then(|it| Some(&it.host()?.addresses)) else {
         let next = "if the coordinator has moved too, run on the node: quorate-agent coordinator HOST:PORT";

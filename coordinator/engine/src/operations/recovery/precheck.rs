@@ -156,7 +156,8 @@ impl Survey<'_> {
 
     /// The requested member or a holder of the requested snapshot. The default is the survivor with the highest applied index.
     pub fn source(&self) -> Option<&Survivor> {
-        let (member, snapshot) = (&self.request.from_member, &self.request.snapshot);
+        let member = &self.request.from_member;
+        let snapshot = &self.request.snapshot;
         if !snapshot.is_empty() {
             // A reset keeps snapshots, so a node that has yet to join again may hold one. It is used only if it is named.
             return self
@@ -231,7 +232,8 @@ impl Survey<'_> {
         let name = &self.record.name;
         let running = |it: &&Survivor| it.running == Some(true) && !it.holds_no_data;
         let running = self.members.iter().filter(running).count();
-        let (voters, needed) = (self.voters, quorum::quorum(self.voters));
+        let voters = self.voters;
+        let needed = quorum::quorum(self.voters);
         let refused = |what: String| self.refused(Code::RefusedQuorum, what);
         Some(match &self.facts.etcd.list {
             MemberList::Known(_) => {
@@ -294,7 +296,8 @@ impl Survey<'_> {
 
     /// Refuses if there is no source, or if another member may have newer data.
     fn source_refusals(&self) -> Vec<Problem> {
-        let (cluster, named) = (&self.record.name, self.request.from_member.as_str());
+        let cluster = &self.record.name;
+        let named = self.request.from_member.as_str();
         let from_snapshot = format!(
             "quorate snapshot list --cluster {cluster}; quorate cluster recover {cluster} --snapshot ID"
         );
@@ -317,10 +320,8 @@ impl Survey<'_> {
         let mut problems = Vec::new();
         for other in self.candidates().filter(|it| it.name != source.name) {
             let name = &other.name;
-            let (chosen, from_other) = (
-                &source.name,
-                format!("recover from it: --from-member {name}"),
-            );
+            let chosen = &source.name;
+            let from_other = format!("recover from it: --from-member {name}");
             let (what, next) = match (source.applied, other.applied) {
                 (Some(own), Some(newer)) if newer > own => (
                     format!(

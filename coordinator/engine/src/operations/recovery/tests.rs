@@ -85,7 +85,8 @@ async fn other_survivors_are_stopped_first_and_join_again() {
     done(&engine, &begun).await;
     assert_recovered(&world, &engine, &["n4", "n5"], "n5");
     let orders = orders_since(&world, before);
-    let (stop, recover) = ("stop-serving n4", "recover-member n5");
+    let stop = "stop-serving n4";
+    let recover = "recover-member n5";
     assert_sequence(&orders, &[stop, recover, "reset n4", "start-member n4"]);
 }
 

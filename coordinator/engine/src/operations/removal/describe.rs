@@ -42,7 +42,8 @@ fn try_plan(
         (answer.stages, answer.quorum) = plan::predict(&proposal.updated, &proposal.observation);
         answer.warnings = warnings(admission.shared, &proposal, &answer.quorum);
         if answer.removes_coordinator {
-            let (facts, removal) = (&proposal.observation.facts, &proposal.removal);
+            let facts = &proposal.observation.facts;
+            let removal = &proposal.removal;
             let warning = coordinator_warning(facts, removal, request.moves_coordinator);
             answer.warnings.push(warning);
         }
@@ -56,7 +57,8 @@ fn successor(removal: &Removal) -> String {
 
 fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> Vec<String> {
     let mut warnings = Vec::new();
-    let (updated, removal) = (&proposal.updated, &proposal.removal);
+    let updated = &proposal.updated;
+    let removal = &proposal.removal;
     let node = &removal.node;
     let config = updated.spec.node(&node.0).map(|it| it.config.clone());
     let config = config.unwrap_or_default();
@@ -129,7 +131,8 @@ fn warnings(shared: &Shared, proposal: &Proposal, effects: &[QuorumEffect]) -> V
 
 /// If the coordinator `moves`, the replacement gets it before the removal, unless the node is dead or keeps its name.
 fn coordinator_warning(facts: &Facts, removal: &Removal, moves: bool) -> String {
-    let (node, machines) = (&removal.node, &facts.coordinators.machines);
+    let node = &removal.node;
+    let machines = &facts.coordinators.machines;
     let added_first = removal
         .replacement
         .iter()

@@ -74,7 +74,8 @@ fn halted_rollout(case: &Case<'_>) -> Option<Problem> {
 
 /// A node that joins again is first brought to the cluster file's installation, which its preflight checks refuse while it runs.
 fn not_installed(case: &Case<'_>) -> Option<Problem> {
-    let (name, node) = (name(case), case.desired.node(&case.removal.node)?);
+    let name = name(case);
+    let node = case.desired.node(&case.removal.node)?;
     (!health::can_rejoin(case.facts, node)).then(|| {
         Problem::new(
             Code::RefusedRepair,
@@ -178,8 +179,10 @@ fn quorum(case: &Case<'_>) -> Option<Problem> {
 }
 
 fn quorum_loss(case: &Case<'_>, voters: usize, healthy: usize) -> Problem {
-    let (name, cluster) = (name(case), &case.record.name);
-    let (remaining, needed) = (voters - 1, quorum::quorum(voters - 1));
+    let name = name(case);
+    let cluster = &case.record.name;
+    let remaining = voters - 1;
+    let needed = quorum::quorum(voters - 1);
     let (what, next) = match remaining {
         0 => (
             format!("{name} is the last voter, and removing it would destroy the cluster's data"),
@@ -230,7 +233,8 @@ fn no_quorum(case: &Case<'_>) -> Problem {
 
 /// With external etcd, the quorum does not protect the last control plane, which has the only copy of the Kubernetes CAs.
 fn last_control_plane(case: &Case<'_>) -> Option<Problem> {
-    let (spec, removal) = (&case.record.spec, case.removal);
+    let spec = &case.record.spec;
+    let removal = case.removal;
     let stays = |it: &NodeName| {
         *it != removal.node && !(removal.dead && removal.replacement.as_ref() == Some(it))
     };

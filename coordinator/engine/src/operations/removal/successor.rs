@@ -64,7 +64,9 @@ fn has_joined(shared: &Shared, record: &ClusterRecord, node: &str) -> bool {
 
 impl PendingReplacement {
     pub fn plan(&self, request: &RemovalRequest) -> PlanRemovalResponse {
-        let (record, old, new) = (&self.entry.value, &request.node, &request.successor);
+        let record = &self.entry.value;
+        let old = &request.node;
+        let new = &request.successor;
         let (stages, quorum) = plan::predict(record, &self.observation);
         PlanRemovalResponse {
             cluster: record.name.clone(),
@@ -85,7 +87,8 @@ impl PendingReplacement {
         // Discard the findings of earlier attempts, so that the preflight checks run again.
         let transaction =
             Transaction::new().delete_all(Prefix::under(Kind::Finding, &[&value.name]));
-        let (kind, known) = (OperationKind::NodeReplace, Some(revision));
+        let kind = OperationKind::NodeReplace;
+        let known = Some(revision);
         admission.begin(kind, value, known, transaction).await
     }
 }
@@ -182,7 +185,8 @@ fn is_already_pending(
     let Some(known) = updated.spec.node(&request.successor) else {
         return Ok(false);
     };
-    let (new, old) = (&known.config, &old.config);
+    let new = &known.config;
+    let old = &old.config;
     let roles = |it: &NodeConfig| (it.member, it.worker, it.load_balancer, it.etcd);
     let is_done =
         has_joined(shared, updated, &new.name) && !may_have_volumes(shared, updated, &old.name);

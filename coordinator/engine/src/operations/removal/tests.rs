@@ -64,7 +64,8 @@ async fn a_healthy_member_is_removed_gracefully_and_can_rejoin() {
     assert_eq!(voters(&world), ["n2", "n3"]);
     assert_eq!(desired_nodes(&engine), ["n2", "n3", "lb"]);
     let orders = orders_since(&world, before);
-    let (out, stop) = ("configure-load-balancer lb", "stop-serving n1");
+    let out = "configure-load-balancer lb";
+    let stop = "stop-serving n1";
     assert_sequence(&orders, &[out, stop, "remove-member", "reset n1"]);
     let drained: Vec<&String> = orders.iter().filter(|it| it.starts_with("drain")).collect();
     assert!(drained.is_empty(), "etcd has no pods: {drained:?}");

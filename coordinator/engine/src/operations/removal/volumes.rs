@@ -63,7 +63,8 @@ pub fn warnings(
     seen: &Observation,
     removal: &Removal,
 ) -> Vec<String> {
-    let (cx, node) = (seen.inputs(), &removal.node);
+    let cx = seen.inputs();
+    let node = &removal.node;
     if removal.rejoin.is_some() {
         return Vec::new();
     }

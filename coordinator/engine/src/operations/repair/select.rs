@@ -26,7 +26,8 @@ pub fn select(
             Vec::new(),
         ));
     }
-    let (mut cures, mut uncured) = (Cures::new(), Vec::new());
+    let mut cures = Cures::new();
+    let mut uncured = Vec::new();
     for (line, finding) in lines
         .iter()
         .filter_map(|it| Some((it, it.finding.as_ref()?)))

@@ -51,7 +51,8 @@ fn leader(world: &World) -> String {
 #[tokio::test(start_paused = true)]
 async fn members_are_defragmented_by_themselves_out_of_service_and_the_leader_last() {
     let (world, _, engine) = cluster("").await;
-    let (leader, since) = (leader(&world), world.state().done.len());
+    let leader = leader(&world);
+    let since = world.state().done.len();
     edit_nodes(&world, &THREE, |it| it.wear.fragmented = true);
     until("all are defragmented", || {
         count_orders(&world, "repair") == 3

@@ -44,7 +44,8 @@ pub async fn begin(
         let saved = snapshots::create(shared, admission.caller, &request).await;
         saved.map_err(snapshot_failed)?;
     }
-    let (wanted, since) = (proposal.wanted, shared.now());
+    let wanted = proposal.wanted;
+    let since = shared.now();
     let updated = record.with(ActiveOperation::Shutdown(Shutdown { wanted, since }));
     let kind = match request.on {
         true => OperationKind::ClusterStart,

@@ -74,7 +74,8 @@ pub async fn begin(
                 | ActiveOperation::Drill(_)
         )
     });
-    let (wanted, since) = (ShutdownTarget::Forgotten, admission.shared.now());
+    let wanted = ShutdownTarget::Forgotten;
+    let since = admission.shared.now();
     updated
         .active
         .suspend_for(ActiveOperation::Shutdown(Shutdown { wanted, since }));

@@ -46,9 +46,11 @@ pub async fn begin(
 
 /// A node's volumes are copied together or not at all, because a pod may have several.
 pub fn plan(seen: &Observation, namespaces: &[String]) -> CopyPlan {
-    let (cx, volumes) = (seen.inputs(), &seen.facts.volumes);
+    let cx = seen.inputs();
+    let volumes = &seen.facts.volumes;
     let mut by_node = BTreeMap::<&NodeName, Vec<&Claim>>::new();
-    let (mut claims, mut warnings) = (Vec::new(), Vec::new());
+    let mut claims = Vec::new();
+    let mut warnings = Vec::new();
     let mut warn = |claim: &Claim, why: &str| {
         warnings.push(format!("{} gets no local copy, because {why}", claim.name))
     };

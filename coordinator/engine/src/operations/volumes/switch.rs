@@ -57,7 +57,8 @@ pub async fn begin(
     request: &SwitchVolumesRequest,
 ) -> Result<ApplyResponse, Problem> {
     let entry = admission.idle(&request.cluster)?;
-    let (record, id) = (&entry.value, admission.shared.new_id().to_string());
+    let record = &entry.value;
+    let id = admission.shared.new_id().to_string();
     // The report that shows an import may still be on its way.
     let lacking = |seen: &Claims| {
         let choices = choose(seen, record, request, &id).ok()?;
@@ -223,7 +224,8 @@ fn node_for(
     together: &[&Claim],
     wanted: &str,
 ) -> Result<NodeName, Problem> {
-    let (cx, volumes) = (seen.inputs(), &seen.seen.facts.volumes);
+    let cx = seen.inputs();
+    let volumes = &seen.seen.facts.volumes;
     let can_take =
         |node: &NodeName| cx.facts.node(node).connected && !volumes.unable.contains(node);
     let mut nodes = cx.desired.workload_nodes().map(|node| &node.name);

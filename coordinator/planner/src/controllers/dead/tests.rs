@@ -207,7 +207,8 @@ fn a_silent_control_plane_does_not_run_the_step() {
     dies(&mut facts, "n5");
     life(&mut facts, "n1").silent_since = Observed::Known(Some(NOW));
     let steps = next(&facts, &desired, NOW).steps;
-    let (node, via) = (name("n5"), name("n2"));
+    let node = name("n5");
+    let via = name("n2");
     assert_eq!(steps, [Step::TaintNode { node, via }]);
 }
 
@@ -259,7 +260,8 @@ fn the_taint_is_removed_when_every_signal_has_returned() {
         *life(f, "n1") = life(f, "n5").clone();
         i.nodes.truncate(1);
     });
-    let (node, via) = (name("n1"), name("n1"));
+    let node = name("n1");
+    let via = name("n1");
     assert_eq!(alone.steps, [Step::UntaintNode { node, via }]);
     let rows: [(&str, Edit); 8] = [
         ("old mounts", |f, _| object(f, "n5").needs_reboot = true),

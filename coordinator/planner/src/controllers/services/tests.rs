@@ -11,7 +11,8 @@ struct Cluster {
 
 impl Cluster {
     fn with(services: Vec<Service>) -> Self {
-        let (mut facts, mut desired) = (healthy(1), kubeadm(1));
+        let mut facts = healthy(1);
+        let mut desired = kubeadm(1);
         add_node(&mut facts, &mut desired, balancer(2), balancer_node(&[]));
         desired.services.publishing = Publishing::All;
         facts.services = Observed::Known(ServiceFacts {
@@ -206,7 +207,8 @@ fn an_address_is_written_once_the_load_balancers_have_the_port() {
 #[test]
 fn a_secret_that_quorate_did_not_make_is_not_overwritten() {
     let mut cluster = Cluster::with(Vec::new());
-    let (old, new) = (Digest("old".into()), Digest("new".into()));
+    let old = Digest("old".into());
+    let new = Digest("new".into());
     let secrets = [
         ("absent", CertificateSecret::Absent),
         ("current", CertificateSecret::Ours(new.clone())),

@@ -26,7 +26,8 @@ fn claim_on(node: &str, claim: &str) -> Claim {
 
 /// n1 is the control plane, and n2 and n3 are workers.
 fn cluster() -> (Facts, DesiredState) {
-    let (mut facts, mut desired) = (healthy(1), kubeadm(1));
+    let mut facts = healthy(1);
+    let mut desired = kubeadm(1);
     for n in [2, 3] {
         add_node(
             &mut facts,

@@ -263,7 +263,8 @@ fn only_an_old_unused_node_object_is_deleted() {
         (object(true, false, DEFAULT_DELAY_MS), "gone", false),
         (object(false, false, DEFAULT_DELAY_MS), "n2", false), // it is in the cluster file
     ] {
-        let (mut facts, desired) = (healthy(3), kubeadm(3));
+        let mut facts = healthy(3);
+        let desired = kubeadm(3);
         facts.orphaned_nodes.insert(name(node), stranger.clone());
         let step = Step::DeleteNode {
             node: name(node),

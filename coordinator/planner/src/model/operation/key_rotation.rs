@@ -74,10 +74,8 @@ impl KeyRotation {
     /// The parts of the current stage, in order.
     pub fn parts(&self) -> impl Iterator<Item = KeyPart> + use<> {
         let is = |stage| self.stage == stage;
-        let (ca, tokens) = (
-            self.has(ClusterKey::KubernetesCa),
-            self.has(ClusterKey::ServiceAccount) && is(KeyStage::Sign),
-        );
+        let ca = self.has(ClusterKey::KubernetesCa);
+        let tokens = self.has(ClusterKey::ServiceAccount) && is(KeyStage::Sign);
         let secrets = self.has(ClusterKey::Encryption) && is(KeyStage::Sign);
         let rotates = !is(KeyStage::CatchUp);
         let all = [

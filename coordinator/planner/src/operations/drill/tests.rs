@@ -16,7 +16,8 @@ fn drill(part: DrillTarget, node: &str) -> Drill {
 
 /// Three members behind two load balancers, with a DNS name as the endpoint.
 fn cluster() -> (Facts, DesiredState) {
-    let (mut facts, mut desired) = (healthy(3), desired(3));
+    let mut facts = healthy(3);
+    let mut desired = desired(3);
     desired.balancing = Balancing::Managed;
     desired.endpoint.address = address("api.example", 2379);
     for n in [7, 8] {
@@ -152,7 +153,8 @@ fn a_network_drill_outlasts_lost_sessions() {
 
 #[test]
 fn a_single_voter_is_never_taken_down() {
-    let (facts, desired) = (healthy(1), desired(1));
+    let facts = healthy(1);
+    let desired = desired(1);
     let drill = Drill {
         observer: name("n1"),
         accept_downtime: true,
@@ -191,7 +193,8 @@ fn steps_run_in_order_and_only_once() {
     let take = Step::TakeDown { node: name("n1") };
     let run = |kind| running_via("n3", kind, "n1");
     let failed = |kind| failure("n1", kind, 1);
-    let (m, t) = (StepKind::Measure, StepKind::TakeDown);
+    let m = StepKind::Measure;
+    let t = StepKind::TakeDown;
     type Row<'a> = (
         &'a [StepKind],
         &'a [StepKind],

@@ -66,9 +66,11 @@ fn rotation_mut(desired: &mut DesiredState) -> &mut EndpointRotation {
 
 /// Three control planes, and workers from n4 on. All use the first node's address, and the rotation has just begun.
 fn cluster(workers: usize) -> (Facts, DesiredState) {
-    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
+    let mut facts = healthy(3);
+    let mut desired = kubeadm(3);
     desired.endpoint.address = address("10.0.0.1");
-    let (from, to) = (address("10.0.0.1"), address("lb"));
+    let from = address("10.0.0.1");
+    let to = address("lb");
     let rotation = rotation(from, to, EndpointRotationStage::Accept);
     desired.operation = Some(ActiveOperation::EndpointRotation(rotation));
     for n in 4..4 + workers {

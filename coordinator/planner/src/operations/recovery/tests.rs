@@ -57,7 +57,8 @@ fn done(facts: &Facts, recovery: &Recovery) -> String {
 #[test]
 fn each_rule_applies() {
     let check = |what: &str, expected: &str, change: fn(&mut Facts, &mut Recovery)| {
-        let (mut facts, mut recovery) = (lost(), recovery());
+        let mut facts = lost();
+        let mut recovery = recovery();
         change(&mut facts, &mut recovery);
         assert_eq!(done(&facts, &recovery), expected, "{what}");
     };
@@ -144,7 +145,8 @@ fn each_rule_applies() {
 
 #[test]
 fn a_permanent_failure_ends_the_recovery() {
-    let (mut facts, mut recovery) = (lost(), recovery());
+    let mut facts = lost();
+    let mut recovery = recovery();
     stopped(&mut facts, &mut recovery, "n2");
     fail(&mut facts, "n1", StepKind::Recover, MAX_ATTEMPTS);
     assert_eq!(next_round(&facts, &recovery).outcome, stuck_on("n1"));

@@ -97,7 +97,8 @@ impl Rollout for Kubelets {
 
 /// A node is drained for a kubelet of another minor version, which replaces all static pods.
 fn restarts_server(cx: Inputs<'_>, node: &DesiredNode) -> bool {
-    let (update, name) = (&cx.desired.update, &node.name);
+    let update = &cx.desired.update;
+    let name = &node.name;
     node.control_plane && (update.to_drain.contains(name) || update.cordoned.contains(name))
 }
 

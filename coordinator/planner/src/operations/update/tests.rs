@@ -7,7 +7,8 @@ const THREE: [&str; 3] = ["n1", "n2", "n3"];
 
 /// An update that has begun, on three control planes behind the load balancer n8, and on the workers n4 to n6.
 fn updating() -> (Facts, DesiredState) {
-    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
+    let mut facts = healthy(3);
+    let mut desired = kubeadm(3);
     for node in (4..=6).map(worker) {
         add_node(&mut facts, &mut desired, node, as_worker(prepared_node()));
     }

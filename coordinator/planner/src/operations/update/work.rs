@@ -76,7 +76,8 @@ pub fn agents_are_too_old(facts: &Facts, desired: &DesiredState) -> bool {
 /// Whether the rollout ends without this unreachable worker. One that went silent during its update is waited for, because the update may
 /// be the cause.
 pub fn is_left_behind(cx: Inputs<'_>, node: &DesiredNode) -> bool {
-    let (update, known) = (&cx.desired.update, cx.facts.node(&node.name));
+    let update = &cx.desired.update;
+    let known = cx.facts.node(&node.name);
     update.active
         && node.worker
         && !node.control_plane

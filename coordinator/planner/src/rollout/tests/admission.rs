@@ -21,7 +21,8 @@ const OPERATIONS: [(Outage, StepKind, Edit); 6] = [
         |_, d| d.operation = Some(reboot("n3", MaintenanceStage::Drained)),
     ),
     (Outage::Restart, StepKind::Renew, |_, d| {
-        let (since_unix, nodes) = (100, names(&["n3"]));
+        let since_unix = 100;
+        let nodes = names(&["n3"]);
         d.operation = Some(ActiveOperation::Renewal(Renewal { since_unix, nodes }));
     }),
     (Outage::Removal, StepKind::StopServing, |_, d| {
@@ -36,7 +37,8 @@ const OPERATIONS: [(Outage, StepKind, Edit); 6] = [
 /// The decision of each operation after the `fault`, and what the one answer says against it.
 fn decisions(fault: Edit) -> [(Decision, Vec<WaitReason>); 6] {
     OPERATIONS.map(|(outage, _, begin)| {
-        let (mut facts, mut desired) = (healthy(3), kubeadm(3));
+        let mut facts = healthy(3);
+        let mut desired = kubeadm(3);
         let third = node_mut(&mut facts, "n3");
         third.boot_id = Observed::Known("boot".into());
         third.oldest_issue_unix = Observed::Known(Some(99));
@@ -90,7 +92,8 @@ fn each_operation_that_stops_the_leader_hands_the_leadership_over_first() {
 
 #[test]
 fn a_node_that_reboots_by_itself_during_its_drain_is_not_left_cordoned() {
-    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
+    let mut facts = healthy(3);
+    let mut desired = kubeadm(3);
     desired.operation = Some(reboot("n3", MaintenanceStage::Pending));
     let third = node_mut(&mut facts, "n3");
     third.boot_id = Observed::Known("next".into());

@@ -68,7 +68,8 @@ proptest! {
         leaves in prop::option::of((1usize..=4, any::<bool>(), any::<bool>(), any::<bool>())),
         removal_lock in any::<bool>(),
     ) {
-        let (mut facts, mut desired) = (facts, desired(4));
+        let mut facts = facts;
+        let mut desired = desired(4);
         desired.operation = leaves.map(|(n, dead, drained, same)| {
             let removal = removal(&format!("n{n}"));
             let successor = same.then(|| removal.node.clone());

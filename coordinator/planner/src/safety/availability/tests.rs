@@ -11,7 +11,8 @@ const VIRTUAL_IP: &str = "10.0.0.100";
 
 /// Three control planes in three zones, and the load balancers n4 and n5 with a virtual IP that n4 holds.
 fn cluster() -> (Facts, DesiredState) {
-    let (mut facts, mut desired) = (healthy(3), kubeadm(3));
+    let mut facts = healthy(3);
+    let mut desired = kubeadm(3);
     for (node, zone) in desired.nodes.iter_mut().zip(["a", "b", "c"]) {
         node.zone = Some(zone.into());
     }

@@ -109,7 +109,8 @@ fn an_approval_holds_only_for_its_purpose() {
 
 #[test]
 fn the_check_and_the_tidying_never_overlap() {
-    let (mut facts, desired) = (healthy(3), desired(3));
+    let mut facts = healthy(3);
+    let desired = desired(3);
     facts.untidy_ceph = Some(name("n2"));
     let tidying = |facts: &Facts| tidy(inputs(facts, &desired, NOW));
     assert_eq!(tidying(&facts), Some(Step::TidyCeph { via: name("n2") }));

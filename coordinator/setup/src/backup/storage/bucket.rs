@@ -35,7 +35,8 @@ pub struct Bucket {
 
 impl Bucket {
     pub fn new(settings: &backups::Bucket) -> io::Result<Self> {
-        let (name, region) = (settings.name.clone(), settings.region.clone());
+        let name = settings.name.clone();
+        let region = settings.region.clone();
         let endpoint = settings
             .endpoint
             .clone()
@@ -59,7 +60,8 @@ impl Bucket {
         }
         let url =
             Url::parse(&format!("{}/", endpoint.trim_end_matches('/'))).map_err(Error::other)?;
-        let (key, secret) = (&settings.access_key_id, &settings.secret_access_key.0);
+        let key = &settings.access_key_id;
+        let secret = &settings.secret_access_key.0;
         Ok(Bucket {
             bucket: rusty_s3::Bucket::new(url, style, name, region).map_err(Error::other)?,
             prefix: settings.prefix.clone(),
@@ -72,7 +74,8 @@ impl Bucket {
     }
 
     pub fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        let (folder, mut names) = (self.key(folder), Vec::new());
+        let folder = self.key(folder);
+        let mut names = Vec::new();
         let mut action = self.bucket.list_objects_v2(self.login());
         action.with_prefix(&folder);
         action.with_delimiter("/");
@@ -233,7 +236,8 @@ impl Upload<'_, '_> {
     }
 
     fn send_part(&mut self) -> io::Result<()> {
-        let (to, key) = (self.to, self.key);
+        let to = self.to;
+        let key = self.key;
         let id = match &self.id {
             Some(id) => id.clone(),
             None => self.id.insert(to.begin_upload(key)?).clone(),
@@ -256,7 +260,8 @@ impl Upload<'_, '_> {
     }
 
     fn finish(&mut self) -> io::Result<()> {
-        let (to, credentials) = (self.to, self.to.login());
+        let to = self.to;
+        let credentials = self.to.login();
         let Some(id) = self.id.clone() else {
             let whole = Body::from(std::mem::take(&mut self.buffer));
             let action = to.bucket.put_object(credentials, self.key);

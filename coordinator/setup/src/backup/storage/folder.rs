@@ -53,10 +53,14 @@ pub fn write(root: &Path, name: &str, fill: Fill<'_>) -> io::Result<()> {
 
 /// Makes the modes of a cluster's backups follow that of the location. Returns whether others may write there.
 pub fn share(root: &Path, cluster: &str) -> bool {
-    let (folder, location) = (root.join(cluster), mode(root));
+    let folder = root.join(cluster);
+    let location = mode(root);
     let allows = |bit: u32| location & bit != 0;
-    let (group_writes, others_write, others_enter) = (allows(0o020), allows(0o002), allows(0o001));
-    let (artifacts, volumes) = (folder.join("artifacts"), folder.join("volumes"));
+    let group_writes = allows(0o020);
+    let others_write = allows(0o002);
+    let others_enter = allows(0o001);
+    let artifacts = folder.join("artifacts");
+    let volumes = folder.join("volumes");
     if allows(STICKY) || !(group_writes || others_write) {
         if mode(&artifacts) & OPEN == OPEN || mode(&folder) & OPEN == OPEN {
             set_mode(&folder, PRIVATE);

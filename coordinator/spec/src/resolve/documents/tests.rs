@@ -94,7 +94,8 @@ fn examined(version: &str, config: &str) -> Result<Examined, Vec<Problem>> {
 }
 
 fn document(kind: Kind, fields: &str) -> String {
-    let (version, name) = (kind.api_version(), kind.name());
+    let version = kind.api_version();
+    let name = kind.name();
     format!("{{apiVersion: {version}, kind: {name}, {fields}}}\n")
 }
 

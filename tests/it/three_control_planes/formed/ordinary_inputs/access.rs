@@ -21,7 +21,8 @@ pub fn a_viewers_plan_has_no_value(fleet: &Fleet) -> Result<()> {
         fleet.quorate(&["plan", "-f", &file, &viewer])
     });
     let [right, wrong] = plans;
-    let (right, wrong) = (right?, wrong?);
+    let right = right?;
+    let wrong = wrong?;
     ensure!(right == wrong, "the plans differ:\n{right}\n{wrong}");
     let admins = fleet.quorate(&["plan", "-f", "/root/guess.yaml"])?;
     ensure!(admins.contains("audit-log-maxage"), "{admins}");

@@ -49,7 +49,9 @@ pub fn calico_is_told_to_use_the_nodes_address(fleet: &Fleet) -> Result<()> {
 }
 
 pub fn helm_4_upgrades_an_edited_object(fleet: &Fleet) -> Result<()> {
-    let (file, co, n1) = (fleet.applied()?, &fleet.coordinator, fleet.node("n1")?);
+    let file = fleet.applied()?;
+    let co = &fleet.coordinator;
+    let n1 = fleet.node("n1")?;
     co.push(&kit::helm("4.2")?, "/var/tmp/helm", 0o755)?;
     fleet.quorate(&["artifacts", "add", "/var/tmp/helm"])?;
     co.ok(["mkdir", "-p", "/root/sizes/templates"])?;

@@ -9,7 +9,8 @@ use quorate_tests::product::Fleet;
 const PACKAGE: &str = "pipexec";
 
 pub fn a_further_package_reaches_running_nodes(fleet: &Fleet) -> Result<()> {
-    let (file, worker) = (fleet.applied()?, fleet.node("w1")?);
+    let file = fleet.applied()?;
+    let worker = fleet.node("w1")?;
     let kubelet = worker.pid_of("kubelet")?;
     fleet.add_artifacts(&apt::alone(&[Debian::Bookworm], &[PACKAGE])?)?;
     let added = fleet.apply(&format!("{file}install: {{packages: [{PACKAGE}]}}\n"), FORM);

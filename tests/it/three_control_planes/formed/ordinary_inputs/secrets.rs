@@ -15,7 +15,8 @@ const SECRET: &str = "planted-hunter2";
 
 /// A kubelet that has lost its certificate asks for another, as it does at a rotation.
 pub fn kubelets_serve_with_the_clusters_ca(fleet: &Fleet) -> Result<()> {
-    let (n1, w1) = (fleet.node("n1")?, fleet.node("w1")?);
+    let n1 = fleet.node("n1")?;
+    let w1 = fleet.node("w1")?;
     w1.ok([
         "rm",
         "-f",
@@ -95,7 +96,8 @@ pub fn a_failed_join_leaves_no_password(fleet: &mut Fleet) -> Result<()> {
     const HOSTS: &str = "/etc/containerd/quorate-certs.d/r.example/hosts.toml";
     const NOTE: &str = "# the administrator's\n";
     fleet.add(&["s1"])?;
-    let (applied, s1) = (fleet.applied()?, fleet.node("s1")?);
+    let applied = fleet.applied()?;
+    let s1 = fleet.node("s1")?;
     s1.ok(["mkdir", "-p", "/etc/containerd/quorate-certs.d/r.example"])?;
     for file in [HOSTS, "/etc/planted-b"] {
         s1.write(file, NOTE, 0o644)?;

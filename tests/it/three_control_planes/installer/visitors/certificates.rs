@@ -34,7 +34,8 @@ fn gives(fleet: &Fleet, files: &[&str], more: &str) -> Result<Output> {
 }
 
 pub fn bad_certificates_change_nothing(fleet: &Fleet) -> Result<()> {
-    let (lab, n1) = (&fleet.lab, fleet.node("n1")?);
+    let lab = &fleet.lab;
+    let n1 = fleet.node("n1")?;
     make(fleet)?;
     let state = || {
         let secret = [
@@ -64,7 +65,8 @@ pub fn bad_certificates_change_nothing(fleet: &Fleet) -> Result<()> {
 
 /// Waits until Traefik and the console serve this certificate, with a chain up to the customer's CA.
 fn await_served(fleet: &Fleet, name: &str) -> Result<()> {
-    let (lab, n1) = (&fleet.lab, fleet.node("n1")?);
+    let lab = &fleet.lab;
+    let n1 = fleet.node("n1")?;
     let read = |file: &str| fs::read_to_string(lab.storage().join(file));
     let expected = Some(der(&read(&format!("certificates/{name}.crt"))?)?);
     for port in [443, CONSOLE_PORT] {
@@ -116,7 +118,8 @@ pub fn certificates_are_replaced_under_visits(fleet: &Fleet) -> Result<()> {
 
 pub fn the_console_takes_a_certificate(fleet: &Fleet) -> Result<()> {
     make(fleet)?;
-    let (browser, storage) = (Browser::start(&fleet.lab)?, fleet.lab.storage());
+    let browser = Browser::start(&fleet.lab)?;
+    let storage = fleet.lab.storage();
     browser.open(&fleet.quorate(&["console"])?)?;
     let offers = |files: &[&str], password: &str| {
         browser.open("/application/https")?;

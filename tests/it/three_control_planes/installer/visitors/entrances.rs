@@ -78,7 +78,8 @@ impl Crowd {
             let visits = visitors.visits();
             let failed = Vec::from_iter(visits.iter().filter(|visit| visit.error.is_some()));
             println!("{way}: {} of {} visits failed", failed.len(), visits.len());
-            let (first, last) = (failed.first()?, failed.last()?);
+            let first = failed.first()?;
+            let last = failed.last()?;
             for (which, visit) in [("first", first), ("last", last)] {
                 let error = visit.error.as_deref().unwrap_or_default();
                 println!(
@@ -94,7 +95,8 @@ impl Crowd {
 
 /// Fails if any visit fails during the change, or in the second after it.
 pub fn under_visits(lab: &Lab, at: Ipv4Addr, change: impl FnOnce() -> Result<()>) -> Result<()> {
-    let (crowd, begun) = (Crowd::start(lab, at)?, Instant::now());
+    let crowd = Crowd::start(lab, at)?;
+    let begun = Instant::now();
     let outcome = change();
     std::thread::sleep(Duration::from_secs(1));
     let last = crowd.last_failure("the start", begun);

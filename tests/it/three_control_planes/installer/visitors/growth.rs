@@ -59,7 +59,9 @@ pub fn ensure_console_answers(lab: &Lab) -> Result<()> {
 }
 
 pub fn all_is_at_the_virtual_ip(fleet: &Fleet) -> Result<()> {
-    let (lab, n1, address) = (&fleet.lab, fleet.node("n1")?, ADDRESS.to_string());
+    let lab = &fleet.lab;
+    let n1 = fleet.node("n1")?;
+    let address = ADDRESS.to_string();
     eventually(PROMPTLY, "the Services to have the virtual IP", || {
         for (namespace, name) in [("wiki", "service/web"), ("traefik", "services")] {
             let has = kubectl(

@@ -17,14 +17,16 @@ use std::time::{Duration, Instant};
 const LIMIT: Duration = Duration::from_secs(360);
 
 pub fn the_link_answers_when_ready(fleet: &Fleet) -> Result<()> {
-    let (lab, n1) = (&fleet.lab, fleet.node("n1")?);
+    let lab = &fleet.lab;
+    let n1 = fleet.node("n1")?;
     let file = vendor::installer(lab)?;
     lab.alias(HOSTNAME, &[n1.ip().into()])?;
     let values = format!("title: {TITLE}\nadminPassword: only-for-the-lab\n");
     n1.write("/root/values.yaml", values, 0o600)?;
     let line = format!("./{file} --hostname {HOSTNAME} --values /root/values.yaml --yes");
 
-    let (visitors, begun) = (entrances::visitors(lab, link(n1.ip()))?, Instant::now());
+    let visitors = entrances::visitors(lab, link(n1.ip()))?;
+    let begun = Instant::now();
     let output = types(n1, &line)?;
     let ended = begun.elapsed();
     let at_once = shows(lab, &link(n1.ip()), TITLE);
@@ -40,7 +42,8 @@ pub fn the_link_answers_when_ready(fleet: &Fleet) -> Result<()> {
 }
 
 pub fn https_has_an_issued_certificate(fleet: &Fleet) -> Result<()> {
-    let (lab, n1) = (&fleet.lab, fleet.node("n1")?);
+    let lab = &fleet.lab;
+    let n1 = fleet.node("n1")?;
     let ca = fleet.quorate(&["certificates", "https-ca", "--cluster", CLUSTER])?;
     ensure!(!ca.contains("PRIVATE KEY"), "it prints the CA's key");
     std::fs::write(lab.storage().join(ISSUED_CA), &ca)?;

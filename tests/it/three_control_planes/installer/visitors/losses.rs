@@ -49,7 +49,8 @@ fn await_whole(fleet: &Fleet) -> Result<()> {
             ],
         )?;
         ensure!(lacking.is_empty(), "Deployments lack pods: {lacking}");
-        let (web, traefik) = (running(fleet, "/wiki/web-")?, running(fleet, "/traefik/")?);
+        let web = running(fleet, "/wiki/web-")?;
+        let traefik = running(fleet, "/traefik/")?;
         ensure!(
             web.len() == 3 && traefik.len() == 2,
             "{web:?} and {traefik:?} run"
@@ -109,7 +110,8 @@ pub fn the_holder_reboots_under_visits(fleet: &Fleet) -> Result<()> {
 /// Returns what was wrong, if the cluster has recovered from it.
 fn lose(fleet: &Fleet, lost: &Host) -> Result<Vec<String>> {
     let holder = virtual_ip::holder(&fleet.nodes)?;
-    let (web, traefik) = (running(fleet, "/wiki/web-")?, running(fleet, "/traefik/")?);
+    let web = running(fleet, "/wiki/web-")?;
+    let traefik = running(fleet, "/traefik/")?;
     println!(
         "{lost} is lost. {holder} has the virtual IP, and the pods are {web:?} and {traefik:?}."
     );

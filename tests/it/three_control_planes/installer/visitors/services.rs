@@ -124,7 +124,8 @@ impl Machine<'_> {
         let uid = field(self.n1, &format!("service/{name}"), ".metadata.uid")?;
         let own =
             format!("--field-selector=type=Warning,reason=PortRefused,involvedObject.uid={uid}");
-        let (service, port) = (format!("default/{name}"), port.to_string());
+        let service = format!("default/{name}");
+        let port = port.to_string();
         eventually(PROMPTLY, &format!("{service} to be refused {port}"), || {
             let events = kubectl(
                 self.n1,
@@ -169,7 +170,8 @@ pub fn a_port_passes_to_the_next_service(fleet: &Fleet) -> Result<()> {
         machine.await_echo(8200)?;
         println!("a new Service answered after {:.1?}", begun.elapsed());
         eventually(PROMPTLY, "its address, and its port in the status", || {
-            let (addresses, status) = (machine.addresses("first")?, machine.status()?);
+            let addresses = machine.addresses("first")?;
+            let status = machine.status()?;
             ensure!(
                 addresses == machine.n1.ip().to_string(),
                 "it has {addresses:?}"
@@ -245,7 +247,8 @@ pub fn taken_ports_are_refused(fleet: &Fleet) -> Result<()> {
 
 pub fn source_ranges_are_enforced(fleet: &Fleet) -> Result<()> {
     undisturbed(fleet, |machine| {
-        let (lab, n2) = (&machine.fleet.lab, machine.fleet.node("n2")?);
+        let lab = &machine.fleet.lab;
+        let n2 = machine.fleet.node("n2")?;
         let url = format!("http://{}:8400/", machine.n1.ip());
         let admits = |address: &str, expected: [bool; 2]| {
             let ranges = [format!("{address}/32")];

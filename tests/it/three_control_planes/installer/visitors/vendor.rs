@@ -29,10 +29,8 @@ pub fn installer(lab: &Lab) -> Result<&'static str> {
 
 fn build(lab: &Lab) -> Result<()> {
     let host = lab.all().pop().context("no host")?;
-    let (inside, outside) = (
-        format!("{}/build", Lab::STORAGE),
-        lab.storage().join("build"),
-    );
+    let inside = format!("{}/build", Lab::STORAGE);
+    let outside = lab.storage().join("build");
     let source =
         std::env::var_os("QUORATE_WIKI").map_or_else(|| root().join(OWN_SOURCE), PathBuf::from);
     host.ok(["rm", "-rf", &inside])?;

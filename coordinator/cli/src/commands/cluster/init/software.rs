@@ -87,7 +87,8 @@ pub async fn from_repository(
     now: u64,
 ) -> Result<(Version, Software), Problem> {
     let air_gap = |version, problem: Problem| {
-        let (what, cause) = (clean(&problem.what), clean(&problem.cause));
+        let what = clean(&problem.what);
+        let cause = clean(&problem.cause);
         cache.streams.note(format!("{what}: {cause}"));
         Ok((version, Software::Missing))
     };
@@ -110,7 +111,8 @@ pub async fn from_repository(
         }
     };
     if let Some(newest) = newest.filter(|it| *it < version) {
-        let (newest, version) = (text(newest), text(version));
+        let newest = text(newest);
+        let version = text(version);
         let warning = format!("warning: the repository has {newest}, but not yet {version}");
         cache.streams.note(warning);
     }

@@ -60,11 +60,9 @@ impl Volumes {
         let entry = &self.source.entry;
         let describe = |(stored, node): (Stored<'_>, &String)| {
             let backup = stored.backup;
-            let (claim, size, time) = (
-                &backup.claim,
-                bytes(backup.bytes),
-                rfc3339(backup.taken_unix_ms),
-            );
+            let claim = &backup.claim;
+            let size = bytes(backup.bytes);
+            let time = rfc3339(backup.taken_unix_ms);
             let misfit = match stored.entry.addons == entry.addons {
                 true => "",
                 false => {
@@ -116,7 +114,8 @@ impl Volumes {
                 .iter()
                 .any(|line| line.claim == claim && line.state() == Some(VolumeState::Bound))
         };
-        let (id, mut is_whole) = (ulid::Ulid::new().to_string(), true);
+        let id = ulid::Ulid::new().to_string();
+        let mut is_whole = true;
         for (stored, node) in self
             .placed()
             .filter(|(stored, _)| !is_back(&stored.backup.claim))

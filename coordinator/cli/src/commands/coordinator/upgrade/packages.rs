@@ -29,7 +29,8 @@ impl Packages {
             let own = files.iter().filter(|file| file.artifact.package == package);
             BTreeSet::from_iter(own.map(|file| file.artifact.version.clone()))
         };
-        let (agents, coordinators) = (versions(AGENT_PACKAGE), versions(PACKAGE));
+        let agents = versions(AGENT_PACKAGE);
+        let coordinators = versions(PACKAGE);
         match agents.first().cloned() {
             Some(version) if agents.len() == 1 && agents == coordinators => {
                 Ok(Packages { version, files })
@@ -70,7 +71,8 @@ impl Packages {
     pub fn bridges(&self) -> Result<(TempDir, Vec<LocalArtifact>), Problem> {
         let folder = tempfile::tempdir()
             .map_err(|error| files::problem("write", &std::env::temp_dir(), &error))?;
-        let (version, mut bridges) = (&self.version, Vec::new());
+        let version = &self.version;
+        let mut bridges = Vec::new();
         for agent in self
             .files
             .iter()
@@ -79,7 +81,8 @@ impl Packages {
             let tree = folder
                 .path()
                 .join(format!("{AGENT_PACKAGE}-bridge-{}", bridges.len()));
-            let (control, bridge) = (tree.join("DEBIAN/control"), tree.with_extension("deb"));
+            let control = tree.join("DEBIAN/control");
+            let bridge = tree.with_extension("deb");
             dpkg_deb(&["--raw-extract"], &agent.path, &tree)?;
             let text = files::read_text(&control)?
                 .replace(

@@ -94,7 +94,8 @@ async fn an_expired_agent_can_only_renew_and_only_its_last_certificate() {
 #[tokio::test]
 async fn an_expired_certificate_does_not_readmit_a_revoked_or_forgotten_node() {
     let env = TestEnv::with_ca_age(DAY * 1_000).await;
-    let (revoked, forgotten) = (env.node("n1").await, env.node("n2").await);
+    let revoked = env.node("n1").await;
+    let forgotten = env.node("n2").await;
     age_record(&env, &revoked, 400).await;
     env.revoke_node("n1").await;
     assert_eq!(expired(&env, &revoked, 400).renew().await, None);
@@ -133,7 +134,8 @@ async fn only_client_certificates_of_this_ca_with_an_identity_are_accepted() {
     assert!(!env.accepts(anonymous.unwrap()).await);
 
     let now = SystemTime::now();
-    let (ours, foreign) = (load_ca(&env), Ca::create("other", DAY * 2, now).unwrap());
+    let ours = load_ca(&env);
+    let foreign = Ca::create("other", DAY * 2, now).unwrap();
     let of = |role, usage| leaf(role, "x", usage);
     let admin = of(Role::Admin, Usage::Client);
     let mut nameless = admin.clone();
@@ -155,7 +157,8 @@ async fn only_client_certificates_of_this_ca_with_an_identity_are_accepted() {
 #[tokio::test]
 async fn an_agent_cannot_impersonate_another() {
     let env = TestEnv::new().await;
-    let (one, two) = (env.node("n1").await, env.node("n2").await);
+    let one = env.node("n1").await;
+    let two = env.node("n2").await;
     let mut honest = two.session().await;
     let liar = one.session().await;
     // These messages carry no node identity, so they always apply to the sender.

@@ -140,7 +140,8 @@ async fn idle_streams_do_not_block_other_clients() {
     let client = node.client().await.unwrap();
     let mut open = tokio::task::JoinSet::new();
     for _ in 0..64 {
-        let (mut client, silent) = (client.clone(), tokio_stream::pending::<AgentMessage>());
+        let mut client = client.clone();
+        let silent = tokio_stream::pending::<AgentMessage>();
         open.spawn(async move { client.session(silent).await?.into_inner().message().await });
     }
     let session = other.session().await;

@@ -148,7 +148,8 @@ async fn agents_and_operators_have_separate_handshake_limits() {
 #[tokio::test]
 async fn one_agent_cannot_take_all_connections() {
     let env = TestEnv::new().await;
-    let (greedy, other) = (env.node("n1").await, env.node("n2").await);
+    let greedy = env.node("n1").await;
+    let other = env.node("n2").await;
     let acceptor = acceptor(&env, Limits::MUTUAL);
     for _ in 0..PER_NODE.each {
         acceptor.connect(&greedy.material).await.unwrap();
@@ -224,7 +225,8 @@ async fn an_agent_that_never_reads_fills_only_its_own_queue() {
         })))
     };
     let env = TestEnv::new().await;
-    let (deaf, other) = (env.node("deaf").await, env.node("other").await);
+    let deaf = env.node("deaf").await;
+    let other = env.node("other").await;
     let _unread = deaf.session().await;
     let mut read = other.session().await;
     let sessions = &env.daemon.parts.sessions;

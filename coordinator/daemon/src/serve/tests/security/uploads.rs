@@ -86,7 +86,8 @@ async fn downloads_are_limited_per_node() {
     let header = header_of(&content);
     env.upload(header.clone(), &content).await.unwrap();
 
-    let (greedy, other) = (env.node("n1").await, env.node("n2").await);
+    let greedy = env.node("n1").await;
+    let other = env.node("n2").await;
     let fetch = async |node: &TestNode| {
         let request = FetchArtifactRequest {
             digest: header.digest.clone(),

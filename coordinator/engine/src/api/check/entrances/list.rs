@@ -43,7 +43,8 @@ pub fn is_traefik(record: &ClusterRecord, port: u32) -> bool {
 }
 
 pub fn of_cluster(record: &ClusterRecord, survey: Option<&EntranceSurvey>) -> Vec<Entrance> {
-    let (mut entrances, addresses) = (Vec::new(), addresses(record));
+    let mut entrances = Vec::new();
+    let addresses = addresses(record);
     let published = record.services.iter().flat_map(|it| it.ports.keys());
     let frontends = record.spec.frontends.iter().map(|frontend| &frontend.port);
     for port in published.chain(frontends).copied().map(u32::from) {

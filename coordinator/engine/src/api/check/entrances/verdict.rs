@@ -34,7 +34,8 @@ pub fn proves(entrance: &Entrance, outcome: &VisitOutcome) -> bool {
 
 /// Only a Service's port that cannot be reached is the cluster's fault. The hops behind it may be the application's.
 pub fn of(record: &ClusterRecord, entrance: &Entrance, seen: &Seen<'_>) -> Finding {
-    let (name, visit) = (CheckName::Entrance.of(&entrance.name), &entrance.visit);
+    let name = CheckName::Entrance.of(&entrance.name);
+    let visit = &entrance.visit;
     let place = Endpoint::new(&visit.address, visit.port).to_string();
     let failure = match seen.outside.connected {
         _ if proves(entrance, seen.outside) => None,
@@ -63,7 +64,9 @@ pub fn untried(record: &ClusterRecord, name: &str) -> Finding {
 }
 
 fn unreachable(record: &ClusterRecord, entrance: &Entrance, seen: &Seen<'_>) -> Problem {
-    let (address, port, from) = (&entrance.visit.address, entrance.visit.port, seen.from);
+    let address = &entrance.visit.address;
+    let port = entrance.visit.port;
+    let from = seen.from;
     let addresses = list::addresses(record);
     let mut refusals = record
         .services
@@ -128,7 +131,8 @@ fn behind_the_balancer(
     entrance: &Entrance,
     seen: &Seen<'_>,
 ) -> Option<Problem> {
-    let (outside, port) = (seen.outside, entrance.visit.port);
+    let outside = seen.outside;
+    let port = entrance.visit.port;
     let service = list::service_at(record, port).map(|service| &service.name);
     let behind_ingress = match &entrance.target {
         Target::Ingress(host) => Some(host),
@@ -196,7 +200,8 @@ pub fn of_hostname(
     from: &str,
     outcome: &VisitOutcome,
 ) -> Option<Finding> {
-    let (name, addresses) = (CheckName::Entrance.of("name"), list::addresses(record));
+    let name = CheckName::Entrance.of("name");
+    let addresses = list::addresses(record);
     let resolved = outcome.resolved.join(", ");
     if outcome.resolved.iter().any(|it| addresses.contains(it)) {
         return Some(ok(name, format!("{hostname} resolves to {resolved}")));
@@ -250,7 +255,8 @@ mod tests {
             error: if status == 0 { "failed" } else { "" }.to_owned(),
             ..VisitOutcome::default()
         };
-        let (plain, tls) = ("http://{host}:8081/", "https://{host}/");
+        let plain = "http://{host}:8081/";
+        let tls = "https://{host}/";
         let external = "endpoint: lb.test, loadBalancer: {mode: external},";
         #[rustfmt::skip]
         let cases = [

@@ -118,7 +118,8 @@ fn failures(
 }
 
 fn cuts(answers: &Answers) -> Vec<Problem> {
-    let (mut broken, mut any_works) = (BTreeMap::<[&str; 2], &String>::new(), false);
+    let mut broken = BTreeMap::<[&str; 2], &String>::new();
+    let mut any_works = false;
     for (node, (probed, tried)) in answers {
         // Nothing has listened in a pod whose own node has not answered.
         for peer in tried.iter().filter(|peer| answers.contains_key(*peer)) {

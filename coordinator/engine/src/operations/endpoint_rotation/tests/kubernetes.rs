@@ -130,7 +130,8 @@ async fn a_rollback_restarts_a_kube_proxy_that_switched_on_its_own() {
     world.state().refused.insert("restart-kube-proxy");
     let operation = rotate(&engine, 600).await;
     ends(&engine, &operation, "failed").await;
-    let (old, new) = (format!("{OLD}:6443"), format!("{NEW}:6443"));
+    let old = format!("{OLD}:6443");
+    let new = format!("{NEW}:6443");
     {
         let mut state = world.state();
         state.refused.clear();

@@ -41,7 +41,8 @@ async fn choose(
     uri: &str,
     version: Option<&str>,
 ) -> Result<(String, Option<String>), Problem> {
-    let (cache, wanted) = (cache(folder), Wanted::parse(version)?);
+    let cache = cache(folder);
+    let wanted = Wanted::parse(version)?;
     let (version, software) = from_repository(&cache, Some(uri), wanted, folder, NOW).await?;
     Ok(match software {
         Software::Repository { repository, .. } => (text(version), Some(repository)),
@@ -55,7 +56,8 @@ fn saved(folder: &Path) -> Option<Keyring> {
 
 #[tokio::test]
 async fn a_minor_release_gets_its_newest_patch_and_its_own_repository() {
-    let (uri, folder) = (serve(RENEWED).await, tempfile::tempdir().unwrap());
+    let uri = serve(RENEWED).await;
+    let folder = tempfile::tempdir().unwrap();
     for (asked, version, minor) in [
         (None, "v1.33.13", "v1.33"),
         (Some("1.34"), "v1.34.3", "v1.34"),
@@ -77,7 +79,8 @@ async fn a_minor_release_gets_its_newest_patch_and_its_own_repository() {
 #[tokio::test]
 async fn a_saved_key_is_renewed_from_a_later_release_and_never_exchanged() {
     let folder = tempfile::tempdir().unwrap();
-    let (before, after) = (serve(OTHER).await, serve(RENEWED).await);
+    let before = serve(OTHER).await;
+    let after = serve(RENEWED).await;
     for (uri, key) in [(&before, EXPIRED), (&after, RENEWED), (&before, RENEWED)] {
         assert!(choose(folder.path(), uri, None).await.unwrap().1.is_some());
         assert_eq!(saved(folder.path()), Keyring::parse(key));
