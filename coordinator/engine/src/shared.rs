@@ -14,7 +14,7 @@ use inbox::LoopEvent;
 use per_cluster::PerCluster;
 use quorate_access::auth::{JoinRecord, NodeRecord, Placement};
 use quorate_planner::model::{
-    Capability, CoordinatorFacts, DesiredState, Facts, Inputs, StorageCheck, Time,
+    Capability, CoordinatorQuorum, DesiredState, Facts, Inputs, StorageCheck, Time,
 };
 use quorate_planner::round;
 use quorate_planner::round::Round;
@@ -95,7 +95,7 @@ pub struct Shared {
 /// What the clusters know about the coordinators.
 #[derive(Clone, Default, PartialEq)]
 pub struct CoordinatorsStatus {
-    pub facts: CoordinatorFacts,
+    pub facts: CoordinatorQuorum,
     pub notices: Vec<String>,
 }
 
@@ -166,7 +166,7 @@ impl Shared {
         self
     }
 
-    pub fn coordinator_facts(&self) -> CoordinatorFacts {
+    pub fn coordinator_facts(&self) -> CoordinatorQuorum {
         lock(&self.coordinators).facts.clone()
     }
 

@@ -118,13 +118,15 @@ fn user(name: &str, role: &str) -> CreateUserRequest {
 async fn a_machine_brings_its_provider_id_and_a_zone_that_its_token_leaves_open() {
     for (of_token, expected) in [("", "own"), ("given", "given")] {
         let env = setup();
-        let mut scope = TokenScope::default();
-        scope.placement = Some(Placement {
-            cluster: "c".into(),
-            cluster_id: "1".into(),
-            roles: Vec::new(),
-            zone: of_token.into(),
-        });
+        let scope = TokenScope {
+            placement: Some(Placement {
+                cluster: "c".into(),
+                cluster_id: "1".into(),
+                roles: Vec::new(),
+                zone: of_token.into(),
+            }),
+            ..TokenScope::default()
+        };
         let token = env.create(scope, None).await.unwrap();
         let mut asked = request(&token, "w1", "m1", &env.key);
         for (zone, id, refusal) in [

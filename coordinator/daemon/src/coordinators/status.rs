@@ -3,7 +3,7 @@
 use super::Coordinators;
 use quorate_engine::shared::CoordinatorsStatus;
 use quorate_planner::coordinators::{self as planner, CoordinatorFacts, Machine, Request};
-use quorate_planner::model::{CoordinatorFacts, NodeName};
+use quorate_planner::model::{CoordinatorQuorum, NodeName};
 use quorate_planner::safety::availability::layout::Group;
 use quorate_proto::v1::*;
 use quorate_setup::VERSION;
@@ -22,7 +22,7 @@ impl Coordinators {
     pub(super) fn report_to_clusters(&self, record: &Record, facts: &CoordinatorFacts) {
         self.engine.report_coordinators(CoordinatorsStatus {
             facts: match facts.own.is_empty() {
-                true => CoordinatorFacts::default(),
+                true => CoordinatorQuorum::default(),
                 false => machines(facts),
             },
             notices: self.describe(record, facts).warnings,
@@ -120,7 +120,7 @@ impl Coordinators {
     }
 }
 
-fn machines(facts: &CoordinatorFacts) -> CoordinatorFacts {
+fn machines(facts: &CoordinatorFacts) -> CoordinatorQuorum {
     let standbys = facts
         .members
         .iter()
@@ -134,7 +134,7 @@ fn machines(facts: &CoordinatorFacts) -> CoordinatorFacts {
         .filter(|member| facts.is_shared && member.stage != Stage::Added);
     let names = started.map(|member| &member.node).chain([&facts.own]);
     let machines = BTreeSet::from_iter(names.cloned().map(NodeName));
-    CoordinatorFacts {
+    CoordinatorQuorum {
         up: standbys
             .chain([&facts.own])
             .filter(votes)

@@ -2,7 +2,7 @@
 
 use super::pace;
 use crate::agents::{AgentState, AgentStates};
-use quorate_planner::model::{CoordinatorFacts, DesiredState, NodeName, StorageCheck, Time};
+use quorate_planner::model::{CoordinatorQuorum, DesiredState, NodeName, StorageCheck, Time};
 use quorate_planner::model::{MembershipChange, RunningStep, StepFailure};
 use quorate_proto::v1::{KubeView, NodeReport};
 use quorate_state::{ClusterRecord, FindingsRecord};
@@ -30,7 +30,7 @@ pub struct Sources<'a> {
     pub started_ms: u64,
     /// The last answer to a storage check.
     pub storage: Option<StorageCheck>,
-    pub coordinators: CoordinatorFacts,
+    pub coordinators: CoordinatorQuorum,
     /// The ID of the backup of volumes that is being made.
     pub running_backup: Option<String>,
     pub now: Time,

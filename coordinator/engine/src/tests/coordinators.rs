@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::shared::CoordinatorsStatus;
-use quorate_planner::model::{CoordinatorFacts, NodeName};
+use quorate_planner::model::{CoordinatorQuorum, NodeName};
 use quorate_proto::v1::{MaintenanceAction, RemovalRequest};
 
 fn report(engine: &Engine, machines: &[&str], up: &[&str]) {
     let set = |names| owned(names).into_iter().map(NodeName).collect();
-    let facts = CoordinatorFacts {
+    let facts = CoordinatorQuorum {
         machines: set(machines),
         up: set(up),
         voters: machines.len(),

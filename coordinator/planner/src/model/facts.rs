@@ -66,7 +66,7 @@ pub struct Facts {
     pub config_changed: bool,
     /// Unknown also if the cluster has no CoreDNS Deployment.
     pub dns: Observed<DnsFacts>,
-    pub coordinators: CoordinatorFacts,
+    pub coordinators: CoordinatorQuorum,
     /// The nodes that a control plane lists as unschedulable.
     pub cordoned: BTreeSet<NodeName>,
     pub volumes: VolumeFacts,
@@ -75,7 +75,7 @@ pub struct Facts {
 
 /// The coordinators' machines, which need not be in the cluster. There is none if a single coordinator's machine is not enrolled.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct CoordinatorFacts {
+pub struct CoordinatorQuorum {
     pub machines: BTreeSet<NodeName>,
     /// Those that can lead, and whose etcd member is healthy.
     pub up: BTreeSet<NodeName>,

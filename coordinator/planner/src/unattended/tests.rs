@@ -1,5 +1,5 @@
 use super::*;
-use crate::model::{CoordinatorFacts, Facts, Observed};
+use crate::model::{CoordinatorQuorum, Facts, Observed};
 use crate::testing::*;
 
 fn backlog(works: &[Work], for_ms: u64) -> Backlog {
@@ -82,7 +82,7 @@ fn a_patch_needs_a_whole_cluster_and_spares_the_only_coordinator() {
         postponed: [(Work::Patch, hold)].into(),
         ..Agenda::default()
     };
-    facts.coordinators = CoordinatorFacts {
+    facts.coordinators = CoordinatorQuorum {
         machines: names(&["n2"]),
         up: names(&["n2"]),
         voters: 0,

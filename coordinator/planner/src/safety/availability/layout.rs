@@ -2,7 +2,7 @@
 
 use crate::health;
 use crate::model::{
-    Balancing, CoordinatorFacts, DesiredNode, DesiredState, Facts, NodeName, Observed,
+    Balancing, CoordinatorQuorum, DesiredNode, DesiredState, Facts, NodeName, Observed,
 };
 use crate::safety::quorum;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ pub struct Group {
 }
 
 impl Group {
-    pub fn of_coordinators(coordinators: &CoordinatorFacts) -> Self {
+    pub fn of_coordinators(coordinators: &CoordinatorQuorum) -> Self {
         Group {
             up: coordinators.up.clone(),
             needed: quorum::quorum(coordinators.voters),
