@@ -189,7 +189,7 @@ impl Engine {
         Ok(Box::pin(ReceiverStream::new(receiver)))
     }
 
-    /// With the causes that only an admin may see.
+    /// Describes an operation, including the causes that only an admin may see.
     pub fn show_operation(&self, id: &str) -> Result<ShowOperationResponse, Problem> {
         let operation = self.shared.operation(id)?;
         let operation = operation.ok_or_else(|| unknown_operation(id))?;
@@ -361,7 +361,7 @@ impl Engine {
         retry_on_conflict(|| repair::admit::begin(&admission, &request, &lines)).await
     }
 
-    /// Without a name, `check` would ask every cluster.
+    /// Runs the checks of one cluster, without pods. It resolves the name first, because `check` asks every cluster if the name is empty.
     async fn checks_of(&self, caller: &str, cluster: &str) -> Result<Vec<CheckLine>, Problem> {
         let cluster = self.shared.cluster_entry(cluster)?.value.name;
         let request = CheckRequest {

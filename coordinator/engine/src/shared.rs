@@ -324,7 +324,7 @@ impl Shared {
         }
     }
 
-    /// Those that the charts of the node's cluster declare. An older agent does not mask them everywhere.
+    /// The secrets that the charts of the node's cluster declare. An older agent does not mask them everywhere.
     pub fn secrets_on(&self, node: &str) -> Secrets {
         match self.record_of(node) {
             Ok(Some(record)) => Secrets::of_addons(&record.spec.manifests),

@@ -48,11 +48,11 @@ impl ChangeStep {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Update {
-    /// Otherwise it repeats an installation that has failed.
+    /// Whether a version is installed. If none is, the update repeats an installation that has failed.
     pub is_installed: bool,
     pub has_file: bool,
     pub changes_version: bool,
-    /// It returns to the installed version from one that has failed and stayed.
+    /// Whether the update returns to the installed version from a version that has failed and was not rolled back.
     pub abandons_version: bool,
     pub upgrades_quorate: bool,
     pub changes_cluster: bool,

@@ -127,7 +127,7 @@ impl Planned<'_> {
         }
     }
 
-    /// The same for every node with a step that will not be retried.
+    /// Like `outcome`, where every node with a step that will not be retried counts as failed.
     fn outcome_of_failures(self, cx: Inputs<'_>, progressing: bool) -> Outcome {
         let failed = BTreeSet::from_iter(cx.facts.failed_nodes());
         self.outcome(cx, progressing, failed)

@@ -114,7 +114,8 @@ fn with_controllers(
     (membership, steps, dead)
 }
 
-/// Their step is not offered in every round, as while the only API server starts after a power cut.
+/// Whether the operation waits for missing add-ons. The step that applies them is not offered in every round, for example while
+/// the only API server starts after a power cut.
 fn awaits_addons(cx: Inputs<'_>, operation: &dyn Operation) -> bool {
     let is_allowed = |node: &DesiredNode| {
         let via = node.name.clone();

@@ -25,7 +25,7 @@ const FAILED_RENEWAL_MS: u64 = 24 * 60 * MINUTE_MS;
 /// The pauses before the second and the third attempt of a repair. After that, it waits until its symptom has gone.
 const CURE_PAUSES_MS: [u64; 2] = [5 * MINUTE_MS, 60 * MINUTE_MS];
 
-/// In the order of precedence. The names are values of the JSON output.
+/// The kinds of unattended work, in order of precedence. The names are values of the JSON output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum_macros::Display)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Work {

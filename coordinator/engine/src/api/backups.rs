@@ -24,7 +24,7 @@ pub struct Target {
     pub record: Arc<ClusterRecord>,
     /// No operation holds the backup back, and etcd has a quorum.
     pub is_ready: bool,
-    /// Those of connected members, newest first.
+    /// The snapshots that connected members hold, newest first.
     pub snapshots: Vec<(String, SnapshotInfo)>,
 }
 

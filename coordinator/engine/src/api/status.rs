@@ -145,7 +145,7 @@ pub fn cluster_status(
     Ok(assess(shared, record, desired)?.0)
 }
 
-/// Also returns the conditions that the reports show, with the true ones.
+/// Returns the cluster's status, and the conditions that the reports show, including those that are true.
 pub fn assess(
     shared: &Shared,
     record: &ClusterRecord,

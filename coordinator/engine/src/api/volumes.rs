@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 pub struct Coverage {
     pub groups: Vec<Group>,
     pub left_out: Vec<(Claim, LeftOut)>,
-    /// Of all claims that the cluster has.
+    /// The UIDs of all claims that the cluster has.
     pub claim_uids: BTreeSet<String>,
 }
 
@@ -86,7 +86,7 @@ impl Engine {
         ))
     }
 
-    /// With `names`, only the groups that have one of those claims.
+    /// Returns what a backup of the volumes has to cover. If `names` is not empty, only the groups with one of those claims are included.
     pub async fn volume_coverage(
         &self,
         record: &ClusterRecord,

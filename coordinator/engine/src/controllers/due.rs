@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 const CURES: [RepairKind; 2] = [RepairKind::RenewKubeletCertificates, RepairKind::Defragment];
 
-/// With the earlier attempts on each.
+/// The nodes on which work is due, each with the times of the earlier attempts.
 type Nodes = BTreeMap<NodeName, Vec<Time>>;
 
 /// Rounds are frequent during an operation, so it then looks only for the work that can run beside one.

@@ -172,7 +172,7 @@ impl Unattended {
         Ok(())
     }
 
-    /// It has the same checks as `quorate node remove NAME --dead`. Each new reason for a refusal is audited.
+    /// Starts the removal of the first node, with the same checks as `quorate node remove NAME --dead`. Each new reason for a refusal is audited.
     async fn purge(
         &mut self,
         admission: &Admission<'_>,

@@ -12,7 +12,7 @@ pub type Activities = BTreeMap<NodeName, Activity>;
 
 #[derive(Default)]
 pub struct LatestActivities {
-    /// With the ID of the order, and the time of arrival.
+    /// Each node's latest activity, with the ID of its order and the time when it arrived.
     nodes: BTreeMap<NodeName, (Activity, String, Time)>,
     changed: bool,
 }

@@ -178,7 +178,7 @@ fn host_note(host: &Host, desired: &DesiredState, around: &Surroundings) -> Opti
     }
 }
 
-/// `kind` precedes the names.
+/// Describes a single point of failure of `part`. The message puts `kind` directly before the names.
 fn single_point(part: Part, kind: &str, names: &[impl ToString], outside_only: bool) -> Problem {
     let any = if names.len() > 1 { "any one of " } else { "" };
     let names = list(names);

@@ -61,7 +61,7 @@ pub fn lines(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<Che
     lines
 }
 
-/// By control plane.
+/// The inventory of each control plane that has reported one recently, with the control plane's name.
 pub fn inventories<'a>(
     record: &'a ClusterRecord,
     agents: &'a AgentStates,

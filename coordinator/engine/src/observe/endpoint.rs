@@ -16,7 +16,7 @@ const FAST_REVIEW_INTERVAL_MS: u64 = 3_000;
 /// The process name of kube-proxy.
 const KUBE_PROXY: &str = "kube-proxy";
 
-/// With `node_local`, the kubelet of a control plane uses the proxy too.
+/// The endpoint facts in a node's report. If `node_local` is set, the kubelet of a control plane uses the proxy too.
 pub fn endpoint(report: &NodeReport, node_local: bool) -> Observed<EndpointFacts> {
     let Some(view) = &report.endpoint else {
         return Observed::Unknown;

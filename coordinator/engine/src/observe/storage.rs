@@ -119,7 +119,8 @@ pub fn groups(ceph: &CephView) -> Observed<BTreeMap<Part, Group>> {
     )
 }
 
-/// With one node, everything is on it.
+/// Describes the workloads that the loss of one node would take down. A cluster with one workload node gets no such problems, because
+/// everything is on that node.
 pub fn fragile_workloads(view: Option<&StorageView>, desired: &DesiredState) -> Vec<Problem> {
     let describe = |found: &FragileWorkloads| {
         let (code, why, next) = match found.fragility() {

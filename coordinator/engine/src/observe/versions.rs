@@ -15,7 +15,7 @@ pub struct Running {
     pub node: String,
     /// What the node reports, or else what quorate has installed.
     pub version: String,
-    /// It is neither the file's version nor the one that quorate has installed.
+    /// Whether the version is neither the one in the cluster file nor the one that quorate has installed.
     pub by_hand: bool,
 }
 

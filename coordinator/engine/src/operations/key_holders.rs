@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 #[serde(default)]
 struct Listed {
     members: Vec<Enrollment>,
-    /// They keep the key until they can be reached.
+    /// The former coordinators, which keep the key until they can be reached.
     departed: Vec<Enrollment>,
 }
 
@@ -24,7 +24,7 @@ struct Enrollment {
     node_id: String,
 }
 
-/// It comes from the store and not from reports, so it is right from a leader's first moment.
+/// The machines that hold the CA's key. The list comes from the store and not from reports, so it is correct as soon as a coordinator leads.
 pub struct KeyHolders<'a> {
     store: &'a Store,
     names: BTreeSet<String>,

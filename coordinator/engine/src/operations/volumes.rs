@@ -49,7 +49,7 @@ impl Operation for VolumeSwitch {
         })
     }
 
-    /// Without the state, the volumes are released as they were.
+    /// A failure before the release discards the operation's state, so that the volumes are released as they were.
     fn on_failure(&self, _view: &View) -> OnFailure {
         match self.is_releasing {
             true => OnFailure::Keep,

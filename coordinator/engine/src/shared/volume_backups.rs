@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub struct VolumeBackups {
     /// The ID of the backup that is being made.
     pub running: Option<String>,
-    /// By the claim's UID. `None` until the location has been read.
+    /// The newest backup of each claim, by the claim's UID. `None` until the location has been read.
     pub newest: Option<BTreeMap<String, VolumeBackup>>,
     /// Why the last attempt has failed, by the claim's UID.
     pub failures: BTreeMap<String, Problem>,

@@ -50,12 +50,12 @@ pub enum Attempt {
     /// There is none, or another apply has superseded it.
     None,
     Running,
-    /// It has nothing left to do but wait for a machine that is down.
+    /// The operation has nothing left to do but wait for a machine that is down.
     AwaitsLostMachine,
-    /// It was cancelled, and has not ended yet.
+    /// The operation was cancelled, and has not ended yet.
     Cancelling,
     Done,
-    /// It has failed or was cancelled.
+    /// The operation has failed or was cancelled.
     Failed,
 }
 
@@ -92,7 +92,7 @@ pub enum Applied {
     First,
     Old,
     NewNotReady,
-    /// It stays, because it may have migrated the data.
+    /// The new version has become ready. It is not rolled back, because it may have migrated the data.
     NewReady,
 }
 
@@ -112,7 +112,7 @@ pub struct Failure<'a> {
     pub cause: Cause,
     /// The machines whose agents are not connected.
     pub down: &'a [String],
-    /// Those that were down when the change began, if the application was ready nevertheless.
+    /// The machines that were down when the change began, if the application was ready without them.
     pub ready_without: &'a [String],
 }
 

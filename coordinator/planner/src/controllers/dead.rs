@@ -31,7 +31,7 @@ pub const MIN_FENCED_AFTER_MS: u64 = 18_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeLiveness {
-    /// Its agent is silent.
+    /// The node's agent is silent.
     Silent,
     Dead,
     OutOfService,

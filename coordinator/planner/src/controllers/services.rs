@@ -119,7 +119,7 @@ impl<'a> Allocation<'a> {
         })
     }
 
-    /// Returns the node port.
+    /// Grants the `wanted` port of the load balancers to the Service, and returns the node port behind it.
     fn grant(&mut self, service: &'a Service, wanted: &ServicePort) -> Result<u16, PortConflict> {
         let desired = &self.cx.desired.services;
         let port = wanted.port;

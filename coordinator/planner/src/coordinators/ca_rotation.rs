@@ -10,7 +10,7 @@ use super::model::{
 pub struct CaRotation;
 
 impl CoordinatorOperation for CaRotation {
-    /// It does not wait for what is away, because the [`chores`] go on without an operation.
+    /// The rotation does not wait for machines that are away, because the [`chores`] go on without an operation.
     fn next(&self, facts: &CoordinatorFacts) -> CoordinatorDecision {
         let mut decision = CoordinatorDecision::default();
         let mut wait =

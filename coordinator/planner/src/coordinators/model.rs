@@ -26,7 +26,7 @@ pub enum Request {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
     pub version: String,
-    /// Of the only artifacts that may be installed.
+    /// The digests of the only artifacts that the upgrade may install.
     pub digests: Vec<String>,
     /// The nodes whose agents follow the coordinators.
     pub agents: Vec<String>,
@@ -60,7 +60,7 @@ pub struct CoordinatorFacts {
     pub ca: CaFacts,
     /// During an upgrade, the coordinators that are not known to run its release.
     pub old_coordinators: Vec<String>,
-    /// The same for its agents, and whether each reports.
+    /// During an upgrade, the agents that are not known to run its release, and whether each reports.
     pub old_agents: Vec<(String, bool)>,
 }
 
@@ -70,9 +70,9 @@ pub struct CaFacts {
     pub stage: CaStage,
     /// The CAs of the current or the last rotation both open the store in etcd.
     pub both_open_store: bool,
-    /// They are not known to have the leader's CA.
+    /// The standbys that are not known to have the leader's CA.
     pub standbys_behind: Vec<String>,
-    /// Their agents are moving to the CA that will remain.
+    /// The nodes whose agents are moving to the CA that will remain.
     pub renewing: Vec<String>,
     /// Root's context there is from an earlier stage.
     pub old_contexts: Vec<String>,
@@ -107,7 +107,7 @@ pub struct Machine {
     pub etcd_agent_reports: bool,
     /// Whether its etcd member has joined. `None` if the coordinators' etcd does not have its node.
     pub in_etcd: Option<bool>,
-    /// Its etcd member is a healthy voter, or the coordinators have no etcd of their own.
+    /// Whether the machine's etcd member is a healthy voter. Also true if the coordinators have no etcd of their own.
     pub votes: bool,
     /// How many artifacts its standby lacks. `None` if that does not report.
     pub lacks_artifacts: Option<usize>,
@@ -117,7 +117,7 @@ pub struct Machine {
 pub enum Stage {
     #[default]
     Added,
-    /// It has the software, and joins etcd.
+    /// The machine has the software, and joins etcd.
     Prepared,
     Running,
     Leaving,
@@ -180,7 +180,7 @@ impl CoordinatorStep {
         }
     }
 
-    /// It only waits for an agent or for the engine, so others run beside it, and the wait may be given up.
+    /// Whether the step only waits for an agent or for the engine. Other steps run beside such a step, and its wait may be given up.
     pub fn waits(&self) -> bool {
         use CoordinatorStep::*;
         matches!(
@@ -198,7 +198,7 @@ impl CoordinatorStep {
         )
     }
 
-    /// It belongs to no operation, because its machine may be away for ever.
+    /// Whether the step runs outside any operation, because its machine may never return.
     pub fn is_background(&self) -> bool {
         matches!(
             self,

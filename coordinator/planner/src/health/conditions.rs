@@ -7,7 +7,7 @@ use crate::model::{DesiredNode, DesiredState, Facts, Phase, StepKind};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeCondition {
     AgentConnected,
-    /// It has joined, and the steps that run on it only maintain it. The other conditions show what they take down.
+    /// The node has joined, and the steps that run on it only maintain it. The other conditions show what those steps take down.
     Settled,
     KubeletHealthy,
     EtcdRuns,
@@ -110,7 +110,7 @@ pub enum Part {
     /// What a pod does with the parts above.
     PodCalls,
     Settled,
-    /// It could be judged.
+    /// Whether a check could be judged at all.
     Known,
     Other,
 }

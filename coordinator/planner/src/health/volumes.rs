@@ -7,7 +7,7 @@ use crate::model::{
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Data {
-    /// It is where the volume says.
+    /// The data is in the place that the volume points to.
     InPlace,
     /// A restore has brought it to this directory.
     Restored(Place),

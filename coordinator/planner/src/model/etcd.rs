@@ -80,7 +80,7 @@ impl ChangeKind {
         }
     }
 
-    /// The name in messages.
+    /// The word for this kind of change in messages.
     pub fn noun(self) -> &'static str {
         match self {
             ChangeKind::Bootstrap => "bootstrap",

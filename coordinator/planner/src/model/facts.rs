@@ -77,7 +77,7 @@ pub struct Facts {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CoordinatorQuorum {
     pub machines: BTreeSet<NodeName>,
-    /// Those that can lead, and whose etcd member is healthy.
+    /// The machines whose coordinator can lead, and whose etcd member is healthy.
     pub up: BTreeSet<NodeName>,
     /// The voters of their own etcd. Without one it is 0, and any coordinator is enough.
     pub voters: usize,
@@ -171,9 +171,9 @@ pub struct NodeObject {
     pub terminating: u32,
     /// Pods that the taint evicts and that have not been force-deleted yet.
     pub to_force_delete: u32,
-    /// It had volumes attached when it was tainted, and has not booted since.
+    /// Whether the node had volumes attached when it was tainted, and has not booted since.
     pub needs_reboot: bool,
-    /// Its fencing service has been stopped, whatever its agent has last confirmed.
+    /// Whether the node's fencing service has been stopped, whatever its agent has last confirmed.
     pub fencing_stopped: bool,
 }
 
@@ -235,9 +235,9 @@ pub struct Markers {
     pub ca: bool,
     pub bootstrapped: bool,
     pub prepared: bool,
-    /// It has not finished joining, and was prepared with a `kubernetes.config` that has changed since.
+    /// Whether the node has not finished joining, and was prepared with a `kubernetes.config` that has changed since.
     pub outdated: bool,
-    /// It has passed the checks of the running update, and has downloaded what that needs.
+    /// Whether the node has passed the checks of the running update, and has downloaded what the update needs.
     pub update_prepared: bool,
     pub patch: PendingPatch,
     pub finished: bool,
@@ -260,11 +260,11 @@ pub struct BalancerFacts {
     pub current: bool,
     /// The frontends of Services are not as desired.
     pub stale_services: bool,
-    /// It was configured to publish Services.
+    /// Whether the load balancer was configured to publish Services.
     pub publishes: bool,
     /// The ports on which other programs listen.
     pub host_ports: BTreeSet<u16>,
-    /// It no longer serves the API, and so has no backends.
+    /// Whether the load balancer no longer serves the API, and so has no backends.
     pub retired: bool,
     pub virtual_ip: VirtualIpState,
 }
@@ -327,12 +327,12 @@ impl NodeFacts {
         self.connected && self.markers.known().is_none()
     }
 
-    /// Its node-local proxy, if it is known to have one.
+    /// The node-local proxy, if the node is known to have one.
     pub fn proxy(&self) -> Option<&BalancerFacts> {
         self.local_proxy.known()?.as_ref()
     }
 
-    /// Its part in the virtual IP, or `None` if that is unknown.
+    /// The state of the virtual IP on this node, or `None` if that is unknown.
     pub fn virtual_ip(&self) -> Option<VirtualIpState> {
         Some(self.balancer.known()?.virtual_ip)
     }

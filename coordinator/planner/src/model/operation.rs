@@ -100,7 +100,7 @@ pub struct Drill {
     pub node: NodeName,
     /// NAMESPACE/NAME, in a pod drill.
     pub pod: String,
-    /// In a volume drill. It is empty for the default class.
+    /// The storage class that a volume drill uses. It is empty for the default class.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub storage_class: String,
     /// The node that measures.
@@ -185,9 +185,9 @@ pub struct Removal {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rejoin {
-    /// Only its etcd member is rebuilt. Its kubelet, its pods and its Node object stay.
+    /// Only the node's etcd member is rebuilt. Its kubelet, its pods and its Node object stay.
     Member,
-    /// It is reset, and joins with the address that it has now.
+    /// The node is reset, and joins with the address that it has now.
     AtAddress(String),
 }
 

@@ -10,9 +10,9 @@ use std::fmt;
 pub enum Publishing {
     #[default]
     Off,
-    /// Only those with quorate's class.
+    /// Only the Services with quorate's class.
     OwnClass,
-    /// Also those without a class that no other controller takes.
+    /// The Services with quorate's class, and those without a class that no other controller takes.
     All,
 }
 
@@ -46,14 +46,14 @@ pub struct DesiredCertificate {
     pub namespaces: BTreeSet<String>,
 }
 
-/// As one control plane has listed them.
+/// The Services and related objects, as one control plane has listed them.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServiceFacts {
     pub via: NodeName,
     pub services: Vec<Service>,
     /// What else gives addresses to Services without a class.
     pub other_controller: Option<String>,
-    /// By namespace, for those that exist.
+    /// The state of the certificate's Secret in each namespace that exists.
     pub secrets: BTreeMap<String, CertificateSecret>,
     /// `None` while quorate's Traefik does not exist.
     pub traefik_layout: Option<String>,
@@ -151,7 +151,7 @@ pub struct PortRefusal {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PortConflict {
     Protocol(Protocol),
-    /// With what the port is for.
+    /// The port is reserved. The text says what for.
     Reserved(String),
     NodePortRange,
     Host {

@@ -444,13 +444,13 @@ impl Step {
 /// What is about to happen to a node, for which the storage check prepares Ceph.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoragePurpose {
-    /// Nothing yet.
+    /// Nothing happens to the node yet.
     Ask,
-    /// It stops, and returns with its disks.
+    /// The node stops, and returns with its disks.
     Stop,
-    /// It leaves once its data has moved.
+    /// The node leaves once its data has moved.
     Evacuate,
-    /// It leaves, and its data is restored from the other copies.
+    /// The node leaves, and its data is restored from the other copies.
     Remove,
 }
 

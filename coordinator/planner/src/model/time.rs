@@ -11,7 +11,7 @@ impl Time {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// In whole seconds.
+    /// The Unix time in whole seconds.
     pub fn unix(self) -> i64 {
         i64::try_from(self.0 / 1_000).unwrap_or(i64::MAX)
     }

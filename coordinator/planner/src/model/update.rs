@@ -15,11 +15,11 @@ pub struct DesiredUpdate {
     pub snapshot: bool,
     /// The control planes, or the members of a standalone etcd, whose servers lack a change.
     pub servers: BTreeSet<NodeName>,
-    /// Those of them whose etcd member restarts.
+    /// The `servers` whose etcd member restarts.
     pub restarts_etcd: BTreeSet<NodeName>,
-    /// Those of them whose member must run a later patch release of etcd before any server is updated.
+    /// The `servers` whose etcd member must run a later patch release before any server is updated.
     pub etcd_patch: BTreeSet<NodeName>,
-    /// Those of them whose last update has no result that says what they run.
+    /// The `servers` whose last update has no result that says what they run.
     pub uncertain: BTreeSet<NodeName>,
     /// kubeadm's ConfigMaps, kube-proxy or CoreDNS lack a change.
     pub cluster: bool,

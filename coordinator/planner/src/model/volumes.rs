@@ -60,7 +60,7 @@ pub struct Claim {
 pub enum ClaimPhase {
     #[default]
     Unbound,
-    /// It waits for quorate to create a volume on its node.
+    /// The claim waits for quorate to create a volume on the claim's node.
     Scheduled,
     Bound,
     /// The claim is gone, and its data may follow.
@@ -71,10 +71,10 @@ pub enum ClaimPhase {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum VolumeSource {
-    /// It is on no node's disk.
+    /// The volume is not on any node's disk.
     #[default]
     Elsewhere,
-    /// A [`Directory`].
+    /// The volume is a [`Directory`] that quorate manages.
     Own,
     /// Another `local` or `hostPath` volume.
     Path,
@@ -134,16 +134,16 @@ pub struct Directory {
 pub enum DirectoryState {
     /// A volume points or has pointed to it. It is never deleted in this state.
     InUse,
-    /// Its claim was deleted, or a person has replaced its data.
+    /// The directory's claim was deleted, or a person has replaced the claim's data.
     Retired,
     Copy,
-    /// It is whole, and meant for a new volume or an operation.
+    /// The directory is complete, and meant for a new volume or an operation.
     Staged,
-    /// It is whole, and meant for a restored cluster.
+    /// The directory is complete, and meant for a restored cluster.
     Restored,
     /// A copy that is being uploaded.
     Outgoing,
-    /// It is incomplete, and no order is working on it.
+    /// The directory is incomplete, and no order is working on it.
     Abandoned,
 }
 
@@ -193,7 +193,7 @@ pub struct Release {
 }
 
 impl VolumeFacts {
-    /// It is empty while the claims are unknown.
+    /// The cluster's claims, or an empty list while they are unknown.
     pub fn claims(&self) -> &[Claim] {
         self.listing.known().map_or(&[], |listing| &listing.claims)
     }

@@ -267,11 +267,11 @@ impl WaitReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
     Agent,
-    /// Its lease, as control planes read it.
+    /// The kubelet's lease, as control planes read it.
     Kubelet,
-    /// Its etcd member, as the other members see it.
+    /// The node's etcd member, as the other members see it.
     Etcd,
-    /// With fencing, its calls to the control planes.
+    /// The node's calls to the control planes, if fencing is on.
     Witnesses,
 }
 

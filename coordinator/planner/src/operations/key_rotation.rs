@@ -208,7 +208,7 @@ impl Rollout for Part<'_> {
         self.part == KeyPart::Servers && health::serves(cx.facts, cx.desired, node) == Some(false)
     }
 
-    /// Also a member that does not restart leaves them: its certificate and its key do not match for a moment.
+    /// A control plane leaves the load balancers even if it does not restart, because its certificate and key do not match for a moment.
     fn leaves_balancers(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
         self.part == KeyPart::Servers
             && node.control_plane

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Assessment {
     /// How many machines may fail, whichever they are, before a part goes down. It is 0 while a part is unknown.
     pub tolerates: usize,
-    /// The same if every unknown part turns out well.
+    /// The value that `tolerates` would have if every unknown part turned out well.
     pub tolerates_at_most: usize,
     /// The machines whose loss takes something down. The loss of any other does not.
     pub machines: BTreeMap<NodeName, BTreeSet<Part>>,

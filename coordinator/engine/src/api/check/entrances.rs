@@ -63,7 +63,7 @@ pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord) -> Vec<CheckLin
 struct Visitor<'a> {
     shared: &'a Arc<Shared>,
     record: &'a ClusterRecord,
-    /// Those that can make visits.
+    /// The agents that can make visits.
     agents: AgentStates,
 }
 
@@ -210,7 +210,7 @@ impl<'a> Visitor<'a> {
         }
     }
 
-    /// By address and port, for those that a load balancer serves.
+    /// Visits each entrance that a load balancer serves from that load balancer itself, and returns the results by address and port.
     async fn look_inside<'e>(
         &self,
         entrances: &[&'e Entrance],

@@ -29,7 +29,7 @@ const EARLIER: &str = " (in an earlier trial)";
 const NODE_PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 const TRIAL_PAUSE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
 
-/// Without pods, the failures of the last trial stand.
+/// Runs the checks of a cluster. Unless `with_pods` is set, the failures of the last trial are kept.
 pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord, with_pods: bool) -> Checked {
     let checked = run(shared, record, None, with_pods).await;
     ensure_followed(shared, record);
@@ -119,7 +119,7 @@ async fn follow(shared: Arc<Shared>, name: String, id: String) {
     }
 }
 
-/// With `only`, asks only the nodes that have failed.
+/// Runs the checks and records the result. If `only` is given, it asks only the nodes that have failed in that earlier result.
 async fn run(
     shared: &Arc<Shared>,
     record: &ClusterRecord,

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 const MAX_PEERS: usize = 64;
 /// The Job controller starts no more pods within [`START_SECONDS`].
 const MAX_NODES: usize = 150;
-/// With two probes and the end, this stays below the three minutes for which the CLI waits.
+/// How long the trial's pods may take to start. With two probes and the end, the trial stays below the three minutes for which the CLI waits.
 const START_SECONDS: u32 = 85;
 /// A probe and the end take a few seconds each.
 const STAGE_SECONDS: u32 = 20;
@@ -225,7 +225,7 @@ impl Trial {
         findings
     }
 
-    /// Also returns a finding for each node that has not answered from its pod.
+    /// Has each pod probe its peers. Returns the answers, and a finding for each node that has not answered from its pod.
     async fn probe(&self, pods: &[NetworkNode]) -> (Answers, Vec<Finding>) {
         let mut tasks = JoinSet::new();
         for (at, own) in pods.iter().enumerate() {

@@ -6,7 +6,7 @@ use quorate_proto::v1::CheckLine;
 use quorate_store::{Key, Transaction};
 use std::time::Duration;
 
-/// Of nodes, and of lines for each node and for the trial. It keeps the record far below the size of a request to etcd.
+/// The most nodes to store, and the most lines for each node and for the trial. They keep the record far below the size limit of a request to etcd.
 const LIMITS: (usize, usize) = (50, 5);
 /// A check must answer even if the store hangs.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -77,7 +77,7 @@ impl<'a> Volumes<'a> {
         })
     }
 
-    /// As the node has last reported it, even if it is down now.
+    /// The bytes that a volume uses and its file system, as the node has last reported them, even if the node is down now.
     pub fn usage(&self, place: &Place) -> Option<(u64, FileSystem)> {
         let disk: &VolumeDisk = self
             .agents

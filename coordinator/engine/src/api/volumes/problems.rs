@@ -20,7 +20,7 @@ pub fn lines_with_problems(volumes: &Volumes<'_>) -> Vec<VolumeLine> {
     lines
 }
 
-/// Those of missing data come first.
+/// The problems of all claims, with missing data first.
 pub fn all(volumes: &Volumes<'_>) -> Vec<Problem> {
     let claims = volumes.cx.facts.volumes.claims().iter();
     let mut problems = Vec::from_iter(claims.flat_map(|claim| of_claim(volumes, claim)));

@@ -15,7 +15,7 @@ const ENDPOINT: &str = "endpoint";
 pub enum Peer {
     Unreachable,
     Connected,
-    /// It has joined, so its ports must accept connections.
+    /// The machine has joined, so its ports must accept connections.
     Joined,
 }
 

@@ -110,7 +110,7 @@ fn may_belong(agent: &AgentState) -> bool {
     })
 }
 
-/// Without `node`, asks for the cluster.
+/// Asks an agent to describe `node`, or the whole cluster if `node` is `None`.
 async fn ask(
     shared: &Shared,
     agent: &AgentState,

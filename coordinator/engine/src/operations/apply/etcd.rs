@@ -8,8 +8,8 @@ use quorate_spec::Spec;
 use quorate_state::images;
 use std::collections::BTreeSet;
 
-/// Those of the `servers` whose member lacks the patch release that the target's etcd requires. A member that reports
-/// no version lacks it if Kubernetes `from` has an earlier minor release of etcd.
+/// The `servers` whose member lacks the patch release that the target's etcd requires. A member that reports no version lacks it
+/// if Kubernetes `from` has an earlier minor release of etcd.
 pub fn patch(
     spec: &Spec,
     agents: &AgentStates,

@@ -29,7 +29,7 @@ pub struct Proposal {
     pub text: String,
     /// The file matches the current desired state.
     pub unchanged: bool,
-    /// It replaces a lost cluster.
+    /// Whether the apply replaces a lost cluster.
     pub restores: bool,
     pub observation: Observation,
     pub refusals: Vec<Problem>,

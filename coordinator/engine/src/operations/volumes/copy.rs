@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 
 pub struct CopyRequest {
     pub cluster: String,
-    /// Their claims are copied.
+    /// The namespaces whose claims are copied.
     pub namespaces: Vec<String>,
-    /// A ULID.
+    /// The ID of the copy, which is a ULID.
     pub id: String,
 }
 

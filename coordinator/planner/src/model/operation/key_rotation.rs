@@ -8,13 +8,13 @@ use strum_macros::{Display, EnumString, VariantNames};
 /// A rotation goes through stages, and each stage through those of its parts that the keys need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRotation {
-    /// It is part of the new keys' names.
+    /// The rotation's ID, which is part of the new keys' names.
     pub id: String,
     pub keys: BTreeSet<ClusterKey>,
     pub stage: KeyStage,
     /// `None` between the stages.
     pub part: Option<KeyPart>,
-    /// It does not pause after [`KeyStage::Trust`].
+    /// Whether the rotation continues after [`KeyStage::Trust`] without a pause.
     pub completes: bool,
     /// The nodes that take part.
     pub nodes: BTreeSet<NodeName>,
