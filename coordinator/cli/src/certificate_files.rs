@@ -20,7 +20,7 @@ pub fn read(path: &Path) -> Result<CertificateFile, Problem> {
     })
 }
 
-/// Its first line.
+/// Reads a password from the first line of a file.
 pub fn password(path: &Path) -> Result<String, Problem> {
     let text = files::read_text(path, MAX_BYTES)?;
     Ok(text.lines().next().unwrap_or_default().to_owned())

@@ -15,7 +15,7 @@ use quorate_text::clean;
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
-/// The author follows it.
+/// The start of the note in an export. The name of the file's author follows it.
 const NOTE: &str = "# Check the paths in this file, then delete this line. It was applied by ";
 
 /// The text of an export that is probably saved in `folder`. `other_author` is empty if the user has applied it.

@@ -47,7 +47,7 @@ pub struct Application {
     /// The file of an update, until it is deployed. As artifacts, its images and packages would take effect at once.
     staged: PathBuf,
     uploading: Mutex<()>,
-    /// Those that were last shown, because the status is polled and a form takes unpacking its chart.
+    /// The forms that were last shown, with their deployment. They are cached because the status is polled, and making a form unpacks its chart.
     forms: std::sync::Mutex<(Deployment, Vec<ApplicationForm>)>,
     /// Why the link did not answer when it was last tried.
     link_problem: std::sync::Mutex<Option<Problem>>,

@@ -109,7 +109,7 @@ pub fn file(running: &Running<'_>) -> String {
     format!("# Written by `quorate adopt`.\n{head}nodes:\n{nodes}{kubernetes}")
 }
 
-/// With node-local proxies, kubeadm's endpoint is the proxy. That of other clients is then the first of its certificate names.
+/// With node-local proxies, kubeadm's endpoint is the proxy. The endpoint of other clients is then the first of its certificate names.
 fn endpoint(
     running: &Running<'_>,
     cluster: &Value,

@@ -60,7 +60,7 @@ fn without_cause(printed: &str) -> Option<String> {
     Some(format!("{what}{CAUSE}{FOR_ADMINS}{next}"))
 }
 
-/// For what a control plane reports about an add-on. It has the secrets only while it applies them.
+/// Masks the secrets in what a control plane reports about an add-on. The control plane has the secrets only while it applies them.
 pub fn mask_finding(secrets: &Secrets, finding: &mut Finding) {
     let Some(problem) = finding.problem.as_mut().filter(|_| !secrets.is_empty()) else {
         return;

@@ -83,10 +83,10 @@ pub struct Cordons {
     /// The nodes that a drain was ordered for, until they are uncordoned. Other operations that fail leave theirs here too.
     #[serde(rename = "cordoned")]
     pub nodes: BTreeSet<String>,
-    /// Those of them whose cordon is from a removal that has given up.
+    /// The `nodes` whose cordon is from a removal that has given up.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unremoved: BTreeSet<String>,
-    /// Those of them whose drain has succeeded.
+    /// The `nodes` whose drain has succeeded.
     pub drained: BTreeSet<String>,
 }
 

@@ -165,7 +165,7 @@ fn objects_are_outdated(record: &ClusterRecord) -> bool {
             || !lacking_in_objects(record).is_empty())
 }
 
-/// Those of the record's documents that the control plane's static pods were made from, if that is known.
+/// The current or earlier kubeadm documents that the control plane's static pods were made from, if that is known.
 pub fn documents_of<'a>(record: &'a ClusterRecord, node: &NodeConfig) -> Option<&'a Vec<String>> {
     let current = &record.spec.cluster.kubeadm_documents;
     let Some(has) = record.in_effect.kubeadm.of(&node.name) else {

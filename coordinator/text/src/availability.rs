@@ -2,7 +2,7 @@
 
 use quorate_proto::v1::{Availability, Problem};
 
-/// Those of a cluster's only machine become one, if one step cures them all.
+/// The single points of failure. If the cluster has one machine and the same next step removes them all, they are merged into one.
 pub fn single_points(of: &Availability) -> Vec<Problem> {
     let all = &of.single_points_of_failure;
     let has_one_machine = of.losses.len() == 1 && of.other_machines == 0;

@@ -25,7 +25,7 @@ pub fn pretty(value: &Value) -> String {
     escape(&format!("{value:#}")) + "\n"
 }
 
-/// The same on a single line.
+/// JSON on a single line that is safe to print on a terminal.
 pub fn line(value: &Value) -> String {
     escape(&value.to_string()) + "\n"
 }

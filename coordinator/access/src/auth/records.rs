@@ -40,7 +40,7 @@ pub struct NodeRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewed_with_unix: Option<i64>,
     pub revoked_unix: Option<i64>,
-    /// That of its token. The node never gets another cluster or further roles.
+    /// The placement of the token that the node enrolled with. The node never gets another cluster or further roles.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,7 +57,7 @@ impl From<NodeRecord> for Node {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NextCaUse {
     pub subject: String,
-    /// It cannot have one of the old CA instead.
+    /// Whether the node is known to have a certificate of the next CA, and not one of the old CA.
     pub is_confirmed: bool,
 }
 

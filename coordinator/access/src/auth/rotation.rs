@@ -56,7 +56,7 @@ impl Auth {
         self.authority.load_full().replaced.child_token()
     }
 
-    /// Without a rotation, these are the dependents of one that would begin.
+    /// The nodes and users that still depend on the CA that would be dropped. If no rotation runs, these are the dependents of one that would begin.
     pub fn dependents(&self, intent: RotationIntent) -> Result<Dependents, Problem> {
         let authority = self.authority.load_full();
         let next = authority.course().map(|it| it.next);

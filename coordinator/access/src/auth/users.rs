@@ -65,7 +65,7 @@ impl Auth {
     }
 }
 
-/// Otherwise the last admin could lock everybody out.
+/// Refuses a change of the caller's own role, with which the last admin could lock everybody out.
 fn refuse_own_role(who: &str, old: &str) -> Result<(), Problem> {
     if who != old {
         return Ok(());

@@ -130,7 +130,7 @@ pub struct VolumeImport<'a> {
     pub node: &'a str,
     pub cluster_id: &'a str,
     pub claim_uid: &'a str,
-    /// Of the new directory.
+    /// The ID of the new directory.
     pub id: &'a str,
     /// In the restore of a cluster, its `storage.local.directory`.
     pub restored_into: Option<&'a str>,

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// Shorter than a browser waits for a form.
 const TEST_TIMEOUT: Duration = Duration::from_secs(90);
-/// It is outside the cluster's directory, where it would disturb an upload.
+/// The file that tests whether the location is writable. It is outside the cluster's directory, because it would disturb an upload there.
 const TEST_FILE: &str = "quorate-write-test";
 const OF_BACKUPS: [Code; 3] = [
     Code::VolumeBackupFailed,

@@ -4,7 +4,7 @@ use quorate_planner::application::{ChangeStep, EndedStep, Outcome, Progress};
 use quorate_proto::v1::{Endpoint, Problem};
 use serde::{Deserialize, Serialize};
 
-/// It is small, because each step writes it and each round reads it.
+/// The running or last change of the application. It is kept small, because each step writes it and each round reads it.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(from = "Stored", into = "Stored")]
 pub struct Change {
@@ -13,9 +13,9 @@ pub struct Change {
     pub goal: Goal,
     pub progress: Progress,
     pub stopped_by: Option<String>,
-    /// That of the first step that has failed.
+    /// The problem of the first step that has failed.
     pub failure: Option<Problem>,
-    /// The control planes.
+    /// The machines that are control planes once the change has ended.
     pub machines: Vec<String>,
     /// The machines that were down when the change began, if the application was ready nevertheless.
     pub ready_without: Vec<String>,
@@ -26,9 +26,9 @@ pub struct Change {
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DataCopy {
-    /// Of the local copies. It is empty until the step has begun.
+    /// The ID of the local copies. It is empty until the step has begun.
     pub id: String,
-    /// They name the claims that have none.
+    /// Warnings that name the claims that have no copy.
     pub warnings: Vec<String>,
 }
 
@@ -95,7 +95,8 @@ struct Stored {
     keep_data: Option<StoredKeepData>,
 }
 
-/// It is kept apart, because 0.4.0 cannot read the step's name, and would take its operation for that of the next step.
+/// The stored state of the step `KeepData`. It is kept apart from the other steps, because 0.4.0 cannot read the step's name, and
+/// would mistake its operation for the next step's.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct StoredKeepData {

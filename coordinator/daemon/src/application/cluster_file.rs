@@ -29,7 +29,7 @@ pub fn parse(text: &str) -> Result<ClusterFile, Problem> {
     file::parse(text).map_err(unreadable)
 }
 
-/// With the defaults of `quorate cluster init`.
+/// The vendor's cluster file, with the defaults of `quorate cluster init`.
 pub fn of_vendor(release: &ApplicationRelease) -> Result<ClusterFile, Problem> {
     let mut file = parse(&release.cluster_file)?;
     file.name.clone_from(&release.name);
@@ -131,7 +131,7 @@ fn tree(file: &ClusterFile) -> Value {
     pruned(tree)
 }
 
-/// Without the fields that are not set.
+/// Removes the fields that are null or an empty list, at any depth.
 fn pruned(value: Value) -> Value {
     match value {
         Value::Object(mut map) => {

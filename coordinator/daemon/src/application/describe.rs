@@ -11,7 +11,7 @@ pub fn title(release: &ApplicationRelease) -> &str {
     }
 }
 
-/// It names settings without their values.
+/// Describes what changes from `old` to `new`. Settings are named without their values.
 pub fn changes(old: Option<&Deployment>, new: &Deployment) -> Vec<String> {
     let name = title(&new.release);
     let version = &new.release.version;

@@ -21,7 +21,7 @@ use tokio_util::io::ReaderStream;
 
 const CONFIGURED: &str = "configure-application";
 const READ_BYTES: usize = 1024 * 1024;
-/// They share a message of 4 MiB with the charts.
+/// The size limit of the settings, which share a message of 4 MiB with the charts.
 const MAX_SETTINGS_BYTES: usize = 256 * 1024;
 
 /// The digests of the artifacts that installers have added.

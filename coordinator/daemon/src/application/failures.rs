@@ -46,7 +46,8 @@ pub fn of_last_change(state: &State, who: &str) -> Option<Problem> {
     Some(shown_to(who, problem, &secrets_of(state)))
 }
 
-/// It is masked again, because an earlier release may have stored it, and because a rollback's order lacks the failed change's secrets.
+/// The problem as `who` may see it. It is masked again, because an earlier release may have stored it, and because a rollback's
+/// order lacks the failed change's secrets.
 fn shown_to(who: &str, mut problem: Problem, secrets: &Secrets) -> Problem {
     secrets.mask_problem(&mut problem);
     problem.cause = secrets.mask_output(&problem.cause);

@@ -8,7 +8,7 @@ use quorate_spec::file::{self, ClusterFile};
 use quorate_spec::https::{invalid, read};
 use std::time::SystemTime;
 
-/// Its path hides it from an export.
+/// The path of the site's certificate in the cluster file. The prefix `installer:` hides the file from an export.
 const CERTIFICATE: &str = "installer:/https/certificate.pem";
 
 /// What the draft has after the answer.

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// How long a change waits for the link once the pods are ready. It is not put back after that, because a firewall may be the cause.
 const AWAITED_MS: u64 = 45_000;
 const PAUSE: Duration = Duration::from_secs(60);
-/// It doubles for as long as the link fails.
+/// The first pause after a failure. The pause doubles for as long as the link fails.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(2);
 
 impl Application {

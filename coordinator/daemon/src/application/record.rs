@@ -19,7 +19,7 @@ use std::sync::Arc;
 #[serde(default)]
 pub struct Draft {
     pub release: Option<ApplicationRelease>,
-    /// Of the release's artifacts in the staged file.
+    /// The offset of each of the release's artifacts in the staged file.
     pub offsets: Vec<u64>,
     pub settings: BTreeMap<String, Settings>,
     pub licence: Option<String>,
@@ -48,14 +48,14 @@ pub fn ready_key() -> Key {
 
 #[derive(Default)]
 pub struct State {
-    /// Of the change, which is written with every other key.
+    /// The revision of the change's key, which is written whenever any of the other keys is.
     pub revision: Option<Revision>,
     pub change: Change,
     pub draft: Draft,
     pub cluster: Option<Arc<ClusterRecord>>,
     /// What the cluster's desired state has.
     pub applied: Option<Deployment>,
-    /// The same once it has become ready. Until then, the one before it.
+    /// The applied deployment once it has become ready. Until then, the deployment that was last ready.
     pub installed: Option<Deployment>,
     source: Option<String>,
     pub attachments: Attachments,
@@ -187,7 +187,7 @@ impl State {
         }
     }
 
-    /// Of the charts that run, and of those that a failed change goes back to.
+    /// The namespaces of the charts that run, and of the charts that a failed change goes back to.
     pub fn namespaces(&self) -> Vec<String> {
         let deployments = self.applied.iter().chain(&self.installed);
         let charts = deployments.flat_map(|deployment| &deployment.release.charts);
@@ -255,7 +255,7 @@ impl State {
                 };
                 cluster_file::balance(&mut file, mode, virtual_ip);
             } else if file.load_balancer.virtual_ip != virtual_ip {
-                // That of an earlier attempt would fail this apply too.
+                // The virtual IP of an earlier attempt would fail this apply too.
                 file.load_balancer.virtual_ip = None;
             }
             if file.dead_nodes.policy == DeadPolicy::Off {

@@ -7,7 +7,7 @@ use quorate_text::units;
 
 /// An image is with the coordinator, in the agent's cache, in containerd's content store, and unpacked at about twice its size.
 const COPIES: u64 = 5;
-/// Of the disk, for what the pods write meanwhile.
+/// The share of the disk that is left for what the pods write meanwhile.
 const MARGIN_PERCENT: u64 = 5;
 
 impl Application {

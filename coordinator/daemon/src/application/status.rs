@@ -187,7 +187,7 @@ impl Application {
         }))
     }
 
-    /// With the finding of each chart.
+    /// The state of the application, and the finding of each chart.
     pub(super) fn health(&self, state: &State) -> (ApplicationState, Vec<Finding>) {
         let Some((cluster, applied)) = state.cluster.as_ref().zip(state.applied.as_ref()) else {
             return (ApplicationState::NotInstalled, Vec::new());

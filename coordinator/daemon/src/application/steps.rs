@@ -174,7 +174,7 @@ impl Application {
         self.save(&state, written).await
     }
 
-    /// Only the copy of the data succeeds in spite of a `failure`.
+    /// Marks the current step as succeeded. Only `KeepData` succeeds in spite of a `failure`, which becomes a warning.
     fn succeed(&self, state: &mut State, failure: Option<Problem>) {
         if state.change.progress.step() == Some(ChangeStep::KeepData) {
             state.change.copy.warnings = self.copy_warnings(state, failure);
@@ -366,7 +366,8 @@ impl Application {
         }
     }
 
-    /// After the last step, it also records what is installed, and removes what no version needs.
+    /// Saves the state after a step has ended. After the last step, it also records what is installed, and removes the artifacts
+    /// that no version needs.
     async fn save_ended_step(&self, state: &State) -> Result<(), Problem> {
         let change = &state.change;
         if change.progress.step().is_some() {

@@ -227,7 +227,7 @@ impl ConsoleAccess {
         Ok(Arc::new(config))
     }
 
-    /// Of the certificate that a browser gets at `url`.
+    /// The SHA-256 fingerprint of the certificate that a browser gets at `url`.
     fn fingerprint(&self, url: &str) -> Result<String, Problem> {
         let url = url.parse::<Uri>().unwrap_or_default();
         let chain = match self

@@ -37,7 +37,7 @@ pub struct ConnectionSettings {
     pub age: Duration,
     /// The time that running calls get after the GOAWAY, or after the last lengthy call.
     pub grace: Duration,
-    /// The receive window of a stream. That of a connection is twice as large.
+    /// The receive window of a stream. A connection's window is twice as large.
     pub window: u32,
 }
 

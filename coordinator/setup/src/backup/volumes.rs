@@ -48,7 +48,7 @@ pub struct Stored<'a> {
 
 #[derive(Default)]
 pub struct Catalog {
-    /// Those of one cluster, and not of an earlier one with its name. Oldest first.
+    /// The entries of one cluster, oldest first. The entries of an earlier cluster with the same name are left out.
     pub entries: Vec<Entry>,
     /// The entries that are damaged or from a later release.
     pub unreadable: Vec<String>,

@@ -56,7 +56,7 @@ pub struct StandbySetUp {
     pub metrics: Option<SocketAddr>,
     pub ca_cert_pem: String,
     pub ca_key_pem: String,
-    /// Of root's context.
+    /// The certificate of root's context.
     pub cert_pem: String,
     pub key_pem: String,
 }

@@ -19,7 +19,7 @@ pub struct Record {
     pub members: Vec<Member>,
     /// The former members whose machines have yet to be cleaned up.
     pub departed: Vec<Member>,
-    /// Of all keys in etcd. It is new each time that a single coordinator gets standbys.
+    /// The prefix of all keys in etcd. It is new each time that a single coordinator gets standbys.
     pub prefix: String,
     pub external: Option<ExternalEtcd>,
 }

@@ -19,7 +19,7 @@ const CUSTOMERS_FIELDS: [&str; 7] = [
     "backups",
     "https",
 ];
-/// They say where the build downloads, and may hold the vendor's credentials.
+/// The fields that say where the build downloads from. They may hold the vendor's credentials.
 const BUILD_FIELDS: [(&str, &str); 2] = [("", "registries"), ("/install", "apt")];
 
 pub fn read(path: &Path, name: &str) -> Result<Value, Problem> {

@@ -18,7 +18,7 @@ const NAME_ANNOTATIONS: [&str; 2] = [
     "io.containerd.image.name",
     "org.opencontainers.image.ref.name",
 ];
-/// It marks what describes an image, such as how it was built.
+/// The annotation that marks a manifest which only describes an image, such as how it was built.
 const ATTESTATION: &str = "vnd.docker.reference.type";
 /// An archive's index may lead to an image's, and that to its manifests.
 const MAX_DEPTH: usize = 3;

@@ -131,7 +131,7 @@ impl Previous {
     }
 }
 
-/// Those of `own` that have a tag which `others` has in another archive.
+/// The artifacts in `own` that have a tag which `others` has in another archive.
 fn rivals<'a>(
     own: &'a [LocalArtifact],
     others: &[LocalArtifact],

@@ -43,7 +43,7 @@ pub struct Fields {
     pub external: bool,
     pub soak: String,
     pub version: String,
-    /// Of the plan that was shown.
+    /// The revision of the plan that was shown.
     pub revision: u64,
 }
 

@@ -68,7 +68,7 @@ pub async fn plan(session: Session) -> Shown {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Confirmation {
-    /// Of the plan that was shown.
+    /// The ID of the copy in the plan that was shown.
     copy: String,
     typed: String,
 }

@@ -18,7 +18,7 @@ pub struct Options {
     address: String,
     external: bool,
     ignore_requirements: bool,
-    /// Of the plan that was shown.
+    /// The revision of the plan that was shown.
     revision: u64,
 }
 
@@ -48,7 +48,7 @@ struct Review {
     title: String,
     app: ApplicationStatus,
     plan: DeployApplicationResponse,
-    /// Those that no check shows.
+    /// The refusals that no check shows.
     refusals: Vec<Problem>,
     /// The vendor's requirements, and the other checks that have not passed.
     checks: Vec<Note>,

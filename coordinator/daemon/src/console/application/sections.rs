@@ -11,7 +11,7 @@ const LONG_FORM: usize = 40;
 const NESTED: &str = " / ";
 
 pub struct Entry<T> {
-    /// Its title.
+    /// The chart's title.
     pub chart: String,
     pub field: Field,
     pub input: T,
@@ -19,7 +19,7 @@ pub struct Entry<T> {
 
 pub struct Section<T> {
     pub title: String,
-    /// Each with its label.
+    /// The section's inputs, each with its label.
     pub inputs: Vec<(String, T)>,
     pub is_folded: bool,
 }

@@ -34,7 +34,7 @@ const SWITCHES: [&str; 7] = [
     "stdin",
     "tty",
 ];
-/// Their keys are the user's, so they have no defaults.
+/// The maps whose keys the user chooses, and which therefore have no defaults.
 const FREE_MAPS: [&str; 8] = [
     "annotations",
     "binaryData",

@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 
 pub const CLAIM: &str = "PersistentVolumeClaim";
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
-/// Those that a directory on one node can serve.
+/// The access modes that a directory on one node can serve.
 const LOCAL_ACCESS_MODES: [&str; 2] = ["ReadWriteOnce", "ReadWriteOncePod"];
 const DEFAULT_CLASS: [&str; 2] = [
     "storageclass.kubernetes.io/is-default-class",
     "storageclass.beta.kubernetes.io/is-default-class",
 ];
-/// It comes before the field.
+/// An annotation that names a claim's class. It takes precedence over `storageClassName`.
 const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
 #[derive(Default, Deserialize)]

@@ -19,7 +19,8 @@ pub struct Change<'a> {
 }
 
 impl<'a> Update<'a> {
-    /// Those of the add-ons that stay in their namespaces. An object that only one rendering has is left out.
+    /// The changes to the objects of the add-ons that stay in their namespaces. An object that only one of the previous version's
+    /// two renderings has is left out.
     pub fn changes(&self) -> Vec<Change<'a>> {
         let mut changes = Vec::new();
         for (previous, again) in self.previous.0.iter().zip(&self.previous_again.0) {
