@@ -104,7 +104,7 @@ impl Problem {
         fatal(name, self)
     }
 
-    /// Otherwise it is a warning.
+    /// Makes a finding that is fatal if `is_fatal` is set, and a warning otherwise.
     pub fn fatal_if(self, is_fatal: bool, name: impl Into<FindingName>) -> Finding {
         match is_fatal {
             true => fatal(name, self),

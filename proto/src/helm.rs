@@ -10,7 +10,7 @@ pub enum Helm {
 }
 
 impl Helm {
-    /// From the output of `helm version --short`, with or without its `v`.
+    /// Parses the output of `helm version --short`, with or without its `v`.
     pub fn of(version: &str) -> Result<Self, Problem> {
         let version = version.trim().trim_start_matches('v');
         match Minor::parse(version) {

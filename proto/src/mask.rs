@@ -21,7 +21,7 @@ const MASKED_IN_WORDS_BYTES: usize = 4;
 /// Less of a secret may stand beside a cut by chance.
 const REMNANT_BYTES: usize = 3;
 
-/// It has no `Debug`, so that nothing prints it.
+/// The secrets to mask in texts. The type does not implement `Debug`, so that nothing prints them.
 #[derive(Clone, Default)]
 pub struct Secrets {
     /// Each form of the declared secrets.
@@ -33,7 +33,7 @@ pub struct Secrets {
 }
 
 impl Secrets {
-    /// Those that the add-ons' charts declare.
+    /// The secrets that the add-ons' charts declare.
     pub fn of_addons(addons: &[Manifest]) -> Self {
         let charts = addons.iter().flat_map(|addon| &addon.chart);
         let mut secrets = Secrets::default();
@@ -69,7 +69,7 @@ impl Secrets {
         self.declared.is_empty() && self.suspected.is_empty()
     }
 
-    /// For a text with quorate's own words. The shortest secrets are masked only where a value stands.
+    /// Masks the secrets in a text that has quorate's own words. The shortest secrets are masked only where a value stands.
     pub fn mask(&self, text: &str) -> String {
         let found = self.find(text, |found| {
             found.len() >= MASKED_IN_WORDS_BYTES || is_value(text, found)
@@ -77,7 +77,7 @@ impl Secrets {
         with_masks(text, found)
     }
 
-    /// For the output of a program that was given the secrets. However short they are, none of them stays.
+    /// Masks the secrets in the output of a program that was given them, however short they are.
     pub fn mask_output(&self, text: &str) -> String {
         with_masks(text, self.find_in_output(text))
     }

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 pub const WITNESS: u16 = 7442;
 /// HAProxy's statistics in new cluster files. The default, 8080, is a port that many Services want.
 pub const STATISTICS: u16 = 7441;
-/// Those two, the coordinator's listeners with their default ports, and its etcd.
+/// The ports that quorate uses: [`STATISTICS`], [`WITNESS`], and the default ports of the coordinator's listeners and of its etcd.
 pub const QUORATE: RangeInclusive<u16> = STATISTICS..=EtcdPorts::COORDINATORS.metrics;
 /// The default ports of a coordinator's agents and operators, of its enrollment, and of its console.
 pub const COORDINATOR: RangeInclusive<u16> = 7443..=7445;

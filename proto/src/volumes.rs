@@ -4,7 +4,7 @@ use ulid::Ulid;
 
 pub const CLASS: &str = "quorate-local";
 pub const PROVISIONER: &str = "quorate.dev/local";
-/// It is outside the directories that a reset or a purge of the packages empties.
+/// The default directory for volumes. It is outside the directories that a reset or a purge of the packages empties.
 pub const DEFAULT_DIRECTORY: &str = "/var/lib/quorate-volumes";
 /// A listing with more claims is unknown, because it would not fit into a report.
 pub const MAX_CLAIMS: usize = 3_000;

@@ -43,7 +43,7 @@ pub struct State {
     pub health: Health,
     pub warnings: Vec<String>,
     pub osds: BTreeMap<OsdId, Osd>,
-    /// Those that have run at some time.
+    /// The monitors that have run at some time.
     pub monitors: BTreeMap<String, Monitor>,
     pub monitor_count: u32,
     pub groups: Vec<PlacementGroup>,

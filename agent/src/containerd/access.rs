@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use toml_edit::{Array, DocumentMut, Item, Table, Value};
 
-/// It has a directory for each registry, and comes before the host's own.
+/// quorate's directory of registry settings, with a subdirectory for each registry. It takes precedence over the host's own.
 const REGISTRIES: &str = "/etc/containerd/quorate-certs.d";
 const HOSTS_REGISTRIES: &str = "/etc/containerd/certs.d";
 const DROP_IN: &str = "/etc/systemd/system/containerd.service.d/quorate-proxy.conf";

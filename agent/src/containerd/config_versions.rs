@@ -48,7 +48,7 @@ pub fn version(file: &Table) -> i64 {
     file.get("version").and_then(Item::as_integer).unwrap_or(1)
 }
 
-/// The same settings in version 2 or 3.
+/// Converts a configuration to version 2 or 3, with the same settings.
 pub fn convert(file: &Table, to: i64) -> Table {
     let mut result = Table::new();
     merge(&mut result, file);

@@ -74,7 +74,8 @@ pub fn remove_all(
     Ok(has_any)
 }
 
-/// Those of the configuration and its backups that count as the host's own and have a login of the cluster, each with its text without it.
+/// Finds the configuration and the backups that count as the host's own and have a login of the cluster. Returns each path with
+/// the file's text without that login.
 fn edited(paths: &Paths, registries: &[String]) -> Result<Vec<(PathBuf, String)>, Problem> {
     let config = paths.at(CONFIG);
     let recorded = recorded(paths)?;

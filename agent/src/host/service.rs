@@ -19,7 +19,7 @@ pub async fn install(paths: &Paths, unit: &str, text: &str) -> Result<(), Proble
     install_at(&unit_file(paths, unit), unit, text).await
 }
 
-/// The same for a file elsewhere, such as a drop-in. It also reloads if an earlier run was interrupted after it wrote the file.
+/// Like [`install`], for a file elsewhere, such as a drop-in. It also reloads if an earlier run was interrupted after it wrote the file.
 pub async fn install_at(file: &Path, unit: &str, text: &str) -> Result<(), Problem> {
     let wrote = files::write_if_changed(file, text.as_bytes(), 0o644)?;
     match wrote || property(unit, "NeedDaemonReload").await? == "yes" {

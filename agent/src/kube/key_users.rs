@@ -10,7 +10,7 @@ use super::types::{Pod, Propagation};
 pub struct KeyUsers<'a> {
     pub workloads: Vec<&'a Pod>,
     pub daemons: Vec<&'a Pod>,
-    /// They have a token, and nothing would bring them back.
+    /// The pods that have a token, and that nothing would recreate.
     pub kept: Vec<&'a Pod>,
     pub kept_plugins: Vec<&'a Pod>,
 }

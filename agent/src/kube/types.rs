@@ -295,7 +295,7 @@ pub enum ReclaimPolicy {
     Retain,
 }
 
-/// Of a claim or a volume.
+/// The phase of a claim or a volume.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub enum StoragePhase {
     Bound,

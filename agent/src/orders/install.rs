@@ -82,7 +82,7 @@ async fn add_packages(context: &Context, action: &Install) -> Result<(), Problem
     packages::ensure_installed(context, &inventory, &mut fetches).await
 }
 
-/// They get an installation of their own, so that a source without them fails nothing else.
+/// Installs the optional packages separately, so that a source without them fails nothing else.
 async fn add_optional_packages(context: &Context, action: &Install) {
     let added = async {
         let installed = Installed::read().await?;

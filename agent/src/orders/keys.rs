@@ -92,7 +92,7 @@ impl Pki {
         })
     }
 
-    /// Those of the order's keys that this server has.
+    /// The keys of the order that this server has.
     fn keys(&self, order: &RotateKeys) -> Result<Vec<KeyFiles>, Problem> {
         let mut keys = KeyFiles::of(order)?;
         keys.retain(|it| self.distro == Distro::Kubeadm || it.key == ClusterKey::EtcdCa);

@@ -30,7 +30,7 @@ pub struct Record {
     pub manifests: BTreeMap<String, String>,
     /// The previous versions of the packages that are replaced.
     pub packages: BTreeMap<String, String>,
-    /// Those of the packages that were held.
+    /// The `packages` that apt held.
     pub held: BTreeSet<String>,
     /// The IDs of the containers whose manifests have been replaced.
     pub replaced: BTreeSet<String>,

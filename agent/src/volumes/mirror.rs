@@ -43,7 +43,7 @@ impl Writers {
 /// Something that the copy has.
 struct Entry {
     name: CString,
-    /// Of the source, from before it was read.
+    /// The stamp that the source had before it was read.
     stamp: Stamp,
     /// Whether an equal stamp proves that it is unchanged.
     is_settled: bool,

@@ -7,7 +7,7 @@ use std::ops::Range;
 /// The longest escape of one byte, such as `&quot;` or `\\u0026`.
 const ESCAPE_BYTES: usize = 8;
 
-/// As it is, as Go and JSON quote it, as bash and dash trace it, and as quorate prints a log line.
+/// The secret as it is, as Go and JSON quote it, as bash and dash trace it, and as quorate prints it in a log line.
 pub fn quoted(secret: &str) -> [String; 5] {
     [
         secret.to_owned(),
@@ -18,7 +18,7 @@ pub fn quoted(secret: &str) -> [String; 5] {
     ]
 }
 
-/// In base64: alone, as a Secret has it, and within a longer text, such as `USER:PASSWORD`.
+/// The base64 forms of the secret: alone, as a Secret has it, and within a longer text, such as `USER:PASSWORD`.
 pub fn encoded(secret: &str) -> Vec<String> {
     let mut forms = vec![BASE64_STANDARD.encode(secret)];
     if secret.len() >= DISTINCT_BYTES {

@@ -103,7 +103,7 @@ pub fn is_provisioned_by_quorate(volume: &PersistentVolume) -> bool {
     volume.metadata.annotations.text(PROVISIONED_BY) == PROVISIONER
 }
 
-/// Of a `local` or `hostPath` volume.
+/// The path of a `local` or `hostPath` volume.
 pub fn path_on_node(volume: &PersistentVolume) -> Option<&str> {
     let source = volume
         .spec

@@ -33,7 +33,7 @@ pub struct Addon {
     /// What Helm was last told to do with a chart, until that has rolled out or is rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<Attempt>,
-    /// Of the release, once there has been an attempt.
+    /// The namespace of the Helm release, once there has been an attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
 }

@@ -27,7 +27,7 @@ pub async fn check_cluster(api: &mut Api, paths: &Paths) -> Result<Vec<Finding>,
     Ok(check_cluster_and_addons(api, paths).await?.0)
 }
 
-/// The same, and one finding for each add-on.
+/// Returns the findings of [`check_cluster`], and one finding for each add-on.
 pub async fn check_cluster_and_addons(
     api: &mut Api,
     paths: &Paths,

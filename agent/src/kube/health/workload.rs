@@ -61,7 +61,7 @@ pub struct Rollout {
     /// The controller's reason for not creating pods, such as a quota or a missing service account.
     pub message: String,
     pub pods: Vec<PodHealth>,
-    /// Of a StatefulSet that replaces all its pods by itself: the last revision that has rolled out, and the newest.
+    /// The last revision that has rolled out and the newest revision, for a StatefulSet that replaces all its pods by itself.
     pub revisions: Option<[String; 2]>,
     pub selector: String,
     pub uid: String,

@@ -17,7 +17,7 @@ const REST_PER_OBJECT: Duration = Duration::from_millis(5);
 const MAX_OVERDUE: Duration = Duration::from_secs(10);
 /// How long a report waits for a reading that it has started. A usual one takes milliseconds.
 const WAIT: Duration = Duration::from_millis(200);
-/// The same, if the report would otherwise have no listing because of an order.
+/// How long a report waits for a reading if it would otherwise have no listing because of an order.
 const WAIT_AFTER_ORDER: Duration = Duration::from_secs(1);
 
 struct Reading {

@@ -89,7 +89,7 @@ fn file_system(path: &Path, etcd_devices: &[u64]) -> Option<FileSystem> {
     })
 }
 
-/// Of the data of a control plane's member, a standalone one, and that of the coordinators.
+/// The devices that hold etcd's data: for a control plane's member, a standalone member, and a member of the coordinators' etcd.
 fn etcd_devices(paths: &Paths) -> Vec<u64> {
     let manifest = std::fs::read_to_string(paths.etcd_manifest()).ok();
     let of_pod = manifest.and_then(|it| etcd_manifest::data_dir(&it).ok());

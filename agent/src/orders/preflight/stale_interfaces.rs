@@ -12,7 +12,7 @@ use std::net::IpAddr;
 const NAME: CheckName = CheckName::CNIInterfaces;
 /// The bridge plugin starts no pod if its bridge has an address of another subnet.
 const BRIDGES: [&str; 3] = ["cni0", "kube-bridge", "cbr0"];
-/// Their own pod network takes these over, but their routes mislead any other.
+/// Interfaces that their own pod network takes over, but whose routes mislead any other pod network.
 const OTHERS: [&str; 6] = [
     "flannel.1",
     "flannel-v6.1",

@@ -46,7 +46,7 @@ struct Member {
     link: Vec<u8>,
     /// In the archive.
     size: u64,
-    /// Of a file with holes, whose data starts with their map.
+    /// The full size of a file with holes. The data of such a file starts with a map of the holes.
     sparse_size: Option<u64>,
     attributes: Attributes,
 }

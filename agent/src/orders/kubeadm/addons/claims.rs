@@ -20,7 +20,7 @@ pub async fn all(api: &mut Api) -> Result<Vec<Claim>, Problem> {
     api.list(CLAIMS).await
 }
 
-/// They have no volume, no class that provisions one, and no free volume of their class.
+/// The claims that have no volume, no class that provisions one, and no free volume of their class.
 pub async fn unservable(api: &mut Api) -> Result<Vec<Claim>, Problem> {
     let mut claims = all(api).await?;
     claims.retain(|claim| !claim.is_bound());

@@ -31,8 +31,8 @@ pub fn holds_data_by_kind(object: &Value) -> bool {
     is_storage(object) || object["kind"] == "Secret"
 }
 
-/// Those that hold data by their kind, that own a claim at any distance, or whose operator runs something on a claim. An operator may
-/// delete such a claim without owning it.
+/// The objects that hold data by their kind, that own a claim directly or indirectly, or whose operator runs something on a
+/// claim. An operator may delete such a claim without owning it.
 pub async fn holders<'a>(api: &mut Api, objects: &'a [Value]) -> Result<Vec<&'a Value>, Problem> {
     let claims = claims::all(api).await?;
     let mut owners = Owners::default();

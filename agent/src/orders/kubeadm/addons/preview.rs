@@ -38,7 +38,7 @@ pub async fn preview(context: &Context, action: &PreviewCharts) -> Done {
     Ok(Outcome::with(|result| result.previews = previews))
 }
 
-/// Those of the `installed` objects that exist and that `next` lacks.
+/// The `installed` objects that still exist and that `next` lacks.
 async fn dropped(
     api: &mut Api,
     chart: &Chart,

@@ -26,7 +26,7 @@ pub struct ReplacedImages<'a> {
     ids: BTreeMap<String, Option<String>>,
     /// An operator may undo the annotation, so each is restarted only once.
     restarted: Vec<Workload>,
-    /// Those that a restart has not helped.
+    /// The workloads that a restart has not helped.
     warned: Vec<Workload>,
 }
 

@@ -31,7 +31,7 @@ pub async fn end_exemption(api: &mut Api) -> Result<(), Problem> {
     change_all(api, own_conditions).await
 }
 
-/// Those that the webhook has without quorate.
+/// The webhook's match conditions, without the one that quorate adds.
 fn own_conditions(webhook: &Value) -> Vec<Value> {
     let all = array(&webhook["matchConditions"]).iter();
     all.filter(|condition| condition["name"] != CONDITION)

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 /// By default, the taint eviction controller makes 20 requests a second. It needs three for each pod.
 const EVICTION_TIME: Duration = Duration::from_millis(150);
-/// That controller may be turned off.
+/// The limit on the wait for the taint eviction controller, which may be turned off.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

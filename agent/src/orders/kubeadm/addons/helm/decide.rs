@@ -6,7 +6,7 @@ pub use super::revisions::{Revision, Status};
 pub struct Facts<'a> {
     /// Oldest first.
     pub history: &'a [Revision],
-    /// Of the wanted chart and values.
+    /// The digest of the wanted chart and values.
     pub digest: &'a str,
     /// The revision that ran when all add-ons were last ready.
     pub last_good: Option<u64>,

@@ -49,7 +49,7 @@ impl Status {
 pub struct Revision {
     pub number: u64,
     pub status: Status,
-    /// Of the chart and values. A rollback has that of its target.
+    /// The digest of the chart and values. A rollback has the digest of its target.
     pub digest: String,
     /// quorate has installed or upgraded to it.
     pub is_own: bool,
