@@ -15,7 +15,7 @@ pub struct Change {
     pub stopped_by: Option<String>,
     /// The problem of the first step that has failed.
     pub failure: Option<Problem>,
-    /// The machines that are control planes once the change has ended.
+    /// In a change to high availability, the present and the new control planes.
     pub machines: Vec<String>,
     /// The machines that were down when the change began, if the application was ready nevertheless.
     pub ready_without: Vec<String>,
