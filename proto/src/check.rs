@@ -80,6 +80,20 @@ impl CheckLine {
 }
 
 impl Finding {
+    pub fn with_reason(mut self, reason: impl Into<Option<Reason>>) -> Self {
+        self.reason = reason
+            .into()
+            .as_ref()
+            .map(Reason::to_string)
+            .unwrap_or_default();
+        self
+    }
+
+    /// `None` also for the reason of a newer release.
+    pub fn reason(&self) -> Option<Reason> {
+        self.reason.parse().ok()
+    }
+
     pub fn new(name: impl Into<FindingName>, severity: Severity, problem: Option<Problem>) -> Self {
         Finding {
             name: name.into().0,

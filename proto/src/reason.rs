@@ -1,6 +1,5 @@
 //! Says why a check has its result, where a decision needs more than the problem's code. No decision reads a problem's text.
 
-use crate::v1::Finding;
 use strum_macros::{Display, EnumString};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString)]
@@ -17,21 +16,5 @@ impl Reason {
     pub fn of_unready_node(message: &str) -> Option<Self> {
         let lacks_plugin = message.contains("NetworkReady=false");
         lacks_plugin.then_some(Reason::NetworkPluginMissing)
-    }
-}
-
-impl Finding {
-    pub fn with_reason(mut self, reason: impl Into<Option<Reason>>) -> Self {
-        self.reason = reason
-            .into()
-            .as_ref()
-            .map(Reason::to_string)
-            .unwrap_or_default();
-        self
-    }
-
-    /// `None` also for the reason of a newer release.
-    pub fn reason(&self) -> Option<Reason> {
-        self.reason.parse().ok()
     }
 }
