@@ -10,7 +10,7 @@ mod status_cache;
 mod summary;
 mod view;
 
-use super::args::WatchArgs;
+use super::args::{ProgressMode, WatchArgs};
 use super::connect::{Api, Client};
 use super::exit::{self, Exit};
 use super::failure::{Failure, Outcome};
@@ -47,7 +47,16 @@ pub fn never() -> Detach {
     Box::pin(std::future::pending())
 }
 
+/// Who reads a plan and its progress.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Audience {
+    Operator,
+    /// Someone who runs a vendor's installer, and knows neither Kubernetes nor the cluster file.
+    Customer,
+}
+
 pub struct Watcher<'a> {
+    pub audience: Audience,
     api: &'a Api<'a>,
     id: &'a str,
     args: WatchArgs,
@@ -62,13 +71,23 @@ enum Stop {
 
 impl<'a> Watcher<'a> {
     pub fn new(api: &'a Api<'a>, id: &'a str, args: WatchArgs) -> Self {
-        Watcher { api, id, args }
+        Watcher {
+            audience: Audience::Operator,
+            api,
+            id,
+            args,
+        }
     }
 
     pub async fn until_finished(self, detach: Detach) -> Outcome<Exit> {
-        let view = View::new(self.api.streams, self.args.progress);
-
+        let is_brief =
+            self.audience == Audience::Customer && self.args.progress != ProgressMode::Json;
+        let view = match is_brief {
+            true => View::for_customer(self.api.streams),
+            false => View::new(self.api.streams, self.args.progress),
+        };
         match self.watch(view, detach).await? {
+            Stop::Finished(operation) if is_brief && succeeded(&operation) => Ok(Exit::Ok),
             Stop::Finished(operation) => Ok(self.report(&operation)),
             Stop::TimedOut => Err(Failure::still_running(
                 Code::TimeUp,

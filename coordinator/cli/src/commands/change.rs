@@ -11,7 +11,7 @@ use crate::failure::{Failure, Outcome};
 use crate::output::show;
 use crate::render::Show;
 use crate::render::operations::is_finished;
-use crate::watch::{self, Detach, Watcher};
+use crate::watch::{self, Audience, Detach, Watcher};
 use quorate_proto::v1::{ApplyResponse, Code, ListOperationsRequest, OperationInfo, Problem};
 use quorate_text::clean;
 use std::time::Duration;
@@ -25,6 +25,7 @@ pub struct Change<'a> {
     args: ChangeArgs,
     /// The format of the plan, if nothing is to be started.
     pub dry_run: Option<Format>,
+    pub audience: Audience,
     /// What is left of `--timeout`, which covers both waiting and watching.
     remaining: Duration,
     /// The Ctrl-C handler, once it is installed.
@@ -39,6 +40,7 @@ impl<'a> Change<'a> {
             api,
             args,
             dry_run: None,
+            audience: Audience::Operator,
             remaining: args.watch.timeout.unwrap_or(MAX_WAIT),
             detach: None,
             idle: false,
@@ -204,7 +206,8 @@ impl<'a> Change<'a> {
         let mut args = self.args.watch;
         args.timeout = args.timeout.map(|_| self.remaining);
         let detach = self.detach.unwrap_or_else(watch::interrupt);
-        let watcher = Watcher::new(self.api, &response.operation, args);
+        let mut watcher = Watcher::new(self.api, &response.operation, args);
+        watcher.audience = self.audience;
         watcher.until_finished(detach).await
     }
 }

@@ -49,6 +49,8 @@ impl Warnings {
 enum Mode {
     Live(Live),
     Plain(SummaryLines, Lines, ActivityLines),
+    /// Prints each phase of a node once. It has the lines that it has printed.
+    Customer(BTreeSet<String>),
     Json,
     /// Prints only connection notes.
     Silent,
@@ -66,6 +68,10 @@ impl<'a> View<'a> {
             ProgressMode::Json => Mode::Json,
         };
         View::of(streams, mode)
+    }
+
+    pub fn for_customer(streams: &'a Streams) -> Self {
+        View::of(streams, Mode::Customer(BTreeSet::new()))
     }
 
     /// A view for waiting on another user's operation.
@@ -127,6 +133,19 @@ impl<'a> View<'a> {
                         .note(format!("{}  {}", rfc3339(now), log_line(event)));
                 }
             }
+            Mode::Customer(printed) => {
+                for node in &changed {
+                    let what = node.phase.parse().ok().and_then(Phase::for_customer);
+                    if let Some(line) = what.map(|what| format!("  {}: {what}", clean(&node.node)))
+                        && printed.insert(line.clone())
+                    {
+                        self.streams.note(line);
+                    }
+                }
+                if shows_line {
+                    self.streams.note(format!("  {}", log_line(event)));
+                }
+            }
             Mode::Json => output::json_line(self.streams, event)?,
             Mode::Silent => {}
         }
@@ -137,7 +156,9 @@ impl<'a> View<'a> {
     pub fn note(&self, text: &str) {
         match &self.mode {
             Mode::Live(live) => live.note(text),
-            Mode::Plain(..) | Mode::Json | Mode::Silent => self.streams.note(text),
+            Mode::Plain(..) | Mode::Customer(_) | Mode::Json | Mode::Silent => {
+                self.streams.note(text)
+            }
         }
     }
 }

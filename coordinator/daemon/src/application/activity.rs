@@ -26,25 +26,11 @@ fn doing(node: &NodeProgress) -> Option<String> {
     if let Some(activity) = &node.activity {
         return Some(activity::describe(activity));
     }
-    let what = match node.phase.parse().ok()? {
-        Phase::Preflight => "checking the machine",
-        Phase::Install => "installing packages and images",
-        Phase::Prepare | Phase::Join => "starting Kubernetes",
-        Phase::Finish => "applying the configuration",
-        Phase::Endpoint => "moving to the new address",
-        Phase::Failed => return None,
-        // The detail says what is awaited or updated.
-        Phase::Waiting
-        | Phase::Ready
-        | Phase::Update
-        | Phase::Reset
-        | Phase::Renew
-        | Phase::Stop
-        | Phase::Stopped
-        | Phase::Start
-        | Phase::Removal
-        | Phase::Drill => &node.detail,
-    };
+    let phase: Phase = node.phase.parse().ok()?;
+    if phase == Phase::Failed {
+        return None;
+    }
+    let what = phase.for_customer().unwrap_or(&node.detail);
     (!["", IMPORTING, NEXT_REPORT].contains(&what)).then(|| what.to_owned())
 }
 

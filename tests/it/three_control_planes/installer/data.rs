@@ -174,7 +174,17 @@ fn restores_with_the_same_file(customer: &Customer) -> Result<()> {
     sh(&n2, "test ! -e /usr/bin/quorate")?;
     let file = installer(customer.lab(), Release::First)?;
     let restored = customer.types("n2", &format!("./{file} {flags}"))?;
-    ensure_says(&restored, 0, &["n2 takes the place of n1"])?;
+    ensure_says(
+        &restored,
+        0,
+        &["n2 takes the place of n1", "starting Kubernetes"],
+    )?;
+    for for_operators in ["cluster file", "add-on manifests"] {
+        ensure!(
+            !restored.printed().contains(for_operators),
+            "{for_operators}"
+        );
+    }
     let back = eventually(FORM, "the notes", || database::notes(&n2).map(Some))?;
     ensure!(back == notes, "{back:?} remain of {notes:?}");
     eventually(SOON, "the application's status", || {

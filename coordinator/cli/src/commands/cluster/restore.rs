@@ -10,6 +10,7 @@ use crate::commands::{Session, apply, list_artifacts, list_nodes};
 use crate::connect::{Api, Client};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
+use crate::watch::Audience;
 use quorate_artifacts::find_addon;
 use quorate_proto::kubeadm::encryption;
 use quorate_proto::v1::{ApplyRequest, Code, PlanRequest, Problem, Restore};
@@ -151,7 +152,16 @@ pub async fn restore(
         &texts(&request, &contents, addons),
     ));
     plan.warnings.extend(volumes.warnings());
-    change.present_plan(&plan, &plan.refusals)?;
+    let would_start = plan.refusals.is_empty() && change.dry_run.is_none();
+    if would_start && change.audience == Audience::Customer {
+        let lines = plan
+            .warnings
+            .iter()
+            .map(|it| format!("  - {}\n", clean(it)));
+        change.present(&String::from_iter(lines));
+    } else {
+        change.present_plan(&plan, &plan.refusals)?;
+    }
     let state = format!(
         "{} to its state at {} (backup {})",
         clean(&name),

@@ -7,6 +7,7 @@ use crate::commands::cluster::restore::{self, Backup, Site};
 use crate::connect::Client;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
+use crate::watch::Audience;
 use quorate_installer::deployment::Deployment;
 use quorate_proto::v1::{
     ApplicationRelease, Code, CreateTokenRequest, ListCoordinatorsRequest, Problem,
@@ -80,6 +81,9 @@ impl LostSite {
         };
         let mut change = Change::new(api, change_args);
         change.dry_run = args.dry_run.then(Format::default);
+        if !streams.verbose {
+            change.audience = Audience::Customer;
+        }
         let exit = restore::restore(api, self.backup, &site, change).await?;
         if exit != Exit::Ok {
             return Ok(exit);

@@ -40,6 +40,28 @@ pub enum Phase {
 }
 
 impl Phase {
+    /// What the node does, for someone who knows no Kubernetes. `None` if only the progress's detail can say that.
+    pub fn for_customer(self) -> Option<&'static str> {
+        match self {
+            Phase::Preflight => Some("checking the machine"),
+            Phase::Install => Some("installing packages and images"),
+            Phase::Prepare | Phase::Join => Some("starting Kubernetes"),
+            Phase::Finish => Some("applying the configuration"),
+            Phase::Endpoint => Some("moving to the new address"),
+            Phase::Waiting
+            | Phase::Ready
+            | Phase::Update
+            | Phase::Reset
+            | Phase::Renew
+            | Phase::Stop
+            | Phase::Stopped
+            | Phase::Start
+            | Phase::Removal
+            | Phase::Drill
+            | Phase::Failed => None,
+        }
+    }
+
     pub fn as_str(self) -> &'static str {
         self.into()
     }
