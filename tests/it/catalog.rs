@@ -62,7 +62,7 @@ pub fn tests() -> Vec<Test> {
         Full,      9, 1, one_control_plane::own_encryption::a_control_plane_joins_only_once_it_can_read_secrets;
         Released,  9, 1, one_control_plane::released::a_cluster_of_an_earlier_release_goes_on;
         Released,  9, 1, one_control_plane::released::a_site_returns_from_the_backup_of_an_earlier_release;
-        Full,      8, 1, one_control_plane::tutorial::the_vendors_tutorial_word_for_word;
+        Full,      5, 1, one_control_plane::tutorial::the_vendors_tutorial_word_for_word;
         Released,  5, 1, one_control_plane::tutorial::an_application_of_an_earlier_release_is_updated;
         Full,      3, 1, opentofu::the_examples_are_valid_and_the_module_keeps_its_order;
         Full,      6, 3, etcd_under_load::lifecycle::an_etcd_cluster_through_its_life;

@@ -1,7 +1,7 @@
 //! The vendor's tutorial, with today's quorate and from an earlier release.
 
 use crate::support::expect::ensure_says;
-use crate::support::fleets::{FORM, SOON, released_packages, sh};
+use crate::support::fleets::{SOON, released_packages, sh};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::Fleet;
@@ -73,11 +73,10 @@ fn backs_up(fleet: &Fleet) -> Result<()> {
     }
     let tutorial = Tutorial(&fleet.lab);
     tutorial.follow(CUSTOMER, 6, 0)?;
-    eventually(FORM, "the cluster's backup", || {
+    eventually(SOON, "the cluster's backup", || {
         let backups = &fleet.status("notes")?["backups"];
         Ok(backups["newest"]["id"].is_string().then_some(()))
     })?;
-    println!("{}", fleet.quorate(&["application", "status"])?);
     tutorial.follow(CUSTOMER, 6, 1)
 }
 
