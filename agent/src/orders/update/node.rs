@@ -66,9 +66,7 @@ async fn update(
         rollback.keep(&file)?;
     }
     node_files::update(context, order.files.as_ref(), rollback)?;
-    let kills_static_pods =
-        kills_static_pods(context, &context.cluster()?.containerd_version).await?;
-    if kills_static_pods {
+    if kills_static_pods(context, &context.cluster()?.containerd_version).await? {
         // Keeping the packages takes a while, in which the control plane can still serve.
         software::keep(context, install, Scope::All, rollback).await?;
         wait_until_etcd_may_stop(context).await?;
@@ -79,10 +77,6 @@ async fn update(
     let mut packages = rollback.record.packages.keys();
     if packages.any(|it| it.starts_with("containerd")) {
         service::restart(containerd::UNIT).await?;
-    }
-    if kills_static_pods {
-        service::start(kubelet::UNIT).await?;
-        wait::api_ready(context).await?;
     }
     let generated = baseline::kubelet(context, &config, node.member).await?;
     for (name, text) in &generated {
@@ -97,8 +91,21 @@ async fn update(
             context.say(format!("wrote {}", context.paths.on_host(&file)));
         }
     }
+    if node.member {
+        resume_static_pods(context).await?;
+    }
     restart_kubelet_if_affected(context, rollback).await?;
     Ok(generated)
+}
+
+/// Starts a kubelet that was stopped together with the static pods, also by an attempt that was interrupted.
+async fn resume_static_pods(context: &Context) -> Result<(), Problem> {
+    if service::property(kubelet::UNIT, "ActiveState").await? != "inactive" {
+        return Ok(());
+    }
+    service::daemon_reload().await?;
+    service::start(kubelet::UNIT).await?;
+    wait::api_ready(context).await
 }
 
 async fn undo(context: &Context, rollback: &Rollback) -> Result<(), Problem> {
@@ -266,6 +273,23 @@ mod tests {
         assert!(undone.is_err());
         let starts_kubelet = |line: &String| line.contains(" start ") && line.contains("kubelet");
         assert!(commands.borrow().iter().any(starts_kubelet), "{commands:?}");
+    }
+
+    #[tokio::test]
+    async fn only_a_kubelet_that_was_stopped_is_started() {
+        for (state, is_started) in [("inactive", true), ("active", false)] {
+            let (_root, paths) = temp_paths();
+            let context = context_on(&paths, member());
+            // Only the start fails, so the result shows whether it was tried.
+            let play = move |words: &[&str], _: &str| {
+                (!words.contains(&"start")).then(|| Output {
+                    stdout: state.into(),
+                    ..Output::default()
+                })
+            };
+            let resumed = with_programs(play, resume_static_pods(&context)).await;
+            assert_eq!(resumed.is_err(), is_started, "{state}");
+        }
     }
 
     #[test]
