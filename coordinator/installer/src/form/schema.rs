@@ -232,7 +232,7 @@ pub fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
     value.as_object().into_iter().flatten()
 }
 
-fn descendants(root: &Value) -> impl Iterator<Item = &Value> {
+pub fn descendants(root: &Value) -> impl Iterator<Item = &Value> {
     let mut left = vec![root];
     std::iter::from_fn(move || {
         let value = left.pop()?;

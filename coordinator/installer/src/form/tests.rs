@@ -158,6 +158,31 @@ fn schemas_of_every_draft_are_enforced_as_helm_would() {
             json!([1]),
             "a.0 must be text",
         ),
+        (
+            of_a(r#"{"pattern": "^[[:alnum:][:punct:]]+$"}"#),
+            json!("a[1]"),
+            "",
+        ),
+        (
+            of_a(r#"{"pattern": "^[[:digit:][:punct:]]$"}"#),
+            json!("a"),
+            r"a must match the pattern ^[0-9!-/:-@\[-`{-~]$",
+        ),
+        (
+            of_a(r#"{"format": "uri"}"#),
+            json!("https://example.com/{id}"),
+            "",
+        ),
+        (
+            of_a(r#"{"$ref": "other.json", "unevaluatedProperties": false}"#),
+            json!({"b": 1}),
+            "",
+        ),
+        (
+            of_a(r#"{"if": {"$ref": "other.json"}, "then": {"required": ["b"]}}"#),
+            json!({}),
+            "",
+        ),
         (of_a(r#"{"format": "duration"}"#), json!("5m"), ""),
         (of_a(r#"{"format": "email"}"#), json!(""), ""),
         (

@@ -1,17 +1,47 @@
 //! Checks a chart's values against its JSON Schema, and words each violation for a customer. No message quotes a value.
 
-use super::schema::Schema;
+use super::schema::{self, Schema};
 use jsonschema::error::{TypeKind, ValidationErrorKind as Violation};
 use jsonschema::{Draft, JsonType, ValidationError, Validator};
-use serde_json::Value;
+use serde_json::{Map, Value};
+use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// The formats that are enforced, with their names. Helm's versions disagree about the others.
-const FORMATS: [(&str, &str); 5] = [
-    ("email", "an email address"),
-    ("hostname", "a host name"),
-    ("uri", "a URL"),
-    ("ipv4", "an IPv4 address"),
-    ("ipv6", "an IPv6 address"),
+/// A format's name, its description and its test.
+type Format = (&'static str, &'static str, fn(&str) -> bool);
+
+/// The formats that are enforced. Helm's versions disagree about the others, and about the details of these.
+const FORMATS: [Format; 5] = [
+    ("email", "an email address", |text| {
+        is_like("^.+@[^@ ]+$", text)
+    }),
+    ("hostname", "a host name", |text| is_like(HOST_NAME, text)),
+    ("uri", "a URL", |text| {
+        is_like("^[[:alpha:]][[:alnum:]+.-]*:", text)
+    }),
+    ("ipv4", "an IPv4 address", |text| {
+        text.parse::<Ipv4Addr>().is_ok()
+    }),
+    ("ipv6", "an IPv6 address", |text| {
+        text.parse::<Ipv6Addr>().is_ok()
+    }),
+];
+const HOST_NAME: &str = r"^([[:alnum:]]([[:alnum:]-]*[[:alnum:]])?\.?)+$";
+/// Helm's patterns are Go's, which has these classes. Those of JSON Schema do not.
+const POSIX_CLASSES: [(&str, &str); 14] = [
+    ("[:alnum:]", "0-9A-Za-z"),
+    ("[:alpha:]", "A-Za-z"),
+    ("[:ascii:]", r"\x00-\x7F"),
+    ("[:blank:]", r"\t "),
+    ("[:cntrl:]", r"\x00-\x1F\x7F"),
+    ("[:digit:]", "0-9"),
+    ("[:graph:]", "!-~"),
+    ("[:lower:]", "a-z"),
+    ("[:print:]", " -~"),
+    ("[:punct:]", r"!-/:-@\[-`{-~"),
+    ("[:space:]", r"\t-\r "),
+    ("[:upper:]", "A-Z"),
+    ("[:word:]", "0-9A-Za-z_"),
+    ("[:xdigit:]", "0-9A-Fa-f"),
 ];
 const UNKNOWN_SETTING: &str = "is not a setting of this chart";
 
@@ -35,13 +65,12 @@ impl Problem {
 /// A schema that is valid in no draft finds no problems, and is left to Helm.
 pub fn problems(schema: &Schema, values: &Value) -> Vec<Problem> {
     let mut root = schema.root.clone();
-    let dropped_references = drop_foreign_references(schema, &mut root);
+    let dropped_references = adapt(schema, &mut root);
     let Some(validator) = compile(root) else {
         return Vec::new();
     };
     let mut errors = Vec::from_iter(validator.iter_errors(values));
-    // A dropped reference matches everything, so it may have matched where the real one would not.
-    errors.retain(|error| dropped_references == 0 || !is_unwanted_match(error.kind()));
+    errors.retain(|error| dropped_references == 0 || !may_follow_from_dropped_reference(error));
     let mut problems = Vec::from_iter(errors.iter().flat_map(describe));
     problems.sort();
     problems.dedup();
@@ -55,18 +84,25 @@ pub fn beneath(path: &str, key: &str) -> String {
     }
 }
 
-/// Removes each `$ref` whose target is not in the file, and returns their number.
-fn drop_foreign_references(schema: &Schema, root: &mut Value) -> usize {
+/// Translates the patterns, and removes each `$ref` whose target is not in the file, and each condition that has one.
+/// Returns how many references it has removed.
+fn adapt(schema: &Schema, root: &mut Value) -> usize {
+    let is_foreign = |part: &Value| part["$ref"].is_string() && schema.target(part).is_none();
     let mut dropped = 0;
     let mut left = vec![root];
     while let Some(part) = left.pop() {
-        let is_foreign = part["$ref"].is_string() && schema.target(part).is_none();
+        let has_foreign_reference = is_foreign(part);
+        let has_unknown_condition = schema::descendants(&part["if"]).any(is_foreign);
         match part {
             Value::Object(keywords) => {
-                if is_foreign {
+                if has_unknown_condition {
+                    keywords.remove("if");
+                }
+                if has_foreign_reference {
                     keywords.remove("$ref");
                     dropped += 1;
                 }
+                translate_patterns(keywords);
                 left.extend(keywords.values_mut());
             }
             Value::Array(items) => left.extend(items),
@@ -74,6 +110,22 @@ fn drop_foreign_references(schema: &Schema, root: &mut Value) -> usize {
         }
     }
     dropped
+}
+
+fn translate_patterns(keywords: &mut Map<String, Value>) {
+    let translate = |pattern: &str| {
+        let classes = POSIX_CLASSES.iter();
+        classes.fold(pattern.to_owned(), |text, (class, ranges)| {
+            text.replace(class, ranges)
+        })
+    };
+    if let Some(Value::String(pattern)) = keywords.get_mut("pattern") {
+        *pattern = translate(pattern);
+    }
+    if let Some(Value::Object(by_pattern)) = keywords.get_mut("patternProperties") {
+        let entries = std::mem::take(by_pattern).into_iter();
+        by_pattern.extend(entries.map(|(pattern, part)| (translate(&pattern), part)));
+    }
 }
 
 /// Many charts name no draft, or another than they use, so this takes the first in which the schema is valid.
@@ -103,17 +155,22 @@ fn compile(mut root: Value) -> Option<Validator> {
 
 /// Accepts empty text, because charts leave optional settings empty.
 fn format_check(format: &str) -> impl Fn(&str) -> bool + Send + Sync + use<> {
-    let is_enforced = FORMATS.iter().any(|(name, _)| *name == format);
-    let options = jsonschema::options().should_validate_formats(true);
-    let schema = serde_json::json!({"format": format});
-    let strict = is_enforced.then(|| options.build(&schema).ok()).flatten();
-    move |text| text.is_empty() || strict.as_ref().is_none_or(|it| it.is_valid(&text.into()))
+    let enforced = FORMATS.iter().find(|(name, ..)| *name == format);
+    move |text| text.is_empty() || enforced.is_none_or(|(_, _, fits)| fits(text))
 }
 
-fn is_unwanted_match(violation: &Violation) -> bool {
+fn is_like(pattern: &str, text: &str) -> bool {
+    schema::matches(pattern, text) != Some(false)
+}
+
+/// A dropped reference matches everything, and describes no property.
+fn may_follow_from_dropped_reference(error: &ValidationError<'_>) -> bool {
     matches!(
-        violation,
-        Violation::OneOfMultipleValid { .. } | Violation::Not { .. }
+        error.kind(),
+        Violation::OneOfMultipleValid { .. }
+            | Violation::Not { .. }
+            | Violation::UnevaluatedProperties { .. }
+            | Violation::UnevaluatedItems { .. }
     )
 }
 
@@ -152,10 +209,10 @@ fn describe(error: &ValidationError<'_>) -> Vec<Problem> {
             )
         }
         Violation::Format { format } => {
-            let known = FORMATS.iter().find(|(name, _)| name == format);
+            let known = FORMATS.iter().find(|(name, ..)| name == format);
             format!(
                 "must be {}",
-                known.map_or(format.as_str(), |(_, words)| words)
+                known.map_or(format.as_str(), |(_, words, _)| words)
             )
         }
         Violation::Pattern { pattern } => format!("must match the pattern {pattern}"),
