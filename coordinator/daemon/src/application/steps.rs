@@ -299,10 +299,6 @@ impl Application {
                     step.description(),
                     problem.what
                 ),
-                next: match problem.code == Code::OperationFailed || problem.code == Code::OperationWaited {
-                    true => "fix the cause, then try again; finished steps are not repeated".to_owned(),
-                    false => problem.next,
-                },
                 ..problem
             },
         }

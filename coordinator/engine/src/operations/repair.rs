@@ -24,7 +24,7 @@ impl Operation for Repair {
 
     fn retry_advice(&self) -> Option<&'static str> {
         Some(match self.before_apply {
-            true => "fix the cause, then apply the file again",
+            true => "fix the cause, then try again",
             false => "fix the cause, then run quorate repair",
         })
     }

@@ -21,7 +21,7 @@ impl Operation for UpdateRecord {
 
     fn retry_advice(&self) -> Option<&'static str> {
         self.run.begun.then_some(
-            "fix the cause, then apply the file again, or apply the earlier file to roll back; finished steps are not repeated",
+            "fix the cause, then try again, or apply the earlier file to roll back; finished steps are not repeated",
         )
     }
 

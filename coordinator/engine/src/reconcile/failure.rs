@@ -6,7 +6,9 @@ use crate::operations::{self, OnFailure};
 use quorate_planner::model::{NodeName, Phase};
 use quorate_planner::round::Round;
 use quorate_proto::v1::{Code, Problem};
+use quorate_state::disclosure::has_application;
 use quorate_state::{ClusterRecord, OperationState};
+use quorate_store::Store;
 use std::collections::BTreeSet;
 
 /// The most nodes that an error names. Thousands may fail for the same reason.
@@ -65,9 +67,9 @@ pub async fn fail(
         FailureCause::Cancelled(caller) => {
             (OperationState::Cancelled, cancelled(view, &record, caller))
         }
-        FailureCause::Stuck(nodes) => (OperationState::Failed, stuck(view, nodes)),
+        FailureCause::Stuck(nodes) => (OperationState::Failed, stuck(view, nodes, &next)),
         FailureCause::DeadlineExceeded(round) => {
-            (OperationState::Failed, deadline_exceeded(view, round))
+            (OperationState::Failed, deadline_exceeded(round, &next))
         }
     };
     if !problem_nodes.is_empty() {
@@ -85,7 +87,7 @@ pub async fn fail(
 }
 
 /// The error that names the failed nodes and their causes.
-fn stuck(view: &View, nodes: &[NodeName]) -> Problem {
+fn stuck(view: &View, nodes: &[NodeName], next: &str) -> Problem {
     let each = nodes.iter().map(|node| {
         let cause = match view.facts.failed(node) {
             Some(failure) => failure.last_error.clone(),
@@ -98,11 +100,11 @@ fn stuck(view: &View, nodes: &[NodeName]) -> Problem {
         format!("{} of the nodes failed", nodes.len()),
     )
     .because(causes(each))
-    .next(next_step(&view.record))
+    .next(next)
 }
 
 /// The error that lists what the operation was waiting for.
-fn deadline_exceeded(view: &View, round: &Round) -> Problem {
+fn deadline_exceeded(round: &Round, next: &str) -> Problem {
     let mut reasons = BTreeSet::new();
     for (node, progress) in &round.progress {
         if progress.phase != Phase::Ready {
@@ -113,8 +115,7 @@ fn deadline_exceeded(view: &View, round: &Round) -> Problem {
     }
 
     stalled(reasons.into_iter()).next(format!(
-        "{}\nif a machine will not come back: quorate node remove NAME --dead",
-        next_step(&view.record)
+        "{next}\nif a machine will not come back: quorate node remove NAME --dead"
     ))
 }
 
@@ -150,12 +151,16 @@ fn cancelled(view: &View, after: &ClusterRecord, caller: &str) -> Problem {
 }
 
 /// The next step after a failed operation.
-fn next_step(record: &ClusterRecord) -> String {
+fn next_step(store: &Store, record: &ClusterRecord) -> String {
     if let Some(advice) = operations::current(record).and_then(|it| it.retry_advice()) {
         return advice.to_owned();
     }
     match conflict_after(record) {
         Some(problem) => format!("fix the cause, then: {}", problem.next),
+        // An application's customer has never seen the cluster file.
+        None if has_application(store, &record.name) => {
+            "fix the cause, then try again; finished steps are not repeated".to_owned()
+        }
         None => {
             "fix the cause, then apply the file again; finished steps are not repeated".to_owned()
         }
