@@ -87,7 +87,11 @@ impl<'a> Watcher<'a> {
             false => View::new(self.api.streams, self.args.progress),
         };
         match self.watch(view, detach).await? {
-            Stop::Finished(operation) if is_brief && succeeded(&operation) => Ok(Exit::Ok),
+            Stop::Finished(operation)
+                if is_brief && succeeded(&operation) && operation.pending_settings.is_empty() =>
+            {
+                Ok(Exit::Ok)
+            }
             Stop::Finished(operation) => Ok(self.report(&operation)),
             Stop::TimedOut => Err(Failure::still_running(
                 Code::TimeUp,

@@ -14,7 +14,7 @@ use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, P
 use quorate_planner::model::Phase;
 use quorate_planner::progress::NEXT_REPORT;
 use quorate_proto::problem::WARNING;
-use quorate_proto::v1::OperationEvent;
+use quorate_proto::v1::{NodeProgress, OperationEvent};
 use quorate_system::clock;
 use quorate_text::units::rfc3339;
 use quorate_text::{clean, one_line};
@@ -135,9 +135,10 @@ impl<'a> View<'a> {
             }
             Mode::Customer(printed) => {
                 for node in &changed {
-                    let what = node.phase.parse().ok().and_then(Phase::for_customer);
-                    if let Some(line) = what.map(|what| format!("  {}: {what}", clean(&node.node)))
-                        && printed.insert(line.clone())
+                    let what = for_customer(node);
+                    if let Some(line) =
+                        what.map(|what| format!("  {}: {}", clean(&node.node), one_line(what)))
+                        && printed.insert(without_numbers(&line))
                     {
                         self.streams.note(line);
                     }
@@ -161,6 +162,14 @@ impl<'a> View<'a> {
             }
         }
     }
+}
+
+/// The phase in a customer's words, or why the node waits or has failed.
+fn for_customer(node: &NodeProgress) -> Option<&str> {
+    let phase: Phase = node.phase.parse().ok()?;
+    let is_held_up = matches!(phase, Phase::Waiting | Phase::Failed);
+    let has_cause = is_held_up && !["", NEXT_REPORT].contains(&node.detail.as_str());
+    phase.for_customer().or(has_cause.then_some(&node.detail))
 }
 
 fn log_line(event: &OperationEvent) -> String {
