@@ -63,6 +63,7 @@ pub async fn fail(
             }
         });
     let problem_nodes = failure.nodes();
+    let next = next_step(&cx.shared.store, &view.record);
     let (state, mut problem) = match failure {
         FailureCause::Cancelled(caller) => {
             (OperationState::Cancelled, cancelled(view, &record, caller))
