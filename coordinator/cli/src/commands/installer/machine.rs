@@ -43,6 +43,10 @@ pub fn start(package: &str) -> Result<(), Problem> {
     systemctl(&["enable", "--now", "--quiet"], package)
 }
 
+pub fn is_running(package: &str) -> bool {
+    systemctl(&["is-active", "--quiet"], package).is_ok()
+}
+
 pub fn lock() -> Result<Flock<std::fs::File>, Problem> {
     if !nix::unistd::geteuid().is_root() {
         return Err(

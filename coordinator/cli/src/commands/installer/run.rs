@@ -6,7 +6,7 @@ use super::restore::{self, LostSite};
 use crate::args::{CONFIG_DIR, RunArgs, VendorArgs};
 use crate::bundle::LocalArtifact;
 use crate::commands::application::{Answers, Application, POLL, check_no_other_update};
-use crate::commands::{Session, console, local};
+use crate::commands::{Session, console, list_nodes, local};
 use crate::connect::{Api, Client, SHORT};
 use crate::context::ContextPaths;
 use crate::exit::Exit;
@@ -32,6 +32,8 @@ use tokio_util::io::ReaderStream;
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 /// Outlasts the wait for dpkg's lock.
 const TOKEN_SECONDS: u32 = 600;
+/// Outlasts an agent's longest pause between two attempts to connect.
+const AGENTS_RETURN_WITHIN: Duration = Duration::from_secs(45);
 /// A bare machine cannot know whether the application is installed on another.
 const NEW_INSTALLATION: &str = "This file starts a new installation. To add this machine to an existing one, use its console instead.\nFor a link to it, run this on its first machine: sudo quorate console";
 
@@ -115,7 +117,9 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
         confirm::yes(streams, "Is this the first machine?", is_unattended)?;
         machine.set_up_coordinator(address).await?;
     }
+    let mut was_stopped = false;
     if is_local && !args.deploy.dry_run {
+        was_stopped = !machine::is_running(PACKAGE);
         local::mend(streams, Path::new(CONFIG_DIR))?;
         machine::start(PACKAGE)?;
     }
@@ -153,6 +157,9 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     if is_local && is_first && !args.deploy.dry_run {
         enroll(&application, &machine, args.name).await?;
     }
+    if was_stopped && !is_first {
+        await_agents(&application.api).await?;
+    }
     drop(lock);
     if let Some(lost) = lost {
         return lost.restore(&application, &args.deploy).await;
@@ -186,6 +193,22 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
         false => status.table(&streams.err_style()),
     });
     console::run(session, false).await
+}
+
+/// Gives the agents the time to find a coordinator that has just started. The plan names those that stay away.
+async fn await_agents(api: &Api<'_>) -> Outcome<()> {
+    let deadline = Instant::now() + AGENTS_RETURN_WITHIN;
+    loop {
+        let mut nodes = list_nodes(api).await?;
+        nodes.retain(|node| !node.revoked && !node.cluster.is_empty());
+        let have_reported = nodes
+            .iter()
+            .all(|node| node.connected && node.host.is_some());
+        if have_reported || Instant::now() >= deadline {
+            return Ok(());
+        }
+        sleep(POLL).await;
+    }
 }
 
 /// A read error cuts the stream short, so that the coordinator refuses it.
