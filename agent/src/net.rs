@@ -8,5 +8,6 @@ pub mod interfaces;
 pub mod kill_connections;
 pub mod listeners;
 pub mod neighbors;
+pub mod proxy;
 pub mod tls_probe;
 pub mod traffic_pause;

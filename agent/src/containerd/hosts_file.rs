@@ -2,8 +2,8 @@
 
 use super::access;
 use crate::host::files;
+use crate::net::proxy::{Address, is_loopback};
 use std::io::ErrorKind;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use toml_edit::{Array, DocumentMut, InlineTable, Value};
 
@@ -60,7 +60,7 @@ impl Hosts {
     }
 
     /// The host and the port of each mirror and of the server.
-    pub fn addresses(&self) -> Option<Vec<(String, u16)>> {
+    pub fn addresses(&self) -> Option<Vec<Address>> {
         self.mirrors
             .iter()
             .chain([&self.server])
@@ -104,7 +104,7 @@ fn default_server(registry: &str, own: &mut InlineTable) -> Option<String> {
     own.remove("capabilities");
     own.remove("override_path");
     let (host, port) = address(registry)?;
-    let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let is_local = is_loopback(&host);
     if is_local {
         own.insert("skip_verify", true.into());
     }
@@ -116,7 +116,7 @@ fn default_server(registry: &str, own: &mut InlineTable) -> Option<String> {
     Some(format!("{scheme}://{}", access::server(registry)))
 }
 
-fn address(url: &str) -> Option<(String, u16)> {
+fn address(url: &str) -> Option<Address> {
     let (scheme, rest) = url.split_once("://").unwrap_or(("https", url));
     let authority: http::uri::Authority = rest.split('/').next()?.parse().ok()?;
     let port = authority

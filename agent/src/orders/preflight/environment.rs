@@ -7,10 +7,9 @@ use super::role::Role;
 use crate::context::Context;
 use crate::findings::ok;
 use crate::host::{files, service};
-use quorate_proto::cidr;
+use crate::net::proxy;
 use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, NodeConfig, Problem};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 
 pub async fn check(
     context: &Context,
@@ -99,21 +98,14 @@ pub(crate) fn evaluate_proxy(
     addresses: &[String],
 ) -> Finding {
     const NAME: CheckName = CheckName::HTTPProxy;
-    let value = |name: &str| {
-        let lower = name.to_lowercase();
-        let found = variables.get(&lower).or_else(|| variables.get(name));
-        found.filter(|value| !value.is_empty())
-    };
-    let Some(_) = value("HTTPS_PROXY").or_else(|| value("HTTP_PROXY")) else {
+    let settings = proxy::Settings::of(variables);
+    if !settings.has_proxy() {
         return ok(NAME, "no proxy");
-    };
-    let exceptions: Vec<&str> = value("NO_PROXY")
-        .map(|list| list.split(',').map(str::trim).collect())
-        .unwrap_or_default();
+    }
     let through: Vec<&str> = addresses
         .iter()
         .map(String::as_str)
-        .filter(|address| !is_proxy_exempt(address, &exceptions))
+        .filter(|address| !settings.is_exempt(address))
         .collect();
     if through.is_empty() {
         return ok(
@@ -129,22 +121,6 @@ pub(crate) fn evaluate_proxy(
         .because("NO_PROXY does not list them, and a proxy cannot reach cluster-internal addresses")
         .next(format!("add {through} to NO_PROXY on the node"))
         .warning(NAME)
-}
-
-/// Whether an exception matches the address by name, by domain, or as a CIDR block that contains it.
-fn is_proxy_exempt(address: &str, exceptions: &[&str]) -> bool {
-    let block =
-        |text: &str| cidr::parse(text).or_else(|| Some(text.parse::<IpAddr>().ok()?.into()));
-    exceptions.iter().any(|exception| {
-        let domain = exception.trim_start_matches('*').trim_start_matches('.');
-        let named = *exception == "*"
-            || address == *exception
-            || (!domain.is_empty() && address.ends_with(&format!(".{domain}")));
-        let held = block(exception)
-            .zip(block(address))
-            .is_some_and(|(outer, inner)| outer.contains(&inner));
-        named || held
-    })
 }
 
 #[cfg(test)]

@@ -8,8 +8,9 @@ use crate::containerd::cri::Cri;
 use crate::containerd::hosts_file::{self, Hosts, Position};
 use crate::containerd::images::ImageDigests;
 use crate::containerd::{CONFIG, UNIT, host_config, leases};
-use crate::host::{files, tool};
+use crate::host::{files, service};
 use crate::net::dial::{DialResult, connect};
+use crate::net::proxy::{self, Address};
 use crate::paths::Paths;
 use http::{Method, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
@@ -285,17 +286,14 @@ impl Fallback {
         response.body(String::new()).ok()
     }
 
-    /// Chooses the agent's position, and returns whether containerd may reach one of the addresses. It runs only during a pull, so an idle
+    /// Chooses the agent's position, and returns whether containerd may reach one of the servers. It runs only during a pull, so an idle
     /// node dials no registry.
-    async fn probe(
-        self: Arc<Self>,
-        registry: String,
-        addresses: Option<Vec<(String, u16)>>,
-    ) -> bool {
-        let mut is_reachable = addresses.is_none() || may_have_proxy().await;
+    async fn probe(self: Arc<Self>, registry: String, servers: Option<Vec<Address>>) -> bool {
+        let hops = first_hops(&self.paths, servers).await;
+        let mut is_reachable = hops.is_none();
         let begun = Instant::now();
         let mut dials = JoinSet::new();
-        for (host, port) in addresses.filter(|_| !is_reachable).unwrap_or_default() {
+        for (host, port) in hops.unwrap_or_default() {
             dials.spawn(async move { connect(&host, port.into()).await });
         }
         while !is_reachable && let Some(dialed) = dials.join_next().await {
@@ -313,19 +311,23 @@ impl Fallback {
     }
 }
 
-async fn may_have_proxy() -> bool {
-    for arguments in [
-        vec!["show-environment"],
-        vec!["show", "--property=Environment,EnvironmentFiles", UNIT],
-    ] {
-        let Ok(output) = tool::stdout("systemctl", &arguments).await else {
-            return true;
-        };
-        if output.to_lowercase().contains("_proxy=") || output.contains("EnvironmentFiles=/") {
-            return true;
-        }
+/// The servers, or in their place the proxies that containerd uses for them. `None` if that is unknown.
+async fn first_hops(paths: &Paths, servers: Option<Vec<Address>>) -> Option<BTreeSet<Address>> {
+    let process = service::property(UNIT, "MainPID").await.ok()?;
+    let environment = std::fs::read(paths.at(&format!("/proc/{process}/environ"))).ok()?;
+    let environment = String::from_utf8_lossy(&environment);
+    let variables = environment
+        .split('\0')
+        .filter_map(|entry| entry.split_once('='));
+    let variables = variables
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect();
+    let settings = proxy::Settings::of(&variables);
+    let mut hops = BTreeSet::new();
+    for server in servers? {
+        hops.extend(settings.first_hops(&server)?);
     }
-    false
+    Some(hops)
 }
 
 /// The registry, and the image's full name.
