@@ -10,13 +10,14 @@
 //! undo its faults. It fails if a visit fails or a container ends, unless it has declared that with [`Production::may_fail_visits`] or
 //! [`Production::may_restart`]. It always fails if two pods write to the ledger at the same time.
 
+pub mod application;
 pub mod containers;
 pub mod firewall;
 mod form;
 pub mod ledger;
 mod watch;
 
-use super::clusters::saved_with;
+use super::clusters::{saved, saved_with};
 use super::expect::ensure_says;
 use super::fleets::{CLUSTER, FORM, SOON, edit, without_node};
 use anyhow::{Context, Result, bail, ensure};
@@ -79,6 +80,12 @@ impl Subject for Production {
 impl Production {
     pub fn boot() -> Result<Self> {
         Self::boot_with("production", packages()?)
+    }
+
+    /// The same cluster as a vendor's [`application`].
+    pub fn boot_as_application() -> Result<Self> {
+        let sources = [&form::SOURCES[..], &application::SOURCES].concat();
+        Self::on(saved("application", &sources, application::form)?)
     }
 
     /// The cluster is formed with these packages, and saved under this name.

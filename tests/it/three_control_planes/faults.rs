@@ -1,8 +1,10 @@
-//! `tests/run faults`: a random sequence of operations and faults on one production cluster under visits.
+//! `tests/run faults`: a random sequence of operations and faults on one production cluster under visits. A vendor's installer has formed it.
 //!
 //! After each event, the cluster has to become healthy without a login, and to have every write that it has acknowledged. As in any step on
 //! that cluster, no visit may fail and no container may end without a declared reason.
 
+mod application;
+mod diary;
 mod inject;
 mod operations;
 mod operator;
@@ -18,8 +20,11 @@ use quorate_tests::{runner::Steps, steps};
 use schedule::Event;
 use std::time::{Duration, Instant};
 
+/// Ends a run in which no event is wanted.
+const MAX_EVENTS: usize = 10_000;
+
 pub fn random_operations_and_faults() -> Steps<Production> {
-    Steps::on(Production::boot).each(steps![random_events])
+    Steps::on(Production::boot_as_application).each(steps![random_events])
 }
 
 fn setting(name: &str, default: u64) -> Result<u64> {
@@ -39,8 +44,12 @@ fn random_events(cluster: &mut Production) -> Result<()> {
     let begun = Instant::now();
     let mut summary = Vec::new();
     let mut failed = Vec::new();
-    let is_wanted = |event: &Event| event.number >= first && event.usual_time() <= time;
+    let only = std::env::var("QUORATE_FAULTS_ONLY").unwrap_or_default();
+    let is_named = |event: &Event| only.split(',').any(|part| event.to_string().contains(part));
+    let is_wanted =
+        |event: &Event| event.number >= first && event.usual_time() <= time && is_named(event);
     for event in schedule::events(seed)
+        .take(MAX_EVENTS)
         .take_while(|_| begun.elapsed() < time)
         .filter(is_wanted)
     {
@@ -51,7 +60,9 @@ fn random_events(cluster: &mut Production) -> Result<()> {
         let healthy = wait_healthy(operator.cluster);
         let can_continue = healthy.is_ok();
         let harm = operator.cluster.ensure_no_harm();
-        let checks = [played, healthy, harm, operator.ensure_no_write_is_lost()];
+        let writes = operator.ensure_no_write_is_lost();
+        let volume = operator.diary.ensure_intact(operator.cluster);
+        let checks = [played, healthy, harm, writes, volume];
         let errors = Vec::from_iter(checks.into_iter().filter_map(Result::err));
         let took = start.elapsed();
         let repeats = operator.repeats;
@@ -68,7 +79,10 @@ fn random_events(cluster: &mut Production) -> Result<()> {
     }
     println!("\nThe share of seed {seed} ends with event {share}.");
     println!("{}", summary.join("\n"));
-    ensure!(!summary.is_empty(), "no event fits into {time:?}");
+    ensure!(
+        !summary.is_empty(),
+        "none of the chosen events fits into {time:?}"
+    );
     ensure!(
         failed.is_empty(),
         "the events {failed:?} have failed; to replay one: tests/run faults --seed {seed} --from EVENT"
@@ -88,7 +102,12 @@ fn wait_healthy(cluster: &Production) -> Result<()> {
             })?;
         }
     }
-    cluster.healthy()
+    cluster.healthy()?;
+    eventually(inject::RETURN, "the application to be ready", || {
+        let status = cluster.json(&["application", "status"])?;
+        ensure!(status["state"] == "ready", "{status}");
+        Ok(Some(()))
+    })
 }
 
 fn play(operator: &mut Operator<'_>, event: &Event) -> Result<()> {

@@ -8,7 +8,7 @@ use quorate_tests::product::Fleet;
 use std::fs;
 
 /// The lab's hosts, but not the address from which visitors and tests come.
-const MACHINES: &str = "10.77.0.8/29,10.77.0.16/28";
+pub const MACHINES: &str = "10.77.0.8/29,10.77.0.16/28";
 /// It is in the lab's storage, where it outlives n1.
 const RULES: &str = "ufw.sh";
 
@@ -16,6 +16,11 @@ const RULES: &str = "ufw.sh";
 pub fn print_rules(fleet: &Fleet, text: &str) -> Result<()> {
     let file = fleet.write_file("cluster.yaml", text)?;
     let rules = fleet.quorate(&["cluster", "firewall", "-f", &file, "--machines", MACHINES])?;
+    save_rules(fleet, &rules)
+}
+
+/// Keeps the rules for [`turn_on`].
+pub fn save_rules(fleet: &Fleet, rules: &str) -> Result<()> {
     Ok(fs::write(fleet.lab.storage().join(RULES), rules)?)
 }
 

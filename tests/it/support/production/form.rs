@@ -48,7 +48,8 @@ pub fn form(packages: &Packages) -> Result<Fleet> {
     let fleet = Fleet::on_first_host(lab, hosts, packages.clone())?;
     timed("the artifacts", || add_artifacts(&fleet))?;
     timed("the cluster", || apply_the_starter(&fleet))?;
-    timed("the standbys", || add_standbys(&fleet))?;
+    timed("the standbys", || coordinators::add(&fleet, "n2 n3"))?;
+    learn_coordinators(&fleet)?;
     timed("the applications", || await_applications_and_backup(&fleet))?;
     fleet.wait_health(CLUSTER, "healthy", SOON)?;
     Ok(fleet)
@@ -79,11 +80,7 @@ fn apply_the_starter(fleet: &Fleet) -> Result<()> {
     let starter = with_lab_settings(&fleet.applied()?)?;
     let (text, applications) = if starter.contains("\ningress: traefik") {
         fleet.add_artifacts(&kit::traefik::image()?)?;
-        let published = edit(APPLICATIONS, "type: NodePort", "type: LoadBalancer")?;
-        (
-            starter,
-            edit(&published, "{port: 80,", "{port: 8080,")? + INGRESS,
-        )
+        (starter, published_applications()?)
     } else {
         ensure!(!is_todays(&fleet.packages)?, "no ingress in {starter}");
         (
@@ -102,16 +99,21 @@ fn apply_the_starter(fleet: &Fleet) -> Result<()> {
     kubernetes::apply(n1, &applications)
 }
 
-fn add_standbys(fleet: &Fleet) -> Result<()> {
-    coordinators::add(fleet, "n2 n3")?;
-    // With its first call, each command line learns the addresses of all coordinators.
+/// The shop gets a LoadBalancer Service and an Ingress.
+pub fn published_applications() -> Result<String> {
+    let published = edit(APPLICATIONS, "type: NodePort", "type: LoadBalancer")?;
+    Ok(edit(&published, "{port: 80,", "{port: 8080,")? + INGRESS)
+}
+
+/// With its first call, each command line learns the addresses of all coordinators.
+pub fn learn_coordinators(fleet: &Fleet) -> Result<()> {
     fleet
         .nodes
         .iter()
         .try_for_each(|host| host.ok(["quorate", "nodes"]).map(drop))
 }
 
-fn await_applications_and_backup(fleet: &Fleet) -> Result<()> {
+pub fn await_applications_and_backup(fleet: &Fleet) -> Result<()> {
     for application in ["deployment/shop", "statefulset/ledger"] {
         let status = ["rollout", "status", "--timeout=9s", application];
         eventually(SOON, application, || {

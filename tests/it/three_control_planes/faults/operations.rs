@@ -4,6 +4,7 @@
 
 use super::inject::{CONTROL_PLANE, RETURN};
 use super::operator::Operator;
+use super::{application, diary};
 use crate::support::coordinators::{settled, unpack_new_release};
 use crate::support::fleets::{CLUSTER, SOON, STATIC_ETCD, edit, sh};
 use crate::support::production::{LEASE_HOLDERS, WITHDRAWAL};
@@ -52,6 +53,28 @@ pub const WITH_FAULTS: &[Operation] = &[
     ("repair a node and an object", 20, repair),
     ("remove an orphaned member", 10, remove_orphan),
     ("forget and adopt", 60, adopt),
+    (
+        "change the application's setting",
+        30,
+        application::change_a_setting,
+    ),
+    ("update the application", 50, application::update),
+    (
+        "fail the application's update and revert its data",
+        100,
+        application::fail_an_update_and_revert,
+    ),
+    (
+        "back up and restore the volume",
+        20,
+        application::back_up_and_restore,
+    ),
+    ("replace the volume's machine", 200, |operator, _| {
+        replace(operator, &diary::machine(operator.cluster)?)
+    }),
+    ("lose the volume's machine", 200, |operator, _| {
+        replace_dead(operator, &diary::machine(operator.cluster)?)
+    }),
 ];
 
 /// These are faults themselves.
@@ -137,7 +160,14 @@ fn replace(operator: &mut Operator<'_>, old: &Host) -> Result<()> {
     operator.cluster.discard(old.name())
 }
 
+/// If the machine has the volume, that returns from a backup.
 fn replace_dead(operator: &mut Operator<'_>, old: &Host) -> Result<()> {
+    let has_volume = diary::machine(operator.cluster)?.name() == old.name();
+    if has_volume {
+        operator
+            .cluster
+            .quorate(&["volume", "backup", diary::CLAIM])?;
+    }
     let new = operator.new_machine(&[])?;
     operator.cluster.may_restart(&[old.name()], "it is lost");
     operator
@@ -148,7 +178,13 @@ fn replace_dead(operator: &mut Operator<'_>, old: &Host) -> Result<()> {
         .may_fail_visits(WITHDRAWAL, "a machine is lost");
     operator.cluster.discard(old.name())?;
     operator.cluster.leader()?;
-    operator.confirm(&format!("node replace {old} {new} --dead"))?;
+    let replace = format!("node replace {old} {new} --dead");
+    if has_volume {
+        operator.confirm(&format!("{replace} --lose-volume {}", diary::CLAIM))?;
+        operator.confirm(&application::restore_command())?;
+    } else {
+        operator.confirm(&replace)?;
+    }
     operator.confirm(&format!("coordinator add {new}"))
 }
 
@@ -203,7 +239,7 @@ fn renew(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
     operator
         .cluster
         .may_restart(&CONTROL_PLANE, "they load their certificates");
-    let name = format!("event-{}.lab", operator.event);
+    let name = format!("{}.lab", operator.unique_name());
     operator.confirm(&format!("certificates set-names --add {name}"))?;
     operator.confirm("certificates renew")
 }

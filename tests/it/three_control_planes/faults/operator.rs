@@ -1,5 +1,6 @@
 //! A user who runs `quorate` on a machine outside the cluster, while a client writes and the event's fault waits for its time.
 
+use super::diary::Diary;
 use super::inject::{Machine, NoProcess, Strike, Target};
 use crate::support::fleets::{CLUSTER, SOON};
 use crate::support::production::Production;
@@ -23,6 +24,8 @@ const PAUSE: Duration = Duration::from_secs(8);
 const POLL: Duration = Duration::from_millis(250);
 /// Requests per second. Their objects stay for the whole run.
 const RATE: u32 = 8;
+/// Where `quorate` looks for the context on the operator's machine.
+pub const CONTEXT: &str = "/root/.config/quorate/context.yaml";
 
 pub struct Operator<'a> {
     pub cluster: &'a mut Production,
@@ -34,9 +37,10 @@ pub struct Operator<'a> {
     pub repeats: usize,
     /// Why the event's fault did not strike during its operation.
     pub missed: Option<String>,
+    pub has_struck: bool,
+    pub diary: Diary,
     pending: Option<(Strike, Host)>,
     first_command: Option<Instant>,
-    has_struck: bool,
     load: Option<Load>,
     writes: Vec<Arc<Writes>>,
 }
@@ -48,6 +52,7 @@ impl<'a> Operator<'a> {
             move_to_own_machine(&mut cluster.fleet)?;
         }
         Ok(Operator {
+            diary: Diary::read(cluster)?,
             cluster,
             event: 0,
             subject: None,
@@ -62,14 +67,25 @@ impl<'a> Operator<'a> {
     }
 
     pub fn begin(&mut self, event: u64, strike: Option<Strike>) -> Result<()> {
-        (self.event, self.repeats, self.has_struck) = (event, 0, false);
-        (self.subject, self.pending, self.first_command) = (None, None, None);
+        self.event = event;
+        self.repeats = 0;
+        self.has_struck = false;
+        self.subject = None;
+        self.pending = None;
+        self.first_command = None;
         self.missed = None;
         self.cluster.begin_step()?;
+        let entry = self.unique_name();
+        self.diary.write(self.cluster, &entry)?;
         if let Some(strike) = strike {
             self.pending = Some((strike, strike.victim.find(self.cluster)?));
         }
         self.start_writing(self.endpoint()?)
+    }
+
+    /// It differs for each event, also if a kept lab plays the event again.
+    pub fn unique_name(&self) -> String {
+        format!("event-{}-{}", self.event, std::process::id())
     }
 
     /// Enrolls a new machine with the line of a token that has these flags. It becomes the subject.
@@ -86,22 +102,30 @@ impl<'a> Operator<'a> {
         Ok(self.subject.insert(host).clone())
     }
 
-    /// Runs `quorate` with these words until it succeeds. A refusal changes nothing, and may happen at any time. Only a fault excuses a failure.
-    pub fn run(&mut self, command: &str) -> Result<()> {
+    /// Runs `quorate` with these words until it succeeds.
+    pub fn run(&mut self, words: &str) -> Result<()> {
+        self.run_line(&format!("quorate {words}"), 0)
+    }
+
+    /// Runs a command until it has this exit code. A refusal changes nothing, and may happen at any time. Only a fault excuses a failure.
+    pub fn run_line(&mut self, command: &str, expected: i32) -> Result<()> {
         let deadline = Instant::now() + UPGRADED;
         let mut next = command.to_owned();
         for _ in 0..ATTEMPTS {
             let (exit, printed) = self.attempt(&next, deadline)?;
             let advice = |words: &str| {
                 let (_, rest) = printed.rsplit_once(&format!("quorate {words} "))?;
-                Some(format!("{words} {}", rest.split(['\n', ';', ',']).next()?))
+                Some(format!(
+                    "quorate {words} {}",
+                    rest.split(['\n', ';', ',']).next()?
+                ))
             };
             match exit {
-                0 => return Ok(()),
+                _ if exit == expected => return Ok(()),
                 // An earlier attempt has removed it, and the fault has cost the answer.
                 1 if self.repeats > 0
                     && self.has_struck
-                    && command.starts_with("coordinator remove")
+                    && command.starts_with("quorate coordinator remove")
                     && printed.contains("is no coordinator") =>
                 {
                     return Ok(());
@@ -109,7 +133,7 @@ impl<'a> Operator<'a> {
                 4 | 6 if self.has_struck => next = advice("operation watch").unwrap_or(next),
                 1 | 3 if self.has_struck => next = command.to_owned(),
                 5 | 7 => next = command.to_owned(),
-                _ => bail!("`quorate {next}` has exited with {exit}"),
+                _ => bail!("`{next}` has exited with {exit}"),
             }
             self.repeats += 1;
             sleep(PAUSE);
@@ -117,7 +141,7 @@ impl<'a> Operator<'a> {
                 self.attempt(&format!("{uncordon} --yes"), deadline)?;
             }
         }
-        bail!("`quorate {command}` has not succeeded in {ATTEMPTS} attempts")
+        bail!("`{command}` has not succeeded in {ATTEMPTS} attempts")
     }
 
     /// Like [`Self::run`], for a command that asks for confirmation.
@@ -127,8 +151,8 @@ impl<'a> Operator<'a> {
 
     /// Returns the exit code and the output.
     fn attempt(&mut self, command: &str, deadline: Instant) -> Result<(i32, String)> {
-        println!("{:.0} quorate {command}", Timestamp::now());
-        let words = ["quorate"].into_iter().chain(command.split_whitespace());
+        println!("{:.0} {command}", Timestamp::now());
+        let words = command.split_whitespace();
         let mut running = self.cluster.fleet.coordinator.spawn(words)?;
         let first = *self.first_command.get_or_insert_with(Instant::now);
         while running.ended()?.is_none() && Instant::now() < deadline {
@@ -148,7 +172,7 @@ impl<'a> Operator<'a> {
         print!("{printed}");
         let exit = running.ended()?;
         Ok((
-            exit.with_context(|| format!("`quorate {command}` does not end"))?,
+            exit.with_context(|| format!("`{command}` does not end"))?,
             printed,
         ))
     }
@@ -259,19 +283,12 @@ fn stays_up(host: &Host) -> bool {
 
 /// No fault strikes that machine, so a command outlives the loss of any node.
 fn move_to_own_machine(fleet: &mut Fleet) -> Result<()> {
-    const CONTEXT: &str = "/root/operator.yaml";
-    let n1 = &fleet.coordinator;
+    const CREATED: &str = "/root/operator.yaml";
     let own = fleet.lab.host(COORDINATOR)?;
     own.install_debs(&[&fleet.packages.coordinator])?;
-    fleet.quorate(&["user", "create", "alice", "--role=admin", "-o", CONTEXT])?;
-    own.write(
-        "/root/.config/quorate/context.yaml",
-        n1.read(CONTEXT)?,
-        0o600,
-    )?;
-    own.write("/root/cni.yaml", n1.read("/root/cni.yaml")?, 0o644)?;
+    fleet.quorate(&["user", "create", "alice", "--role=admin", "-o", CREATED])?;
+    own.write(CONTEXT, fleet.coordinator.read(CREATED)?, 0o600)?;
     fleet.coordinator = own;
-    fleet.add_agent_package()?;
     fleet
         .nodes
         .iter()
