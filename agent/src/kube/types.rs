@@ -233,6 +233,7 @@ pub enum ConditionType {
     ReplicaFailure,
     Approved,
     Denied,
+    Established,
     Complete,
     Failed,
     #[default]
@@ -318,9 +319,13 @@ impl Conditions {
         self.get(ConditionType::Ready)
     }
 
-    fn is_ready(&self) -> bool {
-        self.ready()
+    pub fn is_true(&self, wanted: ConditionType) -> bool {
+        self.get(wanted)
             .is_some_and(|it| it.status == ConditionStatus::True)
+    }
+
+    fn is_ready(&self) -> bool {
+        self.is_true(ConditionType::Ready)
     }
 }
 

@@ -5,9 +5,9 @@
 use super::program::Program;
 use super::revisions::MAX_UNPACKED_BYTES;
 use crate::context::Context;
-use crate::json::array;
+use crate::json::{StringMap, array, lenient_structs};
 use crate::kube::api::{Api, percent_encode};
-use crate::kube::types::Object;
+use crate::kube::types::{ConditionType, Conditions};
 use crate::orders::kubeadm::addons::{POLL, objects};
 use flate2::Compression;
 use flate2::read::GzDecoder;
@@ -31,6 +31,20 @@ const RELEASE_MARK: &str = "quorate.dev/release";
 const SHARED_MANAGERS: [&str; 2] = ["helm", "quorate"];
 /// An API server uses a new schema shortly after it has stored it, and no status says when.
 const SCHEMA_DELAY: Duration = Duration::from_secs(1);
+
+lenient_structs! {
+    struct Definition { metadata: DefinitionMetadata, status: DefinitionStatus }
+    struct DefinitionMetadata { creation_timestamp: Option<Timestamp>, annotations: StringMap, managed_fields: Vec<Writer> }
+    /// A field manager, and the tree of the fields that it has set.
+    struct Writer { manager: String, fields_v1: Value }
+    struct DefinitionStatus { conditions: Conditions }
+}
+
+impl Writer {
+    fn has_set_versions(&self) -> bool {
+        self.fields_v1["f:spec"].get("f:versions").is_some()
+    }
+}
 
 /// The chart with only its definitions and what decides which subcharts are enabled. `None` if it has no definitions.
 ///
@@ -165,26 +179,24 @@ impl Owner<'_> {
 
     /// Several charts bring the same definitions, such as those of the Gateway API, and some people apply them by hand.
     fn manages(self, live: &Value) -> bool {
-        let metadata = Object::from(live.clone()).metadata;
+        let metadata = Definition::from(live.clone()).metadata;
         let own_manager = self.manager();
-        let entries = array(&live["metadata"]["managedFields"]);
         let is_marked = metadata.annotations.text(RELEASE_MARK) == self.release;
         // Helm does not mark the definitions that it creates, so only their age tells which release they came with.
         let times = metadata.creation_timestamp.zip(self.installed);
         let came_with_release = times.is_some_and(|(created, installed)| {
             installed.duration_since(created).unsigned_abs() < CREATED_WITHIN
         });
-        let is_own = |entry: &Value| {
-            let manager = entry["manager"].as_str().unwrap_or_default();
+        let is_own = |writer: &Writer| {
+            let manager = writer.manager.as_str();
             manager == own_manager
                 || (is_marked && SHARED_MANAGERS.contains(&manager))
                 || (came_with_release && manager == "helm")
         };
-        let writes_versions =
-            |entry: &&Value| entry["fieldsV1"]["f:spec"].get("f:versions").is_some();
+        let writers = metadata.managed_fields.iter();
         let release = metadata.annotations.get(objects::RELEASE_NAME);
         release.is_none_or(|release| release == self.release)
-            && entries.iter().filter(writes_versions).all(is_own)
+            && writers.filter(|it| it.has_set_versions()).all(is_own)
     }
 }
 
@@ -208,16 +220,20 @@ fn update(live: &Value, wanted: &Value) -> Value {
     patch
 }
 
+fn versions_of(definition: &Value) -> &[Value] {
+    array(&definition["spec"]["versions"])
+}
+
 /// Whether `other` has a version or a field that `definition` has not.
 pub fn lacks(definition: &Value, other: &Value) -> bool {
-    array(&widened(definition, other)) != array(&definition["spec"]["versions"])
+    array(&widened(definition, other)) != versions_of(definition)
 }
 
 /// The versions of `definition`, with the versions and fields that only `other` has.
 pub fn widened(definition: &Value, other: &Value) -> Value {
     const SCHEMA: &str = "/schema/openAPIV3Schema";
-    let mut versions = array(&definition["spec"]["versions"]).to_vec();
-    for version in array(&other["spec"]["versions"]) {
+    let mut versions = versions_of(definition).to_vec();
+    for version in versions_of(other) {
         let same = versions
             .iter_mut()
             .find(|own| own["name"] == version["name"]);
@@ -257,12 +273,9 @@ fn add_fields(schema: &mut Value, other: &Value) {
 
 async fn await_established(api: &mut Api, path: &str) -> Result<(), Problem> {
     let began = Instant::now();
-    let is_established =
-        |condition: &Value| condition["type"] == "Established" && condition["status"] == "True";
     while began.elapsed() < ESTABLISHED_WITHIN {
-        let definition: Value = api.get_or_empty(path).await?;
-        let conditions = array(&definition["status"]["conditions"]);
-        if conditions.iter().any(is_established) {
+        let Definition { status, .. } = api.get_or_empty(path).await?;
+        if status.conditions.is_true(ConditionType::Established) {
             return Ok(());
         }
         tokio::time::sleep(POLL).await;
