@@ -62,6 +62,8 @@ lenient_structs! {
         dns_config: DnsConfig,
         priority: i32,
         restart_policy: RestartPolicy,
+        active_deadline_seconds: Option<u64>,
+        service_account_name: String,
         runtime_class_name: Option<String>,
         init_containers: Vec<Container>,
         containers: Vec<Container>,

@@ -3,7 +3,7 @@
 use super::owners::{self, Owners};
 use super::{claims, objects};
 use crate::kube::api::{Api, cached, conflict};
-use crate::kube::types::{Pod, WorkloadObject};
+use crate::kube::types::{Metadata, Pod, WorkloadObject};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -22,8 +22,8 @@ pub fn is_storage(object: &Value) -> bool {
 }
 
 /// Whether Helm is told not to delete the object.
-pub fn is_kept(live: &Value) -> bool {
-    live["metadata"]["annotations"][RESOURCE_POLICY] == "keep"
+pub fn is_kept(live: &Metadata) -> bool {
+    live.annotations.text(RESOURCE_POLICY) == "keep"
 }
 
 /// A Secret may have the only password of a volume that stays.

@@ -111,7 +111,7 @@ impl Job {
                 pods: Vec::new(),
                 message: String::new(),
             },
-            (Kind::Pod, Some(pod)) => observe_pod(pod),
+            (Kind::Pod, Some(pod)) => observe_pod(pod.into()),
             (Kind::Job, Some(job)) => observe_job(api, job.into()).await?,
         };
         if observed.pods.iter().any(runs) {
@@ -140,10 +140,9 @@ impl Job {
     }
 }
 
-fn observe_pod(object: Value) -> Observed {
+fn observe_pod(pod: Pod) -> Observed {
     // Only a kubelet ends a pod at its deadline, and this one may have no node.
-    let is_interrupted = object["spec"]["activeDeadlineSeconds"] == EXPIRED;
-    let pod = Pod::from(object);
+    let is_interrupted = pod.spec.active_deadline_seconds == Some(EXPIRED);
     Observed {
         phase: match pod.status.phase {
             types::Phase::Succeeded => Phase::Done,

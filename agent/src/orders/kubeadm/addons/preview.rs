@@ -5,6 +5,7 @@ use super::helm::Release;
 use super::objects::{self, Locator};
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::kube::api::Api;
+use crate::kube::types::Object;
 use crate::kubeadm::ownership;
 use quorate_proto::v1::{Chart, ChartPreview, DroppedObject, PreviewCharts, Problem};
 use serde_json::Value;
@@ -54,14 +55,14 @@ async fn dropped(
         let Some(place) = locator.locate(api, object).await? else {
             continue;
         };
-        let Some(live) = api.get::<Value>(&place.path).await? else {
+        let Some(live) = api.get::<Object>(&place.path).await? else {
             continue;
         };
         let holds_data = holders.contains(&object);
         dropped.push(DroppedObject {
             name: place.name,
             holds_data,
-            kept: data::is_kept(&live) || (holds_data && chart.keep_data),
+            kept: data::is_kept(&live.metadata) || (holds_data && chart.keep_data),
         });
     }
     Ok(dropped)

@@ -7,10 +7,10 @@ use crate::kube::api::Api;
 use crate::kube::health::addons::recorded_addons;
 use crate::kube::health::workload::Workload;
 use crate::kube::inventory;
-use crate::kube::types::Object;
+use crate::kube::types::{Object, WorkloadObject};
 use crate::kubeadm::address_pins::AddressPins;
 use quorate_proto::v1::{ApplyManifests, Manifest, Problem};
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// Applies the deleted objects of the add-ons that have one of these `names`, and waits for the named workloads, also for kubeadm's.
 pub async fn put_back(
@@ -93,10 +93,8 @@ async fn renew_tokens(
 ) -> Result<(), Problem> {
     let path = workload.path();
     let namespace = &workload.namespace;
-    let object: Value = api.get_or_empty(&path).await?;
-    let name = object["spec"]["template"]["spec"]["serviceAccountName"]
-        .as_str()
-        .unwrap_or_default();
+    let object: WorkloadObject = api.get_or_empty(&path).await?;
+    let name = object.spec.template.spec.service_account_name;
     if names.contains(&format!("ServiceAccount {namespace}/{name}")) {
         let account: Object = api
             .get_or_empty(&format!(

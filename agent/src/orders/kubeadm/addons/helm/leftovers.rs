@@ -2,6 +2,7 @@
 
 use super::revisions::Content;
 use crate::kube::api::{Api, conflict};
+use crate::kube::types::Object;
 use crate::orders::kubeadm::addons::jobs::{Job, Phase};
 use crate::orders::kubeadm::addons::objects::{self, Locator};
 use crate::orders::kubeadm::addons::{POLL, claims, data, hooks, owners};
@@ -81,18 +82,20 @@ pub async fn delete(api: &mut Api, object: &Value, dependents: Dependents) -> Re
     let Some(place) = Locator::default().locate(api, object).await? else {
         return Ok(());
     };
-    let live: Value = api.get_or_empty(&place.path).await?;
-    let annotations = &live["metadata"]["annotations"];
+    let Object { metadata } = api.get_or_empty(&place.path).await?;
     let marks = [hooks::EVENTS, objects::RELEASE_NAME];
-    let is_kept = data::is_kept(&live) && matches!(dependents, Dependents::Delete);
-    if is_kept || marks.iter().all(|mark| annotations[mark].is_null()) {
+    let is_helms = marks
+        .iter()
+        .any(|mark| metadata.annotations.get(mark).is_some());
+    let is_kept = data::is_kept(&metadata) && matches!(dependents, Dependents::Delete);
+    if is_kept || !is_helms {
         return Ok(());
     }
     let policy = match dependents {
         Dependents::Delete => "Background",
         Dependents::Keep => "Orphan",
     };
-    let uid = live["metadata"]["uid"].as_str().unwrap_or_default();
+    let uid = metadata.uid.as_str();
     let options = json!({"propagationPolicy": policy, "preconditions": {"uid": uid}});
     api.delete_with_options(&place.path, &options).await?;
     await_gone(api, &place.path, uid).await
@@ -100,7 +103,9 @@ pub async fn delete(api: &mut Api, object: &Value, dependents: Dependents) -> Re
 
 async fn await_gone(api: &mut Api, path: &str, uid: &str) -> Result<(), Problem> {
     let began = Instant::now();
-    while api.get_or_empty::<Value>(path).await?["metadata"]["uid"] == uid {
+    while let Some(live) = api.get::<Object>(path).await?
+        && live.metadata.uid == uid
+    {
         if began.elapsed() > DELETED_WITHIN {
             return Err(Problem {
                 what: "an object of the failed attempt is still being deleted".to_owned(),
