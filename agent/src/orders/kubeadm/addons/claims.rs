@@ -1,10 +1,12 @@
 //! Finds the volume claims that nothing in the cluster can serve.
 
 use super::objects;
-use crate::json::{array, lenient_structs};
+use crate::json::{Verbatim, lenient_structs};
 use crate::kube::api::{Api, cached};
 use crate::kube::claims::objects::{CLAIMS, CLASS_ANNOTATION, CLASSES, VOLUMES, is_default};
-use crate::kube::types::{Metadata, PersistentVolume, StorageClass, VolumeClaimSpec};
+use crate::kube::types::{
+    Metadata, Object, PersistentVolume, Selector, StorageClass, VolumeClaimSpec,
+};
 use quorate_proto::v1::{Code, Problem};
 use quorate_proto::volumes::CLASS;
 use serde_json::Value;
@@ -14,6 +16,9 @@ const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
 lenient_structs! {
     struct Claim { metadata: Metadata, spec: VolumeClaimSpec }
+    /// An object of a chart, with the fields that a claim or a StatefulSet makes claims from.
+    struct ChartObject { kind: String, metadata: Metadata, spec: ChartObjectSpec }
+    struct ChartObjectSpec { selector: Selector, volume_claim_templates: Vec<Verbatim<Object>> }
 }
 
 pub async fn all(api: &mut Api) -> Result<Vec<Claim>, Problem> {
@@ -78,23 +83,18 @@ impl Claim {
             annotations,
             ..
         } = &self.metadata;
-        let wanted = Claim::from(object.clone());
+        let wanted = ChartObject::from(object.clone());
         let is_helms = annotations.get(objects::RELEASE_NAME).is_some();
-        let is_this = object["kind"] == KIND && wanted.metadata.name == *name && is_helms;
+        let is_this = wanted.kind == KIND && wanted.metadata.name == *name && is_helms;
         // A StatefulSet copies its selector to the claims that it creates.
-        let selector = object["spec"]["selector"]["matchLabels"].as_object();
-        let mut selector = selector.into_iter().flatten();
+        let mut selector = wanted.spec.selector.match_labels.0.iter();
         let is_selected = selector.any(|(key, value)| value == labels.text(key));
-        let creates = |template: &Claim| {
+        let creates = |template: &Verbatim<Object>| {
             let prefix = format!("{}-{}-", template.metadata.name, wanted.metadata.name);
             let ordinal = name.strip_prefix(&prefix);
             is_selected && ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
         };
-        let templates = array(&object["spec"]["volumeClaimTemplates"]).iter();
-        let is_created = templates
-            .cloned()
-            .map(Claim::from)
-            .any(|template| creates(&template));
+        let is_created = wanted.spec.volume_claim_templates.iter().any(creates);
         objects::namespace(object) == Some(namespace.as_str()) && (is_this || is_created)
     }
 

@@ -5,9 +5,12 @@ use serde_json::Value;
 pub const EVENTS: &str = "helm.sh/hook";
 const DELETE_POLICY: &str = "helm.sh/hook-delete-policy";
 
-fn words(object: &Value, annotation: &str) -> Vec<String> {
-    let text = object["metadata"]["annotations"][annotation].as_str();
-    let words = text.unwrap_or_default().split(',');
+fn annotation<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
+    object["metadata"]["annotations"][key].as_str()
+}
+
+fn words(object: &Value, key: &str) -> Vec<String> {
+    let words = annotation(object, key).unwrap_or_default().split(',');
     let words = words.map(|word| word.trim().to_lowercase());
     words.filter(|word| !word.is_empty()).collect()
 }
@@ -18,7 +21,7 @@ fn runs_at(hook: &Value, command: &str) -> bool {
 }
 
 pub fn is_hook(object: &Value) -> bool {
-    object["metadata"]["annotations"][EVENTS].is_string()
+    annotation(object, EVENTS).is_some()
 }
 
 /// The others are tests, or belong to an uninstallation.

@@ -1,7 +1,7 @@
 //! The objects of an add-on that are meant to last: where they are in the API, and which of them have been deleted.
 
 use super::hooks;
-use crate::json::array;
+use crate::json::{Verbatim, lenient_structs};
 use crate::kube::api::{Api, percent_encode};
 use crate::kube::inventory::{self, name_of};
 use quorate_proto::v1::{Code, Problem};
@@ -13,9 +13,13 @@ pub const SEPARATOR: &str = "\n---";
 /// The annotation by which Helm knows an object as that of a release.
 pub const RELEASE_NAME: &str = "meta.helm.sh/release-name";
 
-crate::json::lenient_structs! {
+lenient_structs! {
     struct Discovery { resources: Vec<Resource> }
     struct Resource { kind: String, name: String, namespaced: bool }
+
+    struct WebhookConfiguration { webhooks: Vec<Verbatim<Webhook>> }
+    struct Webhook { client_config: WebhookClient }
+    struct WebhookClient { ca_bundle: String }
 }
 
 /// Parses as Kubernetes does, and skips the documents that it cannot.
@@ -64,19 +68,21 @@ fn lasts(object: &Value) -> bool {
                 .is_none_or(|policy| policy == "Always"),
             // Without the CA that a Job has patched in, it would refuse every request.
             "ValidatingWebhookConfiguration" | "MutatingWebhookConfiguration" => {
-                let has_ca = |hook: &Value| {
-                    hook["clientConfig"]["caBundle"]
-                        .as_str()
-                        .is_some_and(|ca| !ca.is_empty())
-                };
-                array(&object["webhooks"]).iter().all(has_ca)
-                    || object["metadata"]["annotations"]
-                        .to_string()
-                        .contains("cert-manager.io/inject-ca-from")
+                comes_with_ca(object)
             }
             "Secret" => object["type"] != "bootstrap.kubernetes.io/token",
             _ => true,
         }
+}
+
+/// Whether each webhook of the configuration has its CA, or gets it from cert-manager.
+fn comes_with_ca(configuration: &Value) -> bool {
+    let WebhookConfiguration { webhooks } = configuration.clone().into();
+    let annotations = configuration["metadata"]["annotations"].to_string();
+    webhooks
+        .iter()
+        .all(|it| !it.client_config.ca_bundle.is_empty())
+        || annotations.contains("cert-manager.io/inject-ca-from")
 }
 
 pub fn namespace(object: &Value) -> Option<&str> {
