@@ -80,10 +80,12 @@ lenient_structs! {
         command: Vec<String>,
         args: Vec<String>,
         env: Vec<Verbatim<EnvVar>>,
-        env_from: Vec<Value>,
+        env_from: Vec<Verbatim<EnvSource>>,
         volume_mounts: Vec<VolumeMount>,
     }
     struct EnvVar { name: String, value: String }
+    struct EnvSource { config_map_ref: ConfigMapRef }
+    struct ConfigMapRef { name: String }
     struct VolumeMount { name: String, mount_path: Option<String>, sub_path: String, mount_propagation: Propagation }
     struct Volume {
         name: String,

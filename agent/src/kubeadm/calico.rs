@@ -1,9 +1,10 @@
 //! Makes Calico use the node's address. By itself it takes the first address that it finds, which may be the virtual IP.
 
 use super::addon_edits;
+use crate::json::{Verbatim, lenient_structs};
 use crate::kube::api::Api;
 use crate::kube::health::workload::Workload;
-use crate::kube::types::{Container, WorkloadObject};
+use crate::kube::types::{Container, EnvSource, WorkloadObject};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
@@ -18,6 +19,13 @@ const METHOD: &str = "kubernetes-internal-ip";
 const INSTALLATION: &str = "/apis/operator.tigera.io/v1/installations/default";
 const DETECTION: &str = "nodeAddressAutodetectionV4";
 
+lenient_structs! {
+    struct InstallationSpec { cni: Cni, kubernetes_provider: String, calico_network: Network }
+    struct Cni { r#type: Option<String> }
+    struct Network { ip_pools: Option<Vec<Verbatim<Pool>>> }
+    struct Pool { cidr: String }
+}
+
 fn is_calico(container: &Container) -> bool {
     container.name == CONTAINER
 }
@@ -31,7 +39,7 @@ fn value<'a>(container: &'a Container, name: &str) -> Option<&'a str> {
 fn open_methods(container: &Container) -> Vec<&'static str> {
     // Calico's own manifest reads the API server's address from this ConfigMap. Any other may have a method.
     let is_usual =
-        |source: &Value| source["configMapRef"]["name"] == "kubernetes-services-endpoint";
+        |source: &Verbatim<EnvSource>| source.config_map_ref.name == "kubernetes-services-endpoint";
     let open = VARIABLES.iter().filter(|(detection, method)| {
         value(container, detection) == Some("autodetect")
             && value(container, method).is_none()
@@ -54,27 +62,29 @@ fn set_variables(daemon_set: &mut Value) -> bool {
     !open.is_empty()
 }
 
-/// The operator makes the DaemonSet from this object. Without an IPv4 pool, the setting would turn IPv4 on.
+fn detection_of(installation: &Value) -> &Value {
+    &installation["spec"]["calicoNetwork"][DETECTION]
+}
+
+/// Without an IPv4 pool, the setting would turn IPv4 on.
+fn suits_detection(spec: InstallationSpec) -> bool {
+    let pools = spec.calico_network.ip_pools;
+    spec.cni.r#type.is_none_or(|cni| cni == "Calico")
+        && spec.kubernetes_provider.is_empty()
+        && pools.is_none_or(|pools| pools.iter().any(|pool| pool.cidr.contains('.')))
+}
+
+/// The operator makes the DaemonSet from this object.
 fn set_detection(installation: &mut Value) -> bool {
     let is_installation = installation["kind"] == "Installation"
-        && installation["apiVersion"] == "operator.tigera.io/v1"
-        && installation["spec"].is_object();
-    let (spec, network) = (
-        &installation["spec"],
-        &installation["spec"]["calicoNetwork"],
-    );
-    let pools = network["ipPools"].as_array();
-    let is_ipv4 = |pool: &Value| pool["cidr"].as_str().is_some_and(|cidr| cidr.contains('.'));
+        && installation["apiVersion"] == "operator.tigera.io/v1";
+    let spec = &installation["spec"];
+    let network = &spec["calicoNetwork"];
+    let is_editable = spec.is_object() && (network.is_object() || network.is_null());
     let is_open = is_installation
-        && (network.is_object() || network.is_null())
-        && network[DETECTION].is_null()
-        && spec["cni"]["type"]
-            .as_str()
-            .is_none_or(|cni| cni == "Calico")
-        && spec["kubernetesProvider"]
-            .as_str()
-            .is_none_or(str::is_empty)
-        && pools.is_none_or(|pools| pools.iter().any(is_ipv4));
+        && is_editable
+        && detection_of(installation).is_null()
+        && suits_detection(spec.clone().into());
     if is_open {
         installation["spec"]["calicoNetwork"][DETECTION] = json!({"kubernetes": "NodeInternalIP"});
     }
@@ -107,9 +117,7 @@ pub fn in_manifest(yaml: &str) -> String {
 /// `objects` are those of the release, as [`in_manifest`] has left them.
 pub async fn in_release(api: &mut Api, objects: &[Value]) -> Result<(), Problem> {
     addon_edits::in_daemon_sets(api, &Workload::all_of(objects), set_variables).await?;
-    let mut wanted = objects
-        .iter()
-        .map(|it| &it["spec"]["calicoNetwork"][DETECTION]);
+    let mut wanted = objects.iter().map(detection_of);
     let Some(wanted) = wanted.find(|detection| detection.is_object()) else {
         return Ok(());
     };
@@ -120,7 +128,7 @@ pub async fn in_release(api: &mut Api, objects: &[Value]) -> Result<(), Problem>
             detection[unasked] = wanted[unasked].clone();
         }
         let patch = json!({"spec": {"calicoNetwork": {DETECTION: detection}}});
-        Ok((live["spec"]["calicoNetwork"][DETECTION] != *wanted).then_some(patch))
+        Ok((detection_of(live) != wanted).then_some(patch))
     };
     api.update(INSTALLATION, patch).await.map(drop)
 }
