@@ -39,7 +39,16 @@ lenient_structs! {
     struct Requirement { key: String, operator: Operator, values: Vec<String> }
 
     struct Node { metadata: Metadata, spec: NodeSpec, status: NodeStatus }
-    struct NodeSpec { unschedulable: bool, taints: Vec<Verbatim<Taint>>, #[serde(rename = "providerID")] provider_id: String, #[serde(rename = "podCIDR")] pod_cidr: Option<String> }
+    struct NodeSpec {
+        unschedulable: bool,
+        taints: Vec<Verbatim<Taint>>,
+        #[serde(rename = "providerID")]
+        provider_id: String,
+        #[serde(rename = "podCIDR")]
+        pod_cidr: Option<String>,
+        #[serde(rename = "podCIDRs")]
+        pod_cidrs: Vec<String>,
+    }
     struct Taint { key: String, value: String, effect: String }
     struct NodeStatus { allocatable: StringMap, conditions: Conditions, addresses: Vec<NodeAddress>, node_info: NodeInfo, images: Vec<NodeImage>, volumes_in_use: Vec<String> }
     struct NodeImage { names: Vec<String> }
@@ -184,11 +193,13 @@ lenient_structs! {
         observed_generation: u64,
         conditions: Conditions,
         replicas: u64,
+        ready_replicas: u64,
         available_replicas: u64,
         updated_replicas: u64,
         current_revision: String,
         update_revision: String,
         desired_number_scheduled: u64,
+        number_ready: u64,
         number_available: u64,
         updated_number_scheduled: u64,
     }
@@ -488,6 +499,11 @@ impl WorkloadObject {
     /// Whether the controller has seen the newest spec.
     pub fn is_observed(&self) -> bool {
         self.status.observed_generation >= self.metadata.generation
+    }
+
+    /// As the controller has last counted them. A DaemonSet has only the first field, and the other kinds only the second.
+    pub fn ready_pods(&self) -> u64 {
+        self.status.number_ready + self.status.ready_replicas
     }
 }
 

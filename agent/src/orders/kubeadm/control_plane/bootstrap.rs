@@ -19,7 +19,6 @@ use crate::orders::kubeadm::spread_dns;
 use quorate_proto::kubeadm::{API_PORT, node_endpoint};
 use quorate_proto::releases;
 use quorate_proto::v1::Problem;
-use serde_json::Value;
 use std::time::Duration;
 
 /// The annotation of a static pod.
@@ -92,18 +91,11 @@ pub async fn wait_for_current_statuses(context: &Context) -> Result<(), Problem>
     let what = "the controllers to notice the lost pods";
     let current = wait::until(context, what, STATUS_TIMEOUT, async || {
         let mut claimed = 0;
-        for (resource, field) in [
-            ("daemonsets", "numberReady"),
-            ("deployments", "readyReplicas"),
-            ("statefulsets", "readyReplicas"),
-        ] {
-            let all: Vec<Value> = api
+        for resource in ["daemonsets", "deployments", "statefulsets"] {
+            let all: Vec<WorkloadObject> = api
                 .list(&api::cached(&format!("/apis/apps/v1/{resource}")))
                 .await?;
-            claimed += all
-                .iter()
-                .filter_map(|it| it["status"][field].as_u64())
-                .sum::<u64>();
+            claimed += all.iter().map(WorkloadObject::ready_pods).sum::<u64>();
         }
         let pods: Vec<Pod> = api.list(&api::cached("/api/v1/pods")).await?;
         let ready = pods

@@ -3,12 +3,11 @@
 
 use super::labels;
 use crate::context::Context;
-use crate::json::array;
 use crate::kube::api::Api;
 use crate::kube::inventory::{missing_mark, missing_object};
 use crate::kube::objects::cloud::UNINITIALIZED;
 use crate::kube::objects::nodes::{NODES, node_path};
-use crate::kube::types::Node;
+use crate::kube::types::{Node, Taint};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::control_plane_role::{self, CONTROL_PLANE};
 use quorate_proto::kubeadm::has_cloud_provider;
@@ -49,7 +48,7 @@ pub async fn run(
     let name = &target.name;
     let path = node_path(&target.name);
     if !api.exists(&path).await? {
-        let others: Vec<Value> = api.list(NODES).await?;
+        let others: Vec<Node> = api.list(NODES).await?;
         let mut node = json!({"metadata": {"name": name}});
         if let Some(copy) = copy {
             node = from_copy(copy.clone(), &others);
@@ -74,17 +73,11 @@ pub async fn run(
     api.update(&path, own).await.map(drop)
 }
 
-fn subnets(node: &Value) -> &[Value] {
-    array(&node["spec"]["podCIDRs"])
-}
-
 /// Drops the taints that described the node's state, and a pod subnet that another node has got since.
-fn from_copy(mut node: Value, others: &[Value]) -> Value {
-    if others
-        .iter()
-        .flat_map(subnets)
-        .any(|taken| subnets(&node).contains(taken))
-    {
+fn from_copy(mut node: Value, others: &[Node]) -> Value {
+    let own = Node::from(node.clone()).spec.pod_cidrs;
+    let mut taken = others.iter().flat_map(|other| &other.spec.pod_cidrs);
+    if taken.any(|subnet| own.contains(subnet)) {
         node["spec"]["podCIDR"] = Value::Null;
         node["spec"]["podCIDRs"] = Value::Null;
     }
@@ -93,10 +86,8 @@ fn from_copy(mut node: Value, others: &[Value]) -> Value {
         .and_then(Value::as_array_mut)
     {
         taints.retain(|taint| {
-            !taint["key"]
-                .as_str()
-                .unwrap_or_default()
-                .starts_with("node.kubernetes.io/")
+            let Taint { key, .. } = taint.clone().into();
+            !key.starts_with("node.kubernetes.io/")
         });
     }
     node
@@ -123,7 +114,8 @@ mod tests {
     fn a_node_keeps_its_own_taints_and_a_subnet_that_is_free() {
         let copy = json!({"spec": {"podCIDRs": ["a"], "taints": [{"key": "node.kubernetes.io/out-of-service"}, {"key": "gpu"}]}});
         for (taken, expected) in [("b", json!(["a"])), ("a", Value::Null)] {
-            let node = from_copy(copy.clone(), &[json!({"spec": {"podCIDRs": [taken]}})]);
+            let other = Node::from(json!({"spec": {"podCIDRs": [taken]}}));
+            let node = from_copy(copy.clone(), &[other]);
             assert_eq!(node["spec"]["podCIDRs"], expected);
             assert_eq!(node["spec"]["taints"], json!([{"key": "gpu"}]));
         }
