@@ -5,15 +5,22 @@ use crate::ceph::state::State;
 use crate::ceph::toolbox::{Rook, Toolbox, change};
 use crate::context::{Context, Done, Outcome};
 use crate::host::clock::now_ms;
-use crate::json::array;
+use crate::json::{Verbatim, lenient_structs};
 use crate::kube::api::{Api, percent_encode};
 use crate::kube::objects::nodes;
-use crate::kube::types::Object;
+use crate::kube::types::Metadata;
 use quorate_proto::v1::{Problem, TidyCeph};
 use serde_json::{Value, json};
 use std::time::Duration;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+lenient_structs! {
+    struct CephCluster { metadata: Metadata, spec: CephClusterSpec }
+    struct CephClusterSpec { storage: Storage }
+    struct Storage { nodes: Vec<Verbatim<StorageNode>> }
+    struct StorageNode { name: Option<String> }
+}
 
 pub async fn run(context: &Context, order: &TidyCeph) -> Done {
     let paths = &context.paths;
@@ -119,22 +126,19 @@ impl Objects for RookObjects<'_> {
             "/apis/ceph.rook.io/v1/namespaces/{}/cephclusters",
             self.namespace
         );
-        let split = |cluster: &Value| -> (Vec<Value>, Vec<Value>) {
-            array(&cluster["spec"]["storage"]["nodes"])
-                .iter()
-                .cloned()
-                .partition(|it| it["name"] == node)
+        let split = |cluster: &CephCluster| -> (Vec<_>, Vec<_>) {
+            let listed = cluster.spec.storage.nodes.iter().cloned();
+            listed.partition(|it| it.name.as_deref() == Some(node))
         };
-        let unlist = |cluster: &Value| {
+        let unlist = |cluster: &CephCluster| {
             let (gone, kept) = split(cluster);
             let patch = json!({"spec": {"storage": {"nodes": kept}}});
-            Ok((!gone.is_empty())
-                .then(|| Object::from(cluster.clone()).metadata.unless_changed(patch)))
+            Ok((!gone.is_empty()).then(|| cluster.metadata.unless_changed(patch)))
         };
         let mut removed = Vec::new();
-        for cluster in self.api.list::<Value>(&path).await? {
-            removed.extend(split(&cluster).0);
-            let name = Object::from(cluster).metadata.name;
+        for cluster in self.api.list::<CephCluster>(&path).await? {
+            removed.extend(split(&cluster).0.into_iter().map(Value::from));
+            let name = cluster.metadata.name;
             self.api.update(&format!("{path}/{name}"), unlist).await?;
         }
         Ok(removed)
