@@ -3,6 +3,7 @@
 use super::control_plane_role;
 use super::documents::{self, Kind, merge};
 use crate::context::Context;
+use crate::kube::objects::kubeadm_config::cert_sans;
 use quorate_proto::kubeadm::{guard, ours};
 use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig, Problem};
 use serde_json::{Value, json};
@@ -146,8 +147,7 @@ impl Config {
     }
 
     pub fn has_cert_san(&self, name: &str) -> bool {
-        let names = self.cluster["apiServer"]["certSANs"].as_array();
-        names.is_some_and(|names| names.iter().any(|it| it == name))
+        cert_sans(&self.cluster).iter().any(|it| it == name)
     }
 
     /// Whether the user configured bootstrap tokens. quorate does not change those.

@@ -72,21 +72,24 @@ pub fn restore(paths: &Paths) -> Result<bool, Problem> {
 
 /// The manifest with the guard volume added, or `None` if it already has the volume.
 pub fn kept(manifest: &str) -> Result<Option<String>, Problem> {
-    let patch = patch(&etcd_manifest::data_dir(manifest)?);
-    let spec = &patch["spec"];
-    let mount = &spec["containers"][0]["volumeMounts"][0];
-    etcd_manifest::with_volume(manifest, &spec["volumes"][0], mount)
+    let data = etcd_manifest::data_dir(manifest)?;
+    etcd_manifest::with_volume(manifest, &guard_volume(&data), &guard_mount())
 }
 
 fn patch(data: &str) -> Value {
-    let folder = Path::new(data).join(MEMBER).display().to_string();
     json!({"spec": {
-        "containers": [{
-            "name": "etcd",
-            "volumeMounts": [{"name": VOLUME, "mountPath": MOUNT_PATH, "readOnly": true}],
-        }],
-        "volumes": [{"name": VOLUME, "hostPath": {"path": folder, "type": "Directory"}}],
+        "containers": [{"name": "etcd", "volumeMounts": [guard_mount()]}],
+        "volumes": [guard_volume(data)],
     }})
+}
+
+fn guard_volume(data: &str) -> Value {
+    let folder = Path::new(data).join(MEMBER).display().to_string();
+    json!({"name": VOLUME, "hostPath": {"path": folder, "type": "Directory"}})
+}
+
+fn guard_mount() -> Value {
+    json!({"name": VOLUME, "mountPath": MOUNT_PATH, "readOnly": true})
 }
 
 #[cfg(test)]

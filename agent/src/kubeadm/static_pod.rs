@@ -121,13 +121,14 @@ fn annotated(manifest: &str, checksum: &str) -> Result<Option<String>, String> {
     if pod["kind"] != "Pod" || !pod["metadata"].is_object() {
         return Err("it is not a Pod".to_owned());
     }
-    if pod["metadata"]["annotations"][ANNOTATION] == checksum {
+    let annotations = &mut pod["metadata"]["annotations"];
+    if annotations[ANNOTATION] == checksum {
         return Ok(None);
     }
-    if !pod["metadata"]["annotations"].is_object() {
-        pod["metadata"]["annotations"] = json!({});
+    if !annotations.is_object() {
+        *annotations = json!({});
     }
-    pod["metadata"]["annotations"][ANNOTATION] = json!(checksum);
+    annotations[ANNOTATION] = json!(checksum);
     crate::json::to_yaml(&pod).map(Some)
 }
 

@@ -96,7 +96,8 @@ fn key(name: &str) -> Result<Name, String> {
     Name::parse(name).map_err(|_| name.to_ascii_lowercase())
 }
 
-fn cert_sans(configuration: &Value) -> Vec<String> {
+/// The additional names of the API server in a ClusterConfiguration.
+pub fn cert_sans(configuration: &Value) -> Vec<String> {
     let names = array(&configuration["apiServer"]["certSANs"]).iter();
     names.filter_map(Value::as_str).map(str::to_owned).collect()
 }

@@ -10,7 +10,7 @@ use crate::containerd::{CONTROL_PLANE, containers};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::alarms;
 use crate::host::files;
-use crate::json::array;
+use crate::kube::objects::kubeadm_config::cert_sans;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::crash_loop::{API_SERVER, ETCD};
 use crate::kubeadm::documents::{self, Kind};
@@ -324,8 +324,7 @@ fn serving_names(previous: &[String], current: &[String], config: &Config) -> Se
         let mut names = Vec::new();
         for (kind, document) in documents::parse(texts).unwrap_or_default() {
             if kind == Kind::Cluster {
-                let listed = array(&document["apiServer"]["certSANs"]).iter();
-                names.extend(listed.filter_map(|it| it.as_str()).map(str::to_owned));
+                names.extend(cert_sans(&document));
             }
         }
         names

@@ -92,12 +92,9 @@ pub fn mounts(manifest: &str, file: &str) -> bool {
 /// Whether a container with this command line was made from the manifest. The kubelet expands variables, so those words are not compared.
 pub fn is_run_by(manifest: &str, arguments: &[String]) -> bool {
     let pod = parse(manifest).unwrap_or_default();
+    let container = &pod["spec"]["containers"][0];
     // Read as a `Pod`, one word that is no string would empty the command, and every container would match.
-    let words = |key: &str| {
-        array(&pod["spec"]["containers"][0][key])
-            .iter()
-            .filter_map(Value::as_str)
-    };
+    let words = |key: &str| array(&container[key]).iter().filter_map(Value::as_str);
     let wanted = Vec::from_iter(words("command").chain(words("args")));
     let mut pairs = wanted.iter().rev().zip(arguments.iter().rev());
     wanted.len() <= arguments.len()

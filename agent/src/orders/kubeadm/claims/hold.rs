@@ -111,6 +111,7 @@ async fn remove_volume(api: &mut Api, record: &Record) -> Result<bool, Problem> 
         let Some(object) = api.get::<Value>(&path).await? else {
             return Ok(true);
         };
+        // Not read as a `ReclaimPolicy`, in which Recycle counts as Retain.
         let is_retained = object["spec"]["persistentVolumeReclaimPolicy"] == "Retain";
         let live = PersistentVolume::from(object);
         if record.has_ended_with(&live) {
