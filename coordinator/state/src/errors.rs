@@ -3,11 +3,11 @@
 use quorate_proto::v1::{Code, Problem};
 use quorate_store::StoreError;
 
-const CONCURRENT_WRITE: &str = "the cluster was changed by another request at the same time";
 const MAX_ATTEMPTS: u32 = 5;
 
 /// Repeats a request, with all of its checks, if its write has lost against another. A cluster's loop updates the same records up to a few
-/// times a second. An outdated plan has the same code, and is not repeated.
+/// times a second. An outdated plan has the same code, and is refused each time. A request that asks the nodes before it finds that out
+/// returns the refusal inside `T`.
 pub async fn retry_on_conflict<T, F>(mut request: impl FnMut() -> F) -> Result<T, Problem>
 where
     F: Future<Output = Result<T, Problem>>,
@@ -15,7 +15,7 @@ where
     let mut attempts = 1;
     loop {
         match request().await {
-            Err(problem) if problem.what == CONCURRENT_WRITE && attempts < MAX_ATTEMPTS => {
+            Err(problem) if problem.code == Code::RefusedConflict && attempts < MAX_ATTEMPTS => {
                 attempts += 1
             }
             result => return result,
@@ -25,7 +25,8 @@ where
 
 pub fn store_error(error: StoreError) -> Problem {
     if error.is_conflict() {
-        return Problem::new(Code::RefusedConflict, CONCURRENT_WRITE)
+        let what = "the cluster was changed by another request at the same time";
+        return Problem::new(Code::RefusedConflict, what)
             .because(error.to_string())
             .next("check the new state with quorate status, then try again");
     }
@@ -53,11 +54,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_a_lost_write_is_repeated_and_not_forever() {
+    async fn only_a_conflict_is_repeated_and_not_forever() {
         let lost = store_error(StoreError::Conflict("cluster/c".into()));
-        let outdated = Problem::new(Code::RefusedConflict, "the plan is outdated");
+        let closed = store_error(StoreError::Closed);
         for (problem, failures, succeeds) in
-            [(&lost, 4, true), (&lost, 5, false), (&outdated, 1, false)]
+            [(&lost, 4, true), (&lost, 5, false), (&closed, 1, false)]
         {
             let mut problems = vec![problem.clone(); failures];
             let request = || std::future::ready(problems.pop().map_or(Ok(()), Err));

@@ -11,10 +11,11 @@ use quorate_spec::storage::{Check, Storage};
 use quorate_state::{OperationKind, store_error};
 use quorate_store::{Key, Kind, Prefix, Transaction};
 
+/// The inner error refuses an outdated plan, which another attempt cannot mend.
 pub async fn begin(
     admission: &Admission<'_>,
     request: &ApplyRequest,
-) -> Result<ApplyResponse, Problem> {
+) -> Result<Result<ApplyResponse, Problem>, Problem> {
     let plan = installer::with_files(admission, request.plan.clone().unwrap_or_default())?;
     let has_application = plan.attachments.contains_key(APPLICATION);
     let shared = admission.shared;
@@ -74,7 +75,7 @@ pub async fn begin(
     if proposal.unchanged && repair.is_none() {
         let running = entry.map(|e| shared.running_operation(&e.value));
         if let Some(operation) = running.transpose()?.flatten() {
-            return Ok(admission::running(operation));
+            return Ok(Ok(admission::running(operation)));
         }
         let seen = &proposal.observation;
         let outcome = round::next(&seen.facts, &seen.desired, seen.now).outcome;
@@ -87,12 +88,13 @@ pub async fn begin(
             {
                 shared.commit(source).await?;
             }
-            return Ok(admission::nothing_to_do());
+            return Ok(Ok(admission::nothing_to_do()));
         }
     }
     if request.expected_revision != revision {
         let problem = outdated_plan(name, revision, request.expected_revision);
-        return Err(problem.next("review quorate plan -f FILE, then apply again"));
+        let next = "review quorate plan -f FILE, then apply again";
+        return Ok(Err(problem.next(next)));
     }
     // Discard the findings of earlier attempts, so that the preflight checks run again.
     let transaction = source.delete_all(Prefix::under(Kind::Finding, &[name]));
@@ -107,7 +109,8 @@ pub async fn begin(
     let desired = &proposal.observation.desired;
     record.endpoint.balancer_unverified =
         desired.balancing == Balancing::External || desired.virtual_ip.is_some();
-    admission.begin(kind, record, expected, transaction).await
+    let begun = admission.begin(kind, record, expected, transaction).await?;
+    Ok(Ok(begun))
 }
 
 fn only_admin(code: Code, action: &str, field: &str) -> Problem {
