@@ -33,6 +33,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "NodeConfig.etcd",
     "NodeConfig.provider_id",
     "NodeConfig.secondary_address",
+    "NodeProgress.reason",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

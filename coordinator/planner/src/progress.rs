@@ -9,11 +9,8 @@ use crate::model::{
 use crate::{etcd_servers, health};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use strum_macros::{Display, EnumString};
 
-/// The only detail of a ready node that is not a wait of the whole operation.
-pub const IMPORTING: &str = "importing images";
-/// The wait that follows every step that changes a node.
-pub const NEXT_REPORT: &str = "waiting for its next report";
 /// The steps that serve the cluster's users, and say nothing about the node that runs them.
 const UNSHOWN: [StepKind; 6] = [
     StepKind::TendDirectories,
@@ -23,12 +20,27 @@ const UNSHOWN: [StepKind; 6] = [
     StepKind::WriteCertificate,
     StepKind::FitTraefik,
 ];
-const NO_ENDPOINT: &str = "waiting for the cluster's endpoint";
+const ROUTINE: [StepKind; 2] = [StepKind::ConfigureBalancer, StepKind::ConfigureLocalProxy];
+
+/// Why a node has its detail, where a decision needs more than the phase. `NodeProgress` holds it as text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Display, EnumString)]
+#[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
+pub enum Reason {
+    /// The node imports images in the background. Any other detail of a ready node is a wait of the whole operation.
+    Importing,
+    /// The wait that follows every step that changes a node.
+    NextReport,
+    NoEndpoint,
+    /// A rollout repeats this step on all nodes before and after each node's turn.
+    Routine,
+}
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Progress {
     pub phase: Phase,
     pub detail: String,
+    pub reason: Option<Reason>,
     /// The wait can end without the operator, for example when a node returns, etcd heals or a backoff ends.
     #[serde(rename = "may_pass")]
     pub transient: bool,
@@ -76,10 +88,13 @@ fn of_node(
         .min_by_key(|run| !run.kind.properties().occupies_node || imports(run.kind));
     if let Some(run) = running {
         if imports(run.kind) && known.connected {
-            return Progress::new(Phase::Ready, IMPORTING);
+            return Progress::new(Phase::Ready, "importing images").because(Reason::Importing);
         }
         let step = run.kind.properties();
-        return Progress::new(step.phase, step.description);
+        return Progress {
+            reason: ROUTINE.contains(&run.kind).then_some(Reason::Routine),
+            ..Progress::new(step.phase, step.description)
+        };
     }
     if !known.preflight_fatal.is_empty() && !health::joined(facts, node) {
         return Progress::new(Phase::Failed, known.preflight_fatal.join("; "));
@@ -131,19 +146,21 @@ fn of_node(
     if node.holds_etcd() {
         return of_control_plane(facts, node, membership);
     }
-    Progress::waiting(own_wait(facts, node).unwrap_or(NO_ENDPOINT))
+    own_wait(facts, node).unwrap_or_else(|| {
+        Progress::waiting("waiting for the cluster's endpoint").because(Reason::NoEndpoint)
+    })
 }
 
 /// Why a node does not count as joined, although it may have joined long ago.
-fn own_wait(facts: &Facts, node: &DesiredNode) -> Option<&'static str> {
+fn own_wait(facts: &Facts, node: &DesiredNode) -> Option<Progress> {
     let Some(markers) = facts.node(&node.name).markers.known() else {
-        return Some(NEXT_REPORT);
+        return Some(Progress::waiting("waiting for its next report").because(Reason::NextReport));
     };
     let has_joined = markers.finished || markers.worker || !(node.is_server() || node.worker);
     let must_rejoin =
         node.holds_etcd() && facts.member_list().is_ok() && facts.member(&node.peer_url).is_none();
     (node.balancer && has_joined && !must_rejoin)
-        .then_some("waiting for its load balancer to be configured")
+        .then(|| Progress::waiting("waiting for its load balancer to be configured"))
 }
 
 fn of_control_plane(
@@ -170,8 +187,8 @@ fn of_control_plane(
             false => format!("waiting for {other} to join"),
         });
     }
-    let detail = own_wait(facts, node).map(str::to_owned).or(reasons);
-    Progress::waiting(detail.unwrap_or("waiting for its turn to join etcd".to_owned()))
+    let detail = reasons.unwrap_or("waiting for its turn to join etcd".to_owned());
+    own_wait(facts, node).unwrap_or_else(|| Progress::waiting(detail))
 }
 
 /// The status of the node that holds the membership lock, while no step is running.
@@ -222,6 +239,7 @@ impl Progress {
         Progress {
             phase,
             detail: detail.into(),
+            reason: None,
             transient: true,
             idle: false,
         }
@@ -237,6 +255,11 @@ impl Progress {
     pub fn waiting(detail: impl Into<String>) -> Self {
         Progress::idle(Phase::Waiting, detail)
     }
+
+    pub fn because(mut self, reason: Reason) -> Self {
+        self.reason = Some(reason);
+        self
+    }
 }
 
 /// Says what control planes with external etcd wait for. One whose API server has yet to follow the members is not ready.
@@ -244,10 +267,10 @@ pub fn report_external_etcd(cx: Inputs<'_>, progress: &mut BTreeMap<NodeName, Pr
     for node in cx.desired.control_planes().filter(|it| !it.holds_etcd()) {
         if let Some(line) = progress
             .get_mut(&node.name)
-            .filter(|it| it.detail == NO_ENDPOINT)
+            .filter(|it| it.reason == Some(Reason::NoEndpoint))
             && let Err(wait) = external_etcd::join_step(cx, node)
         {
-            line.detail = wait.to_string();
+            *line = Progress::waiting(wait.to_string());
         }
     }
     for node in etcd_servers::due(cx) {
@@ -281,6 +304,19 @@ mod tests {
         let measure = running_via("n1", StepKind::Measure, "n3");
         facts.running = vec![measure, running("n3", StepKind::TakeDown)].into();
         assert_eq!(detail(&facts), "taking it down temporarily");
+    }
+
+    #[test]
+    fn only_a_step_that_rollouts_repeat_is_routine() {
+        for (kind, reason) in [
+            (StepKind::ConfigureBalancer, Some(super::Reason::Routine)),
+            (StepKind::Drain, None),
+        ] {
+            let mut facts = healthy(3);
+            facts.running = vec![running("n3", kind)].into();
+            let nodes = super::all(&facts, &desired(3), &MembershipDecision::Settled, ago(500));
+            assert_eq!(nodes[&name("n3")].reason, reason);
+        }
     }
 
     #[test]

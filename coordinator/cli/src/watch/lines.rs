@@ -1,18 +1,12 @@
 //! Plain progress lines for a few nodes. Nodes that do the same thing share a line.
 
 use super::changes::without_numbers;
-use super::rows::{State, detail, state};
-use quorate_planner::model::{Phase, StepKind};
-use quorate_planner::progress::{IMPORTING, NEXT_REPORT};
+use super::rows::{State, detail, reason, state};
+use quorate_planner::model::Phase;
+use quorate_planner::progress::Reason;
 use quorate_proto::v1::NodeProgress;
 use quorate_text::clean;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// A rollout repeats these on all nodes before and after each node's turn, so only a node's first one is printed.
-const ROUTINE: [&str; 2] = [
-    StepKind::ConfigureBalancer.properties().description,
-    StepKind::ConfigureLocalProxy.properties().description,
-];
 
 #[derive(Default)]
 pub struct Lines {
@@ -20,7 +14,7 @@ pub struct Lines {
     printed: BTreeMap<String, String>,
     /// The nodes that have had a line, and are ready now. A rollout may return to them, so only the last line says so.
     ready: BTreeSet<String>,
-    /// The nodes and their [`ROUTINE`] lines so far.
+    /// The nodes and their [`Reason::Routine`] lines so far. Only the first of each is printed.
     routine: BTreeSet<(String, String)>,
 }
 
@@ -33,9 +27,10 @@ impl Lines {
         for node in changed {
             let name = clean(&node.node).into_owned();
             let detail = detail(node);
+            let reason = reason(node);
             if state(node) == State::Ready {
                 // The coordinator attaches what the whole operation waits for to every ready node.
-                if !["", IMPORTING].contains(&detail.as_str()) {
+                if !detail.is_empty() && reason != Some(Reason::Importing) {
                     wait = Some(text(Phase::Waiting.as_str(), &detail));
                 }
                 self.ready
@@ -48,9 +43,9 @@ impl Lines {
             let was_stopped =
                 node.phase == Phase::Stopped.as_str() && !self.printed.contains_key(&name);
             // An operation that has ended waits for no report.
-            let is_over = last && detail == NEXT_REPORT;
+            let is_over = last && reason == Some(Reason::NextReport);
             let is_repeated =
-                ROUTINE.contains(&detail.as_str()) && !self.routine.insert((name.clone(), detail));
+                reason == Some(Reason::Routine) && !self.routine.insert((name.clone(), detail));
             let is_silent = is_between_steps || was_stopped || is_over || is_repeated;
             if is_silent || !self.is_new(&name, &rest) {
                 continue;
@@ -89,6 +84,26 @@ mod tests {
     use super::*;
     use crate::fixtures::{event, progress};
 
+    const IMPORTING: &str = "importing images";
+    const NEXT_REPORT: &str = "waiting for its next report";
+    const ROUTINE: [&str; 2] = [
+        "configuring the load balancer",
+        "configuring the node-local proxy",
+    ];
+
+    /// The progress with the reason that a coordinator sends for this detail.
+    fn sent(node: &str, phase: &str, detail: &str) -> NodeProgress {
+        let reason = match detail {
+            IMPORTING => Some(Reason::Importing),
+            NEXT_REPORT => Some(Reason::NextReport),
+            _ => ROUTINE.contains(&detail).then_some(Reason::Routine),
+        };
+        NodeProgress {
+            reason: reason.map(|it| it.to_string()).unwrap_or_default(),
+            ..progress(node, phase, detail)
+        }
+    }
+
     /// Each event lists nodes as name, phase and detail. An empty one ends the operation.
     fn printed(events: &[&[(&str, &str, &str)]]) -> Vec<String> {
         let mut changes = Changes::default();
@@ -96,7 +111,7 @@ mod tests {
         let of_event = |nodes: &&[(&str, &str, &str)]| {
             let nodes = nodes
                 .iter()
-                .map(|&(node, phase, detail)| progress(node, phase, detail));
+                .map(|&(node, phase, detail)| sent(node, phase, detail));
             let event = event(&Vec::from_iter(nodes));
             lines.of("prod", &changes.take(&event, 0), event.nodes.is_empty())
         };
@@ -164,9 +179,7 @@ mod tests {
     fn the_states_before_and_after_an_operation_are_no_progress() {
         let mut lines = Lines::default();
         let mut count = |phase: &str, detail: &str, last: bool| {
-            lines
-                .of("prod", &[progress("n1", phase, detail)], last)
-                .len()
+            lines.of("prod", &[sent("n1", phase, detail)], last).len()
         };
         assert_eq!(count("stopped", "", false), 0);
         assert_eq!(count("waiting", NEXT_REPORT, false), 1);

@@ -3,6 +3,7 @@
 use super::changes::TrackedNode;
 use crate::render::{count, counts};
 use quorate_planner::model::Phase;
+use quorate_planner::progress::Reason;
 use quorate_proto::v1::NodeProgress;
 use quorate_text::units::elapsed;
 use quorate_text::{Style, Tone, activity, clean, one_line};
@@ -24,6 +25,7 @@ pub enum State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     pub state: State,
+    pub reason: Option<Reason>,
     pub text: String,
 }
 
@@ -34,6 +36,11 @@ pub fn state(node: &NodeProgress) -> State {
         Ok(Phase::Waiting) => State::Waiting,
         Ok(_) | Err(_) => State::Working,
     }
+}
+
+/// `None` also for the reason of a newer release.
+pub fn reason(node: &NodeProgress) -> Option<Reason> {
+    node.reason.parse().ok()
 }
 
 /// `300 nodes: 1 failed, 12 install, 287 ready`, with the most urgent phase first.
@@ -69,6 +76,7 @@ pub fn rows<'a>(
         visible.retain(|(state, _)| *state != State::Ready);
         rows.push(Row {
             state: worst,
+            reason: None,
             text: summary(nodes),
         });
     }
@@ -81,6 +89,7 @@ pub fn rows<'a>(
         let text = text(*state, &seen.node, name, width, style);
         rows.push(Row {
             state: *state,
+            reason: reason(&seen.node),
             text: text + &slow.unwrap_or_default(),
         });
     }

@@ -3,7 +3,7 @@
 use super::activity_lines::ActivityLines;
 use super::changes::{Changes, without_numbers};
 use super::lines::Lines;
-use super::rows::{ROWS, Row, State, rows};
+use super::rows::{ROWS, Row, State, reason, rows};
 use super::summary::SummaryLines;
 use crate::args::ProgressMode;
 use crate::failure::Outcome;
@@ -12,7 +12,7 @@ use crate::render::operations::{duration_of, is_finished};
 use crate::streams::Streams;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use quorate_planner::model::Phase;
-use quorate_planner::progress::NEXT_REPORT;
+use quorate_planner::progress::Reason;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::{NodeProgress, OperationEvent};
 use quorate_system::clock;
@@ -115,7 +115,7 @@ impl<'a> View<'a> {
                 }
                 live.head(event);
                 let mut rows = rows(self.changes.nodes(), &self.streams.err_style());
-                rows.retain(|row| !(last && row.text.ends_with(NEXT_REPORT)));
+                rows.retain(|row| !(last && row.reason == Some(Reason::NextReport)));
                 live.draw(&rows);
             }
             Mode::Plain(plain, lines, activities) => {
@@ -168,7 +168,8 @@ impl<'a> View<'a> {
 fn for_customer(node: &NodeProgress) -> Option<&str> {
     let phase: Phase = node.phase.parse().ok()?;
     let is_held_up = matches!(phase, Phase::Waiting | Phase::Failed);
-    let has_cause = is_held_up && !["", NEXT_REPORT].contains(&node.detail.as_str());
+    let awaits_report = reason(node) == Some(Reason::NextReport);
+    let has_cause = is_held_up && !awaits_report && !node.detail.is_empty();
     phase.for_customer().or(has_cause.then_some(&node.detail))
 }
 
@@ -296,6 +297,7 @@ mod tests {
         let mut live = Live::new();
         let row = |state| Row {
             state,
+            reason: None,
             text: "x".into(),
         };
         live.draw(&[row(State::Working), row(State::Waiting)]);

@@ -1,7 +1,7 @@
 //! Says what a step is doing, to someone who knows no Kubernetes (pure).
 
 use quorate_planner::model::Phase;
-use quorate_planner::progress::{IMPORTING, NEXT_REPORT};
+use quorate_planner::progress::Reason;
 use quorate_proto::v1::NodeProgress;
 use quorate_text::names::named;
 use quorate_text::{activity, group_by};
@@ -27,11 +27,15 @@ fn doing(node: &NodeProgress) -> Option<String> {
         return Some(activity::describe(activity));
     }
     let phase: Phase = node.phase.parse().ok()?;
-    if phase == Phase::Failed {
+    let is_passing = matches!(
+        node.reason.parse(),
+        Ok(Reason::Importing | Reason::NextReport)
+    );
+    if phase == Phase::Failed || is_passing {
         return None;
     }
     let what = phase.for_customer().unwrap_or(&node.detail);
-    (!["", IMPORTING, NEXT_REPORT].contains(&what)).then(|| what.to_owned())
+    (!what.is_empty()).then(|| what.to_owned())
 }
 
 #[cfg(test)]

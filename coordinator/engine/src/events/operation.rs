@@ -224,6 +224,7 @@ fn wire(name: &NodeName, (progress, activity): (&Progress, Option<&Activity>)) -
         node: name.0.clone(),
         phase: progress.phase.as_str().to_owned(),
         detail: progress.detail.clone(),
+        reason: progress.reason.map(|it| it.to_string()).unwrap_or_default(),
         problem: None,
         activity: activity.cloned(),
     }
@@ -239,12 +240,7 @@ mod tests {
                 true => Phase::Join,
                 false => Phase::Waiting,
             };
-            let progress = Progress {
-                phase,
-                detail: String::new(),
-                transient: true,
-                idle: false,
-            };
+            let progress = Progress::new(phase, "");
             (NodeName(format!("w{n:05}")), progress)
         };
         Arc::new((0..count).map(one).collect())

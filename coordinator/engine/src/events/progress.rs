@@ -4,7 +4,7 @@
 use super::activities::LatestActivities;
 use super::operation::Nodes;
 use quorate_planner::model::{NodeName, Phase, Time};
-use quorate_planner::progress::{NEXT_REPORT, Progress};
+use quorate_planner::progress::{Progress, Reason};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -69,7 +69,7 @@ impl ProgressReporter {
             return observed;
         }
         let since = *self.idle.entry(name.clone()).or_insert(now);
-        let debounce_ms = match observed.detail == NEXT_REPORT {
+        let debounce_ms = match observed.reason == Some(Reason::NextReport) {
             true => LATE_REPORT_MS,
             false => DEBOUNCE_MS,
         };
@@ -88,10 +88,8 @@ mod tests {
 
     fn progress(phase: Phase, detail: &str, idle: bool) -> Progress {
         Progress {
-            phase,
-            detail: detail.into(),
-            transient: true,
             idle,
+            ..Progress::new(phase, detail)
         }
     }
 
@@ -146,10 +144,10 @@ mod tests {
     #[test]
     fn only_a_late_report_is_mentioned() {
         let work = progress(Phase::Install, "installing", false);
-        let wait = Progress::waiting(NEXT_REPORT);
+        let wait = Progress::waiting("no report").because(Reason::NextReport);
         let until = |end| reported(&[(0, &work), (10, &wait), (end, &wait)]);
         assert_eq!(until(4_000), ["installing"]);
-        assert_eq!(until(7_000), ["installing", NEXT_REPORT]);
+        assert_eq!(until(7_000), ["installing", "no report"]);
     }
 
     #[test]
