@@ -24,7 +24,6 @@ use tokio::time::{Instant, sleep};
 const CHECK_SECONDS: u32 = 30;
 /// High enough that ten thousand nodes finish before the CLI times out, even if each takes its full time.
 const MAX_CONCURRENT_CHECKS: usize = 2_048;
-const EARLIER: &str = " (in an earlier trial)";
 /// The shortest and the longest pause before a failed check is repeated.
 const NODE_PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 const TRIAL_PAUSE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
@@ -78,9 +77,9 @@ async fn follow(shared: Arc<Shared>, name: String, id: String) {
             stored
                 .nodes
                 .retain(|node, _| record.spec.node(node).is_some());
-            stored
-                .trial
-                .retain(|line| line.node == record.name || record.spec.node(&line.node).is_some());
+            stored.retain_trial(|line| {
+                line.node == record.name || record.spec.node(&line.node).is_some()
+            });
             let has_failures = stored.lines().next().is_some();
             stored.is_followed = has_failures;
             known = stored.clone();
@@ -159,18 +158,11 @@ async fn run(
             }
         }
         known.nodes.retain(|_, lines| !lines.is_empty());
-        let earlier = known
-            .trial
-            .iter_mut()
-            .filter_map(|line| line.finding.as_mut()?.problem.as_mut());
-        for problem in earlier.filter(|problem| !problem.what.ends_with(EARLIER)) {
-            problem.what.push_str(EARLIER);
-        }
+        known.age_trial();
         if let Some(lines) = &mut trial {
             let ignored = &record.spec.cluster.ignore_preflight_errors;
-            known
-                .trial
-                .retain(|failure| stands(failure, lines, ignored));
+            known.retain_trial(|failure| stands(failure, lines, ignored));
+            known.fresh = failed(lines).len();
             lines.append(&mut known.trial);
             known.trial = failed(lines);
             known.refuted = refuted(
