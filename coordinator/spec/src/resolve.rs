@@ -251,6 +251,34 @@ impl SpecNode {
 /// Looks up an enrolled agent's address by node name, for nodes that have no address in the file.
 pub type KnownAddress<'a> = &'a dyn Fn(&str) -> Option<String>;
 
+/// Where a cluster file comes from, which the place of each problem says.
+#[derive(Clone, Copy)]
+pub enum Origin<'a> {
+    /// A file that the user knows under this name.
+    File(&'a str),
+    /// quorate has written the file from a running cluster.
+    Adoption,
+}
+
+const FILE_NAME: &str = "cluster file";
+pub const CLUSTER_FILE: Origin<'static> = Origin::File(FILE_NAME);
+
+impl<'a> Origin<'a> {
+    fn name(self) -> &'a str {
+        match self {
+            Origin::File(name) => name,
+            Origin::Adoption => FILE_NAME,
+        }
+    }
+
+    pub fn place(self, field: &str) -> String {
+        match self {
+            Origin::File(name) => format!("{name}, {field}"),
+            Origin::Adoption => format!("the cluster's {field}"),
+        }
+    }
+}
+
 /// A usable cluster file with its remaining findings.
 pub struct Examined {
     pub spec: Spec,
@@ -286,7 +314,16 @@ pub fn examine(
     attachments: &BTreeMap<String, String>,
     known: KnownAddress<'_>,
 ) -> Result<Examined, Vec<Problem>> {
-    examine_parsed(&parse(text)?, attachments, known)
+    examine_from(CLUSTER_FILE, text, attachments, known)
+}
+
+pub fn examine_from(
+    origin: Origin<'_>,
+    text: &str,
+    attachments: &BTreeMap<String, String>,
+    known: KnownAddress<'_>,
+) -> Result<Examined, Vec<Problem>> {
+    examine_parsed(origin, &parse(origin, text)?, attachments, known)
 }
 
 /// Resolves a file without its add-ons, and makes up the addresses that only its machines know.
@@ -294,14 +331,14 @@ pub fn without_machines(
     text: &str,
     attachments: &BTreeMap<String, String>,
 ) -> Result<Spec, Vec<Problem>> {
-    let mut parsed = parse(text)?;
+    let mut parsed = parse(CLUSTER_FILE, text)?;
     parsed.kubernetes.addons.clear();
     let position = |name: &str| parsed.nodes.iter().position(|node| node.name == name);
     let made_up = |name: &str| address::placeholder(position(name)?);
-    Ok(examine_parsed(&parsed, attachments, &made_up)?.spec)
+    Ok(examine_parsed(CLUSTER_FILE, &parsed, attachments, &made_up)?.spec)
 }
 
-fn parse(text: &str) -> Result<ClusterFile, Vec<Problem>> {
+fn parse(origin: Origin<'_>, text: &str) -> Result<ClusterFile, Vec<Problem>> {
     file::parse(text).map_err(|error| {
         // An IPv6 address with a port is a list to YAML.
         let next = match error.contains("expected string scalar") {
@@ -310,7 +347,7 @@ fn parse(text: &str) -> Result<ClusterFile, Vec<Problem>> {
         };
         vec![
             Problem::new(Code::FileSyntax, "cannot parse the cluster file")
-                .at("cluster file")
+                .at(origin.name())
                 .because(error)
                 .next(format!(
                     "{next}; the fields are described in `man quorate-cluster-file`"
@@ -320,11 +357,13 @@ fn parse(text: &str) -> Result<ClusterFile, Vec<Problem>> {
 }
 
 fn examine_parsed(
+    origin: Origin<'_>,
     parsed: &ClusterFile,
     attachments: &BTreeMap<String, String>,
     known: KnownAddress<'_>,
 ) -> Result<Examined, Vec<Problem>> {
     let mut resolver = Resolver {
+        origin,
         file: parsed,
         attachments,
         known,
@@ -374,6 +413,7 @@ pub fn default_host<'a>(
 }
 
 struct Resolver<'a> {
+    origin: Origin<'a>,
     file: &'a ClusterFile,
     attachments: &'a BTreeMap<String, String>,
     known: KnownAddress<'a>,
@@ -485,8 +525,12 @@ impl Resolver<'_> {
     }
 
     fn report(&mut self, field: &str, what: impl Into<String>) {
+        self.report_at(self.origin.place(field), what);
+    }
+
+    fn report_at(&mut self, place: String, what: impl Into<String>) {
         self.problems
-            .push(Problem::new(Code::FileInvalid, what).at(format!("cluster file, {field}")));
+            .push(Problem::new(Code::FileInvalid, what).at(place));
     }
 
     fn check_name(&mut self, field: &str, name: &str) {

@@ -83,13 +83,13 @@ impl Subnets {
             let what = format!(
                 "the first subnet is {first}, but a control plane has the address {address}; kube-apiserver requires the same family for both"
             );
-            return Some(("kubernetes.serviceSubnet", what));
+            return Some(("serviceSubnet", what));
         }
         (!pods.contains(&first)).then(|| {
             let what = format!(
                 "there is no {first} pod subnet, so {first} Services could not reach any pod"
             );
-            ("kubernetes.podSubnet", what)
+            ("podSubnet", what)
         })
     }
 
@@ -97,7 +97,7 @@ impl Subnets {
     /// installed. `documents` are the user's kubeadm documents.
     pub fn invalid_size(&self, documents: &[String]) -> Option<(&'static str, String)> {
         if let Some(what) = outside(&self.services, Family::of_services) {
-            return Some(("kubernetes.serviceSubnet", what));
+            return Some(("serviceSubnet", what));
         }
         let overrides = |text: &String| {
             NODE_CIDR_ARGUMENTS
@@ -107,7 +107,7 @@ impl Subnets {
         if documents.iter().any(overrides) {
             return None;
         }
-        outside(&self.pods, Family::of_pods).map(|what| ("kubernetes.podSubnet", what))
+        outside(&self.pods, Family::of_pods).map(|what| ("podSubnet", what))
     }
 }
 
@@ -200,8 +200,8 @@ mod tests {
 
     #[test]
     fn rejects_sizes_that_kubeadm_rejects() {
-        let services = "kubernetes.serviceSubnet";
-        let pods = "kubernetes.podSubnet";
+        let services = "serviceSubnet";
+        let pods = "podSubnet";
         let own =
             "controllerManager: {extraArgs: [{name: node-cidr-mask-size-ipv6, value: '120'}]}";
         for (subnets, document, field) in [
@@ -231,8 +231,8 @@ mod tests {
     #[test]
     fn rejects_mismatched_address_families() {
         const BOTH: &str = "10.244.0.0/16,fd00:1::/64";
-        let services = "kubernetes.serviceSubnet";
-        let pods = "kubernetes.podSubnet";
+        let services = "serviceSubnet";
+        let pods = "podSubnet";
         for (nodes, subnets, field) in [
             (&["fd77::1"][..], ("", "10.96.0.0/12"), Some(services)),
             (&["10.0.0.1"], ("", "fd00:2::/112"), Some(services)),

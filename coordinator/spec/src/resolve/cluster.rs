@@ -22,9 +22,8 @@ impl Resolver<'_> {
         documents: &[Document],
     ) -> ClusterConfig {
         let kubernetes = &self.with_networking(documents);
-        self.check_kubernetes(kubernetes);
-        let subnets = self.subnets(kubernetes, nodes, texts);
-        self.place_networking_problems(documents);
+        self.check_kubernetes(kubernetes, documents);
+        let subnets = self.subnets(kubernetes, nodes, texts, documents);
 
         let mut names = Vec::new();
         for name in &self.file.certificate_names {
@@ -71,18 +70,16 @@ impl Resolver<'_> {
         kubernetes
     }
 
-    /// Points errors in a subnet or DNS domain at the ClusterConfiguration that set the value.
-    fn place_networking_problems(&mut self, documents: &[Document]) {
-        for problem in self.problems.iter_mut().chain(&mut self.findings.mistakes) {
-            let Some(field) = problem.r#where.strip_prefix("cluster file, kubernetes.") else {
-                continue;
-            };
-            let sets_it = |it: &&Document| {
-                managed::networking(std::iter::once((it.kind, &it.value)), field).is_some()
-            };
-            if let Some(Document { location, .. }) = documents.iter().rfind(sets_it) {
-                problem.r#where = format!("{location}, ClusterConfiguration networking.{field}");
+    /// Where a subnet or the DNS domain is set: in the last ClusterConfiguration that has it, or else in the `kubernetes` section.
+    fn networking_place(&self, documents: &[Document], field: &str) -> String {
+        let sets_it = |it: &&Document| {
+            managed::networking(std::iter::once((it.kind, &it.value)), field).is_some()
+        };
+        match documents.iter().rfind(sets_it) {
+            Some(Document { location, .. }) => {
+                format!("{location}, ClusterConfiguration networking.{field}")
             }
+            None => self.origin.place(&format!("kubernetes.{field}")),
         }
     }
 
@@ -91,7 +88,8 @@ impl Resolver<'_> {
         &mut self,
         kubernetes: &Kubernetes,
         nodes: &[SpecNode],
-        documents: &[String],
+        texts: &[String],
+        documents: &[Document],
     ) -> Subnets {
         let has_api = self.file.distribution.has_kubernetes();
         let members = nodes.iter().filter(|node| has_api && node.config.member);
@@ -100,17 +98,17 @@ impl Resolver<'_> {
             .collect();
         let subnets = Subnets::new(kubernetes, &addresses);
         let wrong = subnets.mismatch(&addresses);
-        if let Some((field, what)) = wrong.or_else(|| subnets.invalid_size(documents)) {
-            self.report(field, what);
+        if let Some((field, what)) = wrong.or_else(|| subnets.invalid_size(texts)) {
+            self.report_at(self.networking_place(documents, field), what);
         }
         if has_api {
-            self.check_overlaps(&subnets, nodes);
+            self.check_overlaps(&subnets, nodes, documents);
         }
         subnets
     }
 
     /// Reports the preflight errors that are evident from the file alone. `ignorePreflightErrors` applies here too.
-    fn check_overlaps(&mut self, subnets: &Subnets, nodes: &[SpecNode]) {
+    fn check_overlaps(&mut self, subnets: &Subnets, nodes: &[SpecNode], documents: &[Document]) {
         let Subnets { pods, services } = subnets;
         let node_in = |subnet: &str| {
             let configs = nodes.iter().map(|node| &node.config);
@@ -132,7 +130,7 @@ impl Resolver<'_> {
                 && !is_ignored(&self.file.ignore_preflight_errors, check)
             {
                 let problem = Problem::new(Code::FileInvalid, what)
-                    .at(format!("cluster file, kubernetes.{field}"))
+                    .at(self.networking_place(documents, field))
                     .next(format!(
                         "choose another subnet or address, or add {check} to ignorePreflightErrors"
                     ));
@@ -141,28 +139,26 @@ impl Resolver<'_> {
         }
     }
 
-    fn check_kubernetes(&mut self, kubernetes: &Kubernetes) {
+    fn check_kubernetes(&mut self, kubernetes: &Kubernetes, documents: &[Document]) {
         let subnets = [
             (
-                "kubernetes.podSubnet",
+                "podSubnet",
                 kubernetes
                     .pod_subnet
                     .as_ref()
                     .filter(|it| *it != subnets::NONE),
             ),
-            (
-                "kubernetes.serviceSubnet",
-                kubernetes.service_subnet.as_ref(),
-            ),
+            ("serviceSubnet", kubernetes.service_subnet.as_ref()),
         ];
         for (field, text) in subnets {
             if let Some(text) = text.filter(|text| !is_subnets(text)) {
-                self.report(field, format!("{text:?} is not a CIDR such as 10.244.0.0/16, or an IPv4 and an IPv6 CIDR separated by a comma"));
+                let place = self.networking_place(documents, field);
+                self.report_at(place, format!("{text:?} is not a CIDR such as 10.244.0.0/16, or an IPv4 and an IPv6 CIDR separated by a comma"));
             }
         }
         if let Some(domain) = kubernetes.dns_domain.as_ref().filter(|d| !is_dns_name(d)) {
-            self.report(
-                "kubernetes.dnsDomain",
+            self.report_at(
+                self.networking_place(documents, "dnsDomain"),
                 format!("{domain:?} is not a lower-case DNS name"),
             );
         }

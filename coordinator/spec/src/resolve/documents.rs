@@ -145,10 +145,11 @@ impl Resolver<'_> {
     fn locations(&self) -> Vec<String> {
         let kubernetes = &self.file.kubernetes;
         let inline = kubernetes.config.iter();
-        let inline = inline.map(|_| "cluster file, kubernetes.config".to_owned());
+        let inline = inline.map(|_| self.origin.place("kubernetes.config"));
+        let list = self.origin.place("kubernetes.configFiles");
         let files = kubernetes.config_files.iter();
         inline
-            .chain(files.map(|path| format!("cluster file, kubernetes.configFiles, {path}")))
+            .chain(files.map(|path| format!("{list}, {path}")))
             .collect()
     }
 

@@ -94,7 +94,7 @@ impl Resolver<'_> {
             Code::FileInvalid,
             format!("{name} is not a Kubernetes manifest"),
         )
-        .at("cluster file, kubernetes.addons")
+        .at(self.origin.place("kubernetes.addons"))
         .because(cause)
         .next("correct the file or download it again; list a Helm chart as `chart: PATH`");
         self.problems.push(problem);

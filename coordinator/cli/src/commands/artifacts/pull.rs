@@ -19,6 +19,7 @@ use quorate_artifacts::{Platform, merged_releases, supports_architecture};
 use quorate_proto::releases::{self, Minor, parse_version};
 use quorate_proto::v1::{Code, PlanRequest, Problem};
 use quorate_spec::address::placeholder;
+use quorate_spec::resolve::{CLUSTER_FILE, Origin, examine_from};
 use quorate_spec::{Spec, addon_subnets, apt, file};
 use quorate_state::desired;
 use quorate_system::clock;
@@ -46,7 +47,7 @@ pub async fn run(session: &Session<'_>, args: &PullArgs) -> Outcome<Exit> {
     for path in addons::attach(&registries, &mut request, &sources).await? {
         found.add(path, None).await?;
     }
-    let mut spec = resolve(&request)?;
+    let mut spec = resolve(CLUSTER_FILE, &request)?;
     let platforms = platforms(session, args, &spec).await?;
 
     if spec.has_charts() {
@@ -165,12 +166,12 @@ fn with_next(failure: Failure, next: &str) -> Failure {
 }
 
 /// No artifact depends on a node's address, so one that is not in the file is made up.
-pub fn resolve(request: &PlanRequest) -> Outcome<Spec> {
+pub fn resolve(origin: Origin<'_>, request: &PlanRequest) -> Outcome<Spec> {
     let nodes = file::parse(&request.file)
         .map(|it| it.nodes)
         .unwrap_or_default();
     let address = |name: &str| placeholder(nodes.iter().position(|it| it.name == name)?);
-    let examined = quorate_spec::resolve::examine(&request.file, &request.attachments, &address)?;
+    let examined = examine_from(origin, &request.file, &request.attachments, &address)?;
     Ok(examined.spec)
 }
 

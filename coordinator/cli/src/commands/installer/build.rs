@@ -26,6 +26,7 @@ use quorate_proto::v1::{
 };
 use quorate_proto::volumes::CLASS;
 use quorate_spec::Spec;
+use quorate_spec::resolve::Origin;
 use quorate_state::{desired, images};
 use quorate_system::files::problem;
 use quorate_text::units::bytes;
@@ -192,8 +193,7 @@ impl<'a> Build<'a> {
                 addons::attach(registries, &mut request, &[source]).await?;
             }
         }
-        let mut spec =
-            pull::resolve(&request).map_err(renaming("cluster file", &clean_path(path)))?;
+        let mut spec = pull::resolve(Origin::File(&clean_path(path)), &request)?;
         for addon in &mut spec.manifests {
             if let Some(chart) = &mut addon.chart {
                 let inlined = schemas::inline(self.cache, chart, self.args.offline).await;

@@ -6,7 +6,7 @@ use quorate_planner::model::Formation;
 use quorate_proto::v1::*;
 use quorate_spec::address;
 use quorate_spec::adopted::{self, Running};
-use quorate_spec::resolve::{self, API_PORT, Examined};
+use quorate_spec::resolve::{self, API_PORT, Examined, Origin};
 use quorate_state::load_balancer::API;
 use quorate_state::{AdoptionRecord, ClusterRecord};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,11 +39,10 @@ pub fn cluster_config(name: &str, found: &Found) -> Result<ClusterConfig, Vec<Pr
 fn examine(file: &str) -> Result<Examined, Vec<Problem>> {
     let refusal = |problem: Problem| Problem {
         code: Code::RefusedAdoption.into(),
-        r#where: problem.r#where.replace("cluster file, ", "the cluster's "),
         next: "change that in the cluster, then adopt it".to_owned(),
         ..problem
     };
-    resolve::examine(file, &BTreeMap::new(), &|_| None)
+    resolve::examine_from(Origin::Adoption, file, &BTreeMap::new(), &|_| None)
         .map_err(|it| it.into_iter().map(refusal).collect())
 }
 

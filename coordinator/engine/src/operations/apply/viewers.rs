@@ -5,7 +5,7 @@
 
 use quorate_proto::v1::{CheckName, CheckResponse, ClusterConfig, Problem};
 use quorate_spec::Spec;
-use quorate_spec::resolve::Examined;
+use quorate_spec::resolve::{CLUSTER_FILE, Examined};
 
 pub const NOT_COMPARED: &str = "a viewer's plan compares only the nodes, the version, the endpoint and the load balancers with the cluster; \
                                 an operator's plan also shows changes of the other settings";
@@ -46,7 +46,8 @@ pub fn comparable(file: Spec, stored: &Spec) -> Spec {
 pub fn without_remarks(
     examined: Result<(Examined, String), Vec<Problem>>,
 ) -> Result<(Examined, String), Vec<Problem>> {
-    let hide = |problem: Problem| match problem.r#where == "cluster file, version" {
+    let version = CLUSTER_FILE.place("version");
+    let hide = |problem: Problem| match problem.r#where == version {
         true => problem,
         false => Problem::unlisted(
             &problem.code,
