@@ -89,6 +89,12 @@ impl Problem {
         self.next = next.into();
         self
     }
+
+    /// Puts the node's name into advice such as `quorate logs NODE kubelet`, so that the command can be pasted.
+    pub fn insert_node_name(&mut self, node: &str) {
+        let named = format!("quorate logs {node}");
+        self.next = self.next.replace("quorate logs NODE", &named);
+    }
 }
 
 impl fmt::Display for Problem {

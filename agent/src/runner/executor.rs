@@ -116,13 +116,11 @@ pub fn failed(id: &str, problem: Problem) -> OrderResult {
     OrderResult::unsuccessful(id, OrderStatus::Failed, problem)
 }
 
-/// Puts the node's name into advice such as `quorate logs NODE kubelet`, so that the command can be pasted.
 pub(super) fn insert_node_name(result: &mut OrderResult, node: &str) {
-    let named = format!("quorate logs {node}");
     let findings = result.findings.iter_mut();
     let problems = findings.filter_map(|finding| finding.problem.as_mut());
     for problem in problems.chain(&mut result.problem) {
-        problem.next = problem.next.replace("quorate logs NODE", &named);
+        problem.insert_node_name(node);
     }
 }
 

@@ -158,10 +158,9 @@ pub async fn page(parts: &Components, node: &str, query: LogQuery) -> Result<Log
             return Err(away(node, format!("it did not answer within {seconds} s")));
         }
     };
-    if let Some(problem) = reply.problem {
-        let named = format!("quorate logs {node}");
-        let next = problem.next.replace("quorate logs NODE", &named);
-        return Err(problem.at(node).next(next));
+    if let Some(mut problem) = reply.problem {
+        problem.insert_node_name(node);
+        return Err(problem.at(node));
     }
     let mut page = reply.page.unwrap_or_default();
     // The agent does not have the application's secrets, which the kubelet may quote.
