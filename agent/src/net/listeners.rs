@@ -2,10 +2,27 @@
 
 use crate::paths::Paths;
 use std::collections::BTreeMap;
-use std::fs;
+use std::{fmt, fs};
 
-/// The prefix of HAProxy's description in [`port_owners`].
-pub const HAPROXY: &str = "haproxy (";
+pub enum Owner {
+    Process { name: String, id: u32 },
+    Unknown,
+}
+
+impl Owner {
+    pub fn is_haproxy(&self) -> bool {
+        matches!(self, Owner::Process { name, .. } if name == "haproxy")
+    }
+}
+
+impl fmt::Display for Owner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Owner::Process { name, id } => write!(f, "{name} (process {id})"),
+            Owner::Unknown => f.write_str("an unknown program"),
+        }
+    }
+}
 
 /// Maps each port to the inode of its listening socket.
 pub type ListeningPorts = BTreeMap<u16, u64>;
@@ -16,12 +33,12 @@ pub fn listening(paths: &Paths) -> ListeningPorts {
     parse(&tables.concat())
 }
 
-/// Returns a function that describes the process listening on a port.
-pub fn port_owners(paths: &Paths) -> impl Fn(u16) -> Option<String> {
+/// Returns a function that finds the process listening on a port.
+pub fn port_owners(paths: &Paths) -> impl Fn(u16) -> Option<Owner> {
     let listening = listening(paths);
     move |port| {
         let inode = listening.get(&port)?;
-        Some(owner(paths, *inode).unwrap_or_else(|| "an unknown program".to_owned()))
+        Some(owner(paths, *inode).unwrap_or(Owner::Unknown))
     }
 }
 
@@ -41,18 +58,18 @@ pub fn parse(table: &str) -> ListeningPorts {
         .collect()
 }
 
-/// The name and ID of the process that owns the socket.
-fn owner(paths: &Paths, inode: u64) -> Option<String> {
+fn owner(paths: &Paths, inode: u64) -> Option<Owner> {
     let socket = format!("socket:[{inode}]");
     let processes = fs::read_dir(paths.at("/proc")).ok()?;
     processes.flatten().find_map(|process| {
-        let number: u32 = process.file_name().to_str()?.parse().ok()?;
+        let id: u32 = process.file_name().to_str()?.parse().ok()?;
         let mut files = fs::read_dir(process.path().join("fd")).ok()?.flatten();
         files.find(|file| {
             fs::read_link(file.path()).is_ok_and(|link| link.as_os_str() == socket.as_str())
         })?;
         let name = fs::read_to_string(process.path().join("comm")).ok()?;
-        Some(format!("{} (process {number})", name.trim()))
+        let name = name.trim().to_owned();
+        Some(Owner::Process { name, id })
     })
 }
 
@@ -77,7 +94,7 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("listener");
         let port = listener.local_addr().expect("address").port();
         let paths = Paths::default();
-        let owner = port_owners(&paths)(port).expect("listening");
+        let owner = port_owners(&paths)(port).expect("listening").to_string();
         assert!(
             owner.ends_with(&format!("(process {})", std::process::id())),
             "{owner}"

@@ -90,10 +90,10 @@ fn without_taken_services(
     (order, left_out)
 }
 
-/// Returns a function that describes the program that listens on a port, unless that is HAProxy.
-fn other_holder(paths: &Paths) -> impl Fn(u32) -> Option<String> {
+/// Returns a function that finds the program that listens on a port, unless that is HAProxy.
+fn other_holder(paths: &Paths) -> impl Fn(u32) -> Option<listeners::Owner> {
     let holder = listeners::port_owners(paths);
-    move |port| holder(u16::try_from(port).ok()?).filter(|it| !it.starts_with(listeners::HAPROXY))
+    move |port| holder(u16::try_from(port).ok()?).filter(|it| !it.is_haproxy())
 }
 
 async fn apply(

@@ -65,6 +65,7 @@ struct Replica {
     name: String,
     /// `None` if the pod is no replica of anything that should move.
     workload: Option<String>,
+    is_of_stateful_set: bool,
     /// DNS and Ceph are judged as parts of the cluster.
     is_part_of_cluster: bool,
     is_terminating: bool,
@@ -84,8 +85,10 @@ impl From<Pod> for Replica {
     fn from(pod: Pod) -> Self {
         let labels = &pod.metadata.labels;
         let mounts = pod.spec.volumes.iter();
+        let mut owners = pod.metadata.owner_references.iter();
         Replica {
             workload: workload(&pod),
+            is_of_stateful_set: owners.any(|it| it.controller && it.kind == "StatefulSet"),
             is_part_of_cluster: labels.text("k8s-app") == "kube-dns"
                 || labels.text("app").starts_with("rook-ceph-"),
             is_terminating: pod.metadata.is_terminating(),
@@ -181,9 +184,8 @@ fn find(
                 .any(|it| wanted(it))
         };
         // The pod of a StatefulSet is not even replaced.
-        let waits = |it: &PersistentVolume| {
-            !it.is_local() && (name.starts_with("StatefulSet ") || !it.is_shared())
-        };
+        let is_stateful = replicas.iter().any(|it| it.is_of_stateful_set);
+        let waits = |it: &PersistentVolume| !it.is_local() && (is_stateful || !it.is_shared());
         let is_stranded = |replica: &&Replica| {
             nodes.iter().any(|it| it.name == replica.node && !it.ready) && has(replica, &waits)
         };

@@ -4,7 +4,7 @@ use super::role::Role;
 use crate::context::Context;
 use crate::findings::ok;
 use crate::instance::Instance;
-use crate::net::listeners::{HAPROXY, port_owners};
+use crate::net::listeners::{Owner, port_owners};
 use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::ports;
 use quorate_proto::v1::{CheckName, ClusterConfig, Code, Distribution, Finding, OwnPort, Problem};
@@ -77,7 +77,7 @@ fn required_ports(role: Role, cluster: &ClusterConfig, balancer: &[OwnPort]) -> 
     wanted
 }
 
-fn evaluate(port: u16, purpose: &Purpose, holder: Option<String>) -> Finding {
+fn evaluate(port: u16, purpose: &Purpose, holder: Option<Owner>) -> Finding {
     let Some(holder) = holder else {
         return ok(CheckName::Port.of(port), format!("free for {purpose}"));
     };
@@ -86,7 +86,7 @@ fn evaluate(port: u16, purpose: &Purpose, holder: Option<String>) -> Finding {
         format!("port {port} ({purpose}) is in use by {holder}"),
     )
     .at(format!("port {port}"));
-    let takes_over = matches!(purpose, Purpose::Balancer(_)) && holder.starts_with(HAPROXY);
+    let takes_over = matches!(purpose, Purpose::Balancer(_)) && holder.is_haproxy();
     if takes_over {
         return problem
             .because("HAProxy is already running on this node, and its configuration will be replaced")
@@ -135,17 +135,25 @@ mod tests {
         let balancer = Purpose::Balancer("web".into());
         for (purpose, holder, expected) in [
             (&member, None, Severity::Ok),
-            (&member, Some("nginx (process 7)"), Severity::Fatal),
-            (&member, Some("haproxy (process 7)"), Severity::Fatal),
-            (&balancer, Some("nginx (process 7)"), Severity::Fatal),
+            (&member, Some("nginx"), Severity::Fatal),
+            (&member, Some("haproxy"), Severity::Fatal),
+            (&balancer, Some("nginx"), Severity::Fatal),
             // Its configuration is replaced.
-            (&balancer, Some("haproxy (process 7)"), Severity::Warning),
+            (&balancer, Some("haproxy"), Severity::Warning),
         ] {
-            let found = evaluate(6443, purpose, holder.map(str::to_owned));
+            let owner = holder.map(|name| Owner::Process {
+                name: name.to_owned(),
+                id: 7,
+            });
+            let found = evaluate(6443, purpose, owner);
             assert_eq!(found.severity(), expected, "{purpose} {holder:?}");
             assert_eq!(found.name, "Port-6443");
             let what = found.problem.expect("problem").what;
-            assert!(what.contains(holder.unwrap_or("free for")), "{what}");
+            let named = holder.map(|name| format!("{name} (process 7)"));
+            assert!(
+                what.contains(named.as_deref().unwrap_or("free for")),
+                "{what}"
+            );
         }
     }
 }

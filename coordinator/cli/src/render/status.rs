@@ -12,6 +12,7 @@ use quorate_proto::v1::{
     EtcdStatus, LoadBalancerStatus, Problem, StatusResponse,
 };
 use quorate_spec::address::host_port;
+use quorate_text::causes::awaited;
 use quorate_text::units::{bytes, ms, rfc3339};
 use quorate_text::{Cell, Style, Table, Tone, clean, json, one_line};
 
@@ -145,7 +146,7 @@ fn heading(status: &ClusterStatus, etcd: &EtcdStatus, style: &Style) -> String {
     }
     // `waiting_on` repeats the components that are down.
     let names = status.conditions.iter().flat_map(|line| &line.finding);
-    let shown = Vec::from_iter(names.map(|finding| format!("{} to recover", finding.name)));
+    let shown = Vec::from_iter(names.map(|finding| awaited(&finding.name)));
     let mut reasons = status.waiting_on.clone();
     reasons.retain(|reason| !shown.iter().any(|start| reason.starts_with(start)));
     for reason in reasons.iter().take(waits) {

@@ -3,6 +3,7 @@
 use super::Application;
 use super::record::State;
 use quorate_engine::observe::claims::namespace;
+use quorate_engine::observe::storage::weakness;
 use quorate_proto::v1::{Problem, VolumeLine, VolumeState};
 use quorate_text::names::named;
 
@@ -48,14 +49,14 @@ impl Application {
     }
 }
 
-/// The problem lists workloads as `KIND NAMESPACE/NAME` in its place, and after the reason in its text.
+/// The problem lists workloads as `KIND NAMESPACE/NAME` in its place.
 fn within(problem: Problem, namespaces: &[String]) -> Option<Problem> {
     let is_own = |workload: &&str| {
         let name = workload.rsplit(' ').next().unwrap_or_default();
         namespaces.iter().any(|own| own == namespace(name))
     };
     let own = Vec::from_iter(problem.r#where.split(", ").filter(is_own));
-    let (why, _) = problem.what.rsplit_once(": ")?;
+    let why = weakness(&problem.code)?;
     (!own.is_empty()).then(|| Problem {
         what: format!("{why}: {}", named(&own)),
         r#where: own.join(", "),
@@ -71,9 +72,9 @@ mod tests {
     #[test]
     fn only_the_applications_workloads_are_named() {
         let all = "StatefulSet notes/db, Deployment other/notes";
-        let problem = Problem::new(Code::FragileOneNode, format!("on one node: {all}")).at(all);
+        let problem = Problem::new(Code::FragileOneNode, "reworded").at(all);
         let own = within(problem.clone(), &["notes".to_owned()]).unwrap();
-        assert_eq!(own.what, "on one node: StatefulSet notes/db");
+        assert_eq!(own.what, "all replicas on one node: StatefulSet notes/db");
         assert_eq!(within(problem, &["db".to_owned()]), None);
     }
 }

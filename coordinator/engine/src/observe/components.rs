@@ -11,6 +11,7 @@ use quorate_proto::v1::{
 };
 use quorate_state::ClusterRecord;
 use quorate_state::disclosure::mask_finding;
+use quorate_text::causes::awaited;
 
 pub fn line(category: Category, node: &str, finding: Finding) -> CheckLine {
     CheckLine {
@@ -108,7 +109,7 @@ pub fn addons(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<Fi
 /// One line for each component that is down, with the reason. It completes the phrase "waits for".
 pub fn down(lines: &[CheckLine]) -> Vec<String> {
     let reason = |(name, problem): (&str, Problem)| {
-        let mut text = format!("{name} to recover: {}", problem.what);
+        let mut text = format!("{}: {}", awaited(name), problem.what);
         if !problem.r#where.is_empty() {
             text += &format!(" on {}", problem.r#where);
         }

@@ -119,28 +119,43 @@ pub fn groups(ceph: &CephView) -> Observed<BTreeMap<Part, Group>> {
     )
 }
 
+/// What makes the workloads of a problem with this code fragile.
+pub fn weakness(code: &str) -> Option<&'static str> {
+    let all = [
+        (
+            Code::FragileLocalVolume,
+            "one replica on a volume that other nodes are not known to reach",
+        ),
+        (Code::FragileOneNode, "all replicas on one node"),
+        (
+            Code::FragileAttachedVolume,
+            "a volume that waits for its dead node, because deadNodes is off",
+        ),
+    ];
+    let found = all.into_iter().find(|(own, _)| own.as_ref() == code);
+    found.map(|(_, why)| why)
+}
+
 /// Describes the workloads that the loss of one node would take down. A cluster with one workload node gets no such problems, because
 /// everything is on that node.
 pub fn fragile_workloads(view: Option<&StorageView>, desired: &DesiredState) -> Vec<Problem> {
     let describe = |found: &FragileWorkloads| {
-        let (code, why, next) = match found.fragility() {
+        let (code, next) = match found.fragility() {
             Fragility::LocalVolume => (
                 Code::FragileLocalVolume,
-                "one replica on a volume that other nodes are not known to reach",
                 "use a volume that other nodes can attach, or let the application replicate; see quorate-stateful(7)",
             ),
             Fragility::OneNode => (
                 Code::FragileOneNode,
-                "all replicas on one node",
                 "add a topology spread constraint on kubernetes.io/hostname, and restart the pods",
             ),
             Fragility::AttachedVolume if !dead::is_enabled(desired) => (
                 Code::FragileAttachedVolume,
-                "a volume that waits for its dead node, because deadNodes is off",
                 "set `deadNodes: {policy: fence}` in the cluster file, and apply it",
             ),
             Fragility::AttachedVolume | Fragility::Unspecified => return None,
         };
+        let why = weakness(code.as_ref())?;
         Some(
             Problem::new(code, format!("{why}: {}", at_most(MAX_NAMES, &found.names)))
                 .at(found.names.join(", "))
