@@ -44,8 +44,7 @@ impl Reported<'_> {
         } = *self;
         let mut findings = vec![quorum_finding(record, etcd)];
         findings.extend(balancers.iter().map(balancer_finding));
-        findings.extend(virtual_ip_finding(facts, desired));
-        findings.extend(standby_findings(facts, desired));
+        findings.extend(virtual_ip_findings(facts, desired));
         findings.extend(expiry_findings(record, facts, desired));
         for problem in dead_nodes::findings(record, agents) {
             findings.push(warning(CheckName::DeadNodes, problem));
@@ -306,22 +305,20 @@ fn expiry_findings(record: &ClusterRecord, facts: &Facts, desired: &DesiredState
     found.collect()
 }
 
-fn virtual_ip_finding(facts: &Facts, desired: &DesiredState) -> Option<Finding> {
-    let address = desired.virtual_ip.as_ref()?;
+/// Who holds the virtual IP, and then the load balancers that could not take it over.
+fn virtual_ip_findings(facts: &Facts, desired: &DesiredState) -> Vec<Finding> {
+    let Some(address) = &desired.virtual_ip else {
+        return Vec::new();
+    };
     let holders = virtual_ip::holders(facts, desired).into_iter();
     let holders: Vec<String> = holders.map(|it| it.name.0.clone()).collect();
     let name = CheckName::VirtualIP;
-    Some(match &holders[..] {
+    let mut findings = vec![match &holders[..] {
         [] => fatal(name, Problem::unheld_virtual_ip(address)),
         [one] => ok(name, format!("{one} holds {address}")),
         [_, _, ..] => fatal(name, Problem::split_virtual_ip(address, &holders)),
-    })
-}
-
-/// The load balancers that could not take over the virtual IP.
-fn standby_findings(facts: &Facts, desired: &DesiredState) -> Vec<Finding> {
-    let finding = |node: &DesiredNode| {
-        let address = desired.virtual_ip.as_ref()?;
+    }];
+    let of_standby = |node: &DesiredNode| {
         let name = &node.name;
         let balancer = facts.node(name).balancer.known().filter(|it| it.running)?;
         let problem = Problem::new(Code::KeepalivedFailed, format!("{name} cannot take over {address}"))
@@ -330,5 +327,6 @@ fn standby_findings(facts: &Facts, desired: &DesiredState) -> Vec<Finding> {
             .next(format!("it is configured again in the background, or at once by an apply; if this warning stays: quorate logs {name} keepalived"));
         (balancer.virtual_ip == VirtualIpState::Off).then(|| warning(CheckName::VirtualIP, problem))
     };
-    desired.balancers().filter_map(finding).collect()
+    findings.extend(desired.balancers().filter_map(of_standby));
+    findings
 }
