@@ -118,7 +118,9 @@ impl Engine {
 
     admitted_calls! {
         preflight(PlanRequest) -> Vec<CheckLine> = apply::installer::preflight;
+        apply(ApplyRequest) -> ApplyResponse = apply::admit::begin;
         plan_adoption(AdoptRequest) -> PlanAdoptionResponse = adoption::admit::plan;
+        adopt(AdoptRequest) -> ApplyResponse = adoption::admit::begin;
         plan_rotation(RotateEndpointRequest) -> PlanRotationResponse = endpoint_rotation::describe::plan;
         rotate_endpoint(RotateEndpointRequest) -> ApplyResponse = endpoint_rotation::admit::rotate;
         roll_back_endpoint(RollBackEndpointRequest) -> ApplyResponse = endpoint_rotation::admit::roll_back;
@@ -136,24 +138,6 @@ impl Engine {
         switch_volumes(SwitchVolumesRequest) -> ApplyResponse = operations::volumes::switch::begin;
         copy_volumes(volumes::CopyRequest) -> ApplyResponse = operations::volumes::copy::begin;
         recover(RecoveryRequest) -> ApplyResponse = recovery::admit::begin;
-    }
-
-    pub async fn apply(
-        &self,
-        caller: &str,
-        request: ApplyRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        let admission = self.admission(caller);
-        retry_on_conflict(|| apply::admit::begin(&admission, &request)).await?
-    }
-
-    pub async fn adopt(
-        &self,
-        caller: &str,
-        request: AdoptRequest,
-    ) -> Result<ApplyResponse, Problem> {
-        let admission = self.admission(caller);
-        retry_on_conflict(|| adoption::admit::begin(&admission, &request)).await?
     }
 
     pub async fn plan(&self, caller: &str, request: PlanRequest) -> Result<PlanResponse, Problem> {

@@ -25,17 +25,19 @@ pub async fn plan(
     })
 }
 
-/// The inner error refuses an outdated plan, which another attempt cannot mend.
 pub async fn begin(
     admission: &Admission<'_>,
     request: &AdoptRequest,
-) -> Result<Result<ApplyResponse, Problem>, Problem> {
+) -> Result<ApplyResponse, Problem> {
     let replaced = replaced(admission, request)?;
     let Proposal { plan, mut record } = evaluate(admission, request).await?.map_err(combine)?;
     if plan.file != request.file {
-        let what = "the cluster has changed since the plan was made";
-        let problem = Problem::new(Code::RefusedConflict, what).at(&request.cluster);
-        return Ok(Err(problem.next("run the command again")));
+        return Err(Problem::new(
+            Code::RefusedConflict,
+            "the cluster has changed since the plan was made",
+        )
+        .at(&request.cluster)
+        .next("run the command again"));
     }
     if let Some(old) = &replaced {
         record.revision = record.revision.max(old.value.revision);
@@ -47,7 +49,6 @@ pub async fn begin(
     admission
         .begin(OperationKind::Adopt, record, expected, transaction)
         .await
-        .map(Ok)
 }
 
 async fn evaluate(

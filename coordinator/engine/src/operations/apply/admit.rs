@@ -11,11 +11,10 @@ use quorate_spec::storage::{Check, Storage};
 use quorate_state::{OperationKind, store_error};
 use quorate_store::{Key, Kind, Prefix, Transaction};
 
-/// The inner error refuses an outdated plan, which another attempt cannot mend.
 pub async fn begin(
     admission: &Admission<'_>,
     request: &ApplyRequest,
-) -> Result<Result<ApplyResponse, Problem>, Problem> {
+) -> Result<ApplyResponse, Problem> {
     let plan = installer::with_files(admission, request.plan.clone().unwrap_or_default())?;
     let has_application = plan.attachments.contains_key(APPLICATION);
     let shared = admission.shared;
@@ -75,7 +74,7 @@ pub async fn begin(
     if proposal.unchanged && repair.is_none() {
         let running = entry.map(|e| shared.running_operation(&e.value));
         if let Some(operation) = running.transpose()?.flatten() {
-            return Ok(Ok(admission::running(operation)));
+            return Ok(admission::running(operation));
         }
         let seen = &proposal.observation;
         let outcome = round::next(&seen.facts, &seen.desired, seen.now).outcome;
@@ -88,13 +87,12 @@ pub async fn begin(
             {
                 shared.commit(source).await?;
             }
-            return Ok(Ok(admission::nothing_to_do()));
+            return Ok(admission::nothing_to_do());
         }
     }
     if request.expected_revision != revision {
         let problem = outdated_plan(name, revision, request.expected_revision);
-        let next = "review quorate plan -f FILE, then apply again";
-        return Ok(Err(problem.next(next)));
+        return Err(problem.next("review quorate plan -f FILE, then apply again"));
     }
     // Discard the findings of earlier attempts, so that the preflight checks run again.
     let transaction = source.delete_all(Prefix::under(Kind::Finding, &[name]));
@@ -109,8 +107,7 @@ pub async fn begin(
     let desired = &proposal.observation.desired;
     record.endpoint.balancer_unverified =
         desired.balancing == Balancing::External || desired.virtual_ip.is_some();
-    let begun = admission.begin(kind, record, expected, transaction).await?;
-    Ok(Ok(begun))
+    admission.begin(kind, record, expected, transaction).await
 }
 
 fn only_admin(code: Code, action: &str, field: &str) -> Problem {
