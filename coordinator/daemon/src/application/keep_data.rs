@@ -8,6 +8,7 @@ use quorate_proto::volumes::DirectoryPath;
 use quorate_store::{Key, Transaction};
 use quorate_text::units::rfc3339;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The attempts to update one version. They outlast the change, which the next file or attempt replaces.
 #[derive(Default, Serialize, Deserialize)]
@@ -67,8 +68,8 @@ fn copy_of<'a>(line: &'a VolumeLine, id: &str) -> Option<&'a LocalCopy> {
 }
 
 impl Application {
-    /// One sentence for each claim that would get no copy now.
-    pub(super) fn uncopied(&self, state: &State) -> Vec<String> {
+    /// One sentence for each claim that would get no copy now, by the claim's name.
+    pub(super) fn uncopied(&self, state: &State) -> BTreeMap<String, String> {
         let plan = |cluster| {
             self.engine
                 .plan_volume_copy(cluster, &state.namespaces())
@@ -99,10 +100,13 @@ impl Application {
             return Vec::from_iter(cause.map(|cause| format!("no claim has a local copy{cause}")));
         }
         let warning = |line: &VolumeLine| {
-            let start = format!("{} ", line.claim);
-            match (&cause, foreseen.iter().find(|it| it.starts_with(&start))) {
+            let claim = &line.claim;
+            match (&cause, foreseen.get(claim)) {
                 (None, Some(sentence)) => sentence.clone(),
-                (cause, _) => format!("{start}has no local copy{}", cause.as_deref().unwrap_or("")),
+                (cause, _) => format!(
+                    "{claim} has no local copy{}",
+                    cause.as_deref().unwrap_or("")
+                ),
             }
         };
         let lacks_copy = |line: &&VolumeLine| copy_of(line, &state.change.copy.id).is_none();

@@ -229,7 +229,7 @@ impl Application {
         if steps.contains(&ChangeStep::KeepData) {
             plan.changes
                 .push("A local copy of the data is kept first, where there is room.".to_owned());
-            plan.warnings.extend(self.uncopied(state));
+            plan.warnings.extend(self.uncopied(state).into_values());
         }
         state.change.progress = Progress::new(steps);
         Ok(())

@@ -21,8 +21,8 @@ pub struct CopyRequest {
 
 pub struct CopyPlan {
     pub claims: Vec<Claim>,
-    /// One sentence for each claim that gets no copy.
-    pub warnings: Vec<String>,
+    /// One sentence for each claim that gets no copy, by the claim's name.
+    pub warnings: BTreeMap<String, String>,
 }
 
 pub async fn begin(
@@ -50,9 +50,10 @@ pub fn plan(seen: &Observation, namespaces: &[String]) -> CopyPlan {
     let volumes = &seen.facts.volumes;
     let mut by_node = BTreeMap::<&NodeName, Vec<&Claim>>::new();
     let mut claims = Vec::new();
-    let mut warnings = Vec::new();
+    let mut warnings = BTreeMap::new();
     let mut warn = |claim: &Claim, why: &str| {
-        warnings.push(format!("{} gets no local copy, because {why}", claim.name))
+        let sentence = format!("{} gets no local copy, because {why}", claim.name);
+        warnings.insert(claim.name.clone(), sentence);
     };
     for claim in bound(cx).filter(|claim| namespaces.iter().any(|it| it == namespace(&claim.name)))
     {
