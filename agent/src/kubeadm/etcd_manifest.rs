@@ -144,7 +144,9 @@ pub fn value(pod: &Pod, option: &str) -> Option<String> {
 }
 
 pub fn arguments_mut(pod: &mut Value) -> Result<&mut Vec<Value>, Problem> {
-    let command = pod["spec"]["containers"][0]["command"].as_array_mut();
+    let command = pod
+        .pointer_mut("/spec/containers/0/command")
+        .and_then(Value::as_array_mut);
     command.ok_or_else(|| malformed("its first container has no command"))
 }
 
