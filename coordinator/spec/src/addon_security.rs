@@ -152,19 +152,22 @@ fn chart_need(chart: &Chart) -> Option<Need> {
                 .iter()
                 .any(|part| name.contains(part))
                 .then_some(CREATES),
-            None => unconditional_access(&text).filter(|_| {
-                path.starts_with("templates/")
-                    && !path.contains("/_")
-                    && text.contains("containers:")
-            }),
+            None => unconditional_access(&text)
+                .filter(|_| path.starts_with("templates/") && !path.contains("/_")),
         }
     })?;
     Some((what, PodSecurity::Privileged))
 }
 
+/// A document without containers does not count, because a PersistentVolume may have a `hostPath`.
 fn unconditional_access(template: &str) -> Option<&'static str> {
+    // A condition may span several documents.
     let mut depth = 0;
-    template.lines().find_map(|line| {
+    let mut lines = template.split("\n---").flat_map(|document| {
+        let has_containers = document.contains("containers:");
+        document.lines().map(move |line| (line, has_containers))
+    });
+    lines.find_map(|(line, has_containers)| {
         for action in line.split("{{").skip(1) {
             match action
                 .trim_start_matches(['-', ' '])
@@ -179,7 +182,7 @@ fn unconditional_access(template: &str) -> Option<&'static str> {
         let field = line.trim_start_matches([' ', '-']);
         let found = HOST_ACCESS
             .into_iter()
-            .find(|sign| depth == 0 && field.starts_with(sign))?;
+            .find(|sign| depth == 0 && has_containers && field.starts_with(sign))?;
         found.split(':').next()
     })
 }
@@ -229,6 +232,7 @@ mod tests {
                 "containers:\n{{- if .a }}\n  hostNetwork: true\n{{- end }}",
                 false,
             ),
+            ("containers: []\n---\nspec:\n  hostPath: {path: /a}", false),
         ] {
             let chart = Some(charts::testing::chart(
                 &[("templates/a.yaml", template.as_bytes())],
