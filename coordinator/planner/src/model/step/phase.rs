@@ -47,7 +47,7 @@ impl Phase {
             Phase::Install => Some("installing packages and images"),
             Phase::Prepare | Phase::Join => Some("starting Kubernetes"),
             Phase::Finish => Some("applying the configuration"),
-            Phase::Endpoint => Some("moving to the new address"),
+            Phase::Endpoint => Some("setting up the cluster's address"),
             Phase::Waiting
             | Phase::Ready
             | Phase::Update
