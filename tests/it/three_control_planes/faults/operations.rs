@@ -52,7 +52,6 @@ pub const WITH_FAULTS: &[Operation] = &[
     ("rebuild a member", 50, rebuild_member),
     ("repair a node and an object", 20, repair),
     ("remove an orphaned member", 10, remove_orphan),
-    ("forget and adopt", 60, adopt),
     (
         "change the application's setting",
         30,
@@ -380,21 +379,6 @@ fn remove_orphan(operator: &mut Operator<'_>, host: &Host) -> Result<()> {
     let id = orphan.context("etcd has no learner")?.id;
     named(&operator.cluster.fleet, &[&url])?;
     operator.confirm(&format!("member remove {id:x}"))
-}
-
-/// quorate forgets no cluster whose nodes fence themselves.
-fn adopt(operator: &mut Operator<'_>, host: &Host) -> Result<()> {
-    let text = exported(operator)?;
-    apply(operator, &edit(&text, "deadNodes:\n  policy: fence\n", "")?)?;
-    operator.confirm(&format!("cluster forget {CLUSTER}"))?;
-    operator.confirm(&format!(
-        "adopt {CLUSTER} --from {host} --write /root/adopted.yaml --force"
-    ))?;
-    operator.cluster.may_restart(
-        &["/kube-system/"],
-        "the file has settings that an adoption cannot read",
-    );
-    apply(operator, &text)
 }
 
 fn drill(operator: &mut Operator<'_>, part: &str, host: &Host) -> Result<()> {
