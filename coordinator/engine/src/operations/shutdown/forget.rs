@@ -8,6 +8,7 @@ use crate::operations::refusals::ensure_none;
 use crate::shared::Shared;
 use quorate_planner::model::{ActiveOperation, NodeName, Shutdown, ShutdownTarget, StepKind};
 use quorate_proto::v1::*;
+use quorate_state::disclosure::has_application;
 use quorate_state::records::COORDINATOR;
 use quorate_state::{ClusterRecord, OperationKind};
 use quorate_store::{Entry, Key, Transaction};
@@ -43,7 +44,7 @@ pub fn plan(
             .into_iter()
             .filter(|it| !it.steps.is_empty())
             .collect(),
-        warnings: warnings(&proposal, request),
+        warnings: warnings(admission.shared, &proposal, request),
         refusals: proposal.refusals,
         ..PlanPowerResponse::default()
     })
@@ -115,7 +116,7 @@ fn fencing_refusal(record: &ClusterRecord) -> Option<Problem> {
     })
 }
 
-fn warnings(proposal: &Proposal, request: &PowerRequest) -> Vec<String> {
+fn warnings(shared: &Shared, proposal: &Proposal, request: &PowerRequest) -> Vec<String> {
     let record = &proposal.entry.value;
     let mut warnings = Vec::new();
     if request.reset && record.bootstrap_node.is_some() {
@@ -129,6 +130,9 @@ fn warnings(proposal: &Proposal, request: &PowerRequest) -> Vec<String> {
             "the directories of its volumes stay on the machines' disks, in {}, but no claim will point to them",
             quorate_proto::volumes::root(&local.directory, &record.id)
         ));
+    }
+    if has_application(&shared.store, &record.name) {
+        warnings.push("the coordinator also forgets the application with its settings and licence, and an adoption does not bring them back".to_owned());
     }
     if !proposal.disconnected.is_empty() {
         warnings.push(format!(
