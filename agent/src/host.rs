@@ -22,4 +22,5 @@ pub mod service;
 pub mod swap;
 mod sysctl;
 pub mod tool;
+pub mod variables;
 pub mod version;

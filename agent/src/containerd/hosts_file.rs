@@ -2,7 +2,7 @@
 
 use super::access;
 use crate::host::files;
-use crate::net::proxy::{Address, is_loopback};
+use crate::net::proxy::{address_of, is_loopback};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use toml_edit::{Array, DocumentMut, InlineTable, Value};
@@ -59,13 +59,10 @@ impl Hosts {
         })
     }
 
-    /// The host and the port of each mirror and of the server.
-    pub fn addresses(&self) -> Option<Vec<Address>> {
-        self.mirrors
-            .iter()
-            .chain([&self.server])
-            .map(|(url, _)| address(url))
-            .collect()
+    /// The URL of each mirror and of the server.
+    pub fn urls(&self) -> Vec<String> {
+        let hosts = self.mirrors.iter().chain([&self.server]);
+        hosts.map(|(url, _)| url.clone()).collect()
     }
 
     /// The server always stays the last host too, because containerd 2.1 repeats a failed request only there.
@@ -103,7 +100,7 @@ fn default_server(registry: &str, own: &mut InlineTable) -> Option<String> {
     // containerd applies these only to a server that the file names.
     own.remove("capabilities");
     own.remove("override_path");
-    let (host, port) = address(registry)?;
+    let (host, port) = address_of(registry, "https")?;
     let is_local = is_loopback(&host);
     if is_local {
         own.insert("skip_verify", true.into());
@@ -114,15 +111,6 @@ fn default_server(registry: &str, own: &mut InlineTable) -> Option<String> {
         "https"
     };
     Some(format!("{scheme}://{}", access::server(registry)))
-}
-
-fn address(url: &str) -> Option<Address> {
-    let (scheme, rest) = url.split_once("://").unwrap_or(("https", url));
-    let authority: http::uri::Authority = rest.split('/').next()?.parse().ok()?;
-    let port = authority
-        .port_u16()
-        .unwrap_or(if scheme == "http" { 80 } else { 443 });
-    Some((authority.host().trim_matches(['[', ']']).to_owned(), port))
 }
 
 fn settings(folder: &Path) -> Option<InlineTable> {

@@ -48,7 +48,7 @@ proptest! {
         address in fuzz::text(),
     ) {
         prop_assert!(listeners::parse(&table).len() <= table.lines().count());
-        let variables = environment::parse(&variables);
+        let variables = crate::host::variables::parse(&variables);
         prop_assert!(variables.keys().all(|name| !name.starts_with('#')));
         let finding = environment::evaluate_proxy(&variables, &["10.0.0.1".to_owned(), address]);
         prop_assert!(!finding.name.is_empty());

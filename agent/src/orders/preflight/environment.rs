@@ -6,10 +6,11 @@ mod resolver;
 use super::role::Role;
 use crate::context::Context;
 use crate::findings::ok;
+use crate::host::variables::{Variables, parse};
 use crate::host::{files, service};
 use crate::net::proxy;
 use quorate_proto::v1::{CheckName, ClusterConfig, Code, Finding, NodeConfig, Problem};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 pub async fn check(
     context: &Context,
@@ -72,16 +73,6 @@ fn evaluate_firewall(name: CheckName, active: bool) -> Finding {
         .warning(name)
 }
 
-/// `NAME=value` lines.
-pub(crate) fn parse(text: &str) -> BTreeMap<String, String> {
-    let entry = |line: &str| {
-        let (name, value) = line.trim().trim_start_matches("export ").split_once('=')?;
-        let value = value.trim_matches(['"', '\'']);
-        (!name.starts_with('#')).then(|| (name.trim().to_owned(), value.to_owned()))
-    };
-    text.lines().filter_map(entry).collect()
-}
-
 fn addresses(cluster: &ClusterConfig, node: &NodeConfig) -> Vec<String> {
     let subnets = [&cluster.pod_subnet, &cluster.service_subnet];
     let subnets = subnets.into_iter().flat_map(|list| list.split(','));
@@ -93,10 +84,7 @@ fn addresses(cluster: &ClusterConfig, node: &NodeConfig) -> Vec<String> {
 }
 
 /// quorate keeps such a proxy from its own programs and from the kubelet. containerd's network plugins and a user's kubectl still read it.
-pub(crate) fn evaluate_proxy(
-    variables: &BTreeMap<String, String>,
-    addresses: &[String],
-) -> Finding {
+pub(crate) fn evaluate_proxy(variables: &Variables, addresses: &[String]) -> Finding {
     const NAME: CheckName = CheckName::HTTPProxy;
     let settings = proxy::Settings::of(variables);
     if !settings.has_proxy() {

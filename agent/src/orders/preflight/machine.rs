@@ -1,10 +1,9 @@
 //! Checks the agent's user, CPUs, memory, swap and operating system.
 
-use super::environment;
 use super::role::Role;
 use crate::context::Context;
 use crate::findings::{ok, warning};
-use crate::host::{files, swap};
+use crate::host::{files, swap, variables};
 use crate::kubeadm::user_settings::Documents;
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem, RepairKind};
@@ -116,7 +115,7 @@ fn evaluate_swap(devices: &[String], allowed: bool, installed: bool) -> Finding 
 
 fn evaluate_os(release: &str) -> Finding {
     const NAME: CheckName = CheckName::OperatingSystem;
-    let fields = environment::parse(release);
+    let fields = variables::parse(release);
     let field = |key: &str| fields.get(key).map_or("", String::as_str);
     let mut family = std::iter::once(field("ID")).chain(field("ID_LIKE").split_whitespace());
     let name = match field("PRETTY_NAME") {

@@ -8,7 +8,7 @@ use crate::containerd::cri::Cri;
 use crate::containerd::hosts_file::{self, Hosts, Position};
 use crate::containerd::images::ImageDigests;
 use crate::containerd::{CONFIG, UNIT, host_config, leases};
-use crate::host::{files, service};
+use crate::host::{files, variables};
 use crate::net::dial::{DialResult, connect};
 use crate::net::proxy::{self, Address};
 use crate::paths::Paths;
@@ -251,7 +251,7 @@ impl Fallback {
                 state.blobs.clone(),
             )
         };
-        let probe = tokio::spawn(self.clone().probe(registry, hosts.addresses()));
+        let probe = tokio::spawn(self.clone().probe(registry, hosts.urls()));
         let is_reachable = matches!(timeout(PROBE_TIMEOUT, probe).await, Ok(Ok(true)));
         let digest = match image.split_once('@') {
             Some((_, digest)) => images
@@ -286,10 +286,10 @@ impl Fallback {
         response.body(String::new()).ok()
     }
 
-    /// Chooses the agent's position, and returns whether containerd may reach one of the servers. It runs only during a pull, so an idle
+    /// Chooses the agent's position, and returns whether containerd may reach one of the URLs. It runs only during a pull, so an idle
     /// node dials no registry.
-    async fn probe(self: Arc<Self>, registry: String, servers: Option<Vec<Address>>) -> bool {
-        let hops = first_hops(&self.paths, servers).await;
+    async fn probe(self: Arc<Self>, registry: String, urls: Vec<String>) -> bool {
+        let hops = first_hops(&self.paths, &urls).await;
         let mut is_reachable = hops.is_none();
         let begun = Instant::now();
         let mut dials = JoinSet::new();
@@ -311,23 +311,16 @@ impl Fallback {
     }
 }
 
-/// The servers, or in their place the proxies that containerd uses for them. `None` if that is unknown.
-async fn first_hops(paths: &Paths, servers: Option<Vec<Address>>) -> Option<BTreeSet<Address>> {
-    let process = service::property(UNIT, "MainPID").await.ok()?;
-    let environment = std::fs::read(paths.at(&format!("/proc/{process}/environ"))).ok()?;
-    let environment = String::from_utf8_lossy(&environment);
-    let variables = environment
-        .split('\0')
-        .filter_map(|entry| entry.split_once('='));
-    let variables = variables
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect();
+/// The servers of the URLs, or in their place the proxies that containerd uses for them. `None` if that is unknown.
+async fn first_hops(paths: &Paths, urls: &[String]) -> Option<BTreeSet<Address>> {
+    let variables = variables::of_unit(paths, UNIT)
+        .await
+        .inspect_err(
+            |problem| tracing::warn!(%problem, "cannot tell whether containerd has a proxy"),
+        )
+        .ok()?;
     let settings = proxy::Settings::of(&variables);
-    let mut hops = BTreeSet::new();
-    for server in servers? {
-        hops.extend(settings.first_hops(&server)?);
-    }
-    Some(hops)
+    urls.iter().map(|url| settings.first_hop(url)).collect()
 }
 
 /// The registry, and the image's full name.
