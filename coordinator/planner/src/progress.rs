@@ -22,7 +22,7 @@ const UNSHOWN: [StepKind; 6] = [
 ];
 const ROUTINE: [StepKind; 2] = [StepKind::ConfigureBalancer, StepKind::ConfigureLocalProxy];
 
-/// Why a node has its detail, where a decision needs more than the phase. `NodeProgress` holds it as text.
+/// Marks the details that are hidden, delayed or replaced when progress is shown. `NodeProgress` holds it as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, Display, EnumString)]
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]

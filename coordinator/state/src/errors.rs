@@ -6,7 +6,7 @@ use quorate_store::StoreError;
 const MAX_ATTEMPTS: u32 = 5;
 
 /// Repeats a request, with all of its checks, if its write has lost against another. A cluster's loop updates the same records up to a few
-/// times a second. An outdated plan has the same code, and is refused by each attempt.
+/// times a second. An outdated plan has the same code, so it is tried again too.
 pub async fn retry_on_conflict<T, F>(mut request: impl FnMut() -> F) -> Result<T, Problem>
 where
     F: Future<Output = Result<T, Problem>>,

@@ -27,11 +27,11 @@ fn doing(node: &NodeProgress) -> Option<String> {
         return Some(activity::describe(activity));
     }
     let phase: Phase = node.phase.parse().ok()?;
-    let is_passing = matches!(
+    let is_transient = matches!(
         node.reason.parse(),
         Ok(Reason::Importing | Reason::NextReport)
     );
-    if phase == Phase::Failed || is_passing {
+    if phase == Phase::Failed || is_transient {
         return None;
     }
     let what = phase.for_customer().unwrap_or(&node.detail);

@@ -132,7 +132,7 @@ fn warnings(shared: &Shared, proposal: &Proposal, request: &PowerRequest) -> Vec
         ));
     }
     if has_application(&shared.store, &record.name) {
-        warnings.push("the coordinator also forgets the application with its settings and licence, and an adoption does not bring them back".to_owned());
+        warnings.push("the coordinator stops managing the application, and does not resume that after an adoption".to_owned());
     }
     if !proposal.disconnected.is_empty() {
         warnings.push(format!(
