@@ -20,7 +20,7 @@ use quorate_tests::{runner::Steps, steps};
 use schedule::Event;
 use std::time::{Duration, Instant};
 
-/// Ends a run in which no event is wanted.
+/// The events never end, and `--only` may match none of them.
 const MAX_EVENTS: usize = 10_000;
 
 pub fn random_operations_and_faults() -> Steps<Production> {

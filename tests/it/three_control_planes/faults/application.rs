@@ -25,21 +25,24 @@ pub fn change_a_setting(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
 
 pub fn update(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
     let (version, line) = next_release(operator, Quality::Works)?;
-    operator.run_line(&line, 0)?;
+    operator.run_until(&line, |exit, _| exit == 0)?;
     ensure_shop_has(operator, "version", &version)
 }
 
-/// The entry that follows the update's copy stands for the damage of a migration.
+/// The diary gets an entry after the update's copy, which stands for the damage of a migration.
 pub fn fail_an_update_and_revert(operator: &mut Operator<'_>, _: &Host) -> Result<()> {
     let before = shop_labels(operator, "version")?.pop().unwrap_or_default();
     let (_, line) = next_release(operator, Quality::Crashes)?;
-    operator.run_line(&line, 1)?;
+    let has_crashed = |exit, printed: &str| exit == 1 && printed.contains("pod default/shop-");
+    let output = operator.run_until(&line, has_crashed)?;
     // While a machine is down, a failed version may stay until the user goes back.
+    if !operator.has_struck || output.contains(&format!("{before} is running")) {
+        ensure_shop_has(operator, "version", &before)?;
+    }
     operator.confirm("application apply --discard")?;
     ensure_shop_has(operator, "version", &before)?;
-    let plan = ["application", "revert-data", "--dry-run"];
-    let plan = operator.cluster.quorate_output(&plan, SOON)?;
-    if operator.has_struck && plan.printed().contains("has no copy") {
+    let warns = |verb| output.contains(&format!("{CLAIM} {verb} no local copy"));
+    if operator.has_struck && (warns("has") || warns("gets")) {
         operator.missed = Some("the fault has left the update without a copy".to_owned());
         return Ok(());
     }

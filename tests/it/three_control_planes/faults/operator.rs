@@ -104,15 +104,23 @@ impl<'a> Operator<'a> {
 
     /// Runs `quorate` with these words until it succeeds.
     pub fn run(&mut self, words: &str) -> Result<()> {
-        self.run_line(&format!("quorate {words}"), 0)
+        self.run_until(&format!("quorate {words}"), |exit, _| exit == 0)
+            .map(drop)
     }
 
-    /// Runs a command until it has this exit code. A refusal changes nothing, and may happen at any time. Only a fault excuses a failure.
-    pub fn run_line(&mut self, command: &str, expected: i32) -> Result<()> {
+    /// Runs a command until its exit code and its output are as expected, and returns the output of all attempts. A refusal changes
+    /// nothing, and may happen at any time. Only a fault excuses a failure.
+    pub fn run_until(
+        &mut self,
+        command: &str,
+        is_expected: fn(i32, &str) -> bool,
+    ) -> Result<String> {
+        let mut output = String::new();
         let deadline = Instant::now() + UPGRADED;
         let mut next = command.to_owned();
         for _ in 0..ATTEMPTS {
             let (exit, printed) = self.attempt(&next, deadline)?;
+            output += &printed;
             let advice = |words: &str| {
                 let (_, rest) = printed.rsplit_once(&format!("quorate {words} "))?;
                 Some(format!(
@@ -121,14 +129,14 @@ impl<'a> Operator<'a> {
                 ))
             };
             match exit {
-                _ if exit == expected => return Ok(()),
+                _ if is_expected(exit, &printed) => return Ok(output),
                 // An earlier attempt has removed it, and the fault has cost the answer.
                 1 if self.repeats > 0
                     && self.has_struck
                     && command.starts_with("quorate coordinator remove")
                     && printed.contains("is no coordinator") =>
                 {
-                    return Ok(());
+                    return Ok(output);
                 }
                 4 | 6 if self.has_struck => next = advice("operation watch").unwrap_or(next),
                 1 | 3 if self.has_struck => next = command.to_owned(),
