@@ -1,8 +1,8 @@
 //! Operations that go through all nodes, while the applications have visitors.
 
 use crate::support::expect::{ensure_cordoned, ensure_says, says};
-use crate::support::fleets::{FORM, SOON};
-use crate::support::production::Production;
+use crate::support::fleets::{FORM, SOON, edit};
+use crate::support::production::{Production, firewall};
 use crate::support::traffic::without_failed_requests_at;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::eventually;
@@ -10,6 +10,7 @@ use quorate_tests::product::virtual_ip;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+const KUBELET_PORT: u16 = 10250;
 /// Half of what systemd waits for a container or a shim that ignores SIGTERM.
 const SHUTDOWN: Duration = Duration::from_secs(45);
 
@@ -60,6 +61,7 @@ pub fn all_nodes_reboot_unnoticed(cluster: &Production) -> Result<()> {
         host.run_within(SOON, ["sh", "-c", usual])?.or_fail(usual)?;
     }
     slow_is_ready()?;
+    firewall::open(fleet, KUBELET_PORT)?;
     cluster.may_restart(&["/"], "every node reboots");
     without_failed_requests_at(fleet, &virtual_ip::api(), || {
         cluster.quorate(&["node", "reboot", "--all", "--yes", "--no-wait"])?;
@@ -96,7 +98,11 @@ fn boot_next(cluster: &Production) -> Result<()> {
     let host = eventually(3 * SOON, "a node to power off", || {
         let listens =
             |address| TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok();
-        if lab.beside_hosts(|| nodes.iter().all(|host| listens((host.ip(), 10250).into())))? {
+        if lab.beside_hosts(|| {
+            nodes
+                .iter()
+                .all(|host| listens((host.ip(), KUBELET_PORT).into()))
+        })? {
             kubelets_ran = Instant::now();
         }
         Ok(nodes.iter().find(|host| !host.running()))
@@ -162,7 +168,10 @@ pub fn a_key_rotation_drains_and_spares_a_workflow(cluster: &Production) -> Resu
 
 /// The storage check passes only while the node is not cordoned, and the drain lasts longer than a pass is valid.
 pub fn a_refusal_after_the_drain_ends_the_reboot(cluster: &Production) -> Result<()> {
-    const CHECK: &str = r#"storage: {check: {command: [/bin/sh, -c, 'echo a replica is missing; ! kubectl --kubeconfig /etc/kubernetes/admin.conf get node "$QUORATE_NODE" | grep -q SchedulingDisabled']}}"#;
+    const CHECK: &str = r#"
+storage:
+  check: {command: [/bin/sh, -c, 'echo a replica is missing; ! kubectl --kubeconfig /etc/kubernetes/admin.conf get node "$QUORATE_NODE" | grep -q SchedulingDisabled']}
+"#;
     let fleet = &cluster.fleet;
     let original = cluster.fleet.applied()?;
     cluster.may_restart(
@@ -170,7 +179,7 @@ pub fn a_refusal_after_the_drain_ends_the_reboot(cluster: &Production) -> Result
         "n3 is drained",
     );
     cluster.apply_manifest(&SLOW.replace("GracePeriodSeconds: 1", "GracePeriodSeconds: 35"))?;
-    fleet.apply(&format!("{original}{CHECK}\n"), FORM)?;
+    fleet.apply(&edit(&original, "\nstorage:\n", CHECK)?, FORM)?;
     cluster.kubectl(&["rollout", "status", "deployment/slow"])?;
     let reboot =
         cluster.quorate_output(&["node", "reboot", "n3", "--yes"], Duration::from_secs(420))?;
