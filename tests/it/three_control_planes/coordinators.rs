@@ -116,6 +116,8 @@ fn during_an_upgrade(fleet: &mut Fleet) -> Result<()> {
 }
 
 fn the_site_is_lost(fleet: &mut Fleet) -> Result<()> {
+    // No backup has the data of the claim from `during_a_join`, so the restored cluster would stay degraded.
+    kubectl(fleet.node("n2")?, &["delete", "pvc/data-db-0", "pv/data"])?;
     three_machines_return_from_a_bucket(fleet)?;
     settled(fleet, 1)
 }
