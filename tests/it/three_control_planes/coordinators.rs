@@ -13,7 +13,7 @@ use quorate_tests::kit;
 use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::browser::Browser;
 use quorate_tests::product::kubernetes::kubectl;
-use quorate_tests::product::{Fleet, kubernetes};
+use quorate_tests::product::{Fleet, kubernetes, virtual_ip};
 use quorate_tests::{runner::Steps, steps};
 
 /// It has no checkpoints, because `during_a_join` needs n1 to lead, and any coordinator may lead after a power cut.
@@ -67,11 +67,16 @@ fn during_a_join(fleet: &mut Fleet) -> Result<()> {
 
 fn replaced_from_the_console(fleet: &mut Fleet) -> Result<()> {
     let browser = &Browser::start(&fleet.lab)?;
-    // The link is for the leader, and must work at the standby's address too.
+    // The link is for the virtual IP or the leader, and must work at the standby's address too.
     let link = fleet.quorate(&["console"])?;
     let leader = leader(fleet)?;
     let standby = fleet.node(if leader.name() == "n2" { "n3" } else { "n2" })?;
-    browser.open(&link.replace(&leader.ip().to_string(), &standby.ip().to_string()))?;
+    let address = standby.ip().to_string();
+    let link = link
+        .replace(&virtual_ip::ADDRESS.to_string(), &address)
+        .replace(&leader.ip().to_string(), &address);
+    ensure!(link.contains(&address), "the link is {link}");
+    browser.open(&link)?;
     browser.shows("#coordinators", "lost", SOON)?;
     browser.screenshot("coordinators")?;
     browser.open("/actions/replace?node=n1&dead=true")?;
