@@ -93,8 +93,9 @@ impl Site {
         let co = &fleet.coordinator;
         let debs = kubernetes_debs::build(&folder)?;
         let kubernetes = AptSource::serve_flat(lab, debs.folder.path())?;
-        let debian =
-            AptSource::serve_with_base(lab, co, &[folder.join("debs"), lab.debs(&["haproxy"])?])?;
+        // The folder has containerd 2, but a bundle for this Kubernetes gets Debian's, which `collected_image` needs.
+        let packages = [lab.debs(&kit::NODE_PACKAGES)?, lab.debs(&["haproxy"])?];
+        let debian = AptSource::serve_with_base(lab, co, &packages)?;
         debian.add_to(co)?;
         let registry = Registry::start(lab, co)?;
         registry.push_all(&folder.join("images"))?;
