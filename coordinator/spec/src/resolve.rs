@@ -28,6 +28,7 @@ use super::{
 };
 use quorate_planner::model::{DeadNodeSettings, Distribution, IndexedVec, Keyed, Publishing};
 use quorate_proto::check::is_ignored;
+use quorate_proto::kubeadm::documents as kubeadm_documents;
 use quorate_proto::kubeadm::security;
 use quorate_proto::kubeadm::security::PodSecurity;
 use quorate_proto::v1::{
@@ -227,6 +228,19 @@ impl Spec {
     /// Whether the API servers use quorate's encryption configuration.
     pub fn encrypts_secrets(&self) -> bool {
         security::names(&self.cluster.kubeadm_documents, security::ENCRYPTION_CONFIG)
+    }
+
+    /// Whether the ClusterConfiguration turns off kubeadm's CoreDNS.
+    pub fn disables_dns(&self) -> bool {
+        let documents =
+            kubeadm_documents::parse(&self.cluster.kubeadm_documents).unwrap_or_default();
+        let of_cluster = documents
+            .iter()
+            .filter(|(kind, _)| *kind == kubeadm_documents::Kind::Cluster);
+        let mut settings = of_cluster.filter_map(|(_, it)| it.pointer("/dns/disabled"));
+        settings
+            .next_back()
+            .is_some_and(|disabled| *disabled == true)
     }
 
     pub fn has_charts(&self) -> bool {

@@ -68,9 +68,7 @@ pub async fn apply(session: &Session<'_>, args: ApplyArgs) -> Outcome<Exit> {
         }
         change.confirm("Apply this plan?")?;
         containerd::provide(api, &request).await?;
-        // Without add-ons, there is no pod network yet.
-        let has_addons = !addons::sources(&request.file).is_empty();
-        let ends_with_trial = plan.revision == 0 && has_addons && waits;
+        let ends_with_trial = waits && trial::is_due(&request, &plan);
         let request = ApplyRequest {
             plan: Some(request.clone()),
             expected_revision: plan.revision,

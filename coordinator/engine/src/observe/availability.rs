@@ -9,11 +9,9 @@ use quorate_planner::safety::availability::layout::{
     self, Group, Host, Layout, Part, Surroundings,
 };
 use quorate_planner::safety::availability::{Weakness, assess};
-use quorate_proto::kubeadm::documents::{Kind, parse};
 use quorate_proto::v1::{Availability, Code, Loss, Problem};
 use quorate_spec::Spec;
 use quorate_text::names::at_most;
-use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// How many names a sentence lists. A fault can affect thousands of nodes.
@@ -32,12 +30,9 @@ pub fn surroundings(
         .filter(|it| it.host.eq_ignore_ascii_case(&desired.endpoint.address.host))
         .flat_map(|it| &it.addresses)
         .collect();
-    let documents = parse(&spec.cluster.kubeadm_documents).unwrap_or_default();
-    let cluster = documents.iter().filter(|(kind, _)| *kind == Kind::Cluster);
-    let mut disabled = cluster.filter_map(|(_, it)| it.pointer("/dns/disabled"));
     Surroundings {
         resolved: resolved.into_iter().cloned().collect(),
-        dns_disabled: disabled.next_back() == Some(&Value::Bool(true)),
+        dns_disabled: spec.disables_dns(),
         coordinators: Some(Group::of_coordinators(&shared.coordinator_facts())),
         ceph: storage::ceph(spec, storage::view(spec, agents, shared.now()))
             .as_ref()
