@@ -90,8 +90,9 @@ impl Config {
         if text.len() > MAX_CONFIG_BYTES {
             return Err(wrong("it is too long"));
         }
-        let config: Config =
-            serde_saphyr::from_str(text).map_err(|error| wrong(&error.to_string()))?;
+        let config: Config = serde_saphyr::from_str(text).map_err(|error| {
+            wrong(&error.render_with_formatter(&serde_saphyr::UserMessageFormatter))
+        })?;
         for address in config.addresses()? {
             parse_endpoint(&address.session)?;
             parse_endpoint(&address.enroll)?;

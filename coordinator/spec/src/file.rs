@@ -7,6 +7,7 @@ mod tests;
 use quorate_planner::model::{Distribution, Publishing};
 use quorate_proto::kubeadm::security::{PodSecurity, Security};
 use serde::{Deserialize, Serialize};
+use serde_saphyr::UserMessageFormatter;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -477,12 +478,12 @@ pub fn parse(text: &str) -> Result<ClusterFile, String> {
     serde_saphyr::from_str(without_empty_documents(text)).map_err(|error| {
         // The parser's message quotes values and the surrounding lines, which may be the content of a file.
         let mentions = |words: [&str; 2]| words.iter().all(|it| text.contains(it));
-        let message = error.without_snippet().to_string();
+        let message = error.without_snippet().render_with_formatter(&UserMessageFormatter);
         if !mentions(["files", "content"]) || message.starts_with("missing field `") {
             let secrets = [["files", "content"], ["registries", "password"], ["proxy", "@"], ["://", "@"], ["chart", "values"], ["backups", ":"]];
             return match secrets.into_iter().any(mentions) {
                 true => without_values(&message),
-                false => error.to_string(),
+                false => error.render_with_formatter(&UserMessageFormatter),
             };
         }
         let place = error.location().map(|it| format!("line {} column {}", it.line(), it.column()));

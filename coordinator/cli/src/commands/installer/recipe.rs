@@ -91,8 +91,16 @@ pub fn invalid(path: &Path, field: &str, what: impl Into<String>) -> Problem {
 impl Recipe {
     pub fn read(path: &Path) -> Result<Self, Problem> {
         let text = files::read_text(path, MAX_FILE_BYTES)?;
-        let recipe: Recipe = serde_saphyr::from_str(file::without_empty_documents(&text))
-            .map_err(|error| invalid(path, "", error.without_snippet().to_string()))?;
+        let recipe: Recipe =
+            serde_saphyr::from_str(file::without_empty_documents(&text)).map_err(|error| {
+                invalid(
+                    path,
+                    "",
+                    error
+                        .without_snippet()
+                        .render_with_formatter(&serde_saphyr::UserMessageFormatter),
+                )
+            })?;
         Ok(Recipe {
             path: path.to_owned(),
             ..recipe
