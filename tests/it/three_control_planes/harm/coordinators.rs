@@ -23,7 +23,7 @@ pub fn a_reboot_keeps_their_quorum(cluster: &Production) -> Result<()> {
 
 /// Leaves the cluster with other machines.
 pub fn the_role_moves_and_the_last_stays(cluster: &mut Production) -> Result<()> {
-    cluster.fleet.add(&["n4"])?;
+    cluster.add_machine("n4")?;
     cluster.may_restart(&["n3"], "it is replaced");
     cluster.says(
         "node replace n3 n4 --move-coordinator --yes",
