@@ -3,7 +3,7 @@
 use crate::context::{Context, Done, Outcome};
 use crate::json::lenient_structs;
 use crate::kube::api::{Api, percent_encode};
-use crate::kube::services::LOAD_BALANCERS;
+use crate::kube::services::{LOAD_BALANCERS, is_ours};
 use crate::kube::types::{EndpointSlice, Metadata, Object};
 use quorate_proto::entrances::TRAEFIK;
 use quorate_proto::v1::{EntranceSurvey, IngressHost, Problem};
@@ -49,7 +49,9 @@ fn qualified(owner: &Metadata, name: &str) -> String {
 /// Each host once, with its shortest path. A wildcard or a pattern names nothing that could be visited.
 fn hosts(ingresses: &[Ingress]) -> Vec<IngressHost> {
     let mut hosts = Vec::new();
-    for Ingress { metadata, spec } in ingresses {
+    // The Ingress of Traefik's startup probe is not for visitors.
+    let is_internal = |it: &Ingress| it.metadata.namespace == TRAEFIK && is_ours(&it.metadata);
+    for Ingress { metadata, spec } in ingresses.iter().filter(|it| !is_internal(it)) {
         let class = spec.ingress_class_name.as_deref();
         let class = class.or(metadata.annotations.get(CLASS_ANNOTATION));
         let rules = spec.rules.iter().filter(|rule| !rule.host.contains('*'));

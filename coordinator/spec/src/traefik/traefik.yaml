@@ -60,6 +60,27 @@ spec:
     - {name: web, port: 80, targetPort: web}
     - {name: websecure, port: 443, targetPort: websecure}
 ---
+# Traefik answers /ping before it has read the API, and would meet visitors with 404 until then. The path /started of its internal port
+# leads there only once it has read both its own kinds and the Ingresses.
+apiVersion: traefik.io/v1alpha1
+kind: Middleware
+metadata: {name: started, namespace: traefik}
+spec: {redirectRegex: {regex: /started, replacement: /ping}}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: started
+  namespace: traefik
+  labels: {app.kubernetes.io/managed-by: quorate}
+  annotations:
+    traefik.ingress.kubernetes.io/router.entrypoints: traefik
+    traefik.ingress.kubernetes.io/router.middlewares: traefik-started@kubernetescrd
+spec:
+  ingressClassName: traefik
+  rules:
+    - http: {paths: [{path: /started, pathType: Exact, backend: {service: {name: traefik, port: {name: web}}}}]}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: {name: traefik, namespace: traefik}
@@ -145,8 +166,9 @@ spec:
             - {name: web, containerPort: 8000}
             - {name: websecure, containerPort: 8443}
             - {name: traefik, containerPort: 8080}
-          # It answers /ping before it has read the Ingresses, and would meet visitors with 404 until then.
-          readinessProbe: {httpGet: {path: /ping, port: traefik}, periodSeconds: 2, successThreshold: 3, timeoutSeconds: 5, failureThreshold: 5}
+          # While the API is down, it is restarted so seldom that the kubelet does not back off.
+          startupProbe: {httpGet: {path: /started, port: traefik}, periodSeconds: 1, timeoutSeconds: 5, failureThreshold: 900}
+          readinessProbe: {httpGet: {path: /ping, port: traefik}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 5}
           livenessProbe: {httpGet: {path: /ping, port: traefik}, initialDelaySeconds: 30, timeoutSeconds: 10, failureThreshold: 6}
           # Until then, the load balancers may still send it connections.
           lifecycle: {preStop: {sleep: {seconds: 6}}}
