@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn the_trial_follows_a_repeated_bootstrap_unless_the_dns_is_off() {
-        let file = "name: c\nversion: 1.33.4\nnodes: [{name: n1, roles: [control-plane]}]\nkubernetes:\n  addons: [cni.yaml]\n";
+        let file = "name: c\ndistribution: kubeadm\nversion: 1.33.4\nnodes: [{name: n1, roles: [control-plane]}]\nkubernetes:\n  addons: [cni.yaml]\n";
         let without_dns = format!(
             "{file}  config: |\n    apiVersion: kubeadm.k8s.io/v1beta4\n    kind: ClusterConfiguration\n    dns: {{disabled: true}}\n"
         );
