@@ -8,6 +8,7 @@ use quorate_tests::kit;
 use quorate_tests::lab::eventually;
 use quorate_tests::{runner::Steps, steps};
 
+const COPIES: &str = "/var/lib/quorate-agent/object-copies.json";
 const PLAIN: &str = "{apiVersion: v1, kind: ConfigMap, metadata: {name: plain}}";
 const TEMPLATE: &str = "apiVersion: v1
 kind: ConfigMap
@@ -31,17 +32,13 @@ pub fn what_the_file_asks_for_is_put_back() -> Steps<Production> {
         an_addon_gets_its_level_and_deleted_objects_return,
         a_member_with_zeroed_pages_is_rebuilt,
         deleted_nodes_return_although_a_host_was_renamed,
+        a_node_without_a_copy_keeps_its_pods_although_its_kubelet_hangs,
     ])
 }
 
 /// Waits until the copies of every control plane have this word.
 fn copied(cluster: &Production, word: &str) -> Result<()> {
-    let grep = [
-        "grep",
-        "-q",
-        word,
-        "/var/lib/quorate-agent/object-copies.json",
-    ];
+    let grep = ["grep", "-q", word, COPIES];
     ["n1", "n2", "n3"].iter().try_for_each(|name| {
         eventually(2 * SOON, "a copy of the edit", || {
             cluster.node(name)?.ok(grep).map(|_| Some(()))
@@ -207,4 +204,36 @@ fn kubelets_register_first(cluster: &Production) -> Result<()> {
             &["back the role of Node n2", "rebooting it"],
         )
     })
+}
+
+fn a_node_without_a_copy_keeps_its_pods_although_its_kubelet_hangs(
+    cluster: &Production,
+) -> Result<()> {
+    let n2 = cluster.node("n2")?;
+    let processes = || sh(n2, "pidof etcd kube-apiserver");
+    let before = processes()?;
+    cluster.may_restart(&["kube-proxy"], "it exits when its Node changes");
+    sh(n2, "systemctl kill --kill-who=main --signal=STOP kubelet")?;
+    cluster.kubectl(&["delete", "node", "n2"])?;
+    for name in ["n1", "n2", "n3"] {
+        cluster.node(name)?.ok(["rm", "--force", COPIES])?;
+    }
+    cluster.says(
+        "repair --yes",
+        0,
+        &["back Node n2", "a Node has no resources"],
+    )?;
+    cluster.healthy()?;
+    ensure!(
+        processes()? == before,
+        "the kubelet stopped its static pods"
+    );
+    let room = cluster.kubectl(&[
+        "get",
+        "node",
+        "n2",
+        "-o=jsonpath={.status.allocatable.pods}",
+    ])?;
+    ensure!(room == "110", "the Node has room for {room} pods");
+    Ok(())
 }

@@ -62,6 +62,9 @@ pub async fn run(
             node["spec"]["taints"] =
                 json!([{"key": UNINITIALIZED, "value": "true", "effect": "NoSchedule"}]);
         }
+        if node["status"]["allocatable"].is_null() {
+            node["status"]["allocatable"] = room_for_any_pods();
+        }
         if !target.provider_id.is_empty() {
             node["spec"]["providerID"] = json!(target.provider_id);
         }
@@ -78,7 +81,13 @@ pub async fn run(
     api.update(&path, own).await.map(drop)
 }
 
-/// A Node without a copy gets its resources from the kubelet, which would stop all its pods if it were restarted before that.
+/// Stands in for unknown resources until the kubelet reports them. A kubelet that starts while its Node has none stops all its pods.
+/// The scheduler places nothing there meanwhile, because the Node becomes ready only with that report.
+fn room_for_any_pods() -> Value {
+    json!({"pods": "10k", "cpu": "10k", "memory": "1Pi", "ephemeral-storage": "1Pi"})
+}
+
+/// Lets the kubelets report their other resources, such as huge pages, before they are restarted.
 /// A kubelet that reports nothing needs the restart all the same.
 pub async fn await_resources(context: &Context, api: &mut Api, targets: &[NodeConfig]) {
     if targets.is_empty() {
@@ -87,7 +96,7 @@ pub async fn await_resources(context: &Context, api: &mut Api, targets: &[NodeCo
     let reported = async || {
         let nodes: Vec<Node> = api.list(NODES).await?;
         let is_target = |node: &&Node| targets.iter().any(|it| it.name == node.metadata.name);
-        let has_resources = |node: &Node| node.status.allocatable.get("pods").is_some();
+        let has_resources = |node: &Node| node.status.capacity.get("pods").is_some();
         let all_have = nodes.iter().filter(is_target).all(has_resources);
         wait::ready_if(all_have, "a Node has no resources")
     };
