@@ -221,7 +221,7 @@ fn a_node_without_a_copy_keeps_its_pods_although_its_kubelet_hangs(
     cluster.says(
         "repair --yes",
         0,
-        &["back Node n2", "a Node has no resources"],
+        &["back Node n2", "waiting for the kubelets"],
     )?;
     cluster.healthy()?;
     ensure!(
