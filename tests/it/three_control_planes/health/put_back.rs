@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::eventually;
 use quorate_tests::{runner::Steps, steps};
+use std::time::Instant;
 
 const COPIES: &str = "/var/lib/quorate-agent/object-copies.json";
 const PLAIN: &str = "{apiVersion: v1, kind: ConfigMap, metadata: {name: plain}}";
@@ -218,11 +219,12 @@ fn a_node_without_a_copy_keeps_its_pods_although_its_kubelet_hangs(
     for name in ["n1", "n2", "n3"] {
         cluster.node(name)?.ok(["rm", "--force", COPIES])?;
     }
-    cluster.says(
-        "repair --yes",
-        0,
-        &["back Node n2", "waiting for the kubelets"],
-    )?;
+    let began = Instant::now();
+    cluster.says("repair --yes", 0, &["back Node n2"])?;
+    ensure!(
+        began.elapsed().as_secs() >= 30,
+        "repair did not wait for the kubelet"
+    );
     cluster.healthy()?;
     ensure!(
         processes()? == before,
