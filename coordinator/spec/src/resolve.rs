@@ -159,14 +159,22 @@ impl Spec {
         self.has_traefik.then(layout)
     }
 
+    /// The add-ons as they are applied now. Traefik's stored layout would undo what the nodes that joined or left since have changed.
+    pub fn manifests_to_apply(&self) -> Vec<Manifest> {
+        let mut manifests = self.manifests.clone();
+        if let Some((traefik, layout)) = manifests.last_mut().zip(self.traefik_layout()) {
+            traefik.yaml = layout.rewrite(&traefik.yaml);
+        }
+        manifests
+    }
+
     /// Traefik's layout has followed the nodes that joined or left since the last apply, so they are no reason to apply its add-on again.
     pub fn keep_traefik_of(&mut self, old: &Spec) {
-        let is_followed = self.has_traefik && self.traefik_layout() == old.traefik_layout();
-        if let Some((new, old)) = self.manifests.last_mut().zip(old.manifests.last())
-            && is_followed
-            && traefik::differ_only_in_layout(&new.yaml, &old.yaml)
+        if let Some((new, stored)) = self.manifests.last_mut().zip(old.manifests.last())
+            && let Some(layout) = old.traefik_layout()
+            && new.yaml == layout.rewrite(&stored.yaml)
         {
-            new.yaml.clone_from(&old.yaml);
+            new.yaml.clone_from(&stored.yaml);
         }
     }
 

@@ -67,6 +67,27 @@ impl Layout {
         })
     }
 
+    /// Gives a text of Traefik's add-on this layout. A line that is not where the template has it stays as it is.
+    pub fn rewrite(&self, objects: &str) -> String {
+        let mut lines = Vec::from_iter(objects.split('\n').map(str::to_owned));
+        for (line, template) in lines.iter_mut().zip(TEMPLATE.lines()) {
+            let key = LAYOUT_WORDS.iter().find_map(|it| template.split_once(it));
+            if key.is_some_and(|(key, _)| line.starts_with(key)) {
+                *line = self.fill(template);
+            }
+        }
+        lines.join("\n")
+    }
+
+    fn fill(&self, template: &str) -> String {
+        let label = json!({TRAEFIK_LAYOUT: self.label()});
+        template
+            .replace("$LAYOUT$", &label.to_string())
+            .replace("$REPLICAS$", &self.replicas().to_string())
+            .replace("$APART$", &self.apart().to_string())
+            .replace("$TRUSTED$", &json!({TRUSTED: self.trusted}).to_string())
+    }
+
     fn replicas(&self) -> usize {
         self.candidates.clamp(1, 2)
     }
@@ -109,15 +130,7 @@ pub fn around(addons: Vec<Manifest>, layout: &Layout, has_certificate: bool) -> 
 }
 
 fn objects(layout: &Layout, has_certificate: bool) -> String {
-    let mut text = TEMPLATE
-        .replace("$IMAGE$", IMAGE)
-        .replace(
-            "$LAYOUT$",
-            &json!({TRAEFIK_LAYOUT: layout.label()}).to_string(),
-        )
-        .replace("$REPLICAS$", &layout.replicas().to_string())
-        .replace("$APART$", &layout.apart().to_string())
-        .replace("$TRUSTED$", &json!({TRUSTED: layout.trusted}).to_string());
+    let mut text = layout.fill(&TEMPLATE.replace("$IMAGE$", IMAGE));
     if has_certificate {
         let store = json!({
             "apiVersion": "traefik.io/v1alpha1",
@@ -128,17 +141,6 @@ fn objects(layout: &Layout, has_certificate: bool) -> String {
         text += &format!("---\n{store}\n");
     }
     text
-}
-
-/// Whether two texts of Traefik's add-on are the same apart from their [`Layout`].
-pub fn differ_only_in_layout(one: &str, other: &str) -> bool {
-    let is_layout = |number: usize| {
-        let line = TEMPLATE.lines().nth(number).unwrap_or_default();
-        LAYOUT_WORDS.iter().any(|word| line.contains(word))
-    };
-    let mut pairs = one.lines().zip(other.lines()).enumerate();
-    one.lines().count() == other.lines().count()
-        && pairs.all(|(number, (one, other))| one == other || is_layout(number))
 }
 
 fn takes_traefik(node: &NodeConfig) -> bool {

@@ -178,7 +178,7 @@ impl<'a> OrderBuilder<'a> {
         let nodes = self.desired.nodes.iter();
         Some(Action::ApplyManifests(ApplyManifests {
             digest,
-            manifests: spec.manifests.clone(),
+            manifests: spec.manifests_to_apply(),
             helm: self.helm(spec.node(&via.0)?),
             wait_seconds: spec
                 .manifests

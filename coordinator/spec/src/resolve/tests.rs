@@ -353,6 +353,22 @@ fn nodes_that_have_joined_are_no_change_of_traefiks_addon() {
 }
 
 #[test]
+fn traefik_is_applied_for_the_present_nodes() {
+    let present = single("ingress: traefik").unwrap();
+    let mut stored = present.clone();
+    let nodes = ["10.9.9.1", "10.9.9.2", "10.9.9.3"].map(|address| NodeConfig {
+        address: address.to_owned(),
+        member: true,
+        load_balancer: true,
+        ..NodeConfig::default()
+    });
+    let earlier = crate::traefik::Layout::new(nodes.iter(), "");
+    stored.manifests = crate::traefik::around(Vec::new(), &earlier, false);
+    assert_ne!(stored.manifests, present.manifests);
+    assert_eq!(stored.manifests_to_apply(), present.manifests);
+}
+
+#[test]
 fn a_mistake_about_visitors_names_its_field() {
     for (more, field) in [
         ("https: {hostname: '*.example.com'}", "https.hostname"),

@@ -22,7 +22,7 @@ fn withheld(spec: &Spec, order: &Order) -> Option<(String, Withheld)> {
     let action = order.action.as_ref()?;
     let mut parts = Withheld::default();
     if let Action::ApplyManifests(_) = action {
-        parts.manifests.clone_from(&spec.manifests);
+        parts.manifests = spec.manifests_to_apply();
     }
     if let Some(install) = action.install() {
         let apt = install.apt.as_ref().and(spec.apt.as_ref());
