@@ -47,10 +47,12 @@ impl Operation for VolumeCopy {
     fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
         // An end between another node's copy and its mark would have that copy deleted.
         let may_lead_to_mark = |wait: &WaitReason| {
-            matches!(
-                wait,
-                WaitReason::ClaimsUnknown | WaitReason::StateUnknown(_)
-            ) || matches!(wait, WaitReason::RetryLater { node, .. } if cx.facts.failed(node).is_none())
+            *wait == WaitReason::ClaimsUnknown
+                || matches!(
+                    wait,
+                    WaitReason::StateUnknown(node) | WaitReason::RetryLater { node, .. }
+                        if cx.facts.failed(node).is_none()
+                )
         };
         let progressing = planned.decision.waits.iter().any(may_lead_to_mark);
         Some(planned.outcome_of_failures(cx, progressing))

@@ -402,6 +402,9 @@ fn a_failed_copy_ends_the_operation_only_once_the_others_are_kept() {
     put(&mut facts, "n2", "db.ID", Copy);
     assert_eq!(outcome(&facts, &desired), stuck_on("n1"));
 
+    facts.volumes.disks.remove(&name("n1"));
+    assert_eq!(outcome(&facts, &desired), stuck_on("n1"));
+
     facts.volumes.disks.remove(&name("n2"));
     assert_eq!(outcome(&facts, &desired), Outcome::Working);
 }
