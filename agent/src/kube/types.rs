@@ -50,7 +50,7 @@ lenient_structs! {
         pod_cidrs: Vec<String>,
     }
     struct Taint { key: String, value: String, effect: String }
-    struct NodeStatus { capacity: StringMap, allocatable: StringMap, conditions: Conditions, addresses: Vec<NodeAddress>, node_info: NodeInfo, images: Vec<NodeImage>, volumes_in_use: Vec<String> }
+    struct NodeStatus { allocatable: StringMap, conditions: Conditions, addresses: Vec<NodeAddress>, node_info: NodeInfo, images: Vec<NodeImage>, volumes_in_use: Vec<String> }
     struct NodeImage { names: Vec<String> }
     struct NodeAddress { r#type: String, address: String }
     struct NodeInfo {

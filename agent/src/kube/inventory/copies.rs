@@ -70,13 +70,13 @@ impl Copies {
     }
 }
 
-/// Keeps the Node's resources. A kubelet that starts while its Node has none stops all its pods.
+/// Keeps the Node's resources and features. A kubelet that starts stops the pods for which its Node lacks them.
 fn creatable_node(node: Value) -> Value {
-    let status = &node["status"];
-    let resources = json!({"capacity": status["capacity"], "allocatable": status["allocatable"]});
+    let kept = ["capacity", "allocatable", "features"];
+    let status = Value::from_iter(kept.map(|key| (key, node["status"][key].clone())));
     let mut node = creatable(node);
     if let Some(fields) = node.as_object_mut() {
-        fields.insert("status".to_owned(), resources);
+        fields.insert("status".to_owned(), status);
     }
     node
 }
@@ -100,7 +100,8 @@ mod tests {
 
     #[test]
     fn the_copy_of_a_node_has_its_resources_and_no_other_status() {
-        let resources = json!({"capacity": {"pods": "110"}, "allocatable": {"pods": "100"}});
+        let resources =
+            json!({"capacity": {"pods": "110"}, "allocatable": {"pods": "100"}, "features": {}});
         let mut node = json!({"metadata": {"name": "n1"}, "status": resources});
         node["status"]["conditions"] = json!([{"type": "Ready", "status": "True"}]);
         let mut copies = Copies::default();

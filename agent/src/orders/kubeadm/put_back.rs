@@ -62,7 +62,7 @@ pub async fn run(context: &Context, action: &ApplyManifests, order: &PutBack) ->
     }
     create_built_in(context, &mut api, &copies, &order.objects).await?;
     addons::put_back(context, action, &order.objects).await?;
-    recreate::await_resources(context, &mut api, &order.nodes).await;
+    recreate::await_kubelets(context, &mut api, &order.nodes).await;
     read_afresh(context, &mut api).await?;
     Ok(Outcome::done())
 }

@@ -82,23 +82,23 @@ pub async fn run(
 }
 
 /// Stands in for unknown resources until the kubelet reports them. A kubelet that starts while its Node has none stops all its pods.
-/// The scheduler places nothing there meanwhile, because the Node becomes ready only with that report.
+/// The Node is not ready before that report, so the scheduler places only pods there that tolerate this.
 fn room_for_any_pods() -> Value {
     json!({"pods": "10k", "cpu": "10k", "memory": "1Pi", "ephemeral-storage": "1Pi"})
 }
 
-/// Lets the kubelets report their other resources, such as huge pages, before they are restarted.
+/// Lets the kubelets report what else their pods may need, such as huge pages, before they are restarted.
 /// A kubelet that reports nothing needs the restart all the same.
-pub async fn await_resources(context: &Context, api: &mut Api, targets: &[NodeConfig]) {
+pub async fn await_kubelets(context: &Context, api: &mut Api, targets: &[NodeConfig]) {
     if targets.is_empty() {
         return;
     }
     let reported = async || {
         let nodes: Vec<Node> = api.list(NODES).await?;
         let is_target = |node: &&Node| targets.iter().any(|it| it.name == node.metadata.name);
-        let has_resources = |node: &Node| node.status.capacity.get("pods").is_some();
-        let all_have = nodes.iter().filter(is_target).all(has_resources);
-        wait::ready_if(all_have, "a Node has no resources")
+        let is_reported = |node: &Node| !node.status.node_info.kubelet_version.is_empty();
+        let all_are = nodes.iter().filter(is_target).all(is_reported);
+        wait::ready_if(all_are, "a Node has no status from its kubelet")
     };
     let what = "the kubelets to update their Nodes";
     if let Err(problem) = wait::until(context, what, REPORTED_WITHIN, reported).await {
