@@ -67,13 +67,15 @@ impl Layout {
         })
     }
 
-    /// Gives a text of Traefik's add-on this layout. A line that is not where the template has it stays as it is.
+    /// Gives a text of Traefik's add-on this layout. The text of another release's template stays as it is.
     pub fn rewrite(&self, objects: &str) -> String {
         let mut lines = Vec::from_iter(objects.split('\n').map(str::to_owned));
         for (line, template) in lines.iter_mut().zip(TEMPLATE.lines()) {
             let key = LAYOUT_WORDS.iter().find_map(|it| template.split_once(it));
-            if key.is_some_and(|(key, _)| line.starts_with(key)) {
-                *line = self.fill(template);
+            match key {
+                Some((key, _)) if line.starts_with(key) => *line = self.fill(template),
+                Some(_) => return objects.to_owned(),
+                None => {}
             }
         }
         lines.join("\n")
