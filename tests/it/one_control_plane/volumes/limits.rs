@@ -31,8 +31,8 @@ pub fn a_full_disk_fails_the_backup(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-/// Each pass has to read a file whose time keeps changing. A fast machine reads this one in half a second, so the node's orders get
-/// a fifth of a core.
+/// Each pass has to read a file whose time keeps changing. A fast machine reads this one in half a second, so the node's orders run
+/// only a fifth of the time. Signals see to that, because not every lab has control groups that limit CPU time.
 pub fn a_pause_that_cannot_fit_fails_the_backup(fleet: &Fleet) -> Result<()> {
     let text = fleet.applied()?;
     let before = containers(fleet)?;
@@ -44,10 +44,11 @@ pub fn a_pause_that_cannot_fit_fails_the_backup(fleet: &Fleet) -> Result<()> {
         (while touch -c /data/busy && [ -e /data/busy ]; do sleep 0.1; done) >/dev/null 2>&1 &";
     exec(fleet, "db-0", busy)?;
     let w1 = fleet.node("w1")?;
-    let drop_ins = "/run/systemd/system/quorate-order-.service.d";
-    let quota =
-        format!("mkdir {drop_ins} && printf '[Service]\\nCPUQuota=20%%\\n' >{drop_ins}/slow.conf");
-    sh(w1, &format!("{quota} && systemctl daemon-reload"))?;
+    let signal =
+        |name| format!("systemctl kill --kill-who=main --signal={name} 'quorate-order-*' || true");
+    let (stop, resume) = (signal("STOP"), signal("CONT"));
+    let brake = format!("while true; do {stop}; sleep 0.4; {resume}; sleep 0.1; done");
+    w1.ok(["systemd-run", "--unit=brake", "sh", "-c", &brake])?;
     let writer = start_writer(fleet)?;
     let failed = says(
         fleet,
@@ -55,7 +56,7 @@ pub fn a_pause_that_cannot_fit_fails_the_backup(fleet: &Fleet) -> Result<()> {
         1,
         &["needs a longer pause", "raise backups.volumes.maxPause"],
     );
-    sh(w1, &format!("rm -r {drop_ins} && systemctl daemon-reload"))?;
+    sh(w1, &format!("systemctl stop brake; {resume}"))?;
     exec(fleet, "db-0", "rm /data/busy")?;
     fleet.apply(&text, FORM)?;
     failed?;
