@@ -75,6 +75,8 @@ fn one_field_gives_the_class(fleet: &Fleet) -> Result<()> {
     )?;
     fleet.apply(&(text + STORAGE), FORM)?;
     // The scheduler may otherwise try the pod again only after five minutes, as docs/volumes.md says.
+    let has_class = "--for=jsonpath={.spec.storageClassName}=quorate-local";
+    kubectl(n1, &["wait", has_class, "pvc/data-db-0"])?;
     kubectl(n1, &["delete", "pod/db-0"])?;
     timed("the database's start", || {
         await_ready(fleet, "statefulset/db")
