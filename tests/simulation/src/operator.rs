@@ -103,10 +103,23 @@ impl Operator {
                             world.lock().checks.expect_shutdown(true);
                         }
                         return;
+                    } else if let Goal::Patch(_) = goal {
+                        self.uncordon_as_advised(task, &problem).await;
                     }
                 }
             }
             tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Another patch passes over a node that has its updates, and so leaves the cordon of a failed one.
+    async fn uncordon_as_advised(&self, task: &Task<'_>, problem: &str) {
+        let advice = problem
+            .lines()
+            .filter_map(|it| it.split_once("quorate node uncordon "));
+        for node in advice.flat_map(|(_, nodes)| nodes.split(' ')) {
+            let goal = Goal::Uncordon(node.to_owned());
+            Box::pin(self.meet(&Task::new(&goal, &mut task.after.clone()))).await;
         }
     }
 
