@@ -141,8 +141,8 @@ impl Action {
             Action::SendVolume(_) => Properties { kind: "send-volume", read_only: true, cancellable: true, queued: false, ..UNIT },
             Action::ReceiveVolume(_) => Properties { kind: "receive-volume", cancellable: true, queued: false, ..UNIT },
             Action::RecoverMember(_) => Properties { kind: "recover-member", ..UNIT },
-            // The daemon lacks the privileges to change the packet filter.
-            Action::TransferLeadership(_) => Properties { kind: "hand-over", ..UNIT },
+            // The daemon lacks the privileges to change the packet filter. The leader waits only seconds for all voters to begin.
+            Action::TransferLeadership(_) => Properties { kind: "hand-over", queued: false, ..UNIT },
             Action::TakeDown(_) => Properties { kind: "take-down", ..UNIT },
             // An agent that restarts has missed part of the measurement, so the drill is repeated.
             Action::Measure(_) => Properties { kind: "measure", ..CALL },
