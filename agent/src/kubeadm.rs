@@ -27,6 +27,7 @@ pub mod lost_manifests;
 pub mod ownership;
 pub mod pending_restarts;
 pub mod pki;
+pub mod pod_readiness;
 pub mod root_kubeconfig;
 pub mod security;
 pub mod static_pod;

@@ -65,7 +65,7 @@ pub fn must_not_run_twice(pod: &Pod) -> bool {
             .iter()
             .any(|owner| owner.kind == kind)
     };
-    if is_of("DaemonSet") || metadata.annotations.get(MIRROR).is_some() {
+    if is_of("DaemonSet") || pod.is_static() {
         return false;
     }
     match metadata.annotations.text(ANNOTATION).to_lowercase().trim() {

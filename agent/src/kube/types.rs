@@ -5,6 +5,7 @@ use crate::json::{StringMap, Verbatim, lenient_structs};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 lenient_structs! {
     /// An object of any kind.
@@ -91,7 +92,11 @@ lenient_structs! {
         env: Vec<Verbatim<EnvVar>>,
         env_from: Vec<Verbatim<EnvSource>>,
         volume_mounts: Vec<VolumeMount>,
+        liveness_probe: Option<Probe>,
+        readiness_probe: Option<Probe>,
+        startup_probe: Option<Probe>,
     }
+    struct Probe { period_seconds: Option<u32>, timeout_seconds: Option<u32>, failure_threshold: Option<u32> }
     struct EnvVar { name: String, value: String }
     struct EnvSource { config_map_ref: ConfigMapRef }
     struct ConfigMapRef { name: String }
@@ -412,6 +417,12 @@ impl Pod {
         self.status.conditions.is_ready()
     }
 
+    /// Whether it is the API server's mirror of a static pod.
+    pub fn is_static(&self) -> bool {
+        let annotations = &self.metadata.annotations;
+        annotations.get("kubernetes.io/config.mirror").is_some()
+    }
+
     pub fn has_finished(&self) -> bool {
         self.status.phase != Phase::Unfinished
     }
@@ -442,6 +453,12 @@ impl Pod {
     pub fn host_paths(&self) -> impl Iterator<Item = &str> {
         let volumes = self.spec.volumes.iter();
         volumes.filter_map(|it| Some(it.host_path.as_ref()?.path.as_str()))
+    }
+}
+
+impl Probe {
+    pub fn period(&self) -> Duration {
+        Duration::from_secs(self.period_seconds.unwrap_or(10).into())
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::kubelet::{UNIT, kubelet_target};
 use super::layout::KUBELET_CONF;
+use super::pod_readiness::ReadyPods;
 use super::static_pod::{self, Component};
 use super::wait::{self, until};
 use crate::context::Context;
@@ -92,12 +93,15 @@ pub fn record_file(paths: &Paths) -> PathBuf {
 
 /// Pods keep running, and the node stays Ready because the restart is shorter than the node controller's grace period.
 pub async fn restart_kubelet(context: &Context) -> Result<(), Problem> {
+    let pods = ReadyPods::find(context).await;
     context.say("restarting the kubelet");
     service::restart(UNIT).await?;
     // The old process has exited, so any later Lease renewal comes from the new one.
     let since = Timestamp::now();
     wait::kubelet(context).await?;
-    wait_for_renewal(context, since).await
+    wait_for_renewal(context, since).await?;
+    pods.wait_until_ready_again(context).await;
+    Ok(())
 }
 
 /// Waits for a Lease renewal. It uses the kubelet's own kubeconfig, and so tests the endpoint that the kubelet uses.

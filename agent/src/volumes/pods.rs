@@ -5,7 +5,7 @@ use crate::host::cgroups::{self, Cgroup};
 use crate::json::lenient_structs;
 use crate::kube::api::{Api, kubelet_target};
 use crate::kube::objects::nodes::pods_path;
-use crate::kube::types::{ContainerStatus, Metadata, Phase, Volume, VolumeClaim};
+use crate::kube::types::{Container, ContainerStatus, Metadata, Phase, Probe, Volume, VolumeClaim};
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
@@ -17,20 +17,16 @@ lenient_structs! {
     struct Pod { metadata: Metadata, spec: PodSpec, status: PodStatus }
     struct PodSpec { init_containers: Vec<Container>, containers: Vec<Container>, volumes: Vec<Volume> }
     struct PodStatus { phase: Phase, container_statuses: Vec<ContainerStatus> }
-    struct Container { name: String, liveness_probe: Option<Probe>, readiness_probe: Option<Probe>, startup_probe: Option<Probe> }
-    struct Probe { period_seconds: Option<u32>, timeout_seconds: Option<u32>, failure_threshold: Option<u32> }
 }
 
-impl Probe {
-    /// At worst, the first attempt starts with the pause. The last one that may fail must be answered before its timeout.
-    fn tolerance(&self) -> Duration {
-        let seconds =
-            |value: Option<u32>, default| Duration::from_secs(value.unwrap_or(default).into());
-        let failures = self.failure_threshold.unwrap_or(3).saturating_sub(1);
-        let last_start = seconds(self.period_seconds, 10).saturating_mul(failures);
-        let last_end = last_start.saturating_add(seconds(self.timeout_seconds, 1));
-        last_end.saturating_sub(ANSWER_TIME)
-    }
+/// At worst, the first attempt starts with the pause. The last one that may fail must be answered before its timeout.
+fn tolerance_of(probe: &Probe) -> Duration {
+    let failures = probe.failure_threshold.unwrap_or(3).saturating_sub(1);
+    let last_start = probe.period().saturating_mul(failures);
+    let timeout = Duration::from_secs(probe.timeout_seconds.unwrap_or(1).into());
+    last_start
+        .saturating_add(timeout)
+        .saturating_sub(ANSWER_TIME)
 }
 
 impl Pod {
@@ -69,7 +65,7 @@ impl Pod {
             containers.flat_map(|it| [&it.liveness_probe, &it.readiness_probe, &it.startup_probe]);
         probes
             .flatten()
-            .map(Probe::tolerance)
+            .map(tolerance_of)
             .min()
             .unwrap_or(Duration::MAX)
     }

@@ -12,12 +12,7 @@ const MESSAGE: &str = "its node is dead and was declared out of service";
 /// Holds for a pod that does not tolerate the taint, and for a terminating one, which would otherwise remain until the node returns.
 pub fn must_force_delete(pod: &Pod, taint: &Taint) -> bool {
     // Deleting the mirror pod of a static pod stops nothing.
-    let is_static = pod
-        .metadata
-        .annotations
-        .get("kubernetes.io/config.mirror")
-        .is_some();
-    !is_static
+    !pod.is_static()
         && match pod.metadata.is_terminating() {
             true => !is_force_deleted(pod),
             false => !tolerates(&pod.spec, taint),

@@ -5,6 +5,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::host::key_pair::{Pair, first_certificate};
 use crate::host::{files, service};
 use crate::kubeadm::kubelet::{self, CURRENT};
+use crate::kubeadm::pod_readiness::ReadyPods;
 use crate::kubeadm::{ownership, wait};
 use crate::net::tls_probe::unix;
 use crate::paths::Paths;
@@ -30,10 +31,13 @@ pub fn request(context: &Context, always: bool) -> Done {
 pub async fn renew(context: &Context) -> Result<(), Problem> {
     ownership::require(context)?;
     replace_files(context)?;
+    let pods = ReadyPods::find(context).await;
     context.say("restarting the kubelet");
     service::restart(kubelet::UNIT).await?;
     wait::kubelet(context).await?;
-    kubelet::flush(&context.paths)
+    kubelet::flush(&context.paths)?;
+    pods.wait_until_ready_again(context).await;
+    Ok(())
 }
 
 /// Installs the order's certificate with the key of the last request if it is needed, and otherwise discards that key.

@@ -11,9 +11,6 @@ use crate::rollout::{self, Backend, Batch, NodeState, Rollout};
 use crate::safety::{self, outage::Outage};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Restarting a kubelet disturbs no pod, and after a long outage every worker needs it.
-const KUBELETS_AT_ONCE: usize = 10;
-
 impl Operation for Repair {
     fn next(&self, cx: Inputs<'_>) -> Decision {
         if let Some(put_back) = self.due_put_back() {
@@ -69,10 +66,7 @@ impl Rollout for RepairPart {
     }
 
     fn max_unavailable(&self, cx: Inputs<'_>) -> usize {
-        match self.cure == NodeCure::RenewKubeletCertificates {
-            true => KUBELETS_AT_ONCE,
-            false => cx.desired.update.max_unavailable,
-        }
+        cx.desired.update.max_unavailable
     }
 
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {

@@ -21,8 +21,6 @@ use quorate_proto::releases;
 use quorate_proto::v1::Problem;
 use std::time::Duration;
 
-/// The annotation of a static pod.
-const MIRROR: &str = "kubernetes.io/config.mirror";
 /// The controller manager writes 20 objects a second.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -98,9 +96,7 @@ pub async fn wait_for_current_statuses(context: &Context) -> Result<(), Problem>
             claimed += all.iter().map(WorkloadObject::ready_pods).sum::<u64>();
         }
         let pods: Vec<Pod> = api.list(&api::cached("/api/v1/pods")).await?;
-        let ready = pods
-            .iter()
-            .filter(|it| it.is_ready() && it.metadata.annotations.get(MIRROR).is_none());
+        let ready = pods.iter().filter(|it| it.is_ready() && !it.is_static());
         let is_current = claimed <= ready.count() as u64;
         wait::ready_if(is_current, "workloads count pods that no longer exist")
     });

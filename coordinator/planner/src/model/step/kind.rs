@@ -375,7 +375,7 @@ impl StepKind {
                 moves_endpoint: true,
                 disrupts_control_plane: true,
                 during_endpoint_rotation: true,
-                ..row("kubeconfigs", Phase::Endpoint, 120)
+                ..row("kubeconfigs", Phase::Endpoint, 180)
             },
             StepKind::RestartProxies => Properties {
                 description: "restarting kube-proxy with the endpoint",

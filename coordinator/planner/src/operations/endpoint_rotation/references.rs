@@ -1,4 +1,4 @@
-//! Updates every endpoint reference: API objects, then control planes one at a time, then workers in batches, then kube-proxy.
+//! Updates every endpoint reference: API objects, then control planes one at a time, then workers, then kube-proxy.
 //!
 //! kube-proxy starts early if only administrators' kubeconfigs are left, because its new pods take longer than those do.
 
@@ -13,11 +13,11 @@ use crate::rollout::{self, Batch, NodeState, Rollout};
 use crate::safety::outage::Outage;
 use std::collections::BTreeSet;
 
-/// The fewest kubelets that restart at once. A fault in the new address shows on a few nodes before it reaches all.
+/// The fewest kube-proxy pods that restart at once. A fault in the new address shows on a few nodes before it reaches all.
 const MIN_BATCH: usize = 10;
 /// A large cluster is updated in this many batches, because each batch costs rounds that look at all nodes.
 const BATCHES: usize = 20;
-/// Each kubelet that starts lists its pods and all Services.
+/// Each kube-proxy that starts lists all Services.
 const MAX_BATCH: usize = 100;
 /// The suffix of `admin.conf` and `super-admin.conf`. Nothing restarts when they change.
 const ADMIN_KUBECONFIG: &str = "admin.conf";
@@ -121,7 +121,7 @@ fn batch_size(nodes: usize) -> usize {
     (nodes / BATCHES).clamp(MIN_BATCH, MAX_BATCH)
 }
 
-/// Updates the workers in a sliding window: a new step starts whenever one ends.
+/// Updates the workers in a sliding window: a new step starts whenever one ends. Pods may be unready after their kubelet has restarted.
 fn update_workers(cx: Inputs<'_>) -> Decision {
     let Inputs { facts, desired, .. } = cx;
     let mut decision = rollout::next(&Workers, cx);
@@ -129,7 +129,7 @@ fn update_workers(cx: Inputs<'_>) -> Decision {
         .running
         .iter()
         .filter(|run| run.kind == StepKind::UpdateKubeconfigs);
-    let mut free = running.count()..batch_size(desired.nodes.len());
+    let mut free = running.count()..desired.update.max_unavailable.max(1);
     decision
         .steps
         .retain(|step| facts.is_running(step.kind(), step.subject()) || free.next().is_some());

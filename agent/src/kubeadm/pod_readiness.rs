@@ -1,0 +1,141 @@
+//! Waits for a node's pods to be ready again after a restart of its kubelet, so that a rollout never has all replicas unready at once.
+//!
+//! Before Kubernetes 1.35, a kubelet that starts has forgotten the results of its probes. It runs each again at a random time within the
+//! probe's period, and the pod may leave its Services until that has succeeded.
+
+use super::wait::{ready_if, until};
+use crate::context::Context;
+use crate::kube::api::{Api, kubelet_target};
+use crate::kube::objects::nodes::pods_path;
+use crate::kube::types::{Pod, Probe};
+use quorate_proto::v1::Problem;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// A probe with a longer period is not waited for to its end.
+const MAX_PERIOD: Duration = Duration::from_secs(30);
+/// A pod that is still unready then has another reason, and must not hold up the operation.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The ready pods on this node whose readiness depends on a probe.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct ReadyPods {
+    uids: BTreeSet<String>,
+    longest_period: Duration,
+}
+
+impl ReadyPods {
+    /// Call it before the restart. It is empty if the kubelet has no API server, and so cannot change any Service.
+    pub async fn find(context: &Context) -> Self {
+        Self::among(&list(context).await.unwrap_or_default())
+    }
+
+    fn among(pods: &[Pod]) -> Self {
+        let mut found = ReadyPods::default();
+        for pod in pods.iter().filter(|it| it.is_ready() && may_serve(it)) {
+            if let Some(period) = longest_period(pod) {
+                found.uids.insert(pod.metadata.uid.clone());
+                found.longest_period = found.longest_period.max(period.min(MAX_PERIOD));
+            }
+        }
+        found
+    }
+
+    /// Call it once the new kubelet runs. A timeout is a warning.
+    pub async fn wait_until_ready_again(&self, context: &Context) {
+        if self.uids.is_empty() {
+            return;
+        }
+        context.say("waiting for the kubelet to probe its pods");
+        tokio::time::sleep(self.longest_period.min(context.time_left())).await;
+        let are_ready = async || {
+            let unready = self.unready(&list(context).await?).join(", ");
+            ready_if(unready.is_empty(), &format!("not ready: {unready}"))
+        };
+        let what = "the node's pods to be ready again";
+        if let Err(problem) = until(context, what, READY_TIMEOUT, are_ready).await {
+            context.warn(problem);
+        }
+    }
+
+    fn unready(&self, pods: &[Pod]) -> Vec<String> {
+        let was_ready = |pod: &&Pod| self.uids.contains(&pod.metadata.uid);
+        let remaining = pods.iter().filter(was_ready).filter(|it| may_serve(it));
+        let unready = remaining.filter(|pod| !pod.is_ready());
+        unready.map(|pod| pod.metadata.qualified_name()).collect()
+    }
+}
+
+async fn list(context: &Context) -> Result<Vec<Pod>, Problem> {
+    let mut api = Api::at(kubelet_target(&context.paths)?).with_timeout(REQUEST_TIMEOUT);
+    api.list(&pods_path(&context.node()?.name)).await
+}
+
+/// The control plane's static pods are probed directly, and get no clients through their readiness.
+fn may_serve(pod: &Pod) -> bool {
+    !pod.is_static() && !pod.metadata.is_terminating() && !pod.has_finished()
+}
+
+fn longest_period(pod: &Pod) -> Option<Duration> {
+    let containers = pod.spec.containers.iter().chain(&pod.spec.init_containers);
+    let probes = containers.flat_map(|it| [&it.readiness_probe, &it.startup_probe]);
+    probes.flatten().map(Probe::period).max()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn pod(name: &str, is_ready: bool, container: Value) -> Pod {
+        let status = if is_ready { "True" } else { "False" };
+        Pod::from(json!({
+            "metadata": {"namespace": "shop", "name": name, "uid": name},
+            "spec": {"containers": [container]},
+            "status": {"conditions": [{"type": "Ready", "status": status}]},
+        }))
+    }
+
+    fn probed_every(seconds: u32) -> Value {
+        json!({"readinessProbe": {"periodSeconds": seconds}})
+    }
+
+    #[test]
+    fn the_slowest_probe_of_a_ready_pod_sets_the_wait() {
+        let mut of_control_plane = pod("etcd", true, probed_every(20));
+        of_control_plane.metadata =
+            json!({"annotations": {"kubernetes.io/config.mirror": "x"}}).into();
+        for (other, seconds) in [
+            (pod("b", true, json!({})), 2),
+            (pod("b", true, json!({"livenessProbe": {}})), 2),
+            (pod("b", false, probed_every(20)), 2),
+            (of_control_plane, 2),
+            (pod("b", true, json!({"readinessProbe": {}})), 10),
+            (pod("b", true, json!({"startupProbe": {}})), 10),
+            (pod("b", true, probed_every(600)), 30),
+        ] {
+            let found = ReadyPods::among(&[pod("a", true, probed_every(2)), other]);
+            assert_eq!(found.longest_period.as_secs(), seconds);
+        }
+        let unprobed = [pod("a", true, json!({}))];
+        assert_eq!(ReadyPods::among(&unprobed), ReadyPods::default());
+    }
+
+    #[test]
+    fn only_pods_that_were_ready_and_still_run_are_waited_for() {
+        let with = |name, is_ready| pod(name, is_ready, probed_every(10));
+        let before = ["flips", "stays", "leaves", "is-deleted"].map(|name| with(name, true));
+        let found = ReadyPods::among(&[before.as_slice(), &[with("broken", false)]].concat());
+        let mut leaves = with("leaves", false);
+        leaves.metadata.deletion_timestamp = Some(jiff::Timestamp::UNIX_EPOCH);
+        let after = [
+            with("flips", false),
+            with("stays", true),
+            with("broken", false),
+            with("new", false),
+            leaves,
+        ];
+        assert_eq!(found.unready(&after), ["shop/flips"]);
+    }
+}
