@@ -4,7 +4,7 @@ use super::instance::Instance;
 use super::stats::{self, Row};
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
-use std::io::Error;
+use std::io::{Error, ErrorKind};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -38,6 +38,12 @@ pub async fn process_id(paths: &Paths, instance: Instance) -> Result<u32, Proble
             Problem::new(Code::HaproxyUnreadable, "cannot read HAProxy's process id")
                 .at(instance.socket())
         })
+}
+
+/// Whether a process has the socket open, even if it is too busy to respond.
+pub async fn is_open(paths: &Paths, instance: Instance) -> bool {
+    let connection = UnixStream::connect(paths.at(instance.socket())).await;
+    connection.map_or_else(|error| error.kind() == ErrorKind::WouldBlock, |_| true)
 }
 
 /// Sends one command. It must not contain a line break or a semicolon, which would start another command.

@@ -57,6 +57,10 @@ pub async fn of(paths: &Paths, instance: Instance, markers: &Markers) -> Option<
         },
         Err(problem) => LoadBalancerView {
             problem: Some(problem),
+            backends: match socket::is_open(paths, instance).await {
+                true => configured_backends(paths, instance),
+                false => Vec::new(),
+            },
             ..LoadBalancerView::default()
         },
     };
@@ -100,6 +104,21 @@ fn frontends(rows: &[Row]) -> Vec<FrontendState> {
         .collect()
 }
 
+/// The backends of an HAProxy that is slow to respond. Without them, the coordinator would drop each one whose health it does not know.
+fn configured_backends(paths: &Paths, instance: Instance) -> Vec<BackendState> {
+    let text = files::read_text(&paths.at(instance.config_file())).unwrap_or_default();
+    let mut backends = Vec::new();
+    for frontend in parse::configuration(&text).frontends {
+        backends.extend(frontend.backends.into_iter().map(|backend| BackendState {
+            frontend: frontend.name.clone(),
+            name: backend.name,
+            up: false,
+            detail: "unknown".to_owned(),
+        }));
+    }
+    backends
+}
+
 fn backends(rows: &[Row]) -> Vec<BackendState> {
     rows.iter()
         .filter(|row| row.is_server())
@@ -110,4 +129,39 @@ fn backends(rows: &[Row]) -> Vec<BackendState> {
             detail: row.detail(),
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::fixtures::{balancer_with, frontend_to};
+    use crate::testing::temp_root::temp_paths;
+    use quorate_proto::v1::HealthCheck;
+    use tokio::net::UnixListener;
+
+    #[tokio::test]
+    async fn a_silent_haproxy_keeps_its_backends_and_a_stopped_one_has_none() {
+        let (_root, paths) = temp_paths();
+        let instance = Instance::Balancer;
+        let servers = [("n1", "10.0.0.1", 6443), ("n2", "10.0.0.2", 6443)];
+        let order = balancer_with(vec![frontend_to("api", 8443, HealthCheck::Tcp, &servers)]);
+        let text = config::render(instance, &order, config::IpFamily::Both).unwrap();
+        files::write_atomic(&paths.at(instance.config_file()), text.as_bytes(), 0o644).unwrap();
+        let markers = Markers {
+            load_balancer: order.digest,
+            ..Markers::default()
+        };
+        let socket = paths.at(instance.socket());
+        std::fs::create_dir_all(socket.parent().unwrap()).unwrap();
+        let silent = UnixListener::bind(socket).unwrap();
+
+        let view = of(&paths, instance, &markers).await.unwrap();
+        let backends = view.backends.iter().map(|it| (it.name.as_str(), it.up));
+        assert_eq!(Vec::from_iter(backends), [("n1", false), ("n2", false)]);
+        assert!(!view.running);
+
+        drop(silent);
+        let view = of(&paths, instance, &markers).await.unwrap();
+        assert_eq!(view.backends, []);
+    }
 }
