@@ -128,7 +128,7 @@ mod tests {
         let before = ["flips", "stays", "leaves", "is-deleted"].map(|name| with(name, true));
         let found = ReadyPods::among(&[before.as_slice(), &[with("broken", false)]].concat());
         let mut leaves = with("leaves", false);
-        leaves.metadata.deletion_timestamp = Some(jiff::Timestamp::UNIX_EPOCH);
+        leaves.metadata.deletion_timestamp = Some("2027-01-01T00:00:00Z".to_owned());
         let after = [
             with("flips", false),
             with("stays", true),
