@@ -49,11 +49,15 @@ pub fn record<'a>(
 
 /// Restarts the components, waits until they run, and clears the record.
 pub async fn restart_and_wait(context: &Context, due: &PendingRestarts) -> Result<(), Problem> {
+    let mut pods = ReadyPods::default();
     if due.contains(KUBELET_CONF) {
-        restart_kubelet(context).await?;
+        pods = ReadyPods::find(context).await;
+        restart_and_await_lease(context).await?;
     }
     static_pod::restart(context, &components(due)).await?;
-    files::remove(&record_file(&context.paths))
+    files::remove(&record_file(&context.paths))?;
+    pods.wait_until_ready_again(context).await;
+    Ok(())
 }
 
 /// Like [`restart_and_wait`], but does not wait, for when no API server is available. The kubelet completes the restarts.
@@ -94,14 +98,18 @@ pub fn record_file(paths: &Paths) -> PathBuf {
 /// Pods keep running, and the node stays Ready because the restart is shorter than the node controller's grace period.
 pub async fn restart_kubelet(context: &Context) -> Result<(), Problem> {
     let pods = ReadyPods::find(context).await;
+    restart_and_await_lease(context).await?;
+    pods.wait_until_ready_again(context).await;
+    Ok(())
+}
+
+async fn restart_and_await_lease(context: &Context) -> Result<(), Problem> {
     context.say("restarting the kubelet");
     service::restart(UNIT).await?;
     // The old process has exited, so any later Lease renewal comes from the new one.
     let since = Timestamp::now();
     wait::kubelet(context).await?;
-    wait_for_renewal(context, since).await?;
-    pods.wait_until_ready_again(context).await;
-    Ok(())
+    wait_for_renewal(context, since).await
 }
 
 /// Waits for a Lease renewal. It uses the kubelet's own kubeconfig, and so tests the endpoint that the kubelet uses.

@@ -42,9 +42,13 @@ impl ReadyPods {
         found
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.uids.is_empty()
+    }
+
     /// Call it once the new kubelet runs. A timeout is a warning.
     pub async fn wait_until_ready_again(&self, context: &Context) {
-        if self.uids.is_empty() {
+        if self.is_empty() {
             return;
         }
         context.say("waiting for the kubelet to probe its pods");

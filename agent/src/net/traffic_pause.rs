@@ -161,8 +161,8 @@ pub async fn hold_new_connections(address: IpAddr) -> Result<(), Problem> {
     };
     let longest = MAX_HOLD.as_millis();
     nft(&format!(
-        "{CLOSE}\
-table inet quorate {{
+        "{ADMIT}\
+table inet quorate_moving {{
     set moving {{ type {kind}; flags timeout; elements = {{ {address} timeout {longest}ms }}; }}
     chain arrivals {{
         type filter hook prerouting priority -310; policy accept;
@@ -175,9 +175,11 @@ table inet quorate {{
 }
 
 pub async fn admit_new_connections() -> Result<(), Problem> {
-    nft(CLOSE).await
+    nft(ADMIT).await
 }
 
+/// This table is not a gate's, because the virtual IP may move during a transfer of etcd's leadership.
+const ADMIT: &str = "add table inet quorate_moving\ndelete table inet quorate_moving\n";
 const CLOSE: &str = "add table inet quorate\ndelete table inet quorate\n";
 const RELEASE: &str = "flush set inet quorate held\nflush set inet quorate shown\n";
 

@@ -60,8 +60,10 @@ impl Operation for Repair {
 impl Rollout for RepairPart {
     fn batches<'a>(&self, cx: Inputs<'a>) -> Vec<Batch<'a>> {
         let nodes = self.nodes.keys().filter_map(|it| cx.desired.node(it));
-        let (single, workers): (Vec<_>, Vec<_>) =
+        let (single, mut workers): (Vec<_>, Vec<_>) =
             nodes.partition(|it| it.is_server() || it.balancer);
+        // A worker that has reconnected must not take the place of one whose repair runs.
+        workers.sort_by_key(|it| !cx.facts.is_running(StepKind::Repair, &it.name));
         [rollout::one_at_a_time(single), vec![workers]].concat()
     }
 

@@ -1,10 +1,11 @@
 //! A container that crashed because of a broken image waits up to five minutes for its next start. The kubelet keeps that delay in
-//! memory, so restarting it starts the container from the corrected image at once. Running containers are not affected.
+//! memory, so restarting it starts the container from the corrected image at once. Running containers keep running.
 
 use crate::containerd::ctr;
 use crate::context::Context;
 use crate::host::service;
 use crate::kubeadm::kubelet;
+use crate::kubeadm::pod_readiness::ReadyPods;
 use crate::state::markers;
 use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
@@ -21,6 +22,11 @@ pub async fn reset(context: &Context, replaced: &[&str]) -> Result<(), Problem> 
     let markers = markers::load(&context.paths)?;
     let joined = !markers.finished.is_empty() || !markers.worker.is_empty();
     if joined && !any_stopped(replaced).await? {
+        return Ok(());
+    }
+    // All nodes import at once, so all replicas of another application could be unready at once.
+    if !ReadyPods::find(context).await.is_empty() {
+        context.say("crashed containers start from the new images within five minutes, or when you delete their pods");
         return Ok(());
     }
     context.say("restarting the kubelet, so that crashed containers start from the new images");

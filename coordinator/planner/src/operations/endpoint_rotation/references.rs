@@ -130,9 +130,10 @@ fn update_workers(cx: Inputs<'_>) -> Decision {
         .iter()
         .filter(|run| run.kind == StepKind::UpdateKubeconfigs);
     let mut free = running.count()..desired.update.max_unavailable.max(1);
+    // A step that runs or has failed takes no further place in the window. It stays, so that the stage does not count as finished.
     decision
         .steps
-        .retain(|step| facts.is_running(step.kind(), step.subject()) || free.next().is_some());
+        .retain(|step| !cx.can_start(step) || free.next().is_some());
     if !decision.steps.is_empty() {
         decision.waits.clear();
     }

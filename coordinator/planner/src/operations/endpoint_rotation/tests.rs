@@ -110,7 +110,8 @@ fn cluster(workers: usize) -> (Facts, DesiredState) {
 
 #[test]
 fn a_rotation_accepts_probes_switches_and_drops_in_order() {
-    let (facts, desired) = cluster(12);
+    let (facts, mut desired) = cluster(12);
+    desired.update.max_unavailable = 5;
     let stages = predict::unroll_endpoint_rotation(&facts, &desired, NOW);
     let found: Vec<(StepKind, usize)> = stages
         .iter()
@@ -125,7 +126,8 @@ fn a_rotation_accepts_probes_switches_and_drops_in_order() {
         (StepKind::UpdateKubeconfigs, 1),
         (StepKind::UpdateKubeconfigs, 1),
         (StepKind::UpdateKubeconfigs, 1),
-        (StepKind::UpdateKubeconfigs, 10),
+        (StepKind::UpdateKubeconfigs, 5),
+        (StepKind::UpdateKubeconfigs, 5),
         (StepKind::UpdateKubeconfigs, 2),
         (StepKind::RestartProxies, 1),
         (StepKind::RestartProxies, 1),
@@ -267,6 +269,25 @@ fn a_reference_that_drifts_during_the_soak_is_repaired_first() {
     let repair = Step::UpdateKubeconfigs { node: name("n5") };
     assert_eq!(decision.steps, [repair]);
     assert_eq!(decision.advance, None);
+}
+
+#[test]
+fn kubelets_restart_one_at_a_time_and_a_failed_one_holds_up_no_other() {
+    let (mut facts, desired) = switching();
+    for node in ["n4", "n5"] {
+        endpoint_mut(&mut facts, node).references[0].value = "10.0.0.10:6443".into();
+    }
+    let only = |node| [Step::UpdateKubeconfigs { node: name(node) }];
+    assert_eq!(next(&facts, &desired, NOW).steps, only("n4"));
+
+    fail(&mut facts, "n4", StepKind::UpdateKubeconfigs, 1);
+    facts.failures[0].retry_at = Time(NOW.0 + 1);
+    assert_eq!(next(&facts, &desired, NOW).steps, only("n5"));
+
+    facts.running = vec![running("n5", StepKind::UpdateKubeconfigs)].into();
+    facts.failures.clear();
+    let decision = next(&facts, &desired, NOW);
+    assert_eq!((decision.steps, decision.advance), (vec![], None));
 }
 
 /// One step changes a worker's kubeconfig and then restarts its kubelet.
