@@ -47,7 +47,7 @@ proptest! {
         variables in fuzz::damaged_text(&[VARIABLES]),
         address in fuzz::text(),
     ) {
-        prop_assert!(listeners::parse(&table).len() <= table.lines().count());
+        prop_assert!(listeners::parse(table.as_bytes()).len() <= table.lines().count());
         let variables = crate::host::variables::parse(&variables);
         prop_assert!(variables.keys().all(|name| !name.starts_with('#')));
         let finding = environment::evaluate_proxy(&variables, &["10.0.0.1".to_owned(), address]);

@@ -2,7 +2,12 @@
 
 use crate::paths::Paths;
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufRead, BufReader};
 use std::{fmt, fs};
+
+/// About one line of a table. The kernel searches its connections only until it has filled the reader's buffer.
+const LINE: usize = 150;
 
 pub enum Owner {
     Process { name: String, id: u32 },
@@ -29,8 +34,10 @@ pub type ListeningPorts = BTreeMap<u16, u64>;
 
 pub fn listening(paths: &Paths) -> ListeningPorts {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"];
-    let tables = tables.map(|table| fs::read_to_string(paths.at(table)).unwrap_or_default());
-    parse(&tables.concat())
+    let files = tables.iter().flat_map(|table| File::open(paths.at(table)));
+    files
+        .flat_map(|file| parse(BufReader::with_capacity(LINE, file)))
+        .collect()
 }
 
 /// Returns a function that finds the process listening on a port.
@@ -42,20 +49,20 @@ pub fn port_owners(paths: &Paths) -> impl Fn(u16) -> Option<Owner> {
     }
 }
 
+/// The kernel lists the listening sockets first. The rest is not read, because a load balancer has thousands of connections.
+pub fn parse(table: impl BufRead) -> ListeningPorts {
+    let rows = table.lines().map_while(Result::ok).skip(1);
+    rows.map_while(|row| listener(&row)).collect()
+}
+
 /// Parses the columns `sl local_address rem_address st ... uid timeout inode`. State 0A is LISTEN.
-pub fn parse(table: &str) -> ListeningPorts {
-    table
-        .lines()
-        .filter_map(|line| {
-            let words: Vec<&str> = line.split_whitespace().collect();
-            let local = words.get(1)?;
-            let state = words.get(3)?;
-            let inode = words.get(9)?;
-            let (_, port) = local.rsplit_once(':')?;
-            let port = u16::from_str_radix(port, 16).ok()?;
-            (*state == "0A").then(|| Some((port, inode.parse().ok()?)))?
-        })
-        .collect()
+fn listener(row: &str) -> Option<(u16, u64)> {
+    let words = Vec::from_iter(row.split_whitespace());
+    let [_, local, _, "0A", _, _, _, _, _, inode, ..] = words[..] else {
+        return None;
+    };
+    let (_, port) = local.rsplit_once(':')?;
+    Some((u16::from_str_radix(port, 16).ok()?, inode.parse().ok()?))
 }
 
 fn owner(paths: &Paths, inode: u64) -> Option<Owner> {
@@ -78,15 +85,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_listening_sockets_hold_a_port() {
+    fn a_table_is_read_up_to_its_first_connection() {
         let table = "\
   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
    0: 0100007F:094B 00000000:0000 0A 00000000:00000000 00:00000000 00000000   104        0 24190 1
-   1: 0B00500A:192B 0C00500A:9C40 01 00000000:00000000 00:00000000 00000000     0        0 24191 1
-   2: 00000000000000000000000000000000:280A 00000000000000000000000000000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 24192 1
+   1: 00000000000000000000000000000000:280A 00000000000000000000000000000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 24192 1
+   2: 0B00500A:192B 0C00500A:9C40 01 00000000:00000000 00:00000000 00000000     0        0 24191 1
+the rest
 ";
-        let listening = parse(table);
+        let mut unread = table.as_bytes();
+        let listening = parse(&mut unread);
+        assert_eq!(unread, b"the rest\n");
         assert_eq!(listening, BTreeMap::from([(2379, 24190), (10250, 24192)]));
+    }
+
+    #[test]
+    fn all_real_listeners_are_found_beside_their_connections() {
+        let listen = |host| {
+            let listener = std::net::TcpListener::bind((host, 0)).expect("listener");
+            let address = listener.local_addr().expect("address");
+            let client = std::net::TcpStream::connect(address).expect("connection");
+            (address.port(), listener, client)
+        };
+        let sockets = Vec::from_iter(["127.0.0.1", "::1"].repeat(40).into_iter().map(listen));
+        let found = listening(&Paths::default());
+        assert!(sockets.iter().all(|(port, ..)| found.contains_key(port)));
     }
 
     #[test]

@@ -29,7 +29,7 @@ fn full() -> ConfigureLoadBalancer {
 fn a_port_in_use_is_reported_before_anything_changes() {
     let (_root, paths) = temp_paths();
     check_ports_free(&paths, Balancer, &full()).expect("nobody listens");
-    let listens = "0: 00000000:01BB 00000000:0000 0A 0:0 0:0 0 0 0 77 1\n";
+    let listens = "sl\n0: 00000000:01BB 00000000:0000 0A 0:0 0:0 0 0 0 77 1\n";
     write_at(&paths, "/proc/net/tcp", listens);
     let problem = check_ports_free(&paths, Balancer, &full()).expect_err("443 is taken");
     assert!(problem.what.contains("port 443 is in use by"), "{problem}");
