@@ -159,6 +159,8 @@ vrrp_instance quorate {{
     ///
     /// A holder that is cut off retransmits to its former clients. By default, its ARP requests for them name the virtual IP as their sender,
     /// which draws the clients back to it just as the partition ends. With `arp_announce`, they name the machine's own address.
+    ///
+    /// A late advertisement or check moves the address. `vrrp_priority` ranks keepalived only within its cgroup, so the unit has a weight too.
     pub fn unit(&self) -> String {
         let haproxy = Balancer.unit();
         let prefixed = self.prefixed();
@@ -182,6 +184,7 @@ ExecReload=/bin/kill -HUP $MAINPID
 ExecStopPost=-ip address flush dev {interface} to {prefixed}
 Restart=always
 RestartSec=1s
+CPUWeight=1000
 
 [Install]
 WantedBy={haproxy}

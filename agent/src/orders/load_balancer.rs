@@ -1,6 +1,7 @@
 //! Applies a new configuration to an HAProxy instance without dropping connections, and verifies that the running process uses it.
 
 pub mod local_proxy;
+pub mod priority;
 pub mod remove;
 #[cfg(test)]
 mod tests;
@@ -44,6 +45,7 @@ pub async fn run(context: &Context, instance: Instance, order: &ConfigureLoadBal
             }
             applied?;
             if order.scope() == BalancerScope::Unspecified {
+                priority::raise(&context.paths).await?;
                 virtual_ip::apply(context, order).await?;
             }
         }

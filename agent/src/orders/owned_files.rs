@@ -10,6 +10,7 @@ use crate::etcd::standalone::{environment_file, unit};
 use crate::haproxy::Instance;
 use crate::host::{files, kernel, service, swap};
 use crate::keepalived;
+use crate::orders::load_balancer::priority;
 use crate::paths::Paths;
 use crate::state::written_files;
 use quorate_proto::v1::Problem;
@@ -160,6 +161,7 @@ fn fixed_paths(paths: &Paths) -> BTreeSet<String> {
         swap::UNITS_DROPIN,
         keepalived::CONFIG_FILE,
         keepalived::HEALTH_SCRIPT_FILE,
+        priority::DROP_IN_FILE,
         unit::DROP_IN_FILE,
     ];
     let units =

@@ -6,7 +6,7 @@ use crate::host::{files, service};
 use crate::state::markers;
 use quorate_proto::v1::Problem;
 
-/// It needs neither the agent nor the network to start.
+/// It needs neither the agent nor the network to start. Its CPU weight is that of a load balancer: see [`super::priority`].
 const UNIT: &str = "\
 # Written by quorate-agent; changes are overwritten.
 [Unit]
@@ -24,6 +24,7 @@ KillMode=mixed
 Restart=always
 RestartSec=500ms
 SuccessExitStatus=143
+CPUWeight=400
 
 [Install]
 WantedBy=multi-user.target

@@ -1,6 +1,6 @@
 //! Stops the load balancer of a node that loses that role. HAProxy stays installed, with its original configuration.
 
-use super::virtual_ip;
+use super::{priority, virtual_ip};
 use crate::context::Context;
 use crate::haproxy::Instance::Balancer;
 use crate::haproxy::history;
@@ -20,6 +20,7 @@ pub async fn run(context: &Context) -> Result<(), Problem> {
     service::stop_and_disable(Balancer.unit()).await?;
     history::restore_original(&paths.at(Balancer.config_file()))?;
     files::remove(&paths.at(Balancer.state_file()))?;
+    priority::restore(paths).await?;
     // Clear the markers last, so that an interrupted removal is resumed.
     markers::update(paths, |markers| {
         markers.load_balancer.clear();
