@@ -39,13 +39,16 @@ pub async fn run(context: &Context, instance: Instance, order: &ConfigureLoadBal
         (Instance::LocalProxy, true) => local_proxy::remove(context).await?,
         (Instance::Balancer, false) => {
             ensure_unused(context, order).await?;
+            let is_whole = order.scope() == BalancerScope::Unspecified;
+            if is_whole {
+                priority::raise(&context.paths).await?;
+            }
             let applied = apply(context, instance, order).await;
             if order.scope() == BalancerScope::ServicesBesideAddons {
                 owned_files::record(&context.paths, instance.config_file())?;
             }
             applied?;
-            if order.scope() == BalancerScope::Unspecified {
-                priority::raise(&context.paths).await?;
+            if is_whole {
                 virtual_ip::apply(context, order).await?;
             }
         }

@@ -4,13 +4,13 @@
 //! first, so an order that is killed and repeated records the same.
 
 use super::install::{binaries, machine_proxy};
+use super::load_balancer::priority;
 use crate::containerd::{self, access, config::is_generated};
 use crate::context::Context;
 use crate::etcd::standalone::{environment_file, unit};
 use crate::haproxy::Instance;
 use crate::host::{files, kernel, service, swap};
 use crate::keepalived;
-use crate::orders::load_balancer::priority;
 use crate::paths::Paths;
 use crate::state::written_files;
 use quorate_proto::v1::Problem;

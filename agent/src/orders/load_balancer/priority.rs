@@ -8,14 +8,16 @@ use quorate_proto::v1::Problem;
 
 /// Its name comes early, so that a drop-in of the user overrides it.
 pub const DROP_IN_FILE: &str = "/etc/systemd/system/haproxy.service.d/05-quorate.conf";
-/// Other services have 100, which leaves the kubelet enough beside a flooded HAProxy.
+/// Other services have 100, which leaves the kubelet enough beside a flooded HAProxy. The nice value gives the same ratio where
+/// systemd does not manage the `cpu` controller.
 const DROP_IN: &str = "\
 # Written by quorate-agent; changes are overwritten.
 [Service]
 CPUWeight=400
+Nice=-6
 ";
 
-/// It applies to a running HAProxy too.
+/// The weight applies to a running HAProxy too.
 pub async fn raise(paths: &Paths) -> Result<(), Problem> {
     service::install_at(&paths.at(DROP_IN_FILE), Balancer.unit(), DROP_IN).await
 }
