@@ -21,6 +21,7 @@ pub mod cache;
 mod cgroups;
 mod cloud_image;
 mod debian;
+mod favored_pods;
 pub mod hardening;
 mod host;
 pub mod journals;
@@ -37,6 +38,7 @@ mod shared;
 mod sweep;
 mod wait;
 
+pub use favored_pods::FavoredPods;
 pub use host::{Background, Host, Output, each};
 pub use layout::Layout;
 pub use network::Switch;

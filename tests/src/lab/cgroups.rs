@@ -138,6 +138,21 @@ impl Cgroups {
         pids
     }
 
+    /// Gives the pods that run one of these programs the weight of a request for a whole core. The processes may end at any time.
+    pub(super) fn favor_pods_of(&self, programs: &[&str]) {
+        let (file, whole_core) = match unified() {
+            true => ("cpu.weight", "100"),
+            false => ("cpu.shares", "1024"),
+        };
+        let groups = self.groups.iter().filter(|it| it.join(file).exists());
+        for container in groups.flat_map(|group| running(group, programs)) {
+            if container.to_string_lossy().contains("kubepods") {
+                let pod_weight = container.with_file_name(file);
+                drop(fs::write(pod_weight, whole_core));
+            }
+        }
+    }
+
     /// Removes the cgroups, waiting until the kernel has emptied them.
     pub(super) fn remove(&self) -> Result<()> {
         for group in &self.groups {
@@ -191,6 +206,22 @@ fn collect_processes(group: &Path, pids: &mut Vec<i32>) {
             collect_processes(&entry.path(), pids);
         }
     }
+}
+
+/// The cgroups in this tree that have a process of one of the programs.
+fn running(group: &Path, programs: &[&str]) -> Vec<PathBuf> {
+    let is_wanted = |pid: &str| {
+        let name = fs::read_to_string(format!("/proc/{pid}/comm"));
+        name.is_ok_and(|name| programs.contains(&name.trim_end()))
+    };
+    let entries = fs::read_dir(group).into_iter().flatten().flatten();
+    let children = entries.filter(|it| it.file_type().is_ok_and(|it| it.is_dir()));
+    let mut found = Vec::from_iter(children.flat_map(|it| running(&it.path(), programs)));
+    let listed = fs::read_to_string(group.join("cgroup.procs")).unwrap_or_default();
+    if listed.lines().any(is_wanted) {
+        found.push(group.to_owned());
+    }
+    found
 }
 
 /// An error means that the cgroup is gone.

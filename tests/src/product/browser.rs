@@ -31,8 +31,10 @@ pub struct Browser {
 impl Browser {
     pub fn start(lab: &Lab) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let mut command = Command::new("chromedriver");
+        // Otherwise each of Chromium's threads would weigh as much as a whole host.
+        let mut command = Command::new("nice");
         command
+            .args(["--adjustment=6", "chromedriver"])
             .arg(format!("--port={PORT}"))
             .env("TMPDIR", folder.path())
             .process_group(0);

@@ -2,7 +2,7 @@
 
 use super::{containers, ledger};
 use anyhow::{Context, Result, ensure};
-use quorate_tests::lab::Host;
+use quorate_tests::lab::{FavoredPods, Host};
 use quorate_tests::locked;
 use quorate_tests::product::visitors::{INTERVAL, Visit, Visitors, visit};
 use quorate_tests::product::{Fleet, kubernetes, virtual_ip};
@@ -15,9 +15,13 @@ use std::time::{Duration, Instant};
 pub const SERVICE_PORT: u16 = 8080;
 /// The shop's ports on the virtual IP. The first is that of its Ingress.
 pub const PORTS: [u16; 2] = [80, SERVICE_PORT];
+/// The programs in the pods that a visit passes through. The lab is kinder to them than their requests ask: while four hosts saturate two
+/// slow cores, they would wait for a CPU until visits time out. No test therefore shows that Traefik's request is enough on a busy node.
+const VISITED: [&str; 2] = ["traefik", "httpd"];
 
 #[derive(Default)]
 pub struct Watch {
+    _favored: Option<FavoredPods>,
     visitors: Visitors,
     outages: Mutex<Vec<Range<Instant>>>,
     /// The containers that have to keep running.
@@ -47,6 +51,7 @@ impl Watch {
             "the shop is not among {guarded:?}"
         );
         Ok(Watch {
+            _favored: Some(FavoredPods::running(&VISITED, fleet.nodes.clone())),
             visitors: start_visitors(fleet)?,
             outages: Mutex::default(),
             guarded: guarded.into(),
