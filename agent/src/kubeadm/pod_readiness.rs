@@ -26,9 +26,20 @@ pub struct ReadyPods {
 }
 
 impl ReadyPods {
-    /// Call it before the restart. It is empty if the kubelet has no API server, and so cannot change any Service.
+    /// Call it before the restart.
     pub async fn find(context: &Context) -> Self {
-        Self::among(&list(context).await.unwrap_or_default())
+        match list(context).await {
+            Ok(pods) => Self::among(&pods),
+            Err(_) => Self::unknown(),
+        }
+    }
+
+    /// An API server that is too busy to list the pods may still hear that they are unready. They are presumed to have default probes.
+    fn unknown() -> Self {
+        ReadyPods {
+            uids: BTreeSet::new(),
+            longest_period: Probe::default().period(),
+        }
     }
 
     fn among(pods: &[Pod]) -> Self {
@@ -43,7 +54,7 @@ impl ReadyPods {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.uids.is_empty()
+        *self == Self::default()
     }
 
     /// Call it once the new kubelet runs. A timeout is a warning.
@@ -90,6 +101,7 @@ fn longest_period(pod: &Pod) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::temp_paths;
     use serde_json::{Value, json};
 
     fn pod(name: &str, is_ready: bool, container: Value) -> Pod {
@@ -123,7 +135,15 @@ mod tests {
             assert_eq!(found.longest_period.as_secs(), seconds);
         }
         let unprobed = [pod("a", true, json!({}))];
-        assert_eq!(ReadyPods::among(&unprobed), ReadyPods::default());
+        assert!(ReadyPods::among(&unprobed).is_empty());
+    }
+
+    #[tokio::test]
+    async fn pods_that_cannot_be_listed_are_waited_for() {
+        let (_root, paths) = temp_paths();
+        let found = ReadyPods::find(&context_at(&paths)).await;
+        assert!(!found.is_empty());
+        assert_eq!(found.longest_period.as_secs(), 10);
     }
 
     #[test]

@@ -25,8 +25,8 @@ pub async fn reset(context: &Context, replaced: &[&str]) -> Result<(), Problem> 
         return Ok(());
     }
     // All nodes import at once, so all replicas of another application could be unready at once.
-    if !ReadyPods::find(context).await.is_empty() {
-        context.say("crashed containers start from the new images within five minutes, or when you delete their pods");
+    if joined && !ReadyPods::find(context).await.is_empty() {
+        context.say("crashed containers start from the new images within five minutes");
         return Ok(());
     }
     context.say("restarting the kubelet, so that crashed containers start from the new images");
