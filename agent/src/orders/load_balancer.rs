@@ -41,7 +41,7 @@ pub async fn run(context: &Context, instance: Instance, order: &ConfigureLoadBal
             ensure_unused(context, order).await?;
             let is_whole = order.scope() == BalancerScope::Unspecified;
             if is_whole {
-                priority::raise(&context.paths).await?;
+                priority::raise(context).await;
             }
             let applied = apply(context, instance, order).await;
             if order.scope() == BalancerScope::ServicesBesideAddons {

@@ -1,6 +1,7 @@
-//! Gives HAProxy a larger share of a busy machine's CPUs than the other services have. With an equal share, visitors wait for it while
-//! containerd unpacks an image or a control plane starts.
+//! Gives HAProxy a larger share of a busy machine's CPUs than the other services have. With an equal share, visitors wait while containerd
+//! unpacks an image. The share of the pods stays the same.
 
+use crate::context::Context;
 use crate::haproxy::Instance::Balancer;
 use crate::host::{files, service};
 use crate::paths::Paths;
@@ -17,12 +18,19 @@ CPUWeight=400
 Nice=-6
 ";
 
-/// The weight applies to a running HAProxy too.
-pub async fn raise(paths: &Paths) -> Result<(), Problem> {
-    service::install_at(&paths.at(DROP_IN_FILE), Balancer.unit(), DROP_IN).await
+/// The weight applies to a running HAProxy too. A failure is a warning, because it must not keep HAProxy from serving.
+pub async fn raise(context: &Context) {
+    let file = context.paths.at(DROP_IN_FILE);
+    if let Err(problem) = service::install_at(&file, Balancer.unit(), DROP_IN).await {
+        context.warn(format!("cannot raise HAProxy's CPU weight: {problem}"));
+    }
 }
 
 pub async fn restore(paths: &Paths) -> Result<(), Problem> {
-    files::remove(&paths.at(DROP_IN_FILE))?;
+    let file = paths.at(DROP_IN_FILE);
+    if !file.exists() {
+        return Ok(());
+    }
+    files::remove(&file)?;
     service::daemon_reload().await
 }

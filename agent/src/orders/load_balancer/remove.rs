@@ -13,6 +13,7 @@ pub async fn run(context: &Context) -> Result<(), Problem> {
     let paths = &context.paths;
     hand_over::run(context).await;
     virtual_ip::remove(context).await?;
+    priority::restore(paths).await?;
     if markers::load(paths)?.load_balancer.is_empty() {
         return Ok(()); // quorate does not manage HAProxy on this node.
     }
@@ -20,7 +21,6 @@ pub async fn run(context: &Context) -> Result<(), Problem> {
     service::stop_and_disable(Balancer.unit()).await?;
     history::restore_original(&paths.at(Balancer.config_file()))?;
     files::remove(&paths.at(Balancer.state_file()))?;
-    priority::restore(paths).await?;
     // Clear the markers last, so that an interrupted removal is resumed.
     markers::update(paths, |markers| {
         markers.load_balancer.clear();
