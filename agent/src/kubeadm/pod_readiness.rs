@@ -101,7 +101,7 @@ fn longest_period(pod: &Pod) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::temp_root::temp_paths;
+    use crate::testing::temp_root::temp_context;
     use serde_json::{Value, json};
 
     fn pod(name: &str, is_ready: bool, container: Value) -> Pod {
@@ -140,8 +140,8 @@ mod tests {
 
     #[tokio::test]
     async fn pods_that_cannot_be_listed_are_waited_for() {
-        let (_root, paths) = temp_paths();
-        let found = ReadyPods::find(&context_at(&paths)).await;
+        let (_root, context) = temp_context();
+        let found = ReadyPods::find(&context).await;
         assert!(!found.is_empty());
         assert_eq!(found.longest_period.as_secs(), 10);
     }
