@@ -11,3 +11,6 @@ pub mod socket;
 pub mod stats;
 
 pub use instance::{Instance, user};
+
+/// The drop-in of a load balancer's unit. Its name comes early, so that a drop-in of the user overrides it.
+pub const DROP_IN_FILE: &str = "/etc/systemd/system/haproxy.service.d/05-quorate.conf";

@@ -1,7 +1,7 @@
 //! Applies a new configuration to an HAProxy instance without dropping connections, and verifies that the running process uses it.
 
 pub mod local_proxy;
-pub mod priority;
+mod priority;
 pub mod remove;
 #[cfg(test)]
 mod tests;

@@ -4,11 +4,10 @@
 //! first, so an order that is killed and repeated records the same.
 
 use super::install::{binaries, machine_proxy};
-use super::load_balancer::priority;
 use crate::containerd::{self, access, config::is_generated};
 use crate::context::Context;
 use crate::etcd::standalone::{environment_file, unit};
-use crate::haproxy::Instance;
+use crate::haproxy::{self, Instance};
 use crate::host::{files, kernel, service, swap};
 use crate::keepalived;
 use crate::paths::Paths;
@@ -161,7 +160,7 @@ fn fixed_paths(paths: &Paths) -> BTreeSet<String> {
         swap::UNITS_DROPIN,
         keepalived::CONFIG_FILE,
         keepalived::HEALTH_SCRIPT_FILE,
-        priority::DROP_IN_FILE,
+        haproxy::DROP_IN_FILE,
         unit::DROP_IN_FILE,
     ];
     let units =

@@ -6,7 +6,7 @@ use crate::host::{files, service};
 use crate::state::markers;
 use quorate_proto::v1::Problem;
 
-/// It needs neither the agent nor the network to start. Its share of the CPUs is that of a load balancer: see [`super::priority`].
+/// It needs neither the agent nor the network to start. Its share of the CPUs is that of a load balancer: see `super::priority`.
 const UNIT: &str = "\
 # Written by quorate-agent; changes are overwritten.
 [Unit]

@@ -2,13 +2,11 @@
 //! unpacks an image. The share of the pods stays the same.
 
 use crate::context::Context;
-use crate::haproxy::Instance::Balancer;
+use crate::haproxy::{DROP_IN_FILE, Instance::Balancer};
 use crate::host::{files, service};
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 
-/// Its name comes early, so that a drop-in of the user overrides it.
-pub const DROP_IN_FILE: &str = "/etc/systemd/system/haproxy.service.d/05-quorate.conf";
 /// Other services have 100, which leaves the kubelet enough beside a flooded HAProxy. The nice value gives the same ratio where
 /// systemd does not manage the `cpu` controller.
 const DROP_IN: &str = "\
