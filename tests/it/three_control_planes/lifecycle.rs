@@ -91,8 +91,9 @@ fn replace(cluster: &mut Production) -> Result<()> {
         node_command(fleet, &["replace", goes, "n4"]).map(|output| println!("{}", output.printed()))
     };
     // The step is kinder to unoptimized packages. With them, four control planes and the API's clients need more than two slow cores,
-    // and requests time out. The visits and the containers are checked either way.
+    // so requests time out and leases are lost. The visits and the other containers are checked either way.
     if are_unoptimized() {
+        cluster.may_restart(&LEASE_HOLDERS, "their API server may get no CPU");
         println!("no API requests are sent in this step; tests/run full sends them");
         replace()?;
     } else {
