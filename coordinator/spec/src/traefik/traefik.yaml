@@ -177,7 +177,7 @@ spec:
           livenessProbe: {httpGet: {path: /ping, port: traefik}, initialDelaySeconds: 30, timeoutSeconds: 10, failureThreshold: 6}
           # Until then, the load balancers may still send it connections.
           lifecycle: {preStop: {sleep: {seconds: 6}}}
-          # On a busy node, the request is also its share of the CPUs. Half of this left visitors waiting while an API server started.
+          # On a busy node, the request is also its share of the CPUs.
           resources: {requests: {cpu: 100m, memory: 64Mi}}
           securityContext:
             allowPrivilegeEscalation: false
