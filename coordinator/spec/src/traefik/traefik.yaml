@@ -81,6 +81,13 @@ spec:
   rules:
     - http: {paths: [{path: /started, pathType: Exact, backend: {service: {name: traefik, port: {name: web}}}}]}
 ---
+# The highest priority that is not the system's. With one of the system's, a rollout's new pod would preempt the application on a full node.
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata: {name: quorate-traefik}
+value: 1000000000
+preemptionPolicy: Never
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: {name: traefik, namespace: traefik}
@@ -102,7 +109,7 @@ spec:
       annotations: $TRUSTED$
     spec:
       serviceAccountName: traefik
-      priorityClassName: system-cluster-critical
+      priorityClassName: quorate-traefik
       terminationGracePeriodSeconds: 60
       tolerations:
         - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}

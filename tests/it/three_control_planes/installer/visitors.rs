@@ -36,6 +36,7 @@ pub fn an_ordinary_chart_lets_visitors_in() -> Steps<Fleet> {
         certificates::the_console_takes_a_certificate,
         checks::check_names_missing_pods,
         traefik::a_mistyped_object_is_refused,
+        traefik::a_new_pod_preempts_nothing,
         traefik::a_broken_probe_only_delays_a_new_pod,
         growth::grows_under_visits,
         growth::all_is_at_the_virtual_ip,

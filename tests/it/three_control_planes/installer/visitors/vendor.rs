@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 const FILE: &str = "wiki-1.0.0.run";
 const OWN_SOURCE: &str = "tests/it/three_control_planes/installer/visitors/wiki";
-const IMAGE: &str = "docker.io/library/busybox:lab";
+pub const IMAGE: &str = "docker.io/library/busybox:lab";
 const BUILD: &str = r#"dpkg-deb --extract artifacts/coordinator.deb coordinator
 export PATH=$PWD/coordinator/usr/bin:$PATH
 [ -e ../vendor.key ] || quorate installer key -o ../vendor.key
