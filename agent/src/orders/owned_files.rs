@@ -143,10 +143,14 @@ pub fn keep_copy(context: &Context, path: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Removes the record and the copies from a node that leaves its cluster, because they may hold its passwords.
-pub fn forget(paths: &Paths) -> Result<(), Problem> {
+/// Forgets every content that is no longer in place, because it may hold the passwords of the cluster that the node leaves. The rest
+/// stays recorded, because the next join finds it in place and does not write it again.
+pub fn forget_earlier_versions(paths: &Paths) -> Result<(), Problem> {
     files::remove_tree(&copies(paths))?;
-    files::remove(&record_file(paths))
+    let is_in_place = |path: &String, it: &mut Version| read(paths, path).as_ref() == Some(it);
+    // A full disk must not stop a reset.
+    update(paths, |record| record.files.retain(is_in_place))
+        .or_else(|_| files::remove(&record_file(paths)))
 }
 
 /// The files that orders write, apart from the cluster file's `files`. HAProxy's configuration is left out: each report has its digest,
@@ -258,6 +262,27 @@ mod tests {
 
         files::remove(&paths.at(FILE)).unwrap();
         assert_eq!(drift(paths).unwrap()[FILE], Some(Drift::Deleted));
+    }
+
+    #[test]
+    fn a_reset_forgets_the_passwords_and_not_the_files_that_stay() {
+        let (_root, paths) = &temp_paths();
+        order(paths, || {
+            write_at(paths, kernel::SYSCTL_FILE, "settings");
+            write_at(paths, FILE, "with hunter2");
+            write_at(paths, machine_proxy::DROP_IN, "with hunter2");
+        });
+        write_at(paths, machine_proxy::DROP_IN, "the administrator's");
+        keep_copy(&context_at(paths), FILE).unwrap();
+
+        order(paths, || {
+            write_at(paths, FILE, "without a password");
+            forget_earlier_versions(paths).unwrap();
+            let record = files::read_text(&record_file(paths)).unwrap();
+            assert!(!record.contains("hunter2") && !copies(paths).exists());
+        });
+        let unchanged = [FILE, kernel::SYSCTL_FILE].map(|it| (it.to_owned(), None));
+        assert_eq!(drift(paths).unwrap(), unchanged.into());
     }
 
     #[test]

@@ -50,12 +50,13 @@ async fn remove_provisions(context: &Context, order: &Reset) -> Result<bool, Pro
     update::node_files::remove_all(context)?;
     flag_files::remove(paths)?;
     rollback::discard_all(paths)?;
-    owned_files::forget(paths)?;
     restored_keys::remove(paths)?;
     // Only an installation brings the passwords back, so a node that joins again needs another one.
     let needs_install = || markers::update(paths, |it| it.install.clear());
     apt_login::remove(paths, needs_install)?;
-    logins::remove_all(paths, &order.registries, needs_install)
+    let had_access = logins::remove_all(paths, &order.registries, needs_install)?;
+    owned_files::forget_earlier_versions(paths)?;
+    Ok(had_access)
 }
 
 /// Containers that are not the cluster's survive this.
