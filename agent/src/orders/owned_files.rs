@@ -143,14 +143,27 @@ pub fn keep_copy(context: &Context, path: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Forgets every content that is no longer in place, because it may hold the passwords of the cluster that the node leaves. The rest
-/// stays recorded, because the next join finds it in place and does not write it again.
+/// Forgets every content that is no longer in place and may hold a password of the cluster that the node leaves. The rest stays recorded,
+/// because the next join does not write it again.
 pub fn forget_earlier_versions(paths: &Paths) -> Result<(), Problem> {
     files::remove_tree(&copies(paths))?;
-    let is_in_place = |path: &String, it: &mut Version| read(paths, path).as_ref() == Some(it);
+    let stays = |path: &String, it: &mut Version| {
+        host_settings().any(|it| it == path) || read(paths, path).as_ref() == Some(it)
+    };
     // A full disk must not stop a reset.
-    update(paths, |record| record.files.retain(is_in_place))
+    update(paths, |record| record.files.retain(stays))
         .or_else(|_| files::remove(&record_file(paths)))
+}
+
+/// The files that are the same in every cluster, and so hold no password.
+fn host_settings() -> impl Iterator<Item = &'static str> {
+    [
+        kernel::MODULES_FILE,
+        kernel::SYSCTL_FILE,
+        swap::UNITS_DROPIN,
+    ]
+    .into_iter()
+    .chain(binaries::UNIT_FILES)
 }
 
 /// The files that orders write, apart from the cluster file's `files`. HAProxy's configuration is left out: each report has its digest,
@@ -158,10 +171,7 @@ pub fn forget_earlier_versions(paths: &Paths) -> Result<(), Problem> {
 fn fixed_paths(paths: &Paths) -> BTreeSet<String> {
     let named = [
         containerd::CONFIG,
-        kernel::MODULES_FILE,
-        kernel::SYSCTL_FILE,
         machine_proxy::DROP_IN,
-        swap::UNITS_DROPIN,
         keepalived::CONFIG_FILE,
         keepalived::HEALTH_SCRIPT_FILE,
         haproxy::DROP_IN_FILE,
@@ -173,10 +183,7 @@ fn fixed_paths(paths: &Paths) -> BTreeSet<String> {
         .into_iter()
         .chain(units)
         .chain([environment_file(paths)]);
-    let named = named
-        .into_iter()
-        .chain(binaries::UNIT_FILES)
-        .map(str::to_owned);
+    let named = named.into_iter().chain(host_settings()).map(str::to_owned);
     named.chain(located.map(|it| paths.on_host(&it))).collect()
 }
 
@@ -269,10 +276,12 @@ mod tests {
         let (_root, paths) = &temp_paths();
         order(paths, || {
             write_at(paths, kernel::SYSCTL_FILE, "settings");
+            write_at(paths, haproxy::DROP_IN_FILE, "a weight");
             write_at(paths, FILE, "with hunter2");
             write_at(paths, machine_proxy::DROP_IN, "with hunter2");
         });
         write_at(paths, machine_proxy::DROP_IN, "the administrator's");
+        write_at(paths, kernel::SYSCTL_FILE, "other settings");
         keep_copy(&context_at(paths), FILE).unwrap();
 
         order(paths, || {
@@ -281,8 +290,12 @@ mod tests {
             let record = files::read_text(&record_file(paths)).unwrap();
             assert!(!record.contains("hunter2") && !copies(paths).exists());
         });
-        let unchanged = [FILE, kernel::SYSCTL_FILE].map(|it| (it.to_owned(), None));
-        assert_eq!(drift(paths).unwrap(), unchanged.into());
+        let expected = [
+            (FILE.to_owned(), None),
+            (haproxy::DROP_IN_FILE.to_owned(), None),
+            (kernel::SYSCTL_FILE.to_owned(), Some(Drift::Changed)),
+        ];
+        assert_eq!(drift(paths).unwrap(), expected.into());
     }
 
     #[test]
