@@ -91,7 +91,7 @@ pub fn load(paths: &Paths) -> Result<Option<Policy>, Problem> {
         return Ok(None);
     };
     let markers = markers::load(paths)?;
-    let joined = !markers.finished.is_empty() || !markers.worker.is_empty() || is_rejoining(paths);
+    let joined = markers::has_joined(&markers) || is_rejoining(paths);
     Ok((joined && markers.cluster_id == terms.cluster).then_some(terms))
 }
 

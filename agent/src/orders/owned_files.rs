@@ -11,12 +11,15 @@ use crate::haproxy::{self, Instance};
 use crate::host::{files, kernel, service, swap};
 use crate::keepalived;
 use crate::paths::Paths;
-use crate::state::written_files;
+use crate::state::{markers, written_files};
 use quorate_proto::v1::Problem;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+
+/// These are the same in every cluster, and so hold no password.
+const KERNEL_SETTINGS: [&str; 2] = [kernel::MODULES_FILE, kernel::SYSCTL_FILE];
 
 /// By path on the host.
 type Versions = BTreeMap<String, Version>;
@@ -43,11 +46,24 @@ pub enum Drift {
 
 /// Call this before an order that may write files.
 pub fn begin(paths: &Paths) -> Result<(), Problem> {
+    let is_free = markers::load(paths).is_ok_and(|it| !markers::has_joined(&it));
     update(paths, |record| {
         let present = read_all(paths, record);
+        if is_free {
+            leave_edits_to_the_administrator(&mut record.files, &present);
+        }
         let digests = present.iter().map(|(path, it)| (path.clone(), digest(it)));
         record.before.get_or_insert(digests.collect());
     })
+}
+
+/// Between two clusters, the administrator may set the kubelet up in another way. Restoring the earlier files would then stop it.
+fn leave_edits_to_the_administrator(recorded: &mut Versions, present: &Versions) {
+    for path in kubelet_setup() {
+        if recorded.get(path) != present.get(path) {
+            recorded.remove(path);
+        }
+    }
 }
 
 /// Records what the order has written and removed, whether or not it has succeeded.
@@ -148,22 +164,16 @@ pub fn keep_copy(context: &Context, path: &str) -> Result<(), Problem> {
 pub fn forget_earlier_versions(paths: &Paths) -> Result<(), Problem> {
     files::remove_tree(&copies(paths))?;
     let stays = |path: &String, it: &mut Version| {
-        host_settings().any(|it| it == path) || read(paths, path).as_ref() == Some(it)
+        KERNEL_SETTINGS.contains(&path.as_str()) || read(paths, path).as_ref() == Some(it)
     };
     // A full disk must not stop a reset.
     update(paths, |record| record.files.retain(stays))
         .or_else(|_| files::remove(&record_file(paths)))
 }
 
-/// The files that are the same in every cluster, and so hold no password.
-fn host_settings() -> impl Iterator<Item = &'static str> {
-    [
-        kernel::MODULES_FILE,
-        kernel::SYSCTL_FILE,
-        swap::UNITS_DROPIN,
-    ]
-    .into_iter()
-    .chain(binaries::UNIT_FILES)
+/// The files that depend on how the kubelet is installed and configured.
+fn kubelet_setup() -> impl Iterator<Item = &'static str> {
+    binaries::UNIT_FILES.into_iter().chain([swap::UNITS_DROPIN])
 }
 
 /// The files that orders write, apart from the cluster file's `files`. HAProxy's configuration is left out: each report has its digest,
@@ -183,7 +193,8 @@ fn fixed_paths(paths: &Paths) -> BTreeSet<String> {
         .into_iter()
         .chain(units)
         .chain([environment_file(paths)]);
-    let named = named.into_iter().chain(host_settings()).map(str::to_owned);
+    let named = named.into_iter().chain(KERNEL_SETTINGS);
+    let named = named.chain(kubelet_setup()).map(str::to_owned);
     named.chain(located.map(|it| paths.on_host(&it))).collect()
 }
 
@@ -296,6 +307,32 @@ mod tests {
             (kernel::SYSCTL_FILE.to_owned(), Some(Drift::Changed)),
         ];
         assert_eq!(drift(paths).unwrap(), expected.into());
+    }
+
+    #[test]
+    fn a_kubelet_that_is_set_up_anew_between_two_clusters_is_not_restored() {
+        let (_root, paths) = &temp_paths();
+        let [deleted, replaced, untouched] = binaries::UNIT_FILES;
+        order(paths, || {
+            for path in binaries::UNIT_FILES {
+                write_at(paths, path, "ours");
+            }
+            markers::update(paths, |it| it.worker = "joined".into()).unwrap();
+        });
+        write_at(paths, replaced, "edited");
+        order(paths, || {});
+        assert_eq!(drift(paths).unwrap()[replaced], Some(Drift::Changed));
+
+        write_at(paths, replaced, "ours");
+        order(paths, || {
+            forget_earlier_versions(paths).unwrap();
+            markers::update(paths, markers::forget_cluster).unwrap();
+        });
+        files::remove(&paths.at(deleted)).unwrap();
+        write_at(paths, replaced, "the administrator's");
+        order(paths, || {});
+        let restored = restore(&context_at(paths), |_| true).unwrap();
+        assert_eq!(restored, [untouched]);
     }
 
     #[test]

@@ -24,6 +24,11 @@ pub fn update(paths: &Paths, change: impl FnOnce(&mut Markers)) -> Result<(), Pr
     files::write_atomic(&paths.markers(), &bytes, 0o600)
 }
 
+/// Whether the node is a control plane or a worker of a cluster.
+pub fn has_joined(markers: &Markers) -> bool {
+    !markers.finished.is_empty() || !markers.worker.is_empty()
+}
+
 /// The problem of an order for a cluster that has not claimed this node.
 pub fn not_prepared() -> Problem {
     let what = "this node has not been prepared for the cluster";

@@ -243,8 +243,7 @@ fn has_own_command(paths: &Paths) -> Result<bool, Problem> {
     let is_ours = |file: &&str| {
         files::read_text(&paths.at(file)).is_ok_and(|it| it.starts_with(MANAGED_HEADER))
     };
-    let has_joined = !markers.finished.is_empty() || !markers.worker.is_empty();
-    Ok(has_joined && ![UNIT_DROPIN, SECOND_DROPIN].iter().any(is_ours))
+    Ok(markers::has_joined(&markers) && ![UNIT_DROPIN, SECOND_DROPIN].iter().any(is_ours))
 }
 
 /// Makes the unit run the delivered kubelet with the arguments that it has. Returns whether anything changed.

@@ -19,8 +19,7 @@ pub async fn reset(context: &Context, replaced: &[&str]) -> Result<(), Problem> 
     if replaced.is_empty() || !service::is_active(kubelet::UNIT).await? {
         return Ok(());
     }
-    let markers = markers::load(&context.paths)?;
-    let joined = !markers.finished.is_empty() || !markers.worker.is_empty();
+    let joined = markers::has_joined(&markers::load(&context.paths)?);
     if joined && !any_stopped(replaced).await? {
         return Ok(());
     }
