@@ -12,7 +12,7 @@ jobs:
   # The dependencies' build scripts run here, so this job gets no key.
   build:
     runs-on: ubuntu-24.04
-    container: rust:1-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 120
     strategy:
       matrix:

@@ -106,10 +106,16 @@ impl Backup {
     }
 }
 
-/// Today's program of this name. Cargo puts it one folder above the test.
+/// Today's program of this name. Cargo puts it in the profile's folder, and the test somewhere below that.
 pub fn program(name: &str) -> Result<Command> {
     let test = std::env::current_exe()?;
-    let path = test.ancestors().nth(2).context("no folder")?.join(name);
+    let profile = test
+        .ancestors()
+        .find(|it| it.ends_with("build"))
+        .and_then(Path::parent);
+    let path = profile
+        .context("the test is not in a build folder of Cargo")?
+        .join(name);
     ensure!(path.is_file(), "no {name}: run cargo build --workspace");
     Ok(Command::new(path))
 }

@@ -3,7 +3,7 @@
 use crate::kube::objects::tokens::{DESCRIPTION_PREFIX, field};
 use crate::kube::types::Secret;
 use quorate_proto::v1::{Code, Problem};
-use rand::Rng;
+use rand::RngExt;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 

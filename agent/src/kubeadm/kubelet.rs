@@ -89,7 +89,7 @@ pub fn embeds_pair(kubeconfig: &Path) -> bool {
 pub fn install_client_pair(paths: &Paths, certificate: &str, key: &str) -> Result<(), Problem> {
     let folder = paths.kubelet("pki");
     files::make_folder(&folder, 0o755)?;
-    let stamp = jiff::Zoned::now().strftime("%Y-%m-%d-%H-%M-%S");
+    let stamp = jiff::ZonedDateTime::now().strftime("%Y-%m-%d-%H-%M-%S");
     let pem = folder.join(format!("kubelet-client-{stamp}.pem"));
     let both = zeroize::Zeroizing::new(format!("{certificate}{key}"));
     files::write_atomic(&pem, both.as_bytes(), 0o600)?;

@@ -79,7 +79,7 @@ impl Guard {
         }
         let folder = paths
             .runtime()
-            .join(format!("guard-{}", Ulid::new()).to_lowercase());
+            .join(format!("guard-{}", Ulid::generate()).to_lowercase());
         for name in [ORDER_LOCK, GUARD_LOCK] {
             files::write_atomic(&folder.join(name), b"", 0o600)?;
         }

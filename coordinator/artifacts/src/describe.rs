@@ -2,6 +2,7 @@
 
 use super::architecture::{self, HEADER};
 use super::{charts, images};
+use digest_io::IoWrapper;
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use quorate_proto::environment;
@@ -124,9 +125,9 @@ fn digest(path: &Path) -> Result<(String, u64, Vec<u8>), Problem> {
     let mut start = Vec::new();
     let mut header = file.by_ref().take(HEADER as u64);
     header.read_to_end(&mut start).map_err(fail)?;
-    let mut hash = Sha256::new();
+    let mut hash = IoWrapper(Sha256::new());
     let size = std::io::copy(&mut start.as_slice().chain(file), &mut hash).map_err(fail)?;
-    let digest = format!("sha256:{}", hex::encode(hash.finalize()));
+    let digest = format!("sha256:{}", hex::encode(hash.0.finalize()));
     Ok((digest, size, start))
 }
 

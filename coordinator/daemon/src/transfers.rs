@@ -60,7 +60,7 @@ impl Transfers {
             )
             .next("try again when they are done"));
         }
-        let id = ulid::Ulid::new().to_string();
+        let id = ulid::Ulid::generate().to_string();
         let node = node.to_owned();
         waiting.insert(id.clone(), Waiting { node, to, from });
         Ok(Transfer {

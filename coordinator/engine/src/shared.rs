@@ -130,7 +130,7 @@ impl Shared {
             store,
             started_ms: clock(),
             clock,
-            ids: Arc::new(ulid::Ulid::new),
+            ids: Arc::new(ulid::Ulid::generate),
             decide: Arc::new(round::next),
             choose: unattended::choose,
             tasks: Mutex::default(),

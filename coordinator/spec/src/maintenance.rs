@@ -3,7 +3,7 @@
 use super::{FieldError, file};
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use serde::{Deserialize, Serialize};
 
 const DAYS: [&str; 7] = [
@@ -49,9 +49,9 @@ impl Window {
         let zone = zone(self.time_zone.as_deref())?;
         let now = Timestamp::from_millisecond(now_ms.try_into().ok()?)
             .ok()?
-            .to_zoned(zone.clone());
-        let at = |day: Date, time| day.to_datetime(time).to_zoned(zone.clone()).ok();
-        let end_of = |day: Date| -> Option<Zoned> {
+            .to_zoned_datetime(zone.clone());
+        let at = |day: Date, time| day.to_datetime(time).to_zoned_datetime(zone.clone()).ok();
+        let end_of = |day: Date| -> Option<ZonedDateTime> {
             let end = at(
                 if self.closes > self.opens {
                     day

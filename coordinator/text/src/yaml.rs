@@ -53,6 +53,32 @@ mod tests {
         }
     }
 
+    /// A file must mean the same in every release of quorate, whichever release of the parser it has.
+    #[test]
+    fn the_parser_reads_what_users_have_written() {
+        use serde_saphyr::{from_str, from_str_with_options, options};
+        use std::collections::BTreeMap;
+
+        for text in ["names: # all commented out", "names: ~"] {
+            let lists: BTreeMap<String, Vec<String>> = from_str(text).unwrap();
+            assert!(lists["names"].is_empty());
+        }
+        assert_eq!(from_str::<u16>("\"6443\"").unwrap(), 6443);
+        let key = "0x0123456789abcdef0123456789abcdef";
+        for (text, expected) in [
+            (key, json!(key)),
+            ("100000000000000000000", json!(1e20)),
+            ("089", json!(89.0)),
+            ("!str 1", json!("1")),
+        ] {
+            let as_helm = options! { legacy_octal_numbers: true };
+            assert_eq!(
+                from_str_with_options::<Value>(text, as_helm).unwrap(),
+                expected
+            );
+        }
+    }
+
     #[test]
     fn round_trips_without_control_characters() {
         for value in [

@@ -39,5 +39,6 @@ pub use renewal::{is_due, renew_at};
 pub use request::KeyRequest;
 pub use tls::{
     OPERATOR, TlsMaterial, client_config, enroll_server_config, https_server_config,
-    mutual_server_config, pinned_client_config, plain_https_client_config, provider, serve_name,
+    install_provider, mutual_server_config, pinned_client_config, plain_https_client_config,
+    provider, serve_name,
 };

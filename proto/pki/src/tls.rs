@@ -29,6 +29,10 @@ use crate::{PkiError, Result, der, inspect, key, pem};
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
     let made = PROVIDER.get_or_init(|| {
+        #[expect(
+            deprecated,
+            reason = "ring has no post-quantum key exchange, as docs/security.md says"
+        )]
         let mut provider = rustls::crypto::ring::default_provider();
         // Go and browsers prefer this suite. It is as strong as the keys, and CPUs accelerate its hash.
         let first = CipherSuite::TLS13_AES_128_GCM_SHA256;
@@ -36,6 +40,11 @@ pub fn provider() -> Arc<CryptoProvider> {
         Arc::new(provider)
     });
     Arc::clone(made)
+}
+
+/// Makes [`provider`] the process's default, for libraries that cannot be handed one. The first call wins.
+pub fn install_provider() {
+    let _ = CryptoProvider::clone(&provider()).install_default();
 }
 
 /// An ALPN protocol that clients other than agents offer besides HTTP/2, and that is never selected. It lets the

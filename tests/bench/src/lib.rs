@@ -20,6 +20,10 @@ use quorate_tests::product::by_hand::Role;
 use quorate_tests::product::kubernetes::kubectl;
 use std::time::Duration;
 
+/// Simulated agents and clients share CPUs with the process that is measured, so they need a fast allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The first node bootstraps the cluster.
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const WORKER: &str = "w1";

@@ -4,10 +4,6 @@ use anyhow::Result;
 use clap::Parser;
 use quorate_bench::{agent, endpoint, fleet, fresh, loss, soak, upgrade};
 
-/// Simulated agents and clients share CPUs with the process that is measured, so they need a fast allocator.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 #[derive(clap::Args)]
 struct Comparison {
     /// Number of runs of each method; the median of the pairs counts

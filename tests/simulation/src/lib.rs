@@ -69,6 +69,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use trace::Trace;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 struct World {
     state: Mutex<State>,
     start: Instant,

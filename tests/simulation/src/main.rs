@@ -5,9 +5,6 @@ use clap::Parser;
 use quorate_simulation::command::{self, Kind};
 use std::ops::RangeInclusive;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Run the coordinator and its agents through simulated fault schedules
 #[derive(Parser)]
 struct Simulate {

@@ -1,14 +1,11 @@
 //! The arm64 packages, and hosts that run arm64 programs under qemu-user.
 
 use super::packages::{self, Packages};
-use crate::kit::conda;
-use crate::lab::{Host, Lab, cache, machine};
+use crate::lab::{Host, Lab, machine};
 use anyhow::{Context, Result};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 const TARGET: &str = "aarch64-unknown-linux-gnu";
-/// The newest Rust for which conda-forge has that target.
-const CONDA_RUST: &str = "1.94.0";
 const BINFMT: &str = "/proc/sys/fs/binfmt_misc";
 const RULE: &str = "quorate-lab-aarch64";
 /// qemu translates the program into memory that it then executes.
@@ -22,33 +19,10 @@ pub fn packages() -> Result<Packages> {
     }
     let mut build = packages::build_command();
     build.args(["--arch", "arm64"]);
-    // It must not hold the lock of the tests' build, nor replace their build scripts with those of another compiler.
+    // It must not hold the lock of the tests' build.
     build.env("CARGO_TARGET_DIR", packages::target().join("arm64"));
-    if machine::run("rustup", ["target", "add", TARGET]).is_err() {
-        let path = std::env::var("PATH")?;
-        build.env("PATH", format!("{}:{path}", conda_rust()?.display()));
-    }
+    machine::run("rustup", ["target", "add", TARGET])?;
     packages::build_into(build, "deb-test/arm64")
-}
-
-/// The directory of a `cargo` that builds for arm64, for a machine whose rustup cannot download.
-fn conda_rust() -> Result<PathBuf> {
-    let wanted = [
-        format!("rust={CONDA_RUST}"),
-        format!("rust-std-{TARGET}={CONDA_RUST}"),
-    ];
-    let wanted = wanted.each_ref().map(String::as_str);
-    let folder = cache::folder("rust", &wanted, |it| {
-        conda::install(&it.join("prefix"), &wanted)?;
-        // The prefix also has a C compiler, which must not hide the machine's.
-        std::fs::create_dir(it.join("bin"))?;
-        for program in ["cargo", "rustc"] {
-            let target = format!("../prefix/bin/{program}");
-            std::os::unix::fs::symlink(target, it.join("bin").join(program))?;
-        }
-        Ok(())
-    })?;
-    Ok(folder.join("bin"))
 }
 
 /// While it exists, the kernel runs arm64 programs with qemu-user. The hosts share that setting with the machine.

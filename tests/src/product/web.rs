@@ -3,7 +3,6 @@
 use super::visitors::TIMEOUT;
 use anyhow::{Context, Result, ensure};
 use rustls::client::Resumption;
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -42,7 +41,7 @@ impl Site {
         for root in CertificateDer::pem_slice_iter(roots.as_bytes()) {
             store.add(root?)?;
         }
-        let mut tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut tls = ClientConfig::builder_with_provider(quorate_pki::provider())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(store)
             .with_no_client_auth();

@@ -40,7 +40,7 @@ pub fn roots(paths: &Paths, roots: &[String]) -> Option<Roots> {
 pub fn paths(paths: &Paths, watched: &[String]) -> Vec<VolumePath> {
     let etcd = std::cell::LazyCell::new(|| etcd_devices(paths));
     let view = |path: &String| {
-        let place = Some(paths.at(path)).filter(|_| is_visible(paths, path));
+        let place = is_visible(paths, path).then(|| paths.at(path));
         VolumePath {
             path: path.clone(),
             content: place.as_deref().map(content).unwrap_or_default().into(),

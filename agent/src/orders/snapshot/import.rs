@@ -57,7 +57,7 @@ async fn put(
     let taken = modified.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     let info = SnapshotInfo {
         // The ID has the current time, so that an imported snapshot is not the first to be pruned.
-        id: ulid::Ulid::new().to_string(),
+        id: ulid::Ulid::generate().to_string(),
         taken_unix_ms: taken
             .and_then(|it| i64::try_from(it.as_millis()).ok())
             .unwrap_or_else(now_ms),

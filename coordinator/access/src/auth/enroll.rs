@@ -73,7 +73,7 @@ impl Auth {
         name: &str,
         csr_pem: &str,
     ) -> Result<EnrollResponse, Problem> {
-        let id = Ulid::new().to_string().to_lowercase();
+        let id = Ulid::generate().to_string().to_lowercase();
         let (issued, certificate) =
             self.sign(csr_pem, &agent_identity(&id)?, name, AGENT_VALIDITY)?;
         let placement = Placement {
@@ -130,7 +130,7 @@ impl Auth {
         let name = requested_name(&token.value, request)?;
         check_location(request)?;
         let holder = self.node_by_name(name)?;
-        let id = Ulid::new().to_string().to_lowercase();
+        let id = Ulid::generate().to_string().to_lowercase();
         let identity = agent_identity(&id)?;
         let (issued, certificate) = self.sign(&request.csr_pem, &identity, name, AGENT_VALIDITY)?;
         let key = spki_pin_of_cert_pem(&issued.cert_pem).map_err(super::problem)?;

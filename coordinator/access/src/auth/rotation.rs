@@ -99,7 +99,7 @@ impl Auth {
         let (record, detail) = match (intent, &authority.next) {
             (Complete | RollBack, None) | (Begin, Some((_, Forward))) => return Ok(()),
             (Begin, None) => {
-                let next = files::new_ca(&ulid::Ulid::new().to_string(), clock::now())?;
+                let next = files::new_ca(&ulid::Ulid::generate().to_string(), clock::now())?;
                 let detail = format!("begun, to {}", next.spki_pin());
                 (Some(NextCa::new(&next, Some(Forward))), detail)
             }

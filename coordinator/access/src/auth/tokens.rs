@@ -8,8 +8,8 @@ use quorate_proto::v1::{Code, CredentialState, Problem};
 use quorate_spec::images::is_repository;
 use quorate_store::{Key, Kind, Prefix, StoreError, Transaction};
 use quorate_system::clock;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng;
+use rand::rngs::SysRng;
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 use subtle::ConstantTimeEq;
@@ -85,7 +85,7 @@ impl Auth {
         let secret = new_secret()?;
         let now = clock::unix();
         let record = TokenRecord {
-            id: Ulid::new().to_string().to_lowercase(),
+            id: Ulid::generate().to_string().to_lowercase(),
             secret_sha256: if pushes {
                 push_hash(&secret)
             } else {
@@ -217,7 +217,7 @@ impl Auth {
 
 fn new_secret() -> Result<Zeroizing<String>, Problem> {
     let mut bytes = Zeroizing::new([0; SECRET_BYTES]);
-    OsRng
+    SysRng
         .try_fill_bytes(bytes.as_mut_slice())
         .map_err(|error| {
             Problem::new(Code::Authority, format!("cannot get random bytes: {error}"))

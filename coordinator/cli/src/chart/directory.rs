@@ -107,9 +107,9 @@ fn sorted_names(directory: &Path) -> io::Result<Vec<PathBuf>> {
 fn is_in_disabled_subchart(path: &Path) -> bool {
     let path = path.to_string_lossy();
     let parts = Vec::from_iter(path.split('/'));
-    let pairs = parts.chunks_exact(2);
-    let mut subcharts = pairs.take_while(|pair| pair[0] == "charts");
-    subcharts.any(|pair| pair[1].starts_with(['_', '.'])) && !path.ends_with(".prov")
+    let (pairs, _) = parts.as_chunks();
+    let mut subcharts = pairs.iter().take_while(|[folder, _]| *folder == "charts");
+    subcharts.any(|[_, name]| name.starts_with(['_', '.'])) && !path.ends_with(".prov")
 }
 
 fn unpackable(path: &Path, cause: impl Display) -> Problem {

@@ -35,13 +35,14 @@ impl Pattern {
         if text.contains("**") {
             return Err(Malformed::DoubleStar);
         }
-        let literal = |character| Term::OneOf(vec![character..=character]);
+        let only = |character| Vec::from([character..=character]);
+        let literal = |character| Term::OneOf(only(character));
         let mut input = text.chars().peekable();
         let mut terms = Vec::new();
         while let Some(character) = input.next() {
             terms.push(match character {
                 '*' => Term::Run,
-                '?' => Term::NoneOf(vec!['/'..='/']),
+                '?' => Term::NoneOf(only('/')),
                 '[' => class(&mut input)?,
                 '\\' => literal(input.next().ok_or(Malformed::TrailingBackslash)?),
                 other => literal(other),

@@ -81,6 +81,18 @@ fn a_chart_with_nothing_to_ignore_has_the_archive_of_0_4_0() {
     assert_eq!(read(&chart), Ok(expected));
 }
 
+/// The digest is from the releases of tar and flate2 in quorate 0.4.0.
+#[test]
+fn newer_libraries_pack_a_chart_into_the_same_bytes() {
+    use sha2::{Digest, Sha256};
+    let folder = chart_after("seq 50000 >numbers");
+    let archive = pack(&folder.path().join("app"), &["numbers".into()]).unwrap();
+    assert_eq!(
+        hex::encode(Sha256::digest(archive)),
+        "4e2d2f6f1383d7671d6e2fc676f1712ce8d4947e2a9b00d7c2d74805be468853"
+    );
+}
+
 #[test]
 fn an_ignored_link_may_be_broken() {
     let folder = chart_after("ignore '.#*'; ln -s nowhere .#values.yaml");

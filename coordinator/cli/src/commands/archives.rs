@@ -56,7 +56,7 @@ pub fn location(text: &str) -> Result<Location, Problem> {
         .iter()
         .map(|path| Ok((path.clone(), files::read_text(Path::new(path))?)));
     let ca: BTreeMap<_, _> = ca.collect::<Result<_, Problem>>()?;
-    let mut location = backups::location(text, Some(&s3).filter(|_| text.starts_with("s3://")), &ca).map_err(|(field, what)| {
+    let mut location = backups::location(text, text.starts_with("s3://").then_some(&s3), &ca).map_err(|(field, what)| {
         let problem = Problem::new(Code::BackupLocation, "cannot use the location of the backups");
         match field {
             "backups.location" => problem.at("--from").next("write s3://BUCKET/PREFIX, or the path of a directory"),
@@ -214,7 +214,7 @@ pub enum Parts {
 }
 
 pub async fn send(api: &Api<'_>, source: &Arc<Source>, node: &str, parts: Parts) -> Outcome<()> {
-    let snapshot = Some(source.entry.snapshot.clone()).filter(|_| parts != Parts::Keys);
+    let snapshot = (parts != Parts::Keys).then(|| source.entry.snapshot.clone());
     let bytes = snapshot.as_ref().map_or(0, |it| it.bytes);
     let bar = progress::bytes(
         api.streams,

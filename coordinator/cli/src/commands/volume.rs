@@ -151,7 +151,7 @@ pub async fn revert(
 }
 
 async fn restore(api: &Api<'_>, args: RestoreVolumeArgs) -> Outcome<Exit> {
-    let id = ulid::Ulid::new().to_string();
+    let id = ulid::Ulid::generate().to_string();
     let request = request(api, &args.target, To::Imported(id.clone())).await?;
     let location = archives::location(&args.from)?;
     let identity = args.identity;

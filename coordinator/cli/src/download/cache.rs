@@ -4,6 +4,7 @@ use crate::files::cache_folder;
 use crate::progress;
 use crate::streams::Streams;
 use bytes::Bytes;
+use digest_io::IoWrapper;
 use nix::fcntl::{Flock, FlockArg};
 use quorate_proto::token::is_pin;
 use quorate_proto::v1::{Code, Problem};
@@ -66,8 +67,7 @@ impl<'a> Cache<'a> {
         let scratch = scratch.map_err(|error| {
             problem("create", &folder, &error).next("set XDG_CACHE_HOME to a writable directory")
         })?;
-        // This fails only if it was done before.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        quorate_pki::install_provider();
         let client = reqwest::Client::builder()
             .connect_timeout(CONNECT_TIMEOUT)
             .read_timeout(READ_TIMEOUT);
@@ -254,12 +254,12 @@ fn size(path: &Path) -> u64 {
 
 fn digest_of(file: &mut File) -> io::Result<String> {
     file.rewind()?;
-    let mut hash = Sha256::new();
+    let mut hash = IoWrapper(Sha256::new());
     io::copy(
         &mut io::BufReader::with_capacity(1024 * 1024, file),
         &mut hash,
     )?;
-    Ok(format!("sha256:{}", hex::encode(hash.finalize())))
+    Ok(format!("sha256:{}", hex::encode(hash.0.finalize())))
 }
 
 pub fn read(path: &Path) -> Result<Vec<u8>, Problem> {

@@ -105,7 +105,7 @@ impl Coordinators {
                 user: None,
                 ..own
             });
-            record.prefix = format!("/quorate/{}", ulid::Ulid::new());
+            record.prefix = format!("/quorate/{}", ulid::Ulid::generate());
             record.external = request.etcd.clone();
             changes.push(match &record.external {
                 Some(it) => format!("The coordinator on {} moves its state to the etcd at {}.", facts.own, it.endpoints.join(", ")),

@@ -146,7 +146,7 @@ fn upload(
 ) -> Answer {
     let Repository { staging, name, .. } = repository;
     let (id, mut upload) = match head.method {
-        Method::POST => (Ulid::new().to_string(), staging.begin(0)?),
+        Method::POST => (Ulid::generate().to_string(), staging.begin(0)?),
         _ if is_pin(id) => return Err(Refusal::NoUpload),
         _ => (
             id.to_owned(),

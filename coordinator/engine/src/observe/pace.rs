@@ -79,7 +79,7 @@ pub fn recent_views<'a>(
 ) -> impl Iterator<Item = (&'a AgentState, &'a KubeView)> {
     spec.members().filter_map(move |node| {
         let agent = agents.get(&node.config.name)?;
-        Some((agent, agent.kube()?)).filter(|_| is_reporting(agent, now))
+        is_reporting(agent, now).then_some((agent, agent.kube()?))
     })
 }
 

@@ -193,7 +193,7 @@ mod tests {
             format: FORMAT_VERSION,
             cluster: "c".into(),
             snapshot: SnapshotInfo {
-                id: ulid::Ulid::new().to_string(),
+                id: ulid::Ulid::generate().to_string(),
                 bytes: SNAPSHOT.len() as u64,
                 sha256: hex::encode(Sha256::digest(SNAPSHOT)),
                 ..SnapshotInfo::default()

@@ -27,7 +27,7 @@ impl Resolver<'_> {
         // In another mode, the load balancers are there only for Services.
         let serves_api = self.file.load_balancer.mode == Mode::Managed;
         let has_balancers = nodes.iter().any(|node| node.config.load_balancer);
-        let api = Some(endpoint.port).filter(|_| serves_api || !has_balancers);
+        let api = (serves_api || !has_balancers).then_some(endpoint.port);
         let mut ports = BTreeSet::from_iter(api);
         let stats = self.file.load_balancer.stats_port.unwrap_or(STATS_PORT);
         if (serves_api || has_balancers) && !ports.insert(stats.into()) {

@@ -17,7 +17,7 @@ fn writes_until_it_is_killed() {
     };
     let store = open(Path::new(&folder));
     let first = all(&store).len() as u64;
-    for at in first.. {
+    for at in first..u64::MAX {
         set(&store, &number(at), at);
         println!("written {at}");
     }

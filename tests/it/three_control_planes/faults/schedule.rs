@@ -8,7 +8,7 @@ use super::operations::{Operation, UNDISTURBED, WITH_FAULTS};
 use anyhow::{Result, ensure};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::fmt;
 use std::time::Duration;
 

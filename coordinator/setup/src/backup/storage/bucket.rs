@@ -46,8 +46,7 @@ impl Bucket {
             true => UrlStyle::VirtualHost,
             false => UrlStyle::Path,
         };
-        // This fails only if it was done before.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        quorate_pki::install_provider();
         let mut client = Client::builder()
             .timeout(TIMEOUT)
             .connect_timeout(CONNECT_TIMEOUT)
@@ -275,7 +274,7 @@ impl Upload<'_, '_> {
             &id,
             self.etags.iter().map(String::as_str),
         );
-        let body = action.clone().body().into_bytes();
+        let body = action.clone().body().map_err(unexpected)?.into_bytes();
         // This call can fail after it has sent the status 200.
         let answer = text(to.send(action, Some(body.into()))?)?;
         match answer.contains("<Error>") {
@@ -366,7 +365,7 @@ mod tests {
                 write!(stream, "HTTP/1.0 200 OK\r\n\r\n{page}").unwrap();
             }
         });
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        quorate_pki::install_provider();
         let bucket = Bucket {
             bucket: rusty_s3::Bucket::new(url, UrlStyle::Path, "b", "auto").unwrap(),
             prefix: String::new(),

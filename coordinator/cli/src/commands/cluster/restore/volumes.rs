@@ -114,7 +114,7 @@ impl Volumes {
                 .iter()
                 .any(|line| line.claim == claim && line.state() == Some(VolumeState::Bound))
         };
-        let id = ulid::Ulid::new().to_string();
+        let id = ulid::Ulid::generate().to_string();
         let mut is_whole = true;
         for (stored, node) in self
             .placed()
