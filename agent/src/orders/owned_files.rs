@@ -47,14 +47,23 @@ pub enum Drift {
 /// Call this before an order that may write files.
 pub fn begin(paths: &Paths) -> Result<(), Problem> {
     let is_free = markers::load(paths).is_ok_and(|it| !markers::has_joined(&it));
-    update(paths, |record| {
+    let has_lost_unit = update(paths, |record| {
         let present = read_all(paths, record);
+        let digests = present.iter().map(|(path, it)| (path.clone(), digest(it)));
+        record.before.get_or_insert(digests.collect());
+        let is_deleted =
+            |path: &str| record.files.contains_key(path) && !present.contains_key(path);
+        let has_lost_unit = binaries::UNIT_FILES.into_iter().any(is_deleted);
         if is_free {
             leave_edits_to_the_administrator(&mut record.files, &present);
         }
-        let digests = present.iter().map(|(path, it)| (path.clone(), digest(it)));
-        record.before.get_or_insert(digests.collect());
-    })
+        has_lost_unit
+    })?;
+    if is_free && has_lost_unit {
+        // Only an installation writes the unit again, and it respects one that the administrator wrote.
+        markers::update(paths, |it| it.install.clear())?;
+    }
+    Ok(())
 }
 
 /// Between two clusters, the administrator may set the kubelet up in another way. Restoring the earlier files would then stop it.
@@ -164,7 +173,8 @@ pub fn keep_copy(context: &Context, path: &str) -> Result<(), Problem> {
 pub fn forget_earlier_versions(paths: &Paths) -> Result<(), Problem> {
     files::remove_tree(&copies(paths))?;
     let stays = |path: &String, it: &mut Version| {
-        KERNEL_SETTINGS.contains(&path.as_str()) || read(paths, path).as_ref() == Some(it)
+        let mut without_passwords = kubelet_setup().chain(KERNEL_SETTINGS);
+        without_passwords.any(|it| it == path) || read(paths, path).as_ref() == Some(it)
     };
     // A full disk must not stop a reset.
     update(paths, |record| record.files.retain(stays))
@@ -318,6 +328,7 @@ mod tests {
                 write_at(paths, path, "ours");
             }
             markers::update(paths, |it| it.worker = "joined".into()).unwrap();
+            markers::update(paths, |it| it.install = "done".into()).unwrap();
         });
         write_at(paths, replaced, "edited");
         order(paths, || {});
@@ -328,9 +339,12 @@ mod tests {
             forget_earlier_versions(paths).unwrap();
             markers::update(paths, markers::forget_cluster).unwrap();
         });
-        files::remove(&paths.at(deleted)).unwrap();
         write_at(paths, replaced, "the administrator's");
         order(paths, || {});
+        assert_eq!(markers::load(paths).unwrap().install, "done");
+        files::remove(&paths.at(deleted)).unwrap();
+        order(paths, || {});
+        assert_eq!(markers::load(paths).unwrap().install, "");
         let restored = restore(&context_at(paths), |_| true).unwrap();
         assert_eq!(restored, [untouched]);
     }
