@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 const CHANNEL: &str = "conda-forge";
-const RATTLER: &str = "py-rattler==0.30.0";
+const RATTLER: &str = "py-rattler==0.30.2";
 /// Debian's own, for which tests/run installs pip.
 const PYTHON: &str = "/usr/bin/python3";
 
