@@ -35,7 +35,7 @@ impl Pattern {
         if text.contains("**") {
             return Err(Malformed::DoubleStar);
         }
-        let only = |character| Vec::from([character..=character]);
+        let only = |character| std::iter::once(character..=character).collect();
         let literal = |character| Term::OneOf(only(character));
         let mut input = text.chars().peekable();
         let mut terms = Vec::new();
