@@ -76,7 +76,10 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::StartCoordinator(_) => coordinator::start(context).await,
         Action::RenewContext(order) => coordinator::renew_context(&order.endpoints).await,
         Action::RemoveCoordinator(_) => coordinator::remove(context).await,
-        Action::Preflight(order) => preflight::run(context, order).await,
+        Action::Preflight(order) => {
+            owned_files::notice_lost_unit(&context.paths)?;
+            preflight::run(context, order).await
+        }
         Action::TryPorts(order) => Ok(preflight::probe_ports(order).await),
         Action::Install(order) => install::run(context, order).await,
         Action::Check(order) => check::run(context, order).await,

@@ -5,7 +5,7 @@ use super::decide::Permit;
 use super::pods::Pods;
 use crate::host::{boot_clock, files};
 use crate::kube::api::percent_encode;
-use crate::kube::local_api_server::is_rejoining;
+use crate::kube::local_api_server::is_in_cluster;
 use crate::paths::Paths;
 use crate::state::markers;
 use quorate_proto::v1::{Code, Endpoint, Fencing, Isolation, Problem};
@@ -91,7 +91,7 @@ pub fn load(paths: &Paths) -> Result<Option<Policy>, Problem> {
         return Ok(None);
     };
     let markers = markers::load(paths)?;
-    let joined = markers::has_joined(&markers) || is_rejoining(paths);
+    let joined = is_in_cluster(paths, &markers);
     Ok((joined && markers.cluster_id == terms.cluster).then_some(terms))
 }
 

@@ -3,6 +3,8 @@
 use super::api::local_endpoint;
 use super::kubeconfig::split_authority;
 use crate::paths::Paths;
+use crate::state::markers;
+use quorate_proto::v1::Markers;
 
 const MANIFEST: &str = "manifests/kube-apiserver.yaml";
 const PARKED_MANIFEST: &str = "tmp/kube-apiserver.yaml";
@@ -31,6 +33,11 @@ pub fn is_control_plane(paths: &Paths) -> bool {
 /// Whether this control plane has given up an etcd member, and kept its Node and its pods.
 pub fn is_rejoining(paths: &Paths) -> bool {
     paths.kubernetes("tmp").join(KEPT_MANIFEST).exists()
+}
+
+/// A control plane that rejoins has lost its marker, and still runs its pods.
+pub fn is_in_cluster(paths: &Paths, markers: &Markers) -> bool {
+    markers::has_joined(markers) || is_rejoining(paths)
 }
 
 fn advertised(manifest: &str) -> Option<(String, u16)> {

@@ -10,6 +10,7 @@ use crate::etcd::standalone::{environment_file, unit};
 use crate::haproxy::{self, Instance};
 use crate::host::{files, kernel, service, swap};
 use crate::keepalived;
+use crate::kube::local_api_server::is_in_cluster;
 use crate::paths::Paths;
 use crate::state::{markers, written_files};
 use quorate_proto::v1::Problem;
@@ -46,21 +47,35 @@ pub enum Drift {
 
 /// Call this before an order that may write files.
 pub fn begin(paths: &Paths) -> Result<(), Problem> {
-    let is_free = markers::load(paths).is_ok_and(|it| !markers::has_joined(&it));
-    let has_lost_unit = update(paths, |record| {
+    let is_free = is_free(paths);
+    notice_lost_unit(paths)?;
+    update(paths, |record| {
         let present = read_all(paths, record);
-        let digests = present.iter().map(|(path, it)| (path.clone(), digest(it)));
-        record.before.get_or_insert(digests.collect());
-        let is_deleted =
-            |path: &str| record.files.contains_key(path) && !present.contains_key(path);
-        let has_lost_unit = binaries::UNIT_FILES.into_iter().any(is_deleted);
         if is_free {
             leave_edits_to_the_administrator(&mut record.files, &present);
         }
-        has_lost_unit
-    })?;
-    if is_free && has_lost_unit {
-        // Only an installation writes the unit again, and it respects one that the administrator wrote.
+        let digests = present.iter().map(|(path, it)| (path.clone(), digest(it)));
+        record.before.get_or_insert(digests.collect());
+    })
+}
+
+fn is_free(paths: &Paths) -> bool {
+    markers::load(paths).is_ok_and(|it| !is_in_cluster(paths, &it))
+}
+
+/// Call this before the checks of a join. On a node that is in a cluster, a repair restores the unit instead.
+pub fn notice_lost_unit(paths: &Paths) -> Result<(), Problem> {
+    match is_free(paths) {
+        true => require_install_if_unit_is_lost(paths),
+        false => Ok(()),
+    }
+}
+
+/// Only an installation writes the kubelet's unit again, and it respects one that the administrator wrote.
+fn require_install_if_unit_is_lost(paths: &Paths) -> Result<(), Problem> {
+    let record: Record = files::read_valid_json(&record_file(paths))?.unwrap_or_default();
+    let is_lost = |path: &str| record.files.contains_key(path) && read(paths, path).is_none();
+    if binaries::UNIT_FILES.into_iter().any(is_lost) {
         markers::update(paths, |it| it.install.clear())?;
     }
     Ok(())
@@ -172,9 +187,9 @@ pub fn keep_copy(context: &Context, path: &str) -> Result<(), Problem> {
 /// because the next join does not write it again.
 pub fn forget_earlier_versions(paths: &Paths) -> Result<(), Problem> {
     files::remove_tree(&copies(paths))?;
+    require_install_if_unit_is_lost(paths)?;
     let stays = |path: &String, it: &mut Version| {
-        let mut without_passwords = kubelet_setup().chain(KERNEL_SETTINGS);
-        without_passwords.any(|it| it == path) || read(paths, path).as_ref() == Some(it)
+        KERNEL_SETTINGS.contains(&path.as_str()) || read(paths, path).as_ref() == Some(it)
     };
     // A full disk must not stop a reset.
     update(paths, |record| record.files.retain(stays))
@@ -258,6 +273,7 @@ fn copies(paths: &Paths) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kube::local_api_server::KEPT_MANIFEST;
     use crate::orders::testing::{context_at, write_at};
     use crate::testing::temp_root::temp_paths;
 
@@ -343,10 +359,28 @@ mod tests {
         order(paths, || {});
         assert_eq!(markers::load(paths).unwrap().install, "done");
         files::remove(&paths.at(deleted)).unwrap();
-        order(paths, || {});
+        notice_lost_unit(paths).unwrap();
         assert_eq!(markers::load(paths).unwrap().install, "");
+        order(paths, || {});
         let restored = restore(&context_at(paths), |_| true).unwrap();
         assert_eq!(restored, [untouched]);
+    }
+
+    #[test]
+    fn a_control_plane_that_rejoins_keeps_its_installation_until_it_is_reset() {
+        let (_root, paths) = &temp_paths();
+        let [unit, ..] = binaries::UNIT_FILES;
+        order(paths, || write_at(paths, unit, "with hunter2"));
+        markers::update(paths, |it| it.install = "done".into()).unwrap();
+        files::testing::touch(&paths.kubernetes("tmp").join(KEPT_MANIFEST));
+        files::remove(&paths.at(unit)).unwrap();
+        order(paths, || {});
+        assert_eq!(markers::load(paths).unwrap().install, "done");
+        assert_eq!(drift(paths).unwrap()[unit], Some(Drift::Deleted));
+
+        forget_earlier_versions(paths).unwrap();
+        assert_eq!(markers::load(paths).unwrap().install, "");
+        assert!(!record_file(paths).exists());
     }
 
     #[test]

@@ -9,6 +9,7 @@ use super::packages::origin::{PROGRAMS, program};
 use crate::context::Context;
 use crate::host::files::{self, TEMP_PREFIX, write_config};
 use crate::host::{backups, service};
+use crate::kube::local_api_server::is_in_cluster;
 use crate::kubeadm::kubelet;
 use crate::paths::Paths;
 use crate::state::markers;
@@ -243,7 +244,7 @@ fn has_own_command(paths: &Paths) -> Result<bool, Problem> {
     let is_ours = |file: &&str| {
         files::read_text(&paths.at(file)).is_ok_and(|it| it.starts_with(MANAGED_HEADER))
     };
-    Ok(markers::has_joined(&markers) && ![UNIT_DROPIN, SECOND_DROPIN].iter().any(is_ours))
+    Ok(is_in_cluster(paths, &markers) && ![UNIT_DROPIN, SECOND_DROPIN].iter().any(is_ours))
 }
 
 /// Makes the unit run the delivered kubelet with the arguments that it has. Returns whether anything changed.
