@@ -327,9 +327,7 @@ fn recover(operator: &mut Operator<'_>, survivor: &Host) -> Result<()> {
     let cluster = &*operator.cluster;
     let lost = others(operator, survivor);
     cluster.may_restart(&["/kube-system/"], "the control planes stop");
-    cluster.may_fail_visits(UPGRADED, "two nodes are reset without a drain");
     for name in &lost {
-        cluster.may_restart(&[name.as_str()], "it is reset");
         lose_etcd_data(cluster.node(name)?)?;
     }
     operator.confirm(&format!(

@@ -208,7 +208,7 @@ pub fn evaluate(admission: &Admission<'_>, request: &RecoveryRequest) -> Result<
     })
 }
 
-/// Only these machines in `--without` are removed. One that is still connected is reset and joins again.
+/// Only these machines in `--without` are removed. One that is still connected joins again.
 fn disconnected(facts: &Facts, without: &BTreeSet<NodeName>) -> BTreeSet<NodeName> {
     let nodes = without.iter().filter(|it| !facts.node(it).connected);
     nodes.cloned().collect()

@@ -91,10 +91,7 @@ fn recovered_record(mut record: ClusterRecord, recovery: &Recovery) -> ClusterRe
         record.keys.rotation.is_none() && !record.update.run.active && !record.update.halted;
     let survivors = others.iter().filter(|name| {
         let was_intact = !record.dirty.contains(*name) || record.survivors.contains(*name);
-        let declared_lost = recovery
-            .lost_when_silent
-            .contains(&NodeName((*name).clone()));
-        match_source && was_intact && !declared_lost
+        match_source && was_intact
     });
     record.survivors = survivors.cloned().collect();
     record.dirty.extend(others);

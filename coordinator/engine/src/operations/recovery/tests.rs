@@ -90,6 +90,20 @@ async fn other_survivors_are_stopped_first_and_join_again() {
     assert_sequence(&orders, &[stop, recover, "reset n4", "start-member n4"]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn control_planes_that_have_lost_only_their_data_keep_their_pods() {
+    let endpoint = "endpoint: 10.0.0.100:8443\n";
+    let file = kubeadm_cluster("v1.33.4", &kubeadm_nodes(3, 0), endpoint);
+    let (world, _store, engine) = bootstrap(World::new(&THREE), file).await;
+    let without = ["n2", "n3"];
+    edit_nodes(&world, &without, |it| it.etcd.stop());
+    tokio::time::sleep(SILENCE_TIMEOUT).await;
+    recover(&engine, recovery("", &without)).await;
+    assert_recovered(&world, &engine, &THREE, "n1");
+    assert_eq!(count_orders(&world, "discard-member"), 2);
+    assert_eq!(count_orders(&world, "reset"), 0);
+}
+
 /// The source dies while it forces the single-member cluster.
 #[tokio::test(start_paused = true)]
 async fn another_survivor_replaces_a_source_that_dies() {
