@@ -22,6 +22,8 @@ use std::time::{Duration, Instant};
 
 /// The events never end, and `--only` may match none of them.
 const MAX_EVENTS: usize = 10_000;
+/// Longer than the pauses between the last failed visits of an outage.
+const CALM: Duration = Duration::from_secs(15);
 
 pub fn random_operations_and_faults() -> Steps<Production> {
     Steps::on(Production::boot_as_application).each(steps![random_events])
@@ -58,7 +60,7 @@ fn random_events(cluster: &mut Production) -> Result<()> {
         let at = Timestamp::now();
         println!("\n== {at:.0} {event}");
         let played = play(&mut operator, &event);
-        let healthy = wait_healthy(operator.cluster);
+        let healthy = wait_healthy(operator.cluster).and_then(|()| wait_calm(operator.cluster));
         let can_continue = healthy.is_ok();
         let harm = operator.cluster.ensure_no_harm();
         let writes = operator.ensure_no_write_is_lost();
@@ -108,6 +110,15 @@ fn wait_healthy(cluster: &Production) -> Result<()> {
         let status = cluster.json(&["application", "status"])?;
         ensure!(status["state"] == "ready", "{status}");
         Ok(Some(()))
+    })
+}
+
+/// Clients of the API back off while it is down, so Traefik may use lost pods' addresses for a minute after the cluster is healthy. The
+/// visits that fail then belong to this event, and must fall within its allowance. The lab is kinder here: no event begins in that time.
+fn wait_calm(cluster: &Production) -> Result<()> {
+    eventually(inject::RETURN, "visits to stop failing", || {
+        let last = cluster.failed_visits().pop();
+        Ok(last.is_none_or(|it| it.elapsed() > CALM).then_some(()))
     })
 }
 
