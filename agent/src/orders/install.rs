@@ -4,6 +4,7 @@
 pub mod binaries;
 mod downloads;
 pub(crate) mod images;
+pub mod kubelet_unit;
 pub mod machine_proxy;
 pub mod next_programs;
 pub mod packages;
@@ -127,7 +128,7 @@ async fn install_all(
         crate::etcd::version::require_installed().await?;
     }
     binaries::install(context, &inventory.changed_programs, &mut fetches).await?;
-    binaries::ensure_kubelet_unit(context, &inventory.programs, inventory.packaged_kubelet).await?;
+    kubelet_unit::ensure(context, &inventory.programs, inventory.packaged_kubelet).await?;
     if let Some(config) = &action.containerd {
         machine_proxy::withhold_from_kubelet(context).await?;
         kernel::prepare(context, &cluster.ignore_preflight_errors).await?;

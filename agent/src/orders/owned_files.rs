@@ -3,7 +3,7 @@
 //! A file counts as quorate's with the content that it has after an order has changed it. The digests from before the order are stored
 //! first, so an order that is killed and repeated records the same.
 
-use super::install::{binaries, machine_proxy};
+use super::install::{kubelet_unit, machine_proxy};
 use crate::containerd::{self, access, config::is_generated};
 use crate::context::Context;
 use crate::etcd::standalone::{environment_file, unit};
@@ -75,7 +75,7 @@ pub fn notice_lost_unit(paths: &Paths) -> Result<(), Problem> {
 fn require_install_if_unit_is_lost(paths: &Paths) -> Result<(), Problem> {
     let record: Record = files::read_valid_json(&record_file(paths))?.unwrap_or_default();
     let is_lost = |path: &str| record.files.contains_key(path) && read(paths, path).is_none();
-    if binaries::UNIT_FILES.into_iter().any(is_lost) {
+    if kubelet_unit::UNIT_FILES.into_iter().any(is_lost) {
         markers::update(paths, |it| it.install.clear())?;
     }
     Ok(())
@@ -198,7 +198,9 @@ pub fn forget_earlier_versions(paths: &Paths) -> Result<(), Problem> {
 
 /// The files that depend on how the kubelet is installed and configured.
 fn kubelet_setup() -> impl Iterator<Item = &'static str> {
-    binaries::UNIT_FILES.into_iter().chain([swap::UNITS_DROPIN])
+    kubelet_unit::UNIT_FILES
+        .into_iter()
+        .chain([swap::UNITS_DROPIN])
 }
 
 /// The files that orders write, apart from the cluster file's `files`. HAProxy's configuration is left out: each report has its digest,
@@ -338,9 +340,9 @@ mod tests {
     #[test]
     fn a_kubelet_that_is_set_up_anew_between_two_clusters_is_not_restored() {
         let (_root, paths) = &temp_paths();
-        let [deleted, replaced, untouched] = binaries::UNIT_FILES;
+        let [deleted, replaced, untouched] = kubelet_unit::UNIT_FILES;
         order(paths, || {
-            for path in binaries::UNIT_FILES {
+            for path in kubelet_unit::UNIT_FILES {
                 write_at(paths, path, "ours");
             }
             markers::update(paths, |it| it.worker = "joined".into()).unwrap();
@@ -369,7 +371,7 @@ mod tests {
     #[test]
     fn a_control_plane_that_rejoins_keeps_its_installation_until_it_is_reset() {
         let (_root, paths) = &temp_paths();
-        let [unit, ..] = binaries::UNIT_FILES;
+        let [unit, ..] = kubelet_unit::UNIT_FILES;
         order(paths, || write_at(paths, unit, "with hunter2"));
         markers::update(paths, |it| it.install = "done".into()).unwrap();
         files::testing::touch(&paths.kubernetes("tmp").join(KEPT_MANIFEST));

@@ -65,7 +65,7 @@ pub async fn configure(
     let previous = write(context, &text, mode).await?;
     write_access_files(context, &wanted).await?;
     cni_plugins(context, generation)?;
-    super::binaries::enable(context, UNIT).await?;
+    super::kubelet_unit::enable(context, UNIT).await?;
     let draft = context.paths.at(DRAFT);
     if draft.exists() || !service::is_active(UNIT).await? {
         context.say("restarting containerd");
