@@ -76,7 +76,7 @@ pub async fn ensure(
         service::daemon_reload().await?;
     }
     match plain {
-        true => enable(context, kubelet::UNIT).await,
+        true => service::enable(kubelet::UNIT).await,
         false => Ok(()),
     }
 }
@@ -142,15 +142,6 @@ fn ensure_kubeadm_drop_in(context: &Context) -> Result<bool, Problem> {
     }
     files::remove(&file)?;
     Ok(current.is_some())
-}
-
-pub async fn enable(context: &Context, unit: &str) -> Result<(), Problem> {
-    if service::is_enabled(unit).await? {
-        return Ok(());
-    }
-    service::enable(unit).await?;
-    context.say(format!("enabled {unit}"));
-    Ok(())
 }
 
 #[cfg(test)]

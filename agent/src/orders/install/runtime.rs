@@ -65,7 +65,7 @@ pub async fn configure(
     let previous = write(context, &text, mode).await?;
     write_access_files(context, &wanted).await?;
     cni_plugins(context, generation)?;
-    super::kubelet_unit::enable(context, UNIT).await?;
+    service::enable(UNIT).await?;
     let draft = context.paths.at(DRAFT);
     if draft.exists() || !service::is_active(UNIT).await? {
         context.say("restarting containerd");
