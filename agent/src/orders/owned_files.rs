@@ -187,12 +187,12 @@ pub fn keep_copy(context: &Context, path: &str) -> Result<(), Problem> {
 /// because the next join does not write it again.
 pub fn forget_earlier_versions(paths: &Paths) -> Result<(), Problem> {
     files::remove_tree(&copies(paths))?;
-    require_install_if_unit_is_lost(paths)?;
     let stays = |path: &String, it: &mut Version| {
         KERNEL_SETTINGS.contains(&path.as_str()) || read(paths, path).as_ref() == Some(it)
     };
     // A full disk must not stop a reset.
-    update(paths, |record| record.files.retain(stays))
+    require_install_if_unit_is_lost(paths)
+        .and_then(|()| update(paths, |record| record.files.retain(stays)))
         .or_else(|_| files::remove(&record_file(paths)))
 }
 
