@@ -254,7 +254,7 @@ impl Api {
                 return Ok(false);
             };
             match patch? {
-                Some(patch) if self.merge(path, &patch).await?.is_none() => {}
+                Some(patch) if !self.merge_if_present(path, &patch).await? => {}
                 Some(_) | None => return Ok(true),
             }
         }
@@ -306,6 +306,12 @@ impl Api {
     pub async fn merge(&mut self, path: &str, patch: &Value) -> Result<Option<Value>, Problem> {
         let answer = self.send(Method::PATCH, path, patch).await?;
         object_unless(&[409], path, answer)
+    }
+
+    /// Returns false on a conflict, and if the object is gone. The caller must then read it again.
+    pub async fn merge_if_present(&mut self, path: &str, patch: &Value) -> Result<bool, Problem> {
+        let answer = self.send(Method::PATCH, path, patch).await?;
+        Ok(object_unless(&[404, 409], path, answer)?.is_some())
     }
 
     /// Tells a refusal, whose message it returns, from a failure of the server. The object is null if its name is taken.

@@ -43,13 +43,19 @@ users:
     client-key-data: a2V5
 ";
 
-/// A hook that runs before each mutating request.
-pub type Before = Box<dyn FnMut(&Method, &str, &mut BTreeMap<String, Value>) + Send>;
+/// Runs at each mutating request, with its method and path and all objects.
+pub type Hook = Box<dyn FnMut(&Method, &str, &mut BTreeMap<String, Value>) + Send>;
+
+#[derive(Default)]
+struct Hooks {
+    before: Option<Hook>,
+    after: Option<Hook>,
+}
 
 pub struct FakeApi {
     pub paths: Paths,
     objects: Arc<Mutex<BTreeMap<String, Value>>>,
-    before: Arc<Mutex<Option<Before>>>,
+    hooks: Arc<Mutex<Hooks>>,
     _root: tempfile::TempDir,
 }
 
@@ -78,11 +84,11 @@ impl FakeApi {
         let api = FakeApi {
             paths,
             objects: Arc::default(),
-            before: Arc::default(),
+            hooks: Arc::default(),
             _root: root,
         };
         let objects = api.objects.clone();
-        let before = api.before.clone();
+        let hooks = api.hooks.clone();
         let acceptor = TlsAcceptor::from(Arc::new(config));
         tokio::spawn(async move {
             while let Ok((tcp, _)) = listener.accept().await {
@@ -90,9 +96,9 @@ impl FakeApi {
                     continue;
                 };
                 let objects = objects.clone();
-                let before = before.clone();
+                let hooks = hooks.clone();
                 let service =
-                    service_fn(move |request| answer(request, objects.clone(), before.clone()));
+                    service_fn(move |request| answer(request, objects.clone(), hooks.clone()));
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(tls), service));
             }
         });
@@ -126,15 +132,19 @@ impl FakeApi {
         self.objects.lock().expect("lock").remove(path);
     }
 
-    pub fn before(&self, before: Before) {
-        *self.before.lock().expect("lock") = Some(before);
+    pub fn before(&self, hook: Hook) {
+        self.hooks.lock().expect("lock").before = Some(hook);
+    }
+
+    pub fn after(&self, hook: Hook) {
+        self.hooks.lock().expect("lock").after = Some(hook);
     }
 }
 
 async fn answer(
     request: Request<Incoming>,
     objects: Arc<Mutex<BTreeMap<String, Value>>>,
-    before: Arc<Mutex<Option<Before>>>,
+    hooks: Arc<Mutex<Hooks>>,
 ) -> Result<Response<Full<Bytes>>, hyper::Error> {
     let method = request.method().clone();
     let path = request.uri().to_string();
@@ -147,28 +157,32 @@ async fn answer(
     let body = request.into_body().collect().await?.to_bytes();
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
     let mut objects = objects.lock().expect("lock");
-    if method != Method::GET
-        && let Some(before) = before.lock().expect("lock").as_mut()
-    {
+    let mut hooks = hooks.lock().expect("lock");
+    let is_mutating = method != Method::GET;
+    if is_mutating && let Some(before) = &mut hooks.before {
         before(&method, &path, &mut objects);
     }
     let whole = path.strip_suffix("/status").unwrap_or(&path);
     let answered = collection(&method, &path, &body, &mut objects);
-    let (status, value) = answered.unwrap_or_else(|| match (method, objects.get_mut(whole)) {
-        (_, None) => (404, json!({"message": "not found"})),
-        (Method::PATCH, Some(object)) if uid_differs(object, &body) => {
-            (422, json!({"message": "metadata.uid: field is immutable"}))
-        }
-        (Method::DELETE, Some(object)) if uid_differs(object, &body) => {
-            (409, json!({"message": "another uid"}))
-        }
-        (Method::PATCH | Method::PUT, Some(object)) => change(object, &body),
-        (Method::DELETE, Some(_)) => {
-            objects.remove(whole);
-            (200, json!({}))
-        }
-        (_, Some(object)) => (200, object.clone()),
-    });
+    let (status, value) =
+        answered.unwrap_or_else(|| match (method.clone(), objects.get_mut(whole)) {
+            (_, None) => (404, json!({"message": "not found"})),
+            (Method::PATCH, Some(object)) if uid_differs(object, &body) => {
+                (422, json!({"message": "metadata.uid: field is immutable"}))
+            }
+            (Method::DELETE, Some(object)) if uid_differs(object, &body) => {
+                (409, json!({"message": "another uid"}))
+            }
+            (Method::PATCH | Method::PUT, Some(object)) => change(object, &body),
+            (Method::DELETE, Some(_)) => {
+                objects.remove(whole);
+                (200, json!({}))
+            }
+            (_, Some(object)) => (200, object.clone()),
+        });
+    if is_mutating && let Some(after) = &mut hooks.after {
+        after(&method, &path, &mut objects);
+    }
     let mut response = Response::new(Full::new(value.to_string().into()));
     *response.status_mut() = hyper::StatusCode::from_u16(status).expect("status");
     Ok(response)

@@ -12,8 +12,8 @@ use crate::orders::kubeadm::problems::Problems;
 use quorate_proto::v1::{Claim, Code, Problem};
 use serde_json::{Value, json};
 
-/// A volume is removed in three writes.
-const MAX_WRITES: usize = 3 + ATTEMPTS;
+/// A volume is removed in three writes, and the next is created in one and then seen.
+const MAX_READS: usize = 5 * ATTEMPTS;
 
 enum Target {
     Held(Record),
@@ -87,35 +87,30 @@ pub async fn finish(context: &Context, api: &mut Api, records: &[Record]) -> Res
 
 /// Replaces the volume with the placeholder. Returns false if the hold has ended meanwhile.
 pub async fn set_aside(api: &mut Api, record: &Record) -> Result<bool, Problem> {
-    let path = record.volume_path();
-    for _ in 0..ATTEMPTS {
-        let live: PersistentVolume = api.get_or_empty(&path).await?;
-        if is_placeholder(&live) {
-            return Ok(true);
-        }
-        if !replace_volume(api, record, &record.placeholder()).await? {
-            return Ok(false);
-        }
-    }
-    Err(conflict(&path))
+    replace_volume(api, record, &record.placeholder()).await
 }
 
-/// Something else may take the name in between, so the caller checks the result. Returns false if the hold has ended meanwhile.
+/// Gives the volume's name to `new`. Returns true once a wanted placeholder has it, and false once the hold has ended.
+///
+/// Each write follows a new read, because another delivery of the order, or a chart, may take the name at any time.
 pub async fn replace_volume(api: &mut Api, record: &Record, new: &Value) -> Result<bool, Problem> {
-    Ok(remove_volume(api, record).await? && record.create_volume(api, new).await?)
-}
-
-async fn remove_volume(api: &mut Api, record: &Record) -> Result<bool, Problem> {
     let path = record.volume_path();
-    for _ in 0..MAX_WRITES {
+    let wants_placeholder = is_placeholder(&new.clone().into());
+    for _ in 0..MAX_READS {
         let Some(object) = api.get::<Value>(&path).await? else {
-            return Ok(true);
+            if !record.create_volume(api, new).await? {
+                return Ok(false);
+            }
+            continue;
         };
         // Not read as a `ReclaimPolicy`, in which Recycle counts as Retain.
         let is_retained = object["spec"]["persistentVolumeReclaimPolicy"] == "Retain";
         let live = PersistentVolume::from(object);
         if record.has_ended_with(&live) {
             return Ok(false);
+        }
+        if wants_placeholder && is_placeholder(&live) {
+            return Ok(true);
         }
         ensure_no_other_claim(record, &live)?;
         let patch = if !is_retained {
@@ -128,12 +123,8 @@ async fn remove_volume(api: &mut Api, record: &Record) -> Result<bool, Problem> 
             api.delete_unless_changed(&path, &live.metadata).await?;
             continue;
         };
-        // Another delivery of the order may have been faster.
-        if let Err(problem) = api.merge(&path, &live.metadata.unless_changed(patch)).await
-            && api.exists(&path).await?
-        {
-            return Err(problem);
-        }
+        api.merge_if_present(&path, &live.metadata.unless_changed(patch))
+            .await?;
     }
     Err(conflict(&path))
 }
@@ -167,4 +158,37 @@ pub async fn delete_ended(api: &mut Api) -> Result<(), Problem> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kube::testing::FakeApi;
+    use hyper::Method;
+
+    #[tokio::test]
+    async fn a_volume_is_set_aside_while_another_delivery_replaces_it() {
+        let fake = FakeApi::start().await;
+        let mut api = fake.client();
+        let path = objects::volume_path("data");
+        let spec = json!({"claimRef": {"uid": "1"}, "persistentVolumeReclaimPolicy": "Delete"});
+        fake.put(&path, json!({"metadata": {"name": "data"}, "spec": spec}));
+        let volume = fake.get(&path).into();
+        let record = holds::create(&mut api, &volume, &[]).await.unwrap();
+
+        fake.before(Box::new(|method, path, objects| {
+            if *method == Method::PATCH {
+                objects.remove(path);
+            }
+        }));
+        let mut placeholder = record.placeholder();
+        placeholder["metadata"]["uid"] = json!("theirs");
+        fake.after(Box::new(move |method, path, objects| {
+            if *method == Method::PATCH {
+                objects.insert(path.to_owned(), placeholder.clone());
+            }
+        }));
+        assert_eq!(set_aside(&mut api, &record).await, Ok(true));
+        assert_eq!(fake.get(&path)["metadata"]["uid"], "theirs");
+    }
 }

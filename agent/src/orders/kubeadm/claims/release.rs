@@ -85,7 +85,7 @@ async fn put_back(api: &mut Api, record: &Record) -> Result<(), Problem> {
                 if live.metadata.uid == record.volume.metadata.uid {
                     patch["spec"][POLICY] = saved["spec"][POLICY].clone();
                 }
-                api.merge(&path, &live.metadata.unless_changed(patch))
+                api.merge_if_present(&path, &live.metadata.unless_changed(patch))
                     .await?;
             }
             Some(_) | None => {
@@ -138,12 +138,8 @@ async fn point_at(api: &mut Api, record: &Record, item: &Claim) -> Result<(), Pr
 /// Gives the name to this volume, and deletes the record. Does nothing if another delivery of the order has ended the hold.
 async fn end_with(api: &mut Api, record: &Record, mut volume: Value) -> Result<(), Problem> {
     volume["metadata"]["annotations"][RELEASED_FROM] = json!(record.id);
-    for _ in 0..ATTEMPTS {
-        if !hold::replace_volume(api, record, &volume).await? {
-            return record.delete(api).await;
-        }
-    }
-    Err(conflict(&record.volume_path()))
+    hold::replace_volume(api, record, &volume).await?;
+    record.delete(api).await
 }
 
 /// A new volume does not make the controller manager look at a Lost claim, and a change of the claim does. The claim's new phase then
