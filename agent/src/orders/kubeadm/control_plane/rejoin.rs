@@ -14,6 +14,9 @@ use std::path::{Path, PathBuf};
 pub fn keep_etcd_manifest(paths: &Paths) -> Result<String, Problem> {
     let parked = stop::parked_path(paths, etcd_manifest::MANIFEST);
     if parked.exists() {
+        // It is from an earlier rejoin. If this member has lost its data, `take_back_data` would mistake that for it.
+        let data = etcd_manifest::data_dir(&files::read_text(&parked)?)?;
+        files::remove_tree(&paths.at(&data).join(DISCARDED_DATA))?;
         files::rename(&parked, &kept(paths))?;
     }
     files::read_text(&kept(paths))
@@ -50,4 +53,24 @@ pub fn take_back_data(paths: &Paths, data: &Path) -> Result<bool, Problem> {
 
 pub fn kept(paths: &Paths) -> PathBuf {
     stop::parked_path(paths, KEPT_MANIFEST)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::orders::testing::write_file;
+    use crate::testing::temp_root::temp_paths;
+
+    #[test]
+    fn only_the_data_that_this_rejoin_has_set_aside_is_kept() {
+        let (_root, paths) = temp_paths();
+        let parked = stop::parked_path(&paths, etcd_manifest::MANIFEST);
+        write_file(&parked, etcd_manifest::SAMPLE, 0o600);
+        let discarded = paths.at("/var/lib/etcd/quorate-discarded/snap/db");
+        for (age, stays) in [("months", false), ("seconds", true)] {
+            write_file(&discarded, age, 0o600);
+            keep_etcd_manifest(&paths).unwrap();
+            assert_eq!(discarded.exists(), stays, "{age}");
+        }
+    }
 }
