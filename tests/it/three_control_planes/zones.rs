@@ -12,9 +12,10 @@ use crate::support::traffic::{ANSWERED, SOME, ensure_none_failed, start_load};
 use anyhow::{Result, ensure};
 use quorate_tests::kit::BUSYBOX;
 use quorate_tests::lab::{Host, each, eventually};
-use quorate_tests::product::visitors::{APPLICATIONS, Visitors};
+use quorate_tests::product::visitors::{APPLICATIONS, INTERVAL, Visitors, visit_from_new_port};
 use quorate_tests::product::{Fleet, kubernetes, probe};
 use quorate_tests::{runner::Steps, steps};
+use std::net::SocketAddrV4;
 use std::ops::Range;
 use std::time::Instant;
 
@@ -51,8 +52,11 @@ fn await_shop(fleet: &Fleet) -> Result<()> {
     .map(drop)
 }
 
+/// The lab is kinder here than one busy client: no port is used twice. With or without quorate, connection tracking sends a port that got no
+/// answer to the same lost pod for two minutes, and nothing retries behind a node port. docs/benchmarks.md measures that.
 fn visitors(fleet: &Fleet) -> Result<Visitors> {
-    Visitors::start(&fleet.lab, (fleet.node("w1")?.ip(), 30080).into())
+    let at = SocketAddrV4::new(fleet.node("w1")?.ip(), 30080);
+    Visitors::making(&fleet.lab, INTERVAL, move || visit_from_new_port(at))
 }
 
 fn ensure_served(visitors: &Visitors, except: Option<Range<Instant>>) -> Result<()> {

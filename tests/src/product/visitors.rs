@@ -2,9 +2,13 @@
 
 use crate::lab::Lab;
 use crate::locked;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, bind, connect, socket};
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{SocketAddr, SocketAddrV4, TcpStream};
+use std::ops::Range;
+use std::os::fd::AsRawFd;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,6 +17,8 @@ use std::time::{Duration, Instant};
 pub const APPLICATIONS: &str = include_str!("applications.yaml");
 pub const INTERVAL: Duration = Duration::from_millis(50);
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
+/// Below the node ports and the ephemeral ports. One set of visitors needs almost seven minutes to use them all.
+const CLIENT_PORTS: Range<u16> = 20_000..28_192;
 
 #[derive(Clone)]
 pub struct Visit {
@@ -85,7 +91,25 @@ impl Visitors {
 /// The calling thread must be in the lab's network.
 pub fn visit(at: SocketAddr) -> Result<()> {
     let began = Instant::now();
-    let mut stream = TcpStream::connect_timeout(&at, TIMEOUT)?;
+    ask_for_the_shop(TcpStream::connect_timeout(&at, TIMEOUT)?, began)
+}
+
+/// As [`visit`], but from a port that no recent visit has used, as visitors with addresses of their own would come.
+pub fn visit_from_new_port(at: SocketAddrV4) -> Result<()> {
+    static VISITS: AtomicU16 = AtomicU16::new(0);
+    let began = Instant::now();
+    let earlier = VISITS.fetch_add(1, Ordering::Relaxed);
+    let port = CLIENT_PORTS.start + earlier % (CLIENT_PORTS.end - CLIENT_PORTS.start);
+    let flags = SockFlag::SOCK_CLOEXEC;
+    let stream = TcpStream::from(socket(AddressFamily::Inet, SockType::Stream, flags, None)?);
+    bind(stream.as_raw_fd(), &SockaddrIn::new(0, 0, 0, 0, port))?;
+    // On Linux, this limits `connect` too.
+    stream.set_write_timeout(Some(TIMEOUT))?;
+    connect(stream.as_raw_fd(), &SockaddrIn::from(at)).context("no connection")?;
+    ask_for_the_shop(stream, began)
+}
+
+fn ask_for_the_shop(mut stream: TcpStream, began: Instant) -> Result<()> {
     stream.set_read_timeout(Some(TIMEOUT.saturating_sub(began.elapsed())))?;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
     let mut page = String::new();
