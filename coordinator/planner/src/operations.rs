@@ -11,7 +11,7 @@ pub mod maintenance;
 mod node_local;
 pub mod orphan_removal;
 mod recovery;
-mod removal;
+pub mod removal;
 pub mod renewal;
 pub mod repair;
 pub mod shutdown;

@@ -16,8 +16,8 @@ use super::refusals::busy;
 use crate::execute::{LoopState, storage};
 use crate::observe::View;
 use quorate_planner::model::{ActiveOperation, Decision, Removal, StepKind};
+use quorate_planner::operations::removal::can_stay;
 use quorate_planner::safety::storage::lasting_refusal;
-use quorate_planner::safety::volumes::has_volumes_to_release;
 use quorate_proto::v1::Problem;
 use quorate_state::{ClusterRecord, OrderRecord};
 
@@ -39,9 +39,12 @@ impl Operation for Removal {
 
     fn cancel_refusal(&self, _cluster: &str) -> Option<CancelRefusal> {
         let resume_command = command::resume(self);
-        let progress = match self.is_irreversible() {
-            true => "has stopped serving",
-            false => "is handing over its volumes",
+        let progress = if self.is_irreversible() {
+            "has stopped serving"
+        } else if self.is_resetting {
+            "is being reset"
+        } else {
+            "is handing over its volumes"
         };
         self.must_complete().then(|| CancelRefusal {
             cause: format!("{} {progress}, so its removal must be completed", self.node),
@@ -50,7 +53,7 @@ impl Operation for Removal {
     }
 
     fn on_failure(&self, view: &View) -> OnFailure {
-        if !advance::can_stay(view, self) {
+        if !can_stay(view.inputs(), self) {
             return OnFailure::Keep;
         }
         // A node that was drained, or whose drain was cancelled, is still cordoned.
@@ -69,22 +72,14 @@ impl Operation for Removal {
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {
-        let is_releasing = (decision.releases_volumes() && view.may_start_steps())
-            || (self.is_releasing && has_volumes_to_release(view.inputs(), self));
-        if is_releasing != self.is_releasing {
-            let removal = ActiveOperation::Removal(Removal {
-                is_releasing,
-                ..self.clone()
-            });
-            cx.write(view, &view.record.with(removal), "volumes-release")
-                .await?;
+        if advance::record_commitment(cx, view, self, decision).await? {
             return Ok(Effect::Changed);
         }
         let waits = self.drained && !self.dead && !self.without_storage;
         if waits
             && view.operation.is_some()
             && view.membership_lock.is_none()
-            && advance::can_stay(view, self)
+            && can_stay(view.inputs(), self)
             && let Some((node, reason)) = lasting_refusal(&view.facts)
             && *node == self.node
         {
@@ -93,7 +88,7 @@ impl Operation for Removal {
         }
         // Pods whose volumes have not moved can run only here.
         if let Some(problem) =
-            volumes::failed_carry(view, self).filter(|_| advance::can_stay(view, self))
+            volumes::failed_carry(view, self).filter(|_| can_stay(view.inputs(), self))
         {
             return advance::give_up(cx, view, self, problem).await;
         }

@@ -9,7 +9,9 @@ use super::operation::{
 use super::refusals::retry_later;
 use crate::execute::LoopState;
 use crate::observe::View;
-use quorate_planner::model::{ActiveOperation, Claim, Decision, Inputs, VolumeCopy, VolumeSwitch};
+use quorate_planner::model::{
+    ActiveOperation, Claim, Decision, Inputs, StepKind, VolumeCopy, VolumeSwitch,
+};
 use quorate_planner::safety::volumes::sharers;
 use quorate_proto::v1::Problem;
 use quorate_state::ClusterRecord;
@@ -66,7 +68,7 @@ impl Operation for VolumeSwitch {
         view: &View,
         decision: &Decision,
     ) -> Result<Effect, Problem> {
-        if decision.releases_volumes() && !self.is_releasing {
+        if decision.has_step(StepKind::ReleaseVolumes) && !self.is_releasing {
             if !view.may_start_steps() {
                 return Ok(Effect::Unchanged);
             }

@@ -115,7 +115,9 @@ fn replacement_order(
     // A node counts as serving until it is known to be unreachable.
     let awaited = !removal.dead && known.may_reconnect(now);
     if !old.holds_etcd() {
-        return match (known.connected || awaited) && !removal.reset {
+        // A load balancer whose reset has failed is set up again, and may be the only one.
+        let has_left = removal.reset || (removal.is_resetting && !old.balancer);
+        return match (known.connected || awaited) && !has_left {
             true => Replacement::JoinFirst,
             false => Replacement::RemoveFirst,
         };

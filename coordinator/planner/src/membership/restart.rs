@@ -14,7 +14,8 @@ pub fn step(cx: Inputs<'_>) -> Option<Step> {
     let Inputs { facts, desired, .. } = cx;
     let node = removed_member(desired)?;
     let name = &node.name;
-    let stopped = desired.removal()?.stopped
+    let removal = desired.removal()?;
+    let stopped = (removal.stopped || removal.is_stopping)
         && presence(facts, node) == Presence::Present
         && facts.node(name).etcd_running == Observed::Known(false);
     // If no other member is connected, the coordinator itself may be partitioned.

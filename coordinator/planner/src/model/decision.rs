@@ -60,10 +60,8 @@ impl Decision {
         }
     }
 
-    pub fn releases_volumes(&self) -> bool {
-        self.steps
-            .iter()
-            .any(|step| step.kind() == StepKind::ReleaseVolumes)
+    pub fn has_step(&self, kind: StepKind) -> bool {
+        self.steps.iter().any(|step| step.kind() == kind)
     }
 
     pub fn wait(waits: impl IntoIterator<Item = WaitReason>) -> Self {

@@ -173,6 +173,12 @@ pub struct Removal {
     /// A volume may point to the replacement, and others have yet to follow.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_releasing: bool,
+    /// The stop of its server has been ordered. Only a report shows that the server still runs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_stopping: bool,
+    /// Its reset has been ordered. It may have run, in whole or in part, although no result says so.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_resetting: bool,
     #[serde(default)]
     pub drained: bool,
     #[serde(default)]
@@ -215,7 +221,7 @@ impl Removal {
 
     /// Whether the removal can no longer be cancelled or abandoned.
     pub fn must_complete(&self) -> bool {
-        self.is_releasing || self.is_irreversible()
+        self.is_releasing || self.is_resetting || self.is_irreversible()
     }
 
     /// Whether the node has begun to leave the cluster.

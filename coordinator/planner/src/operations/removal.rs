@@ -152,6 +152,17 @@ impl Rollout for Removal {
     }
 }
 
+/// Whether the node still serves as before, so that its removal can be abandoned.
+pub fn can_stay(cx: Inputs<'_>, removal: &Removal) -> bool {
+    let is_intact = |node: &DesiredNode| {
+        let is_listed = !node.holds_etcd() || cx.facts.member(&node.peer_url).is_some();
+        let goes_on_serving =
+            serving(cx, node).is(&true) && !cx.facts.is_running(StepKind::StopServing, &node.name);
+        is_listed && (!removal.is_stopping || goes_on_serving)
+    };
+    !removal.must_complete() && cx.desired.node(&removal.node).is_none_or(is_intact)
+}
+
 /// Whether the node's pods may still serve, and another node can take them. Otherwise their budgets would only block the node's repair.
 fn drain_spares_pods(cx: Inputs<'_>, node: &NodeName) -> bool {
     !cx.facts.node(node).node_ready.is(&false)

@@ -5,7 +5,9 @@ use crate::execute::{LoopState, completion};
 use crate::observe::View;
 use crate::operations::operation::Effect;
 use quorate_planner::membership::restart;
-use quorate_planner::model::{ActiveOperation, Decision, Rejoin, Removal};
+use quorate_planner::model::{ActiveOperation, Decision, Rejoin, Removal, StepKind};
+use quorate_planner::operations::removal::can_stay;
+use quorate_planner::safety::volumes::has_volumes_to_release;
 use quorate_proto::v1::Problem;
 use quorate_state::ClusterRecord;
 use quorate_store::{Key, Transaction};
@@ -67,6 +69,38 @@ pub async fn advance(
         completion::succeed(cx, view, record).await?;
     }
     Ok(Effect::Changed)
+}
+
+/// Records a step that cannot be undone before it is ordered, because a cancel or a failure may come before its result. Returns whether
+/// the record changed.
+pub async fn record_commitment(
+    cx: &LoopState,
+    view: &View,
+    removal: &Removal,
+    decision: &Decision,
+) -> Result<bool, Problem> {
+    let starts_release = decision.has_step(StepKind::ReleaseVolumes) && view.may_start_steps();
+    let is_releasing =
+        starts_release || (removal.is_releasing && has_volumes_to_release(view.inputs(), removal));
+    let starts_stop = decision.has_step(StepKind::StopServing) && view.may_start_steps();
+    // A reset also starts after the operation has ended.
+    let starts_reset = decision.has_step(StepKind::Reset) && view.cancelled_by().is_none();
+    let committed = Removal {
+        is_releasing,
+        is_stopping: removal.is_stopping || starts_stop,
+        is_resetting: removal.is_resetting || starts_reset,
+        ..removal.clone()
+    };
+    if committed == *removal {
+        return Ok(false);
+    }
+    let event = match is_releasing == removal.is_releasing {
+        true => "node-teardown",
+        false => "volumes-release",
+    };
+    let record = view.record.with(ActiveOperation::Removal(committed));
+    cx.write(view, &record, event).await?;
+    Ok(true)
 }
 
 /// Ends the removal as failed, and returns the drained node to service.
@@ -140,33 +174,28 @@ fn without_node(mut record: ClusterRecord, removal: &Removal) -> ClusterRecord {
     record
 }
 
-/// A stopped member that runs again may stay: its removal can be cancelled, and a failed removal is abandoned. Returns whether the
+/// A stopped server that runs again may stay: its removal can be cancelled, and a failed removal is abandoned. Returns whether the
 /// record changed.
 pub async fn record_restart(
     cx: &LoopState,
     view: &View,
     removal: &Removal,
 ) -> Result<bool, Problem> {
-    if !restart::is_running_again(&view.facts, &view.desired) {
+    let runs_again = restart::is_running_again(&view.facts, &view.desired);
+    if !runs_again && !removal.is_stopping {
         return Ok(false);
     }
-    let mut running = removal.clone();
-    running.stopped = false;
-    let record = if !view.is_busy() && can_stay(view, &running) {
+    let running = Removal {
+        stopped: removal.stopped && !runs_again,
+        ..removal.clone()
+    };
+    let record = if !view.is_busy() && can_stay(view.inputs(), &running) {
         view.record.idle()
-    } else if removal.stopped {
+    } else if running != *removal {
         view.record.with(ActiveOperation::Removal(running))
     } else {
         return Ok(false);
     };
     cx.write(view, &record, "leaving-node-runs-again").await?;
     Ok(true)
-}
-
-/// Whether the node still serves as before, so that its removal can be abandoned.
-pub fn can_stay(view: &View, removal: &Removal) -> bool {
-    let node = view.record.spec.node(&removal.node.0);
-    let member = node.filter(|node| view.record.spec.holds_etcd(&node.config));
-    let listed = member.is_none_or(|node| view.facts.member(&node.peer_url()).is_some());
-    listed && !removal.must_complete()
 }

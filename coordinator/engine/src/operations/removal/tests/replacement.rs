@@ -181,3 +181,25 @@ async fn a_replacement_loses_the_provider_id_and_the_old_file_gets_a_warning() {
     let warnings = plan_file(&engine, text).await.warnings.join("\n");
     assert_contains(&warnings, "n3 gets the providerID i-old");
 }
+
+/// The removal blocks that of the replacement, so it must not wait for that machine.
+#[tokio::test(start_paused = true)]
+async fn a_worker_whose_reset_has_failed_leaves_although_its_replacement_is_lost() {
+    let (world, _, engine) = unformed(&THREE);
+    converge(&engine, kubeadm_file(1, "")).await;
+    world.state().refused.insert("reset");
+    let request = replacement("n2", "n3", "10.0.0.3");
+    let operation = begin_removal(&engine, request.clone()).await;
+    ends(&engine, &operation, "failed").await;
+    power_off(&world, &["n3"]).await;
+
+    world.state().refused.clear();
+    let id = begin_removal(&engine, request).await;
+    until("n2 to leave", || world.state().revoked == ["n2"]).await;
+    sleep_secs(1).await;
+    let cancel = CancelOperationRequest { id: id.clone() };
+    accepted(engine.cancel_operation(WHO, cancel)).await;
+    end(&engine, &id).await;
+    remove(&engine, dead(removal("n3"))).await;
+    assert_eq!(desired_nodes(&engine), ["n1"]);
+}
