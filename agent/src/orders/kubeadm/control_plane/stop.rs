@@ -53,10 +53,19 @@ pub async fn run(context: &Context, order: &StopServing) -> Done {
     }
     context.say(format!("stopping kube-apiserver: {}", order.reason));
     announce(context).await?;
-    set_aside(&context.paths, MANIFEST)?;
-    wait_api_server_stopped(context).await?;
+    close_or_keep_api_server(context).await?;
     wait_for_requests(context, REMOVAL_DRAIN_TIMEOUT).await;
     Ok(Outcome::done())
+}
+
+/// A removal is abandoned if the API server goes on running. It then keeps its manifest, so that the kubelet does not stop it later.
+async fn close_or_keep_api_server(context: &Context) -> Result<(), Problem> {
+    set_aside(&context.paths, MANIFEST)?;
+    let stopped = wait_api_server_stopped(context).await;
+    if stopped.is_err() {
+        put_back(&context.paths, MANIFEST)?;
+    }
+    stopped
 }
 
 /// Lets the API server serve out its shutdown delay and finish its requests. Returns whether it had one. The caller must stop it next.
@@ -143,13 +152,18 @@ pub async fn etcd(context: &Context, config: &Config) -> Result<(), Problem> {
 
 /// Restores all manifests except etcd's, which is restored earlier with different flags.
 pub fn restore_manifests(paths: &Paths) -> Result<(), Problem> {
-    for manifest in CLIENTS {
-        let from = parked_path(paths, manifest);
-        if from.exists() {
-            files::rename(&from, &paths.manifests().join(manifest))?;
-        }
+    CLIENTS
+        .iter()
+        .try_for_each(|manifest| put_back(paths, manifest))
+}
+
+/// Undoes [`set_aside`].
+fn put_back(paths: &Paths, manifest: &str) -> Result<(), Problem> {
+    let from = parked_path(paths, manifest);
+    if !from.exists() {
+        return Ok(());
     }
-    Ok(())
+    files::rename(&from, &paths.manifests().join(manifest))
 }
 
 /// Stops the containers directly if the kubelet is down. That is a common reason for a removal, and nothing else would stop them.
@@ -229,7 +243,7 @@ pub fn set_aside(paths: &Paths, manifest: &str) -> Result<(), Problem> {
 mod tests {
     use super::*;
     use crate::orders::testing::write_file;
-    use crate::testing::temp_root::temp_paths;
+    use crate::testing::temp_root::{temp_context, temp_paths};
 
     #[test]
     fn detects_the_api_server_process() {
@@ -239,6 +253,16 @@ mod tests {
             write_file(&paths.at("/proc").join(pid).join("comm"), name, 0o600);
             assert_eq!(is_running(&paths), expected);
         }
+    }
+
+    /// Without `admin.conf`, nothing shows that the port has closed.
+    #[tokio::test]
+    async fn an_api_server_that_is_not_seen_to_stop_keeps_its_manifest() {
+        let (_root, context) = temp_context();
+        let manifest = context.paths.manifests().join(MANIFEST);
+        write_file(&manifest, "kind: Pod", 0o600);
+        close_or_keep_api_server(&context).await.unwrap_err();
+        assert!(manifest.exists() && !parked_path(&context.paths, MANIFEST).exists());
     }
 
     #[test]
