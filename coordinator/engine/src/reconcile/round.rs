@@ -90,7 +90,9 @@ impl Reconciler {
         }
         let allowed = |step: &&Step| {
             view.may_start_steps()
-                || (step.is_allowed_at_rest(view.desired.distribution) && !is_cancelled(view, step))
+                || (step.is_allowed_at_rest(view.desired.distribution)
+                    && !is_cancelled(view, step)
+                    && !is_unrecorded_reset(view, step))
         };
         let at_rest = round
             .dead
@@ -185,6 +187,14 @@ fn is_cancelled(view: &View, step: &Step) -> bool {
     let restarts_node = matches!(step, Step::StartNode { .. });
     let removes_node = !restarts_node && view.desired.is_being_removed(step.nodes().1);
     view.cancelled_by().is_some() && (switches_volumes || removes_node)
+}
+
+/// Whether the step would reset a node whose removal may still be abandoned. The removal records its reset before that may start.
+fn is_unrecorded_reset(view: &View, step: &Step) -> bool {
+    let (Step::Reset { node }, Some(removal)) = (step, view.desired.removal()) else {
+        return false;
+    };
+    *node == removal.node && !removal.is_resetting
 }
 
 /// Sends the nodes' progress to the operation's watchers, skipping short-lived changes.

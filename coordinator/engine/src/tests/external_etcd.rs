@@ -2,7 +2,9 @@
 
 use super::*;
 use quorate_planner::model::{DesiredState, Facts, Formation, NodeName, Time};
-use quorate_proto::v1::{CreateSnapshotRequest, RecoveryRequest, RepairRequest};
+use quorate_proto::v1::{
+    CancelOperationRequest, CreateSnapshotRequest, RecoveryRequest, RepairRequest,
+};
 
 const HOSTS: [&str; 8] = ["n1", "n2", "n3", "n4", "n5", "n6", "n7", "lb"];
 const CONTROL_PLANES: [&str; 2] = ["n4", "n5"];
@@ -124,6 +126,30 @@ async fn a_restored_coordinator_sees_that_control_planes_have_joined() {
     let restored = start(&world, &store);
     sleep_secs(60).await;
     assert_eq!(cluster_record(&restored).formation, Formation::ApiFormed);
+}
+
+/// No member has to be removed before its reset, and its agent reports before its API server is ready.
+#[tokio::test(start_paused = true)]
+async fn a_control_plane_that_reboots_after_a_cancelled_removal_stays() {
+    let (world, _, engine) = formed().await;
+    edit_node(&world, "n5", |node| node.dies_at = Some("stop-serving"));
+    let id = begin_removal(&engine, removal("n5")).await;
+    until("n5 to die", || !world.state().nodes["n5"].alive).await;
+    let cancel = CancelOperationRequest { id: id.clone() };
+    accepted(engine.cancel_operation(WHO, cancel)).await;
+    ends(&engine, &id, "cancelled").await;
+    let is_stop_lost = || engine.shared.pending_orders("c").expect("store").is_empty();
+    until("the stop to be given up", is_stop_lost).await;
+    assert!(cluster_record(&engine).active.removal().is_some());
+
+    let ready_ms = world.now_ms() + 30_000;
+    edit_node(&world, "n5", |node| node.kubeadm.api_starts_ms = ready_ms);
+    set_alive(&world, &["n5"], true);
+    reconnect(&world, &["n5"]).await;
+    sleep_secs(120).await;
+    assert_eq!(count_orders(&world, "reset"), 0);
+    assert_eq!(cluster_record(&engine).active.removal(), None);
+    assert!(in_pool(&world, "n5"));
 }
 
 #[tokio::test(start_paused = true)]

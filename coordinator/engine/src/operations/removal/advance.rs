@@ -83,8 +83,9 @@ pub async fn record_commitment(
     let is_releasing =
         starts_release || (removal.is_releasing && has_volumes_to_release(view.inputs(), removal));
     let starts_stop = decision.has_step(StepKind::StopServing) && view.may_start_steps();
-    // A reset also starts after the operation has ended.
-    let starts_reset = decision.has_step(StepKind::Reset) && view.cancelled_by().is_none();
+    // After the operation has ended, only a node that cannot return to service is reset.
+    let may_reset = view.may_start_steps() || (view.operation.is_none() && removal.must_complete());
+    let starts_reset = decision.has_step(StepKind::Reset) && may_reset;
     let committed = Removal {
         is_releasing,
         is_stopping: removal.is_stopping || starts_stop,
