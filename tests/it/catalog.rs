@@ -15,6 +15,7 @@ pub fn tests() -> Vec<Test> {
         Ci,        4, 2, one_control_plane::adoption::a_plain_cluster_is_adopted_and_outlives_its_coordinator;
         Ci,        5, 2, one_control_plane::installer::an_application_is_installed_updated_and_rolled_back;
         Full,     10, 2, one_control_plane::installer::migrations::no_migration_is_interrupted_unasked;
+        Full,     15, 2, one_control_plane::safe_defaults::an_application_is_safe_by_default;
         Full,     20, 2, one_control_plane::keys::the_keys_of_an_adopted_cluster_are_rotated_in_spite_of_faults;
         Full,      4, 1, etcd::formation::three_then_five_behind_a_load_balancer;
         Full,      3, 1, etcd::coordinators::an_external_etcd_holds_the_state;

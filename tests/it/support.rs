@@ -19,3 +19,4 @@ pub mod timing;
 pub mod traffic;
 pub mod updates;
 pub mod vendor;
+pub mod wiki;

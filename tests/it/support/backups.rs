@@ -128,15 +128,19 @@ impl Offsite {
         ))
     }
 
-    /// Runs `quorate` on the coordinator's host with the key and the bucket's credentials.
-    pub fn quorate(&self, fleet: &Fleet, words: &str) -> Result<Output> {
-        for file in [KEY_FILE, CA_FILE] {
-            fleet.coordinator.copy_from(&self.host, file)?;
-        }
-        let variables = format!(
+    /// Gives the host the bucket's CA, and returns the variables with which a command reaches the bucket from there.
+    pub fn variables_for(&self, host: &Host) -> Result<String> {
+        host.copy_from(&self.host, CA_FILE)?;
+        Ok(format!(
             "AWS_ENDPOINT_URL={} AWS_CA_BUNDLE={CA_FILE} AWS_ACCESS_KEY_ID=quorate AWS_SECRET_ACCESS_KEY={SECRET_KEY}",
             self.endpoint()
-        );
+        ))
+    }
+
+    /// Runs `quorate` on the coordinator's host with the key and the bucket's credentials.
+    pub fn quorate(&self, fleet: &Fleet, words: &str) -> Result<Output> {
+        fleet.coordinator.copy_from(&self.host, KEY_FILE)?;
+        let variables = self.variables_for(&fleet.coordinator)?;
         fleet
             .coordinator
             .run_within(FORM, ["sh", "-c", &format!("{variables} quorate {words}")])

@@ -1,0 +1,8 @@
+//! An application that takes all of the disk or the memory.
+
+use crate::support::wiki::Wiki;
+use quorate_tests::runner::Steps;
+
+pub fn add(steps: Steps<Wiki>) -> Steps<Wiki> {
+    steps
+}
