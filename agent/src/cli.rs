@@ -13,7 +13,7 @@ use crate::orders::snapshot::import;
 use crate::paths::Paths;
 use crate::state::identity::not_enrolled;
 use crate::traffic::{announcements, api_proxies, returning_nodes};
-use crate::volumes::guard;
+use crate::volumes::{floor, guard};
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use nix::unistd::geteuid;
 use quorate_proto::environment::{self, Process};
@@ -180,6 +180,7 @@ fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
             tokio::spawn(api_proxies::run(paths.clone()));
             tokio::spawn(announcements::run(paths.clone()));
             tokio::spawn(returning_nodes::run(paths.clone()));
+            floor::start(paths.clone());
             isolation::service::run(paths).await
         })?,
         Command::Execute { id } => in_runtime(daemon::execute(paths, &id))?,

@@ -601,6 +601,7 @@ pub enum Code {
     VolumeCommandFailed,
     VolumeDamaged,
     VolumeDiskLow,
+    VolumeFull,
     VolumeInconsistent,
     VolumeInUse,
     VolumeMissing,

@@ -37,6 +37,10 @@ fn the_page_lists_every_value_and_no_other() {
             crate::v1::ApplicationState::VARIANTS,
         ),
         (table("A volume's `state`"), VolumeState::VARIANTS),
+        (
+            table("Kept data's `reason`"),
+            crate::v1::KeptReason::VARIANTS,
+        ),
         (table("### Cures"), RepairKind::VARIANTS),
         (checks.collect(), CheckName::VARIANTS),
         (table("## Error codes"), Code::VARIANTS),

@@ -65,6 +65,18 @@ impl OperationState {
     }
 }
 
+/// Why data that no pod uses is on a node's disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
+#[strum(serialize_all = "kebab-case")]
+pub enum KeptReason {
+    /// A restore or a return to a copy has given the claim other data.
+    Replaced,
+    BeforeUpdate,
+    /// A restore or a move has brought it, and has not finished.
+    Imported,
+    ClaimDeleted,
+}
+
 /// The state of a volume claim, or of data that has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, VariantNames)]
 #[strum(serialize_all = "kebab-case")]

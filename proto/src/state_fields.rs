@@ -2,7 +2,8 @@
 
 use crate::v1::{
     CertificateState, ClusterStatus, CoordinatorInfo, CoordinatorState, EndpointRefStatus, Health,
-    NodeCertificate, OperationInfo, OperationState, ReferenceState, VolumeLine, VolumeState,
+    KeptDirectory, KeptReason, NodeCertificate, OperationInfo, OperationState, ReferenceState,
+    VolumeLine, VolumeState,
 };
 
 impl ClusterStatus {
@@ -46,6 +47,18 @@ impl CoordinatorInfo {
 
     pub fn state(&self) -> Option<CoordinatorState> {
         self.state.parse().ok()
+    }
+}
+
+impl KeptDirectory {
+    pub fn reason(&self) -> Option<KeptReason> {
+        self.reason.parse().ok()
+    }
+
+    /// Whether its claim still exists, and so has other data.
+    pub fn has_claim(&self) -> bool {
+        self.reason()
+            .is_some_and(|it| it != KeptReason::ClaimDeleted)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The names of quorate's storage class and of the directories that hold its volumes.
 
+use crate::v1::{Code, Problem};
 use ulid::Ulid;
 
 pub const CLASS: &str = "quorate-local";
@@ -58,6 +59,11 @@ pub fn partly_consistent(claim: &str) -> String {
     format!(
         "{claim} was copied while its pod ran, so only what its backup command has written is consistent; load that afterwards"
     )
+}
+
+/// Whether a volume with this problem is of no use to its pods. Its cluster and its application are then degraded.
+pub fn is_fatal(problem: &Problem) -> bool {
+    problem.code == Code::VolumeMissing || problem.code == Code::VolumeFull
 }
 
 fn is_ulid(text: &str) -> bool {

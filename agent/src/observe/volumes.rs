@@ -34,13 +34,15 @@ impl Volumes {
             self.paths.ask(paths, &watch.paths, survey::paths),
         );
         let others = others.or_else(|| self.paths.is_hung().then(|| unreadable(&watch.paths)));
-        let (Some(Some(roots)), Some(others)) = (roots, others) else {
+        let (Some(Some(mut roots)), Some(others)) = (roots, others) else {
             return unknown;
         };
+        let first = watch.roots.first();
         let mut disk = VolumeDisk {
             known: true,
             directories: roots.directories,
-            file_system: roots.file_system,
+            file_system: first.and_then(|root| roots.file_systems.remove(root)),
+            other_roots: roots.file_systems,
             paths: others,
             ..unknown
         };
@@ -148,6 +150,7 @@ mod tests {
         let mut after = volumes.view(&paths, Some(&watch)).await;
         assert_eq!(after.directories[0].path, wanted.path);
         assert!(after.file_system.unwrap().holds_etcd);
+        assert!(after.file_system.unwrap().floor_bytes > 0);
         use PathContent::{Absent, Data, Empty, Unspecified};
         let contents = Vec::from_iter(after.paths.iter().map(VolumePath::content));
         assert_eq!(contents, [Absent, Empty, Data, Unspecified, Unspecified]);

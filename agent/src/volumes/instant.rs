@@ -1,5 +1,6 @@
 //! Copies volumes as they are at one instant. The pods run during every pass but the last.
 
+use super::dumps::{self, Span};
 use super::failure::{Failure, Limit, Result};
 use super::hooks::PRE;
 use super::mirror::{Mirror, Writers};
@@ -22,8 +23,8 @@ pub enum Preparation {
     Running {
         /// The longest pause that the probes of all pods allow.
         tolerance: Duration,
-        /// Every pod that writes has prepared its data with its own command.
-        by_command: bool,
+        /// When their commands ran. `None` unless every pod that writes has one that has succeeded.
+        commands: Option<Vec<Span>>,
     },
 }
 
@@ -64,7 +65,7 @@ impl Copy<'_> {
     fn complete(&mut self, preparation: Preparation) -> Result<Copied> {
         let Preparation::Running {
             tolerance,
-            by_command,
+            commands,
         } = preparation
         else {
             self.last_pass(self.limit)?;
@@ -73,20 +74,28 @@ impl Copy<'_> {
         let allowed = self.max_pause.min(tolerance);
         let expected = self.converge()?;
         let mut paused = Duration::ZERO;
-        let mut is_exact = false;
         if expected <= allowed.mul_f64(USABLE) {
             let began = Instant::now();
-            is_exact = self.paused_pass(allowed)?;
+            let is_exact = self.paused_pass(allowed)?;
             paused = began.elapsed();
-            if !is_exact && by_command {
-                self.pass(self.limit)?;
+            if is_exact {
+                return Ok(copied(Consistency::Paused, paused));
             }
         }
-        match (by_command, is_exact) {
-            (true, false) => Ok(copied(Consistency::Command, paused)),
-            (_, true) => Ok(copied(Consistency::Paused, paused)),
-            (false, false) => Err(too_slow(expected, self.max_pause, tolerance)),
+        let too_slow = |other_way| too_slow(expected, self.max_pause, tolerance, other_way);
+        let Some(commands) = commands else {
+            return Err(too_slow(format!(
+                "name a command that writes a dump into the volume in the pod's annotation {PRE}/command"
+            )));
+        };
+        let sources = Vec::from_iter(self.mirrors.iter().map(Mirror::source));
+        if !dumps::are_written(&sources, &commands, self.limit)? {
+            return Err(too_slow(format!(
+                "let the command in the pod's annotation {PRE}/command write a dump into a directory of its own at the top of the volume; it has left none"
+            )));
         }
+        self.pass(self.limit)?;
+        Ok(copied(Consistency::Command, paused))
     }
 
     /// Repeats the pass while that makes it faster. Returns how long the pause would be.
@@ -156,7 +165,12 @@ fn copied(consistency: Consistency, paused: Duration) -> Copied {
     }
 }
 
-fn too_slow(expected: Duration, max_pause: Duration, tolerance: Duration) -> Failure {
+fn too_slow(
+    expected: Duration,
+    max_pause: Duration,
+    tolerance: Duration,
+    other_way: String,
+) -> Failure {
     let (bound, remedy) = match tolerance < max_pause {
         true => (
             "their probes allow",
@@ -181,7 +195,7 @@ fn too_slow(expected: Duration, max_pause: Duration, tolerance: Duration) -> Fai
     );
     Problem::new(Code::VolumeInconsistent, what)
         .because(cause)
-        .next(format!("{remedy}, or name a command that prepares the data in the pod's annotation {PRE}/command"))
+        .next(format!("{remedy}, or {other_way}"))
         .into()
 }
 

@@ -63,11 +63,11 @@ pub struct Mirror {
 
 impl Mirror {
     /// `target` is empty, and nothing else writes it.
-    pub fn new(source: Folder, target: &Folder) -> Result<Self> {
+    pub fn new(source: Folder, target: &Folder, room: Room) -> Result<Self> {
         Ok(Mirror {
             source,
             target: target.again()?,
-            room: Room::of(target)?,
+            room,
             top: None,
             is_torn: false,
         })
@@ -99,6 +99,10 @@ impl Mirror {
         })?;
         (self.top, self.is_torn) = (Some(top), false);
         Ok(())
+    }
+
+    pub fn source(&self) -> &Folder {
+        &self.source
     }
 
     pub fn sync(&self) -> Result<()> {

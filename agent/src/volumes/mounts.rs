@@ -5,9 +5,17 @@ use quorate_proto::v1::Problem;
 use quorate_proto::volumes::DirectoryPath;
 use std::path::{Path, PathBuf};
 
-/// The fields of a line that hold the mounted directory, as a path within its file system, and the mount point.
+/// The fields of a line. The source is the mounted directory, as a path within its file system.
 const SOURCE: usize = 3;
 const MOUNT_POINT: usize = 4;
+const OPTIONS: usize = 5;
+
+/// One of quorate's volumes, as the kubelet has mounted it for a pod.
+#[derive(Debug, PartialEq, Eq)]
+pub struct PodMount {
+    pub pod_uid: String,
+    pub point: PathBuf,
+}
 
 pub struct Mounts(String);
 
@@ -35,12 +43,31 @@ impl Mounts {
             .any(|source| source.file_name() == name && !is_of_another_cluster(source))
     }
 
+    /// The mounts through which pods can write to quorate's volumes.
+    pub fn writable_volumes(&self) -> impl Iterator<Item = PodMount> {
+        self.0.lines().filter_map(|line| {
+            let field = |index| line.split(' ').nth(index);
+            DirectoryPath::parse(field(SOURCE)?)?;
+            let point = field(MOUNT_POINT)?;
+            let (pod, _) = point.split_once("/volumes/kubernetes.io~local-volume/")?;
+            let (_, pod_uid) = pod.rsplit_once("/pods/")?;
+            field(OPTIONS)?.starts_with("rw").then(|| PodMount {
+                pod_uid: pod_uid.to_owned(),
+                point: unescaped(point),
+            })
+        })
+    }
+
     /// Where a CSI driver has mounted a PersistentVolume for a pod, under any root directory of the kubelet.
     pub fn of_driver(&self, pod_uid: &str, volume: &str) -> Option<PathBuf> {
         let end = format!("/pods/{pod_uid}/volumes/kubernetes.io~csi/{volume}/mount");
         let found = self.column(MOUNT_POINT).find(|it| it.ends_with(&end))?;
-        Some(found.replace("\\040", " ").into())
+        Some(unescaped(found))
     }
+}
+
+fn unescaped(point: &str) -> PathBuf {
+    point.replace("\\040", " ").into()
 }
 
 #[cfg(test)]
@@ -61,6 +88,27 @@ mod tests {
         ] {
             let mounts = Mounts(format!("9 1 8:1 {source} /mnt rw - ext4 /dev/a rw\n"));
             assert_eq!(mounts.use_directory(&directory), is_used, "{source}");
+        }
+    }
+
+    #[test]
+    fn only_a_writable_mount_of_an_own_volume_counts_for_its_pod() {
+        let point = "/k/pods/p/volumes/kubernetes.io~local-volume/v";
+        let own = format!("/{CLUSTER}/{UID}");
+        for (source, at, options, counts) in [
+            (own.as_str(), point, "rw,relatime", true),
+            (own.as_str(), point, "ro,relatime", false),
+            (own.as_str(), "/mnt", "rw", false),
+            ("/disks/a", point, "rw", false),
+        ] {
+            let mounts = Mounts(format!(
+                "9 1 8:1 {source} {at} {options} - ext4 /dev/a rw\n"
+            ));
+            let expected = counts.then(|| PodMount {
+                pod_uid: "p".to_owned(),
+                point: point.into(),
+            });
+            assert_eq!(mounts.writable_volumes().next(), expected, "{source} {at}");
         }
     }
 

@@ -3,6 +3,7 @@
 //! It freezes their containers' cgroups. Fencing also freezes the pod's own, so a thaw here never undoes that. containerd answers the kubelet
 //! from its own records, in which a frozen container is running.
 
+use super::dumps::{self, Span};
 use super::failure::{Limit, Result};
 use super::guard::{self, Duty, Guard, Launch};
 use super::hooks::Hook;
@@ -70,8 +71,8 @@ impl<'a> Pause<'a> {
         }
     }
 
-    /// Returns whether the pod's own command has prepared its data.
-    fn prepare_one(&mut self, user: &User) -> Result<bool> {
+    /// Returns when the pod's own command ran, if it has succeeded.
+    fn prepare_one(&mut self, user: &User) -> Result<Option<Span>> {
         if user.hooks.are_skipped {
             let pod = &user.name;
             self.context.warn(format!(
@@ -81,7 +82,11 @@ impl<'a> Pause<'a> {
         self.duty.owed.extend(user.hooks.post.clone());
         self.announce(self.context.time_left())?;
         self.check_guard()?;
-        user.hooks.pre.as_ref().map_or(Ok(false), |it| self.run(it))
+        let Some(hook) = &user.hooks.pre else {
+            return Ok(None);
+        };
+        let (has_succeeded, span) = dumps::timed(|| self.run(hook));
+        Ok(has_succeeded?.then_some(span))
     }
 }
 
@@ -111,16 +116,17 @@ impl Pods for Pause<'_> {
                 limit,
             )?);
         }
-        let mut by_command = true;
+        let mut commands = Vec::new();
         for user in self.users.clone() {
             limit.check()?;
-            by_command &= self.prepare_one(&user)? || !user.writes;
+            let command = self.prepare_one(&user)?;
+            commands.extend(user.writes.then_some(command));
         }
         let tolerance = self.writers().map(|it| it.tolerance).min();
         Ok(
             tolerance.map_or(Preparation::Idle, |tolerance| Preparation::Running {
                 tolerance,
-                by_command,
+                commands: commands.into_iter().collect(),
             }),
         )
     }

@@ -1,10 +1,11 @@
-//! Keeps enough of a disk free that the kubelet evicts no pod, and that etcd can write.
+//! Ends a copy before it takes the room that pods and etcd need.
 
 use super::failure::Result;
+use super::levels::{Levels, Sharers, free_bytes};
 use super::tree::Folder;
-use quorate_proto::limits::eviction_reserve;
-use quorate_proto::v1::{Code, FileSystem, Problem};
-use rustix::fs::{StatVfs, fstatvfs};
+use crate::paths::Paths;
+use quorate_proto::v1::{Code, Problem};
+use rustix::fs::fstatvfs;
 use std::fs::File;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -15,23 +16,18 @@ pub const ENTRY_BYTES: u64 = 4096;
 /// One in so many inodes stays free. By default, the kubelet evicts pods when less than one in 20 is.
 const INODE_RESERVE: u64 = 10;
 
-pub fn file_system(disk: &StatVfs) -> FileSystem {
-    let used = disk.f_blocks.saturating_sub(disk.f_bfree);
-    FileSystem {
-        used_bytes: used.saturating_mul(disk.f_frsize),
-        free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
-        holds_etcd: false,
-    }
-}
-
 pub struct Room {
     on: File,
+    reserve: u64,
     unchecked: AtomicU64,
 }
 
 impl Room {
-    pub fn of(folder: &Folder) -> Result<Room> {
+    pub fn of(paths: &Paths, folder: &Folder) -> Result<Room> {
+        let (device, _) = folder.status.identity;
+        let levels = Levels::of(paths, Sharers::of(paths, device), &fstatvfs(&folder.file)?);
         Ok(Room {
+            reserve: levels.reserve,
             on: folder.file.try_clone()?,
             unchecked: AtomicU64::new(0),
         })
@@ -39,13 +35,12 @@ impl Room {
 
     pub fn require(&self, bytes: u64) -> Result<()> {
         let disk = fstatvfs(&self.on)?;
-        let space = file_system(&disk);
-        let reserve = eviction_reserve(space.used_bytes, space.free_bytes);
-        let cause = if space.free_bytes < reserve.saturating_add(bytes) {
+        let free = free_bytes(&disk);
+        let cause = if free < self.reserve.saturating_add(bytes) {
             let [needed, free, reserve] =
-                [bytes, space.free_bytes, reserve].map(|it| it.div_ceil(1 << 20));
+                [bytes, free, self.reserve].map(|it| it.div_ceil(1 << 20));
             format!(
-                "it needs {needed} MiB more and {free} MiB are free, but {reserve} MiB must stay free so that the kubelet evicts no pods"
+                "it needs {needed} MiB more and {free} MiB are free, but {reserve} MiB must stay free for the pods"
             )
         } else if disk.f_favail < disk.f_files / INODE_RESERVE {
             "the file system has too few free inodes".to_owned()

@@ -1,6 +1,8 @@
 //! Trees and directories for tests.
 
+use super::room::Room;
 use super::tree::Folder;
+use crate::testing::temp_root::temp_paths;
 use quorate_proto::v1::{DirectoryState, VolumeDirectory};
 use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
 use std::collections::BTreeMap;
@@ -36,6 +38,12 @@ pub fn temp_folder() -> (TempDir, Folder) {
     let place = tempfile::tempdir().unwrap();
     let folder = Folder::top(place.path()).unwrap();
     (place, folder)
+}
+
+/// The room of a disk that has only volumes.
+pub fn room(folder: &Folder) -> Room {
+    let (_root, paths) = temp_paths();
+    Room::of(&paths, folder).unwrap()
 }
 
 /// Fills a directory with everything that a copy must keep.

@@ -21,6 +21,7 @@ pub mod logs;
 mod maintenance;
 pub mod node;
 pub mod operation;
+mod prune;
 pub mod recover;
 pub mod removal;
 pub mod repair;

@@ -10,6 +10,7 @@ pub mod drill;
 pub mod endpoint;
 pub mod endpoint_rotation;
 mod entrances;
+pub mod kept;
 pub mod key_rotation;
 pub mod lists;
 mod maintenance;

@@ -17,6 +17,8 @@ pub struct Disk {
     pub has_left: bool,
     /// The node's agent is from before version 0.5.0.
     pub is_unreported: bool,
+    /// The node reports that the disk of its volumes has no room.
+    pub is_full: bool,
     /// The directories that have their final name, by path.
     pub directories: BTreeMap<String, Directory>,
     /// Those that are being filled or deleted, or whose order was interrupted.
@@ -209,9 +211,11 @@ impl Disk {
             directories: directories.map(measured).collect(),
             paths: watch.paths.iter().map(path).collect(),
             file_system: Some(FileSystem {
-                free_bytes: FREE_BYTES,
+                used_bytes: if self.is_full { FREE_BYTES } else { 0 },
+                free_bytes: if self.is_full { 0 } else { FREE_BYTES },
                 ..FileSystem::default()
             }),
+            ..VolumeDisk::default()
         }
     }
 }

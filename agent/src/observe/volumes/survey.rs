@@ -1,12 +1,11 @@
 //! Reads what is quick to read about volumes. It blocks.
 
-use crate::etcd::standalone;
 use crate::host::files;
-use crate::instance::Instance;
-use crate::kubeadm::etcd_manifest;
 use crate::paths::Paths;
-use crate::volumes::{directories, room};
+use crate::volumes::directories;
+use crate::volumes::levels::{Levels, Sharers, free_bytes};
 use quorate_proto::v1::{FileSystem, PathContent, VolumeDirectory, VolumePath};
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -17,7 +16,8 @@ const PRIVATE: [&str; 2] = ["/tmp", "/var/tmp"];
 #[derive(Default)]
 pub struct Roots {
     pub directories: Vec<VolumeDirectory>,
-    pub file_system: Option<FileSystem>,
+    /// By root.
+    pub file_systems: BTreeMap<String, FileSystem>,
 }
 
 /// `None` if a root cannot be read.
@@ -31,21 +31,20 @@ pub fn roots(paths: &Paths, roots: &[String]) -> Option<Roots> {
         let warn =
             |failure: &_| tracing::debug!(root, ?failure, "cannot list the directories of volumes");
         found.directories.extend(listed.inspect_err(warn).ok()?);
+        let disk = file_system(paths, &paths.at(root));
+        found.file_systems.extend(disk.map(|it| (root.clone(), it)));
     }
-    let first = roots.first();
-    found.file_system = first.and_then(|root| file_system(&paths.at(root), &etcd_devices(paths)));
     Some(found)
 }
 
 pub fn paths(paths: &Paths, watched: &[String]) -> Vec<VolumePath> {
-    let etcd = std::cell::LazyCell::new(|| etcd_devices(paths));
     let view = |path: &String| {
         let place = is_visible(paths, path).then(|| paths.at(path));
         VolumePath {
             path: path.clone(),
             content: place.as_deref().map(content).unwrap_or_default().into(),
             used_bytes: None,
-            file_system: place.and_then(|it| file_system(&it, &etcd)),
+            file_system: place.and_then(|it| file_system(paths, &it)),
         }
     };
     watched.iter().map(view).collect()
@@ -81,20 +80,20 @@ fn content(path: &Path) -> PathContent {
     }
 }
 
-fn file_system(path: &Path, etcd_devices: &[u64]) -> Option<FileSystem> {
+fn file_system(paths: &Paths, path: &Path) -> Option<FileSystem> {
     let folder = files::nearest_existing(path.to_owned());
+    let sharers = Sharers::of(paths, folder.metadata().ok()?.dev());
+    let disk = rustix::fs::statvfs(&folder).ok()?;
+    let levels = Levels::of(paths, sharers, &disk);
+    let used = disk.f_blocks.saturating_sub(disk.f_bfree);
     Some(FileSystem {
-        holds_etcd: etcd_devices.contains(&folder.metadata().ok()?.dev()),
-        ..room::file_system(&rustix::fs::statvfs(&folder).ok()?)
+        used_bytes: used.saturating_mul(disk.f_frsize),
+        free_bytes: free_bytes(&disk),
+        holds_etcd: sharers.etcd,
+        floor_bytes: levels.floor,
+        low_bytes: levels.low,
+        reserve_bytes: levels.reserve,
+        // Some file systems count no inodes.
+        out_of_inodes: disk.f_files > 0 && disk.f_favail == 0,
     })
-}
-
-/// The devices that hold etcd's data: for a control plane's member, a standalone member, and a member of the coordinators' etcd.
-fn etcd_devices(paths: &Paths) -> Vec<u64> {
-    let manifest = std::fs::read_to_string(paths.etcd_manifest()).ok();
-    let of_pod = manifest.and_then(|it| etcd_manifest::data_dir(&it).ok());
-    let standalone = [paths, &paths.of(Instance::Coordinator)].map(standalone::data_folder);
-    let folders = standalone.into_iter().chain(of_pod.map(|it| paths.at(&it)));
-    let members = folders.filter_map(|it| it.join("member").metadata().ok());
-    members.map(|it| it.dev()).collect()
 }

@@ -2,6 +2,7 @@
 
 use super::{on_thread, open_source, source_path};
 use crate::context::{Context, Done, Outcome, malformed};
+use crate::paths::Paths;
 use crate::volumes::directories::{Directory, Draft};
 use crate::volumes::failure::{Limit, Result};
 use crate::volumes::mirror::Mirror;
@@ -75,9 +76,12 @@ pub(super) fn copy(
         drafts.push(draft);
         sources.push(source);
     }
-    check_room(&sources, &drafts, limit)?;
+    check_room(&context.paths, &sources, &drafts, limit)?;
     let pairs = sources.into_iter().zip(&drafts);
-    let mirrors = pairs.map(|(source, draft)| Mirror::new(source, &draft.folder));
+    let mirrors = pairs.map(|(source, draft)| {
+        let room = Room::of(&context.paths, &draft.folder)?;
+        Mirror::new(source, &draft.folder, room)
+    });
     // The sources close with the mirrors, so that the kubelet can unmount them.
     let copied = instant::Copy {
         mirrors: &mut mirrors.collect::<Result<Vec<_>>>()?,
@@ -155,13 +159,13 @@ fn locate(context: &Context, claim: &Claim, find: Find) -> Result<PathBuf> {
 }
 
 /// Copies on one file system need their room together.
-fn check_room(sources: &[Folder], drafts: &[Draft], limit: &Limit) -> Result<()> {
+fn check_room(paths: &Paths, sources: &[Folder], drafts: &[Draft], limit: &Limit) -> Result<()> {
     let mut needed = BTreeMap::<u64, u64>::new();
     for (source, draft) in sources.iter().zip(drafts) {
         let (device, _) = draft.folder.status.identity;
         let bytes = needed.entry(device).or_default();
         *bytes += usage::of(source, limit)?;
-        Room::of(&draft.folder)?.require(*bytes)?;
+        Room::of(paths, &draft.folder)?.require(*bytes)?;
     }
     Ok(())
 }

@@ -85,7 +85,8 @@ pub(super) async fn fill<S: Stream<Item = Result<Vec<u8>, Problem>> + Unpin>(
     let explain = |failure: failure::Failure| failure.explain(RECEIVE, &wanted.path);
     let directory = Directory::at(paths, &wanted.path)?;
     let record = wanted.clone();
-    let begun = on_thread(move |_| begin(&directory, &record)).await;
+    let paths = paths.clone();
+    let begun = on_thread(move |_| begin(&paths, &directory, &record)).await;
     let Some((draft, room)) = begun.map_err(explain)? else {
         return Ok(());
     };
@@ -113,13 +114,14 @@ pub(super) async fn fill<S: Stream<Item = Result<Vec<u8>, Problem>> + Unpin>(
 }
 
 fn begin(
+    paths: &Paths,
     directory: &Directory,
     wanted: &VolumeDirectory,
 ) -> failure::Result<Option<(Draft, Room)>> {
     let Some(draft) = directory.begin(wanted)? else {
         return Ok(None);
     };
-    let room = Room::of(&draft.folder)?;
+    let room = Room::of(paths, &draft.folder)?;
     room.require(wanted.used_bytes.unwrap_or_default())?;
     Ok(Some((draft, room)))
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::volumes::room::Room;
+use crate::volumes::testing::room;
 use crate::volumes::testing::{describe, populate, temp_folder};
 use crate::volumes::tree::Folder;
 use std::fs;
@@ -19,7 +19,7 @@ fn packed(top: &Path) -> Vec<u8> {
 /// The directory, or the problem's code.
 fn unpacked(mut archive: &[u8]) -> Result<TempDir, String> {
     let (place, folder) = temp_folder();
-    let result = unpack(&mut archive, &folder, &Room::of(&folder).unwrap());
+    let result = unpack(&mut archive, &folder, &room(&folder));
     result
         .map(|()| place)
         .map_err(|it| it.explain("unpack", "").code)

@@ -1,7 +1,8 @@
 use super::*;
 use crate::volumes::mirror::SETTLED_AFTER;
 use crate::volumes::pause::writable_inodes;
-use crate::volumes::testing::{describe, populate, temp_folder};
+use crate::volumes::testing::{describe, populate, room, temp_folder};
+use crate::volumes::tree::Folder;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
+use tempfile::TempDir;
 
 const LONG: Duration = Duration::from_secs(600);
 
@@ -19,7 +21,7 @@ struct Fake<'a> {
     turn: &'a Mutex<()>,
     frozen: Option<MutexGuard<'a, ()>>,
     at_freeze: BTreeMap<PathBuf, String>,
-    by_command: bool,
+    command: Option<&'static str>,
     calls: Vec<&'static str>,
 }
 
@@ -32,7 +34,9 @@ impl Pods for Fake<'_> {
         self.calls.push("prepare");
         Ok(Preparation::Running {
             tolerance: LONG,
-            by_command: self.by_command,
+            commands: self
+                .command
+                .map(|it| vec![dumps::timed(|| shell(self.source, it)).1]),
         })
     }
 
@@ -59,16 +63,26 @@ impl Pods for Fake<'_> {
     }
 }
 
-fn fake<'a>(source: &'a Path, turn: &'a Mutex<()>, by_command: bool) -> Fake<'a> {
+fn fake<'a>(source: &'a Path, turn: &'a Mutex<()>, command: Option<&'static str>) -> Fake<'a> {
     let (at_freeze, calls) = Default::default();
     Fake {
         source,
         turn,
         frozen: None,
         at_freeze,
-        by_command,
+        command,
         calls,
     }
+}
+
+fn shell(folder: &Path, script: &str) {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script]).current_dir(folder);
+    assert!(shell.status().unwrap().success());
+}
+
+fn mirror(from: Folder, to: &Folder) -> Mirror {
+    Mirror::new(from, to, room(to)).unwrap()
 }
 
 fn run(mirror: Mirror, pods: &mut Fake, max_pause: Duration) -> Result<Copied> {
@@ -122,12 +136,8 @@ fn the_copy_equals_the_source_at_the_pause_whatever_a_writer_does() {
         }
     };
     let copy = |_| {
-        let ((target, to), mut pods) = (temp_folder(), fake(source.path(), &turn, false));
-        let copied = run(
-            Mirror::new(from.again().unwrap(), &to).unwrap(),
-            &mut pods,
-            LONG,
-        );
+        let ((target, to), mut pods) = (temp_folder(), fake(source.path(), &turn, None));
+        let copied = run(mirror(from.again().unwrap(), &to), &mut pods, LONG);
         (copied, describe(target.path()), pods.at_freeze)
     };
     let rounds = std::thread::scope(|scope| {
@@ -142,22 +152,57 @@ fn the_copy_equals_the_source_at_the_pause_whatever_a_writer_does() {
     }
 }
 
+/// Copies a volume without a pause, while its pod runs `work` again and again with the number of the round as `$n`.
+fn copy_unpaused(command: Option<&'static str>, work: &str) -> (Result<Copied>, TempDir) {
+    let ((source, from), (target, to), turn) = (temp_folder(), temp_folder(), Mutex::new(()));
+    populate(source.path());
+    let mut pods = fake(source.path(), &turn, command);
+    let is_over = AtomicBool::new(false);
+    let copied = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for round in (0..).take_while(|_: &u32| !is_over.load(Ordering::Relaxed)) {
+                shell(source.path(), &format!("n={round}; {work}; sleep 0.02"));
+            }
+        });
+        let copied = run(mirror(from, &to), &mut pods, Duration::ZERO);
+        is_over.store(true, Ordering::Relaxed);
+        copied
+    });
+    assert_eq!(pods.calls, ["prepare", "finish"]);
+    (copied, target)
+}
+
+const DATABASE: &str = "echo $n >>table";
+const UPLOADS: &str = "echo $n >upload-$n";
+
 #[test]
-fn a_pause_that_cannot_fit_does_not_begin() {
-    for by_command in [false, true] {
-        let ((source, from), (target, to), turn) = (temp_folder(), temp_folder(), Mutex::new(()));
-        populate(source.path());
-        let mut pods = fake(source.path(), &turn, by_command);
-        let copied = run(Mirror::new(from, &to).unwrap(), &mut pods, Duration::ZERO);
-        assert_eq!(pods.calls, ["prepare", "finish"]);
-        let outcome = copied
-            .map(|it| it.consistency())
-            .map_err(|it| it.explain("copy", "").code);
-        match by_command {
-            true => assert_eq!(outcome, Ok(Consistency::Command)),
-            false => assert_eq!(outcome, Err("volume-inconsistent".to_owned())),
-        }
-        assert_eq!(describe(target.path()), describe(source.path()));
+fn an_unpaused_copy_fails_unless_the_command_has_left_a_dump() {
+    for (command, work, advice) in [
+        (None, DATABASE, "name a command"),
+        (Some("true"), "true", "it has left none"),
+        (Some("sleep 0.3"), DATABASE, "it has left none"),
+        (Some("sleep 0.3"), UPLOADS, "it has left none"),
+        (Some("touch dump"), DATABASE, "it has left none"),
+    ] {
+        let (copied, _) = copy_unpaused(command, work);
+        let problem = copied.unwrap_err().explain("copy", "");
+        assert_eq!(problem.code, "volume-inconsistent", "{command:?} {work}");
+        assert!(problem.next.contains(advice), "{problem}");
+    }
+}
+
+#[test]
+fn an_unpaused_copy_has_the_dump_of_its_command() {
+    for (command, work, dump) in [
+        ("echo all >dump", DATABASE, "dump"),
+        ("mkdir dumps; echo all >dumps/db", UPLOADS, "dumps/db"),
+    ] {
+        let (copied, target) = copy_unpaused(Some(command), work);
+        assert_eq!(copied.unwrap().consistency(), Consistency::Command);
+        assert_eq!(
+            fs::read_to_string(target.path().join(dump)).unwrap(),
+            "all\n"
+        );
     }
 }
 
@@ -187,7 +232,7 @@ for line in sys.stdin: data[0] = ord(line[0]); print(flush=True)";
     let maps = format!("/proc/{}/maps", writer.id());
     let observe =
         || Writers::observe(|| Ok(writable_inodes(&fs::read_to_string(&maps)?).collect())).unwrap();
-    let mut mirror = Mirror::new(from, &to).unwrap();
+    let mut mirror = mirror(from, &to);
     let limit = Limit::default();
     write("1");
     std::thread::sleep(SETTLED_AFTER + Duration::from_millis(100));
@@ -211,7 +256,7 @@ for line in sys.stdin: data[0] = ord(line[0]); print(flush=True)";
 fn a_tree_that_is_too_deep_is_refused() {
     let ((source, from), (_target, to), turn) = (temp_folder(), temp_folder(), Mutex::new(()));
     fs::create_dir_all(source.path().join("d/".repeat(300))).unwrap();
-    let mut pods = fake(source.path(), &turn, false);
-    let failure = run(Mirror::new(from, &to).unwrap(), &mut pods, LONG).unwrap_err();
+    let mut pods = fake(source.path(), &turn, None);
+    let failure = run(mirror(from, &to), &mut pods, LONG).unwrap_err();
     assert!(failure.explain("copy", "").what.contains("nested"));
 }

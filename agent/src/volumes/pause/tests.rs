@@ -94,13 +94,8 @@ fn a_failed_command_fails_the_copy_unless_it_may_and_is_never_quoted() {
         let find = || Ok(vec![user.clone()]);
         let mut pause = Pause::new(&context, &find, launch_in_thread).unwrap();
         let prepared = pause.prepare(&limit);
-        let counts_only_frozen = matches!(
-            prepared,
-            Ok(Preparation::Running {
-                by_command: false,
-                ..
-            })
-        );
+        let counts_only_frozen =
+            matches!(prepared, Ok(Preparation::Running { commands: None, .. }));
         assert_eq!(
             (prepared.is_ok(), counts_only_frozen),
             (on_error == "Continue", on_error == "Continue")

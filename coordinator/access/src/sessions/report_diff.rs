@@ -64,6 +64,7 @@ fn same_volumes(one: &VolumeDisk, other: &VolumeDisk) -> bool {
     let without_sizes = |disk: &VolumeDisk| {
         let mut disk = VolumeDisk {
             file_system: None,
+            other_roots: Default::default(),
             ..disk.clone()
         };
         for directory in &mut disk.directories {

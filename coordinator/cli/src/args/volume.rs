@@ -56,6 +56,28 @@ pub enum VolumeCommand {
     },
     /// Let the pods of claims whose data is missing start without it
     AcceptEmpty(PlacedClaimsArgs),
+    /// Delete the earlier data that restores and updates have kept, to make room
+    Prune(PruneVolumesArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct PruneVolumesArgs {
+    /// Claims, as NAMESPACE/NAME; the default is all
+    #[arg(value_name = "CLAIM")]
+    pub claims: Vec<String>,
+    /// Delete the data of deleted claims instead
+    #[arg(long)]
+    pub deleted: bool,
+    /// Print what would be deleted
+    #[arg(long, conflicts_with = "yes")]
+    pub dry_run: bool,
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub cluster: ClusterArgs,
+    #[command(flatten)]
+    pub output: OutputArgs,
 }
 
 #[derive(Debug, Args)]

@@ -99,6 +99,7 @@ async fn run_command(session: &Session<'_>, command: VolumeCommand) -> Outcome<E
             };
             revert(api, request, &plan).await
         }
+        VolumeCommand::Prune(args) => super::prune::run(&session.open().await?, args).await,
         VolumeCommand::AcceptEmpty(args) => {
             let api = &session.open().await?;
             let request = request(api, &args, To::Empty(true)).await?;

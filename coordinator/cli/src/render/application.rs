@@ -72,6 +72,9 @@ impl Show for ApplicationStatus {
             &addons::table(&components, style),
             style,
         );
+        if !self.volume_problems.is_empty() {
+            text += &format!("\n{}", explained(&self.volume_problems));
+        }
         if !self.fragile.is_empty() {
             let parts = self.fragile.iter().map(|part| format!("  {}", part.what));
             text += &format!("\nNot highly available:\n{}", clean_lines(parts));

@@ -27,7 +27,13 @@ impl Show for ListVolumesResponse {
             .volumes
             .windows(2)
             .any(|pair| pair[0].cluster != pair[1].cluster);
-        let has_kept = self.volumes.iter().any(|it| it.kept_until_unix_ms != 0);
+        // A claim's replaced data would look like its deletion here.
+        let is_replaced = |line: &VolumeLine| {
+            let mut kept = self.kept.iter();
+            kept.any(|it| it.has_claim() && it.node == line.node && it.path == line.path)
+        };
+        let lines = Vec::from_iter(self.volumes.iter().filter(|line| !is_replaced(line)));
+        let has_kept = lines.iter().any(|it| it.kept_until_unix_ms != 0);
         let unless_zero = |value: i64, show: &dyn Fn(i64) -> String| {
             if value == 0 {
                 String::new()
@@ -35,7 +41,7 @@ impl Show for ListVolumesResponse {
                 show(value)
             }
         };
-        let mut table = Table::of(&self.volumes);
+        let mut table = Table::of(lines);
         if has_several {
             table = table.column("CLUSTER", |line| &line.cluster);
         }
@@ -76,7 +82,7 @@ impl Show for ListVolumesResponse {
                 .iter()
                 .flat_map(|line: &VolumeLine| line.problems.clone()),
         );
-        table + &below(&problems)
+        table + &super::kept::section(&self.kept, style) + &below(&problems)
     }
 
     fn names(&self) -> Vec<String> {

@@ -44,9 +44,11 @@ impl Application {
         let link_problem = lock(&self.link_problem)
             .clone()
             .filter(|_| installed.is_some());
-        let health = match (health, &link_problem) {
-            (ApplicationState::Ready, Some(_)) => ApplicationState::Degraded,
-            (health, _) => health,
+        let volume_problems = self.volume_problems(&state);
+        let has_problem = link_problem.is_some() || !volume_problems.is_empty();
+        let health = match health {
+            ApplicationState::Ready if has_problem => ApplicationState::Degraded,
+            health => health,
         };
         let record = state.cluster.as_deref();
         let summary = match (change.progress.state(), installed) {
@@ -87,6 +89,7 @@ impl Application {
                 .map(|(record, old)| services::link(record, &old.release.link))
                 .unwrap_or_default(),
             link_problem,
+            volume_problems,
             https: record.and_then(entrances::https),
             drafted_https: (state.draft.https.as_ref())
                 .map(|site| entrances::describe(&site.hostname, site.certificate.as_ref())),

@@ -1,6 +1,7 @@
 //! The customer's flows, with the real engine on the model.
 
 mod data;
+mod room;
 mod secrets;
 mod site;
 

@@ -5,6 +5,7 @@ use super::record::State;
 use quorate_engine::observe::claims::namespace;
 use quorate_engine::observe::storage::weakness;
 use quorate_proto::v1::{Problem, VolumeLine, VolumeState};
+use quorate_proto::volumes::is_fatal;
 use quorate_text::names::named;
 
 impl Application {
@@ -19,6 +20,12 @@ impl Application {
                 && line.state().is_some_and(|it| with_volume.contains(&it))
         });
         lines
+    }
+
+    /// The volumes that are full, or whose data is missing. Their pods may be ready all the same.
+    pub(super) fn volume_problems(&self, state: &State) -> Vec<Problem> {
+        let problems = self.volumes(state).into_iter().flat_map(|it| it.problems);
+        problems.filter(is_fatal).collect()
     }
 
     /// The application's workloads that would not survive the loss of a node. A cluster of one node lists none.

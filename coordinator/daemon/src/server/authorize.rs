@@ -112,9 +112,10 @@ pub const METHODS: [(&str, Allowed); 83] = [
     // A snapshot contains every secret of the cluster.
     ("/quorate.v1.Operator/ExportSnapshot", Allowed::Admins),
     ("/quorate.v1.Operator/ImportSnapshot", Allowed::Admins),
-    // They replace the data of an application.
+    // They replace or delete the data of an application.
     ("/quorate.v1.Operator/ImportVolume", Allowed::Admins),
     ("/quorate.v1.Operator/SwitchVolumes", Allowed::Admins),
+    ("/quorate.v1.Operator/PruneVolumes", Allowed::Admins),
     // A backup contains the CA's private key.
     ("/quorate.v1.Operator/Backup", Allowed::Admins),
     // So does a standby.

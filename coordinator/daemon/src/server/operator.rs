@@ -96,6 +96,7 @@ impl Operator for OperatorService {
         list_volumes(ListVolumesRequest) -> ListVolumesResponse;
         plan_switch(SwitchVolumesRequest) -> PlanSwitchResponse;
         switch_volumes(SwitchVolumesRequest) -> ApplyResponse;
+        prune_volumes(PruneVolumesRequest) -> PruneVolumesResponse;
         show_endpoint(ShowEndpointRequest) -> ShowEndpointResponse;
         plan_rotation(RotateEndpointRequest) -> PlanRotationResponse;
         rotate_endpoint(RotateEndpointRequest) -> ApplyResponse;

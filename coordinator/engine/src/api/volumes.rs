@@ -1,7 +1,9 @@
 //! The calls about volumes: their list, the operations on them, and the orders with which the daemon moves their data.
 
+mod kept;
 pub mod lines;
 pub mod problems;
+mod room;
 mod transfers;
 
 pub use crate::operations::volumes::copy::{CopyPlan, CopyRequest};
@@ -41,7 +43,10 @@ impl Engine {
             .filter(|it| it.spec.has_kubernetes() && it.bootstrap_node.is_some())
         {
             match Claims::awaited(&self.shared, record, |_| true).await {
-                Ok(claims) => list.volumes.extend(self.lines(record, &claims)),
+                Ok(claims) => {
+                    list.volumes.extend(self.lines(record, &claims));
+                    list.kept.extend(kept::list(claims.inputs(), &record.name));
+                }
                 Err(problem) => list.unknown.push(problem),
             }
         }

@@ -8,7 +8,6 @@ use quorate_planner::model::{
     Listing, LocalClass, NodeName, Observed, PathContent, PathFacts, Time, VolumeFacts,
     VolumeSource,
 };
-use quorate_proto::limits::eviction_reserve;
 use quorate_proto::v1::{self, ClaimUser, FileSystem, VolumeDisk, VolumeWatch};
 use quorate_proto::volumes::DirectoryPath;
 use quorate_spec::Spec;
@@ -102,15 +101,6 @@ fn roots<'a>(desired: &DesiredState, claims: impl IntoIterator<Item = &'a Claim>
     all.map(str::to_owned).collect()
 }
 
-/// Whether the kubelet may soon evict pods, which it does by default when less than 15% is free.
-pub fn is_low(file_system: &FileSystem) -> bool {
-    file_system.free_bytes
-        < file_system
-            .used_bytes
-            .saturating_add(file_system.free_bytes)
-            / 6
-}
-
 fn disk_of(disk: &VolumeDisk) -> Disk {
     let path = |it: &v1::VolumePath| {
         let content = match it.content() {
@@ -128,15 +118,12 @@ fn disk_of(disk: &VolumeDisk) -> Disk {
             },
         ))
     };
-    let room = |it: &FileSystem| {
-        let reserve = eviction_reserve(it.used_bytes, it.free_bytes);
-        it.free_bytes.saturating_sub(reserve)
-    };
+    let room = |it: &FileSystem| it.free_bytes.saturating_sub(it.reserve_bytes);
     Disk {
         directories: disk.directories.iter().filter_map(directory_of).collect(),
         paths: disk.paths.iter().filter_map(path).collect(),
         room_bytes: disk.file_system.as_ref().map(room),
-        is_low: disk.file_system.as_ref().is_some_and(is_low),
+        is_low: (disk.file_system).is_some_and(|it| it.free_bytes < it.low_bytes),
     }
 }
 

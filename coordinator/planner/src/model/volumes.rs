@@ -100,7 +100,7 @@ pub struct Disk {
     pub paths: BTreeMap<String, PathFacts>,
     /// What new directories may take.
     pub room_bytes: Option<u64>,
-    /// The kubelet will soon evict pods.
+    /// Pods will soon get errors or be evicted. The copy of a backup leaves more free than that.
     pub is_low: bool,
 }
 

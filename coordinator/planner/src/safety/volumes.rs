@@ -190,8 +190,8 @@ pub fn expiry(cx: Inputs<'_>, directory: &Directory) -> Option<Time> {
     }
 }
 
-/// Whether the directory is due for deletion, and is not what is left of a claim's data.
-pub fn may_delete(cx: Inputs<'_>, node: &NodeName, directory: &Directory) -> bool {
+/// Whether no volume needs the directory, and it is not what is left of a claim's data.
+fn is_dispensable(cx: Inputs<'_>, node: &NodeName, directory: &Directory) -> bool {
     let volumes = &cx.facts.volumes;
     let is_given_up = |claim: &Claim| claim.phase == ClaimPhase::Deleted && claim.hold.is_none();
     if volumes.listing.known().is_none() {
@@ -206,22 +206,54 @@ pub fn may_delete(cx: Inputs<'_>, node: &NodeName, directory: &Directory) -> boo
     let has_other_data = volumes
         .claim(&directory.claim_uid)
         .is_none_or(|claim| is_given_up(claim) || (claim.hold.is_none() && has_data(cx, claim)));
+    has_other_data || directory.state == DirectoryState::Abandoned
+}
+
+/// Whether the directory is due for deletion.
+pub fn may_delete(cx: Inputs<'_>, node: &NodeName, directory: &Directory) -> bool {
+    let volumes = &cx.facts.volumes;
     let has_expired = expiry(cx, directory).is_some_and(|time| time <= cx.now);
     let is_low = volumes.disks.get(node).is_some_and(|disk| disk.is_low);
     let is_uploaded = volumes
         .running_backup
         .iter()
         .any(|id| directory.path.ends_with(id));
-    match directory.state {
+    let is_due = match directory.state {
         DirectoryState::InUse => false,
         DirectoryState::Abandoned => true,
-        DirectoryState::Outgoing => has_other_data && !is_uploaded,
-        // A copy must not be the reason why the kubelet evicts pods.
-        DirectoryState::Copy => has_other_data && (has_expired || is_low),
-        DirectoryState::Retired | DirectoryState::Staged | DirectoryState::Restored => {
-            has_other_data && has_expired
+        DirectoryState::Outgoing => !is_uploaded,
+        // A copy must not be the reason why pods fail.
+        DirectoryState::Copy => has_expired || is_low,
+        DirectoryState::Retired | DirectoryState::Staged | DirectoryState::Restored => has_expired,
+    };
+    is_due && is_dispensable(cx, node, directory)
+}
+
+/// Why data that no pod uses stays until its [`expiry`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kept {
+    Replaced,
+    BeforeUpdate,
+    Imported,
+    ClaimDeleted,
+}
+
+/// `None` unless only its time keeps the directory, so that a person may delete it sooner.
+pub fn kept(cx: Inputs<'_>, node: &NodeName, directory: &Directory) -> Option<Kept> {
+    let claim = cx.facts.volumes.claim(&directory.claim_uid);
+    let has_claim = claim.is_some_and(|it| it.phase == ClaimPhase::Bound);
+    let why = match (directory.state, has_claim) {
+        (DirectoryState::Retired, true) => Kept::Replaced,
+        (DirectoryState::Copy, true) => Kept::BeforeUpdate,
+        (DirectoryState::Staged | DirectoryState::Restored, true) => Kept::Imported,
+        (DirectoryState::Retired | DirectoryState::Copy, false) => Kept::ClaimDeleted,
+        // Its claim may be yet to come.
+        (DirectoryState::Staged | DirectoryState::Restored, false) => return None,
+        (DirectoryState::InUse | DirectoryState::Outgoing | DirectoryState::Abandoned, _) => {
+            return None;
         }
-    }
+    };
+    is_dispensable(cx, node, directory).then_some(why)
 }
 
 /// No report shows the data of a driver's volume, or of one that is not tied to a node. Nothing suggests that it is lost.

@@ -11,7 +11,7 @@ fn keeps_data(status: &ApplicationStatus) -> bool {
     steps.any(|step| step.description == ChangeStep::KeepData.description())
 }
 
-fn with_local_volumes(version: &str) -> Vec<u8> {
+pub(super) fn with_local_volumes(version: &str) -> Vec<u8> {
     let plain = file(1, version, "v1.33.4");
     let mut release = quorate_installer::verify(&plain[..]).unwrap().release;
     release.cluster_file =
@@ -36,7 +36,7 @@ async fn each_attempt_of_an_update_keeps_the_data_and_a_change_of_settings_does_
 }
 
 /// Version 1.1.0, with a pod that keeps writing to its claim.
-async fn with_database() -> Site {
+pub(super) async fn with_database() -> Site {
     let site = Site::installed(0).await;
     site.stage(with_local_volumes("1.1.0")).await.unwrap();
     assert_eq!(site.deploy(Default::default()).await.failure, None);

@@ -35,7 +35,7 @@ impl Volumes {
     }
 
     fn tone(problem: &Problem) -> &'static str {
-        match problem.code == Code::VolumeMissing {
+        match quorate_proto::volumes::is_fatal(problem) {
             true => "bad",
             false => "warn",
         }
@@ -50,7 +50,6 @@ pub async fn of_cluster(session: Session, Path(cluster): Path<String>) -> Shown 
     let mut list = match tokio::time::timeout(PATIENCE, answer(api.list_volumes(request))).await {
         Ok(list) => list?,
         Err(_) => ListVolumesResponse {
-            volumes: Vec::new(),
             unknown: vec![
                 Problem::new(
                     Code::VolumeUnknown,
@@ -58,6 +57,7 @@ pub async fn of_cluster(session: Session, Path(cluster): Path<String>) -> Shown 
                 )
                 .next(format!("quorate status {cluster}")),
             ],
+            ..ListVolumesResponse::default()
         },
     };
     list.volumes.sort_by_key(|line| line.problems.is_empty());

@@ -78,19 +78,16 @@ impl<'a> Volumes<'a> {
     }
 
     /// The bytes that a volume uses and its file system, as the node has last reported them, even if the node is down now.
-    pub fn usage(&self, place: &Place) -> Option<(u64, FileSystem)> {
-        let disk: &VolumeDisk = self
-            .agents
-            .get(&place.node.0)?
-            .report
-            .as_ref()?
-            .volumes
-            .as_ref()?;
+    pub fn usage(&self, place: &Place) -> Option<(Option<u64>, FileSystem)> {
+        let report = self.agents.get(&place.node.0)?.report.as_ref()?;
+        let disk: &VolumeDisk = report.volumes.as_ref()?;
+        let root = DirectoryPath::parse(&place.path).map(|it| it.root);
+        let of_root = root.and_then(|root| disk.other_roots.get(root).copied());
         let own = disk.directories.iter().find(|it| it.path == place.path);
+        let own = own.map(|it| (it.used_bytes, of_root.or(disk.file_system)));
         let other = disk.paths.iter().find(|it| it.path == place.path);
-        let (used, file_system) = (own.map(|it| (it.used_bytes, disk.file_system)))
-            .or(other.map(|it| (it.used_bytes, it.file_system)))?;
-        Some((used?, file_system.unwrap_or_default()))
+        let (used, file_system) = own.or(other.map(|it| (it.used_bytes, it.file_system)))?;
+        Some((used, file_system.unwrap_or_default()))
     }
 
     fn of_claim(&self, claim: &Claim) -> VolumeLine {
@@ -106,7 +103,7 @@ impl<'a> Volumes<'a> {
             storage_class: claim.storage_class.clone(),
             provisioned: claim.source == VolumeSource::Own,
             requested_bytes: claim.requested_bytes,
-            used_bytes: place.as_ref().and_then(|place| Some(self.usage(place)?.0)),
+            used_bytes: place.as_ref().and_then(|place| self.usage(place)?.0),
             workloads: claims::workloads(
                 self.users
                     .iter()
@@ -171,6 +168,6 @@ impl<'a> Volumes<'a> {
     }
 }
 
-fn unix_ms(time: Time) -> i64 {
+pub(super) fn unix_ms(time: Time) -> i64 {
     i64::try_from(time.0).unwrap_or(i64::MAX)
 }

@@ -1,16 +1,14 @@
 //! What is wrong with a cluster's volumes and their backups (pure).
 
 use super::lines::Volumes;
-use crate::observe::volumes::is_low;
+use super::room;
 use quorate_planner::backups::{self, LeftOut};
 use quorate_planner::health::volumes::has_left;
-use quorate_planner::model::{Claim, ClaimPhase, VolumeSource};
+use quorate_planner::model::{Claim, ClaimPhase};
 use quorate_proto::v1::{CheckName, Code, Finding, Problem, VolumeLine, VolumeState};
-use quorate_text::units::{bytes, duration};
+use quorate_proto::volumes::is_fatal;
+use quorate_text::units::duration;
 use std::time::Duration;
-
-/// A smaller volume is not what fills a disk, whose own condition says that it is full.
-const NOTABLE_SHARE: u64 = 20;
 
 pub fn lines_with_problems(volumes: &Volumes<'_>) -> Vec<VolumeLine> {
     let mut lines = volumes.lines();
@@ -20,19 +18,19 @@ pub fn lines_with_problems(volumes: &Volumes<'_>) -> Vec<VolumeLine> {
     lines
 }
 
-/// The problems of all claims, with missing data first.
+/// The problems of all claims, with the fatal ones first.
 pub fn all(volumes: &Volumes<'_>) -> Vec<Problem> {
     let claims = volumes.cx.facts.volumes.claims().iter();
     let mut problems = Vec::from_iter(claims.flat_map(|claim| of_claim(volumes, claim)));
-    problems.sort_by_key(|problem| problem.code != Code::VolumeMissing);
+    problems.sort_by_key(|problem| !is_fatal(problem));
     problems
 }
 
-/// Missing data degrades the cluster. The rest are warnings.
+/// Missing data and a full volume degrade the cluster. The rest are warnings.
 pub fn finding(problem: Problem) -> Finding {
     let name = CheckName::Volumes.of(format!("{}-{}", problem.r#where, problem.code));
-    let is_missing = problem.code == Code::VolumeMissing;
-    problem.fatal_if(is_missing, name)
+    let is_fatal = is_fatal(&problem);
+    problem.fatal_if(is_fatal, name)
 }
 
 pub fn left_out(claim: &Claim, why: &LeftOut) -> Problem {
@@ -59,11 +57,11 @@ fn of_claim(volumes: &Volumes<'_>, claim: &Claim) -> Vec<Problem> {
         VolumeState::Missing => vec![Some(missing(volumes, claim))],
         VolumeState::Pending => vec![unserved(volumes, claim)],
         VolumeState::Bound => vec![
-            outgrown(volumes, claim),
-            fills_disk(volumes, claim),
+            room::of_disk(volumes, claim),
+            room::outgrown(volumes, claim),
             of_backups(volumes, claim),
         ],
-        VolumeState::Deleted | VolumeState::Retained => vec![fills_disk(volumes, claim)],
+        VolumeState::Deleted | VolumeState::Retained => vec![room::of_disk(volumes, claim)],
         VolumeState::Held | VolumeState::Unclaimed => Vec::new(),
     };
     problems
@@ -136,58 +134,6 @@ fn unserved(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
                     .next("set `storage: {local: {}}` in the cluster file, and apply it")
             })
     }
-}
-
-fn outgrown(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
-    let place = volumes.place(claim)?;
-    let (used, _) = volumes.usage(&place)?;
-    (used > claim.requested_bytes).then(|| {
-        let what = format!("{} uses {} on {}, and has asked for {}", claim.name, bytes(used), place.node, bytes(claim.requested_bytes));
-        Problem::new(Code::VolumeOutgrown, what)
-            .because("nothing limits the size of a directory")
-            .next("delete data that you do not need, and make sure that the disk has room for the rest")
-    })
-}
-
-fn fills_disk(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
-    let place = volumes.place(claim)?;
-    let (used, disk) = volumes.usage(&place)?;
-    let is_notable = used >= disk.used_bytes / NOTABLE_SHARE;
-    let may_grow = if claim.phase == ClaimPhase::Bound {
-        claim.requested_bytes.saturating_sub(used)
-    } else {
-        0
-    };
-    let name = &claim.name;
-    let node = &place.node;
-    let free = bytes(disk.free_bytes);
-    let of_etcd = if disk.holds_etcd {
-        " that also has etcd's data"
-    } else {
-        ""
-    };
-    let what = if is_low(&disk) && is_notable {
-        format!(
-            "{name} uses {} of a disk on {node}{of_etcd}, and only {free} is free",
-            bytes(used)
-        )
-    } else if disk.holds_etcd && may_grow > disk.free_bytes {
-        format!(
-            "{name} may grow by {} on a disk on {node}{of_etcd}, and only {free} is free",
-            bytes(may_grow)
-        )
-    } else {
-        return None;
-    };
-    let next = match (claim.phase, claim.source) {
-        (ClaimPhase::Deleted, VolumeSource::Own) => {
-            "enlarge the disk, or lower storage.local.keepDeleted".to_owned()
-        }
-        _ => format!(
-            "enlarge the disk, or carry the volumes to a larger machine: quorate node replace {node} NEW"
-        ),
-    };
-    Some(Problem::new(Code::VolumeDiskLow, what).next(next))
 }
 
 /// A cluster without `backups` has none of anything, which needs no line for each claim.

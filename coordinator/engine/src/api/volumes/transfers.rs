@@ -34,7 +34,10 @@ impl Engine {
         );
         let action = volumes::copy(&record.spec, &copies);
         let order = orders::standalone(shared, record, node, VOLUME_SECONDS, action);
-        let copied = query::lasting(shared, node, order).await?.copied;
+        let done = query::lasting(shared, node, order).await;
+        let copied = done
+            .map_err(|it| self.advise_on_room(record, node, it))?
+            .copied;
         let paths = copies.into_iter().map(|(_, directory)| directory.path);
         Ok((paths.collect(), copied.unwrap_or_default()))
     }
@@ -103,7 +106,11 @@ impl Engine {
             transfer: transfer.to_owned(),
             from: None,
         });
-        self.order_without_cluster(node, action).await
+        let done = self.order_without_cluster(node, action).await;
+        done.map_err(|problem| match shared.record_of(node) {
+            Ok(Some(record)) => self.advise_on_room(&record, node, problem),
+            Ok(None) | Err(_) => problem,
+        })
     }
 
     fn directory_for(&self, header: &ImportVolumeHeader) -> Result<String, Problem> {

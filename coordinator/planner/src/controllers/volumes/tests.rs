@@ -4,7 +4,7 @@ mod backups;
 
 use crate::health::volumes::{Data, data};
 use crate::model::*;
-use crate::safety::volumes::{may_delete, only_copies, removal_blocker, sharers};
+use crate::safety::volumes::{Kept, kept, may_delete, only_copies, removal_blocker, sharers};
 use crate::testing::*;
 use DirectoryState::*;
 
@@ -162,6 +162,37 @@ fn a_directory_is_deleted_only_when_it_is_due_and_not_the_last_of_its_claim() {
             expected,
             "case {case}"
         );
+    }
+}
+
+#[test]
+fn a_person_may_delete_early_only_what_no_claim_needs() {
+    let same: Edit = |_, _| {};
+    let deleted: Edit = |facts, _| db(facts).phase = ClaimPhase::Deleted;
+    let forgotten: Edit = |facts, _| claims(facts).clear();
+    let held: Edit = |facts, _| db(facts).hold = Some(Hold::default());
+    let missing: Edit = |facts, _| lose_directory(facts);
+    let unknown: Edit = |facts, _| facts.volumes.listing = Observed::Unknown;
+    let cases = [
+        (same, "db.ID", Retired, Some(Kept::Replaced)),
+        (same, "db.ID", Copy, Some(Kept::BeforeUpdate)),
+        (same, "db.ID", Staged, Some(Kept::Imported)),
+        (deleted, "db", Retired, Some(Kept::ClaimDeleted)),
+        (deleted, "db.ID", Copy, Some(Kept::ClaimDeleted)),
+        (same, "db", Copy, None),
+        (same, "db.ID", InUse, None),
+        (same, "db.ID", Outgoing, None),
+        (forgotten, "db.ID", Restored, None),
+        (held, "db.ID", Copy, None),
+        (missing, "db.ID", Retired, None),
+        (unknown, "db.ID", Retired, None),
+    ];
+    for (case, (edit, file, state, expected)) in cases.into_iter().enumerate() {
+        let (mut facts, mut desired) = cluster();
+        edit(&mut facts, &mut desired);
+        let directory = put(&mut facts, "n2", file, state);
+        let cx = inputs(&facts, &desired, NOW);
+        assert_eq!(kept(cx, &name("n2"), &directory), expected, "case {case}");
     }
 }
 
