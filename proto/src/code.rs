@@ -76,6 +76,7 @@ pub enum Code {
     BackupIncomplete,
     BackupKey,
     BackupLocation,
+    BackupLocationFull,
     BackupOverdue,
     BackupUnreadable,
     BackupUnwritable,

@@ -1,140 +1,151 @@
-//! Writes to a directory that coordinators with different user IDs may share.
-//!
-//! Anyone who may write to the location gets access to a cluster's directory in it. That directory alone decides, and what is in it is open:
-//! the service may neither change a file's group nor pass it on with the setgid bit.
+//! Files in a directory, which is usually a network mount. Each call runs on a [`worker`], because such a mount can hang.
+
+mod modes;
+mod mount;
+mod owner;
+mod part;
+mod reserve;
+#[cfg(test)]
+mod tests;
+mod worker;
 
 use super::Fill;
-use nix::fcntl::OFlag;
-use std::fs::{self, File, Permissions};
-use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
-use std::path::Path;
+use mount::Mount;
+use owner::or_as_owner;
+use part::Part;
+use std::fs::{self, File};
+use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use worker::Worker;
 
-const PRIVATE: u32 = 0o700;
-const OPEN: u32 = 0o777;
-/// Without it, anyone who may write to the location can replace a cluster's directory, so opening that gives nothing away.
-const STICKY: u32 = 0o1000;
-const READABLE: u32 = 0o644;
+/// An NFS server that has restarted lets its clients wait this long.
+const PATIENCE: Duration = Duration::from_secs(90);
+/// Each is written and synced in one call, which ends in time at 0.4 Mbit/s.
+const WRITE_BYTES: usize = 4 << 20;
+const READ_BYTES: usize = 256 << 10;
+/// The pace that is expected of a file system which sends a file only at its end.
+const LATE_BYTES_PER_SECOND: u64 = 1 << 20;
 
-pub fn write(root: &Path, name: &str, fill: Fill<'_>) -> io::Result<()> {
-    let path = root.join(name);
-    let folder = path.parent().unwrap_or(root);
-    fs::DirBuilder::new()
-        .recursive(true)
-        .mode(PRIVATE)
-        .create(folder)?;
-    let is_shared = name
-        .split_once('/')
-        .is_some_and(|(cluster, _)| share(root, cluster));
-    // One name for each user, so that interrupted uploads do not accumulate.
-    let part = folder.join(format!(".quorate-part-{}", nix::unistd::geteuid()));
-    let _ = fs::remove_file(&part);
-    let file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&part)?;
-    if is_shared {
-        set_mode(&part, READABLE);
-    }
-    let mut out = BufWriter::new(&file);
-    let written = fill(&mut out)
-        .and_then(|()| out.flush())
-        .and_then(|()| file.sync_all());
-    if written.is_err() {
-        let _ = fs::remove_file(&part);
-        return written;
-    }
-    fs::rename(&part, &path)?;
-    // Some network file systems cannot sync a directory.
-    let _ = File::open(folder).and_then(|folder| folder.sync_all());
-    Ok(())
+pub struct Folder {
+    root: PathBuf,
+    patience: Duration,
 }
 
-/// Makes the modes of a cluster's backups follow that of the location. Returns whether others may write there.
-pub fn share(root: &Path, cluster: &str) -> bool {
-    let folder = root.join(cluster);
-    let location = mode(root);
-    let allows = |bit: u32| location & bit != 0;
-    let group_writes = allows(0o020);
-    let others_write = allows(0o002);
-    let others_enter = allows(0o001);
-    let artifacts = folder.join("artifacts");
-    let volumes = folder.join("volumes");
-    if allows(STICKY) || !(group_writes || others_write) {
-        if mode(&artifacts) & OPEN == OPEN || mode(&folder) & OPEN == OPEN {
-            set_mode(&folder, PRIVATE);
-        }
-        return false;
-    }
-    let access = if others_enter && !others_write {
-        0o770
-    } else {
-        OPEN
-    };
-    set_mode(&folder, access);
-    // Another user could point a link at the coordinator's own files.
-    if folder.is_symlink() || artifacts.is_symlink() || volumes.is_symlink() {
-        return true;
-    }
-    set_mode(&artifacts, OPEN);
-    set_mode(&volumes, OPEN);
-    let listings = [&folder, &artifacts, &volumes]
-        .into_iter()
-        .filter_map(|path| fs::read_dir(path).ok());
-    for entry in listings.flatten().flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let is_entry = name
-            .strip_suffix(".json")
-            .is_some_and(|id| ulid::Ulid::from_string(id).is_ok());
-        if is_entry || name.ends_with(".age") {
-            set_mode(&entry.path(), READABLE);
+impl Folder {
+    pub fn new(root: &Path) -> Self {
+        Folder {
+            root: root.to_owned(),
+            patience: PATIENCE,
         }
     }
-    true
-}
 
-pub fn is_open_to_all(root: &Path) -> bool {
-    mode(root) & (STICKY | 0o002) == 0o002
-}
+    pub fn ensure_readable(&self) -> io::Result<()> {
+        self.call("", |path| or_as_owner(path, names).map(drop))
+    }
 
-fn mode(path: &Path) -> u32 {
-    fs::metadata(path).map_or(0, |metadata| metadata.mode() & (OPEN | STICKY))
-}
+    pub fn is_on_this_machine(&self) -> io::Result<bool> {
+        self.call("", |path| Ok(Mount::of(path)?.is_on_this_machine()))
+    }
 
-/// It does nothing to a link or to another user's file, and on a file system without modes.
-fn set_mode(path: &Path, wanted: u32) {
-    let flags = (OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits();
-    if mode(path) != wanted
-        && let Ok(file) = File::options().read(true).custom_flags(flags).open(path)
-    {
-        let _ = file.set_permissions(Permissions::from_mode(wanted));
+    pub fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        const ABSENT: [ErrorKind; 2] = [ErrorKind::NotFound, ErrorKind::NotADirectory];
+        match self.call(folder, |path| or_as_owner(path, names)) {
+            Err(error) if ABSENT.contains(&error.kind()) => Ok(Vec::new()),
+            names => names,
+        }
+    }
+
+    pub fn read(&self, name: &str) -> io::Result<impl Read + Send + use<>> {
+        let path = self.root.join(name);
+        let open = move || or_as_owner(&path, |path| File::open(path));
+        let file = Worker::open(&self.root, self.patience, open)?;
+        Ok(BufReader::with_capacity(READ_BYTES, Reading(file)))
+    }
+
+    pub fn write(&self, name: &str, fill: Fill<'_>) -> io::Result<()> {
+        let (root, name) = (self.root.clone(), name.to_owned());
+        let writing = Writing {
+            part: Worker::open(&self.root, self.patience, move || {
+                Part::create(&root, &name)
+            })?,
+            unsynced_bytes: 0,
+        };
+        let mut out = BufWriter::with_capacity(WRITE_BYTES, writing);
+        let filled = fill(&mut out).and_then(|()| out.flush());
+        // Dropping the buffer would try to write it after an error.
+        let (writing, _) = out.into_parts();
+        filled.and_then(|()| writing.finish())
+    }
+
+    pub fn delete(&self, name: &str) -> io::Result<()> {
+        self.call(name, |path| fs::remove_file(path))
+    }
+
+    /// Also removes the parts that were abandoned anywhere in the cluster's directory. Returns whether any user may write to the location.
+    pub fn share(&self, cluster: &str) -> io::Result<bool> {
+        let root = self.root.clone();
+        self.call(cluster, move |cluster| {
+            modes::share(&root, cluster);
+            modes::walk(cluster, &mut part::remove_if_abandoned);
+            Ok(modes::is_open_to_all(&root))
+        })
+    }
+
+    fn call<T: Send + 'static>(
+        &self,
+        name: &str,
+        job: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let path = self.root.join(name);
+        worker::once(&self.root, self.patience, move || job(&path))
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn names(folder: &Path) -> io::Result<Vec<String>> {
+    let names = fs::read_dir(folder)?.map(|it| Ok(it?.file_name().to_string_lossy().into_owned()));
+    let mut names: Vec<_> = names.collect::<io::Result<_>>()?;
+    names.retain(|name| !name.starts_with(part::PREFIX));
+    Ok(names)
+}
 
-    #[test]
-    fn backups_are_open_to_whoever_may_write_to_the_location() {
-        let temporary = tempfile::tempdir().unwrap();
-        let root = temporary.path();
-        for (location, folder, first_file) in [
-            (0o755, 0o700, 0o600),
-            (0o2775, 0o770, 0o644),
-            (0o770, 0o777, 0o644),
-            (0o1777, 0o700, 0o644),
-            (0o777, 0o777, 0o644),
-            (0o750, 0o700, 0o644),
-        ] {
-            set_mode(root, location);
-            write(root, &format!("c/artifacts/{location:o}.age"), &mut |to| {
-                to.write_all(b"x")
-            })
-            .unwrap();
-            let modes = ["c", "c/artifacts/755.age"].map(|name| mode(&root.join(name)));
-            assert_eq!(modes, [folder, first_file], "{location:o}");
-        }
+struct Reading(Worker<File>);
+
+impl Read for Reading {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let mut chunk = vec![0; into.len().min(READ_BYTES)];
+        let chunk = self.0.run(move |file| {
+            let count = file.read(&mut chunk)?;
+            chunk.truncate(count);
+            Ok(chunk)
+        })?;
+        chunk.as_slice().read(into)
+    }
+}
+
+struct Writing {
+    part: Worker<Part>,
+    unsynced_bytes: u64,
+}
+
+impl Writing {
+    /// The rename is a call of its own, so that a sync which ends after its caller has given up publishes nothing.
+    fn finish(mut self) -> io::Result<()> {
+        let extra = Duration::from_secs(self.unsynced_bytes / LATE_BYTES_PER_SECOND);
+        self.part.run_longer(extra, Part::sync)?;
+        self.part.run_longer(extra, Part::publish)
+    }
+}
+
+impl Write for Writing {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let chunk = bytes[..bytes.len().min(WRITE_BYTES)].to_vec();
+        let count = chunk.len();
+        self.unsynced_bytes = self.part.run(move |part| part.append(&chunk))?;
+        Ok(count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
