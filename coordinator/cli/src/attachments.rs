@@ -13,6 +13,8 @@ use std::path::Path;
 pub const MAX_FILE_BYTES: u64 = MAX_MESSAGE_BYTES as u64;
 
 const CERTIFICATE: &str = "https.certificate";
+/// The fields whose file holds a password, of which a byte order mark is no part.
+const SECRETS: [&str; 2] = [".passwordFile", ".secretAccessKeyFile"];
 
 /// A field that holds a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,7 +104,11 @@ pub fn collect_over(
             true => "URLs are not supported; download the file and use its path".to_owned(),
             false => format!("paths are relative to {}", folder.display()),
         };
-        match files::read_text(&full, MAX_FILE_BYTES) {
+        let read = match SECRETS.iter().any(|it| field.ends_with(it)) {
+            true => files::read_text,
+            false => files::read_verbatim,
+        };
+        match read(&full, MAX_FILE_BYTES) {
             Ok(content) => {
                 attachments.insert(path, content);
             }

@@ -23,6 +23,10 @@ pub fn read(path: &Path) -> Result<CertificateFile, Problem> {
 /// Reads a password from the first line of a file.
 pub fn password(path: &Path) -> Result<String, Problem> {
     let text = files::read_text(path, MAX_BYTES)?;
+    if text.contains('\0') {
+        let what = "it seems to be UTF-16 without a byte order mark; save it as UTF-8";
+        return Err(Problem::new(Code::FileUnreadable, what).at(path.display().to_string()));
+    }
     Ok(text.lines().next().unwrap_or_default().to_owned())
 }
 
@@ -43,5 +47,44 @@ pub fn check(answer: &HttpsAnswer) -> Result<(), Problem> {
     match answer.files.is_empty() {
         true => Ok(()),
         false => quorate_spec::https::read(answer, &hostname, clock::now()).map(drop),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::attachments;
+
+    #[test]
+    fn a_password_is_read_as_windows_saves_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("p");
+        let wide = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        let text = "\u{feff}gr\u{fc}n\r\n";
+        for bytes in [Vec::from(text), wide(text)] {
+            std::fs::write(&path, bytes).unwrap();
+            assert_eq!(password(&path).unwrap(), "gr\u{fc}n");
+            let file = "registries: {r.example: {passwordFile: p}}".to_owned();
+            let request = attachments::collect(file, folder.path(), "file").unwrap();
+            assert_eq!(request.attachments["p"], "gr\u{fc}n\r\n");
+        }
+        std::fs::write(&path, wide("green")).unwrap();
+        assert!(password(&path).unwrap_err().what.contains("UTF-16"));
+    }
+
+    #[test]
+    fn a_file_for_the_nodes_is_not_converted() {
+        let folder = tempfile::tempdir().unwrap();
+        let collect = |bytes: &[u8]| {
+            std::fs::write(folder.path().join("p"), bytes).unwrap();
+            attachments::collect("files: [{source: p}]".to_owned(), folder.path(), "file")
+        };
+        let marked = "\u{feff}a";
+        assert_eq!(collect(marked.as_bytes()).unwrap().attachments["p"], marked);
+        assert!(
+            collect(b"\xff\xfea\0").unwrap_err()[0]
+                .what
+                .contains("UTF-16")
+        );
     }
 }

@@ -2,16 +2,39 @@
 
 use quorate_proto::v1::{Code, Problem};
 use quorate_system::files::problem;
+use quorate_text::input;
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
+use zeroize::Zeroizing;
 
 pub const PRIVATE_FOLDER: u32 = 0o700;
+const NOT_TEXT: &str = "not valid UTF-8";
 
-/// Reads a regular UTF-8 file of at most `limit` bytes.
+/// Reads a regular file of at most `limit` bytes, in UTF-8 or UTF-16, without its byte order mark.
 pub fn read_text(path: &Path, limit: u64) -> Result<String, Problem> {
+    decode(read(path, limit)?, limit).map_err(|problem| problem.at(path.display().to_string()))
+}
+
+/// Reads a file that nodes get byte for byte, and that must therefore be UTF-8 already.
+pub fn read_verbatim(path: &Path, limit: u64) -> Result<String, Problem> {
+    String::from_utf8(read(path, limit)?).map_err(|error| {
+        let what = match input::decode(error.as_bytes()) {
+            Some(_) => "it is UTF-16; save it as UTF-8",
+            None => NOT_TEXT,
+        };
+        Problem::new(Code::FileUnreadable, what).at(path.display().to_string())
+    })
+}
+
+/// Reads a file with a key or a licence, around which a mail may have text in any encoding.
+pub fn read_mail(path: &Path, limit: u64) -> Result<String, Problem> {
+    Ok(input::decode_lossy(&Zeroizing::new(read(path, limit)?)))
+}
+
+fn read(path: &Path, limit: u64) -> Result<Vec<u8>, Problem> {
     let fail = |error: std::io::Error| problem("read", path, &error);
     let file = File::options()
         .read(true)
@@ -26,18 +49,25 @@ pub fn read_text(path: &Path, limit: u64) -> Result<String, Problem> {
     }
     let mut bytes = Vec::new();
     file.take(limit + 1).read_to_end(&mut bytes).map_err(fail)?;
-    decode(bytes, limit).map_err(|problem| problem.at(path.display().to_string()))
+    check_size(&bytes, limit).map_err(|problem| problem.at(path.display().to_string()))?;
+    Ok(bytes)
 }
 
 /// Checks the size and the encoding. The caller adds the location to the problem.
 pub fn decode(bytes: Vec<u8>, limit: u64) -> Result<String, Problem> {
+    let bytes = Zeroizing::new(bytes);
+    check_size(&bytes, limit)?;
+    input::decode(&bytes).ok_or_else(|| Problem::new(Code::FileUnreadable, NOT_TEXT))
+}
+
+fn check_size(bytes: &[u8], limit: u64) -> Result<(), Problem> {
     if bytes.len() as u64 > limit {
         return Err(Problem::new(
             Code::FileTooLarge,
             format!("larger than {}", quorate_text::units::bytes(limit)),
         ));
     }
-    String::from_utf8(bytes).map_err(|_| Problem::new(Code::FileUnreadable, "not valid UTF-8"))
+    Ok(())
 }
 
 /// The files in a directory and below it, in order and without hidden ones. Symlinks to directories could form a loop, and are not followed.

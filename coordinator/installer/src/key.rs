@@ -2,9 +2,8 @@
 
 use data_encoding::BASE64;
 use quorate_proto::v1::{Code, Problem};
+use quorate_text::input;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
-use rustls_pki_types::PrivatePkcs8KeyDer;
-use rustls_pki_types::pem::PemObject;
 use zeroize::Zeroizing;
 
 /// What precedes the seed in a PKCS #8 document, as in RFC 8410.
@@ -25,11 +24,8 @@ impl SigningKey {
     }
 
     pub fn from_pem(pem: &str) -> Result<Self, Problem> {
-        let der =
-            PrivatePkcs8KeyDer::from_pem_slice(pem.trim_start_matches('\u{feff}').as_bytes()).ok();
-        let pair = der.and_then(|der| {
-            Ed25519KeyPair::from_pkcs8_maybe_unchecked(der.secret_pkcs8_der()).ok()
-        });
+        let der = input::block(pem, "PRIVATE KEY").ok();
+        let pair = der.and_then(|der| Ed25519KeyPair::from_pkcs8_maybe_unchecked(&der).ok());
         pair.map(SigningKey).ok_or_else(|| {
             Problem::new(
                 Code::FileInvalid,
@@ -62,4 +58,17 @@ pub(super) fn unseal<'a>(purpose: &[u8], sealed: &'a [u8]) -> Option<(String, &'
 
 fn public_text(key: &[u8]) -> String {
     format!("ed25519:{}", hex::encode(key))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::SigningKey;
+
+    #[test]
+    fn a_key_is_read_from_a_reply() {
+        let pem = SigningKey::pem(&[7; 32]);
+        let reply = format!("Hello,\r\n> {}Regards", pem.replace('\n', "\r\n> "));
+        let [clean, mailed] = [&*pem, &reply].map(|it| SigningKey::from_pem(it).unwrap().public());
+        assert_eq!(clean, mailed);
+    }
 }

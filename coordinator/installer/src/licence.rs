@@ -1,14 +1,16 @@
 //! A customer's licence. It is sealed JSON in base64, so that it survives mail, editors and a form's text field.
 
 use super::key::{SigningKey, unseal};
-use data_encoding::{BASE64, BASE64_MIME};
+use data_encoding::BASE64;
 use quorate_proto::v1::{Code, Problem};
+use quorate_text::input::{self, BlockError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 const PURPOSE: &[u8] = b"quorate licence\0";
-const BEGIN: &str = "-----BEGIN LICENCE-----";
-const END: &str = "-----END LICENCE-----";
+const LABEL: &str = "LICENCE";
+/// They make 64 columns, which mail does not wrap even in a reply.
+const BYTES_PER_LINE: usize = 48;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -23,10 +25,9 @@ pub struct Licence {
 impl Licence {
     pub fn sign(&self, key: &SigningKey) -> String {
         let sealed = key.seal(PURPOSE, json!(self).to_string().as_bytes());
-        format!(
-            "{BEGIN}\n{}{END}\n",
-            BASE64_MIME.encode(&sealed).replace('\r', "")
-        )
+        let lines = sealed.chunks(BYTES_PER_LINE);
+        let lines = String::from_iter(lines.map(|it| BASE64.encode(it) + "\n"));
+        format!("-----BEGIN {LABEL}-----\n{lines}-----END {LABEL}-----\n")
     }
 
     /// What a chart gets.
@@ -39,15 +40,11 @@ impl Licence {
 
 /// An expired licence passes too.
 pub fn verify(text: &str, vendor_key: &str, application: &str) -> Result<Licence, Problem> {
-    let (_, rest) = text
-        .split_once(BEGIN)
-        .ok_or_else(|| invalid(&format!("it lacks the line {BEGIN}")))?;
-    let (lines, _) = rest
-        .split_once(END)
-        .ok_or_else(|| invalid("it is incomplete"))?;
-    let sealed = BASE64
-        .decode(String::from_iter(lines.split_whitespace()).as_bytes())
-        .unwrap_or_default();
+    let sealed = input::block(text, LABEL).map_err(|error| match error {
+        BlockError::Absent => invalid(&format!("it lacks the line -----BEGIN {LABEL}-----")),
+        BlockError::Incomplete => invalid("it is incomplete"),
+        BlockError::Altered => invalid("it has been altered"),
+    })?;
     let (signer, json) = unseal(PURPOSE, &sealed).ok_or_else(|| invalid("it has been altered"))?;
     if signer != vendor_key {
         return Err(invalid("another vendor has signed it"));
@@ -75,7 +72,8 @@ mod tests {
     fn a_licence_holds_only_unaltered_for_its_vendor_and_application() {
         let text = licence(1, "notes", 60);
         let vendor = key(1).public();
-        let mailed = format!("\u{feff}Hello,\n{}Regards", text.replace('\n', " \r\n  "));
+        let mailed = format!("\u{feff}Hello,\n{}Regards", text.replace('\n', " \r\n> "));
+        assert!(text.lines().all(|line| line.len() <= 64));
         assert_eq!(verify(&mailed, &vendor, "notes").unwrap().expires_unix, 60);
         for (text, cause) in [
             (licence(2, "notes", 0), "another vendor has signed it"),

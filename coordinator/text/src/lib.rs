@@ -1,10 +1,11 @@
-//! Pure text formatting: escaping, units, tables, JSON, YAML, kubeconfigs and lists of causes.
+//! Pure text formatting: escaping, units, tables, JSON, YAML, kubeconfigs and lists of causes. [`input`] reads the text that users give.
 
 pub mod activity;
 pub mod availability;
 pub mod causes;
 pub mod ceph;
 pub mod escape;
+pub mod input;
 pub mod json;
 pub mod kubeconfig;
 pub mod names;

@@ -188,7 +188,7 @@ impl Answers {
         }
         // To the coordinator, no text means no new licence.
         let licence = args.licence.as_ref().map(|path| {
-            files::read_text(path, MAX_FILE_BYTES).map(|text| text.trim().to_owned() + "\n")
+            files::read_mail(path, MAX_FILE_BYTES).map(|text| text.trim().to_owned() + "\n")
         });
         Ok(Answers {
             licence: licence.transpose()?,

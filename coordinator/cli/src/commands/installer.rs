@@ -57,7 +57,7 @@ fn write_new(path: &Path, text: &str) -> Result<(), Problem> {
 }
 
 fn read_key(path: &Path) -> Result<SigningKey, Problem> {
-    let pem = Zeroizing::new(files::read_text(path, MAX_FILE_BYTES)?);
+    let pem = Zeroizing::new(files::read_mail(path, MAX_FILE_BYTES)?);
     SigningKey::from_pem(&pem).map_err(|problem| problem.at(path.display().to_string()))
 }
 
