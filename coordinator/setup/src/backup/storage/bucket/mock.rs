@@ -107,7 +107,7 @@ fn serve(
 ) -> io::Result<()> {
     let request = receive(stream)?;
     content.lock().unwrap().requests += 1;
-    let conduct = script.lock().unwrap()(&request);
+    let conduct = (*script.lock().unwrap())(&request);
     let (status, header, body) = if let Conduct::Answer(status, document) = &conduct {
         (*status, String::new(), document.clone().into_bytes())
     } else if let Conduct::Silent = conduct {

@@ -49,7 +49,7 @@ impl Mount {
         let name = match self.kind.as_str() {
             // A FUSE program without a type of its own gives its name, or its server's address, as the source.
             "fuse" if self.source.contains(':') && !self.source.starts_with('/') => return false,
-            "fuse" => &self.source,
+            "fuse" => self.source.as_str(),
             kind => kind.trim_start_matches("fuse."),
         };
         !ELSEWHERE.split(' ').any(|it| it == name)
