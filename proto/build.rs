@@ -14,6 +14,8 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "CheckLine.caused_by",
     "ArtifactRef.operator",
     "ArtifactRef.pushed",
+    "ChangeClaims.recreate",
+    "Claim.definition",
     "ClusterConfig.containerd_version",
     "ClusterConfig.etcd_servers",
     "ClusterConfig.external_balancer",

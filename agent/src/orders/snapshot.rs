@@ -54,7 +54,7 @@ async fn take(
     }
     let store = SnapshotStore::open(paths, cluster)?;
     if let Some(present) = store.get(&order.snapshot) {
-        store.prune(kept, &order.pinned)?;
+        store.prune(kept, &order.pinned, &order.snapshot)?;
         return Ok(present);
     }
     let client = EtcdClient::new(access, CALL_TIMEOUT);
@@ -79,7 +79,7 @@ async fn take(
         location: String::new(),
     };
     let info = store.put(info)?;
-    store.prune(kept, &order.pinned)?;
+    store.prune(kept, &order.pinned, &order.snapshot)?;
     Ok(info)
 }
 

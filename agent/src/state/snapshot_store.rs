@@ -76,9 +76,11 @@ impl SnapshotStore {
         self.ids().iter().filter_map(|id| self.get(id)).collect()
     }
 
-    /// Keeps the newest `kept` complete snapshots and the pinned one, and removes all others and any partial files.
-    pub fn prune(&self, kept: usize, pinned: &str) -> Result<(), Problem> {
-        let complete = self.list();
+    /// Keeps the newest `kept` complete snapshots and the pinned one, and removes all others and any partial files. `taken` is the newest,
+    /// so one with a later ID is from before the clock was set back.
+    pub fn prune(&self, kept: usize, pinned: &str, taken: &str) -> Result<(), Problem> {
+        let mut complete = self.list();
+        complete.sort_by_key(|info| *info.id <= *taken);
         let keep: BTreeSet<&str> = complete
             .iter()
             .rev()

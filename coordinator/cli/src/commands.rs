@@ -25,6 +25,7 @@ mod prune;
 pub mod recover;
 pub mod removal;
 pub mod repair;
+mod restore_points;
 pub mod snapshot;
 pub mod status;
 pub mod support_bundle;

@@ -127,7 +127,7 @@ async fn run(
         Command::Console { off } => console::run(session, off).await,
         Command::Snapshot(command) => snapshot::run(session, command).await,
         Command::Volume(command) => volume::run(session, command).await,
-        Command::Backups(command) => snapshot::run(session, command.into()).await,
+        Command::Backups(command) => snapshot::backups(session, command).await,
         Command::Recover(args) => recover::run(session, args).await,
         Command::Cluster(command) => cluster::run(session, command).await,
         Command::Drill(command) => drill::run(session, command).await,

@@ -20,6 +20,7 @@ pub mod plan;
 pub mod recovery;
 pub mod removal;
 mod repair;
+pub mod restore_points;
 pub mod status;
 mod steps;
 #[cfg(test)]

@@ -27,6 +27,8 @@ mod stop;
 mod tests;
 mod volumes;
 
+pub use backups::is_settled;
+
 use crate::coordinators::Coordinators;
 use quorate_artifacts::Artifacts;
 use quorate_engine::Engine;

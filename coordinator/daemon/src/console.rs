@@ -26,7 +26,7 @@ use axum::routing::{get, post};
 use axum::{Router, middleware};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use pages::{audit, cluster, nodes, operations, volumes};
+use pages::{audit, cluster, nodes, operations, restore_points, volumes};
 use session::Gate;
 use std::sync::Arc;
 use std::time::Duration;
@@ -135,6 +135,10 @@ fn router(gate: Gate) -> Router {
         .route("/clusters", get(cluster::all))
         .route("/clusters/{name}", get(cluster::one))
         .route("/clusters/{name}/checks", get(cluster::checks))
+        .route(
+            "/clusters/{name}/restore-points",
+            get(restore_points::of_cluster),
+        )
         .route("/clusters/{name}/volumes", get(volumes::of_cluster))
         .route(
             "/clusters/{name}/add-node",

@@ -1,14 +1,14 @@
 //! The daemon: the services around the engine, which [`serve`] assembles.
 //!
 //! - `console` is the web console, and `metrics` the metrics listener.
-//! - `uploads` sends encrypted backups away from the site.
 //! - [`server`] has the listeners and gRPC services.
-//! - `volume_uploads` backs up the data of volumes, and `transfers` relays files between nodes and operators.
+//! - `backups` takes restore points, and `transfers` relays files between nodes and operators.
 //! - `application` installs and updates a vendor's application.
 //! - `registry` turns pushes into artifacts.
 //! - `coordinators` adds, removes and upgrades the coordinators.
 
 pub mod application;
+mod backups;
 mod console;
 mod coordinators;
 mod metrics;
@@ -19,5 +19,3 @@ pub mod server;
 #[allow(clippy::unwrap_used)]
 pub mod testing;
 mod transfers;
-mod uploads;
-mod volume_uploads;

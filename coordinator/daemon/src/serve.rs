@@ -6,11 +6,11 @@ mod notify;
 pub mod standby;
 
 use crate::application::Application;
+use crate::backups::{Backups, Sources};
 use crate::coordinators::{self, Coordinators, Leading, State};
 use crate::server::console_access::ConsoleAccess;
 use crate::server::{self, AgentRuntime, Components};
-use crate::volume_uploads::VolumeUploads;
-use crate::{console, metrics, uploads};
+use crate::{console, metrics};
 use anyhow::Context;
 use nix::fcntl::FlockArg;
 use quorate_access::auth::Auth;
@@ -180,8 +180,14 @@ impl Daemon {
             state: State::new(leading),
         });
         let transfers = Arc::default();
+        let backups = Backups::new(Sources {
+            engine: Arc::clone(&engine),
+            transfers: Arc::clone(&transfers),
+            artifacts: Arc::clone(&artifacts),
+            auth: Arc::clone(&auth),
+            config: Arc::new(config.clone()),
+        });
         let parts = Components {
-            volume_uploads: VolumeUploads::new(Arc::clone(&engine), Arc::clone(&transfers)),
             application: Application::new(
                 Arc::clone(&engine),
                 Arc::clone(&artifacts),
@@ -195,6 +201,7 @@ impl Daemon {
             engine,
             epoch,
             transfers,
+            backups,
             console: Arc::new(console),
             coordinators,
         };
@@ -216,10 +223,6 @@ impl Daemon {
         }
         tasks.spawn(Arc::clone(&parts.auth).housekeeping(token()));
         tasks.spawn(token().run_until_cancelled_owned(lead(parts.clone())));
-        tasks.spawn(token().run_until_cancelled_owned(uploads::run(parts.clone())));
-        let epoch = Arc::clone(&parts.epoch);
-        let volume_uploads = Arc::clone(&parts.volume_uploads).run(move || epoch.newer().is_some());
-        tasks.spawn(token().run_until_cancelled_owned(volume_uploads));
         tasks.close();
         Ok(Daemon {
             parts,
@@ -270,6 +273,7 @@ async fn lead(parts: Components) {
     let _operating = parts.epoch.newer().is_none().then(|| {
         tasks.spawn(Arc::clone(&parts.coordinators).pulse());
         tasks.spawn(Arc::clone(&parts.application).run());
+        tasks.spawn(Arc::clone(&parts.backups).run());
         parts.engine.operate(parts.coordinators.clone())
     });
     parts.epoch.superseded().await;

@@ -25,9 +25,9 @@ pub use listener::bind;
 pub use status::{problem, to_status};
 
 use crate::application::Application;
+use crate::backups::Backups;
 use crate::coordinators::Coordinators;
 use crate::transfers::Transfers;
-use crate::volume_uploads::VolumeUploads;
 use agent::AgentService;
 use authorize::Authorized;
 use console_access::ConsoleAccess;
@@ -83,7 +83,7 @@ pub struct Components {
     pub engine: Arc<Engine>,
     pub epoch: Arc<Epoch>,
     pub transfers: Arc<Transfers>,
-    pub volume_uploads: Arc<VolumeUploads>,
+    pub backups: Arc<Backups>,
     pub console: Arc<ConsoleAccess>,
     pub coordinators: Arc<Coordinators>,
     pub application: Arc<Application>,

@@ -8,6 +8,7 @@ mod cluster_file;
 pub mod coordinators;
 mod endpoint;
 mod jobs;
+mod restore_points;
 mod status;
 mod support;
 mod users;
@@ -138,6 +139,7 @@ impl Engine {
         switch_volumes(SwitchVolumesRequest) -> ApplyResponse = operations::volumes::switch::begin;
         copy_volumes(volumes::CopyRequest) -> ApplyResponse = operations::volumes::copy::begin;
         recover(RecoveryRequest) -> ApplyResponse = recovery::admit::begin;
+        recreate_claim(RecreateClaimRequest) -> SwitchedVolume = operations::volumes::recreate::run;
     }
 
     pub async fn plan(&self, caller: &str, request: PlanRequest) -> Result<PlanResponse, Problem> {
@@ -248,27 +250,6 @@ impl Engine {
         transfer: &str,
     ) -> Result<(), Problem> {
         snapshots::send(&self.shared, caller, request, transfer).await
-    }
-
-    /// Changes what `status` and `check` say about the cluster's backups.
-    pub fn report_backups(&self, cluster: &str, change: impl FnOnce(&mut BackupStatus)) {
-        self.shared.backups.update(cluster, change);
-    }
-
-    /// For each cluster with `backups`: its name, their status, and whether `check` passes them.
-    pub fn backup_health(&self) -> Vec<(String, BackupStatus, bool)> {
-        let health = |record: &ClusterRecord| {
-            let status = backups::status(&self.shared, record)?;
-            let is_ok = backups::finding(record, &status, self.shared.now_ms())
-                .problem
-                .is_none();
-            Some((record.name.clone(), status, is_ok))
-        };
-        self.shared
-            .cached_clusters()
-            .iter()
-            .filter_map(|it| health(&it.record))
-            .collect()
     }
 
     pub async fn list_snapshots(

@@ -4,8 +4,8 @@ pub mod checked;
 pub mod inbox;
 pub mod machines;
 mod per_cluster;
+mod steady_clock;
 pub mod timers;
-pub mod volume_backups;
 
 use crate::agents::{AgentState, Agents};
 use crate::events::operation::OperationEvents;
@@ -14,7 +14,7 @@ use inbox::LoopEvent;
 use per_cluster::PerCluster;
 use quorate_access::auth::{JoinRecord, NodeRecord, Placement};
 use quorate_planner::model::{
-    Capability, CoordinatorQuorum, DesiredState, Facts, Inputs, StorageCheck, Time,
+    Capability, CoordinatorQuorum, DesiredState, Facts, Inputs, SteadyClock, StorageCheck, Time,
 };
 use quorate_planner::round;
 use quorate_planner::round::Round;
@@ -23,10 +23,10 @@ use quorate_proto::mask::Secrets;
 use quorate_proto::sync::lock;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
-    BackupStatus, Code, CoordinatorMessage, Delivery, Order, OrderDone, Problem,
-    coordinator_message,
+    Code, CoordinatorMessage, Delivery, Order, OrderDone, Problem, coordinator_message,
 };
 use quorate_state::artifacts::ArtifactChoice;
+use quorate_state::backups::SiteReport;
 use quorate_state::cache::{CachedCluster, ClusterCache};
 use quorate_state::disclosure;
 use quorate_state::node_index::{NodeIndex, NodePlacements};
@@ -38,6 +38,7 @@ use quorate_system::instruments::INSTRUMENTS;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use steady_clock::RunningClock;
 use timers::Timers;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -60,6 +61,7 @@ pub type Choose = fn(Inputs<'_>, &Backlog) -> Agenda;
 pub struct Shared {
     pub store: Arc<Store>,
     pub clock: Clock,
+    steady_clock: Mutex<RunningClock>,
     /// When this coordinator started listening to agents.
     pub started_ms: u64,
     pub ids: IdGenerator,
@@ -84,8 +86,7 @@ pub struct Shared {
     pub storage: PerCluster<StorageCheck>,
     /// Why the last snapshot failed, by node.
     pub snapshot_failures: PerCluster<BTreeMap<String, Problem>>,
-    pub backups: PerCluster<BackupStatus>,
-    pub volume_backups: PerCluster<volume_backups::VolumeBackups>,
+    pub backups: PerCluster<SiteReport>,
     /// The unattended work that the last round chose or postponed.
     pub agendas: PerCluster<Agenda>,
     pub coordinators: Mutex<CoordinatorsStatus>,
@@ -127,6 +128,7 @@ impl Shared {
         clock: Clock,
     ) -> Self {
         Shared {
+            steady_clock: Mutex::new(RunningClock::load(&store, Time(clock()))),
             store,
             started_ms: clock(),
             clock,
@@ -149,7 +151,6 @@ impl Shared {
             storage: PerCluster::default(),
             snapshot_failures: PerCluster::default(),
             backups: PerCluster::default(),
-            volume_backups: PerCluster::default(),
             agendas: PerCluster::default(),
             coordinators: Mutex::default(),
             leader: machines::Leader::default(),
@@ -177,7 +178,17 @@ impl Shared {
     }
 
     pub fn running_volume_backup(&self, cluster: &str) -> Option<String> {
-        self.volume_backups.read(cluster, |it| it.running.clone())?
+        self.backups.read(cluster, |it| it.running_copy.clone())?
+    }
+
+    pub fn steady_clock(&self) -> SteadyClock {
+        lock(&self.steady_clock).read(|| self.now())
+    }
+
+    /// Lets the next coordinator continue the clock.
+    pub async fn store_steady_clock(&self, clock: &SteadyClock) -> Result<(), Problem> {
+        let stored = Transaction::new().put(steady_clock::key(), clock);
+        self.commit(stored).await.map(drop)
     }
 
     pub fn new_id(&self) -> ulid::Ulid {

@@ -1,14 +1,8 @@
-//! Which volumes are backed up, which of them together, and when.
+//! Which volumes are backed up, and which of them together.
 
 use crate::health::volumes::{Data, data};
-use crate::model::{Claim, ClaimPhase, Inputs, NodeName, Time, VolumeSource};
+use crate::model::{Claim, ClaimPhase, Inputs, NodeName, VolumeSource};
 use std::collections::BTreeSet;
-
-const MINUTE_MS: u64 = 60_000;
-/// Data from before an update may not fit the add-ons of a later backup of the cluster. This limits what a series of changes costs.
-const AFTER_CHANGE_MS: u64 = 60 * MINUTE_MS;
-/// The pause after a failure doubles between these. Each attempt may pause pods.
-const RETRY_MS: std::ops::RangeInclusive<u64> = 2 * MINUTE_MS..=360 * MINUTE_MS;
 
 /// A pod that mounts a claim.
 #[derive(Clone, Debug)]
@@ -46,6 +40,32 @@ pub enum LeftOut {
     ContainsRoot,
     #[error("the agent on {0} is too old")]
     AgentTooOld(NodeName),
+}
+
+impl LeftOut {
+    /// Whether the claim may be copied again later, so that its last data is worth keeping.
+    pub fn may_pass(&self) -> bool {
+        use LeftOut::*;
+        match self {
+            Missing | Unmounted | OnSeveralNodes | AgentTooOld(_) => true,
+            Elsewhere | Block | Excluded | ContainsRoot => false,
+        }
+    }
+}
+
+/// What a backup of a cluster's volumes has to cover.
+#[derive(Clone, Debug, Default)]
+pub struct Coverage {
+    pub groups: Vec<Group>,
+    pub left_out: Vec<(Claim, LeftOut)>,
+}
+
+impl Coverage {
+    pub fn claims(&self) -> impl Iterator<Item = (&Claim, Option<&LeftOut>)> {
+        let covered = self.groups.iter().flat_map(|group| &group.claims);
+        let left_out = self.left_out.iter().map(|(claim, why)| (claim, Some(why)));
+        covered.map(|claim| (claim, None)).chain(left_out)
+    }
 }
 
 /// The node on which a bound claim is read.
@@ -95,28 +115,4 @@ pub fn groups(cx: Inputs<'_>, mounts: &[Mount]) -> Vec<Group> {
         groups.push((pods, Group { node, claims }));
     }
     groups.into_iter().map(|(_, group)| group).collect()
-}
-
-/// What has become of a claim's backups.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct History {
-    /// The newest one for the current recipients, and of the directory that the volume has now.
-    pub taken: Option<Time>,
-    pub addons_have_changed: bool,
-    /// How many attempts have failed since, and when the last did.
-    pub failed: Option<(u32, Time)>,
-}
-
-/// A time in the future is from before the clock was set back, and must not put the backup off for ever.
-pub fn is_due(history: History, every_ms: u64, now: Time) -> bool {
-    let age = |time: Time| now.0.abs_diff(time.0);
-    if let Some((attempts, last)) = history.failed {
-        let pause_ms = RETRY_MS.start() << attempts.saturating_sub(1).min(16);
-        return age(last) >= pause_ms.min(*RETRY_MS.end()).min(every_ms);
-    }
-    let wait_ms = match history.addons_have_changed {
-        true => every_ms.min(AFTER_CHANGE_MS),
-        false => every_ms,
-    };
-    history.taken.is_none_or(|taken| age(taken) >= wait_ms)
 }

@@ -25,7 +25,7 @@
 //! | [`model`]       | facts, desired state, steps and the table of their properties                    |
 //!
 //! [`coordinators`] stands beside these layers, and decides the operations on the coordinators themselves. [`application`] orders
-//! the operations that change a vendor's application, and [`backups`] chooses the volumes to back up.
+//! the operations that change a vendor's application. [`backups`] chooses the volumes to back up, and [`history`] decides about the restore points.
 //!
 //! These rules hold throughout:
 //! - Decisions follow from observations, so a restarted coordinator resumes without a log of past steps. Unknown counts as unsafe.
@@ -40,6 +40,7 @@ pub mod controllers;
 pub mod coordinators;
 pub mod etcd_servers;
 pub mod health;
+pub mod history;
 pub mod membership;
 pub mod model;
 pub mod operations;

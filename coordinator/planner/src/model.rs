@@ -1,6 +1,7 @@
 //! The planner's inputs and outputs: observed facts, the desired state, steps and decisions. This layer contains no policy.
 
 mod address;
+mod clock;
 mod decision;
 mod desired;
 mod etcd;
@@ -18,6 +19,7 @@ mod volumes;
 mod waiting;
 
 pub use address::*;
+pub use clock::*;
 pub use decision::*;
 pub use desired::*;
 pub use etcd::*;

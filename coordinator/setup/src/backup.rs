@@ -1,20 +1,27 @@
 //! Backs up the coordinator's state to one file ([`file`]) and restores it ([`restore`]). An [`archive`] holds that file together with a
-//! cluster's snapshot and keys, encrypted. Archives are kept in a [`storage`] away from the site, and a [`catalog`] lists them.
+//! cluster's snapshot and keys, encrypted. Archives are kept in a [`storage`] away from the site, in the [`layout`] of restore points.
+//! A [`site`] takes those points, a [`catalog`] lists them, and a [`source`] reads one.
 //!
 //! The file contains the CA's private key. It omits artifacts, which are large and can be added again, and the serving certificate, which
 //! is reissued for the new addresses.
 
 pub mod archive;
 pub mod catalog;
+mod earlier;
 mod file;
+pub mod files;
+pub mod heartbeat;
 pub mod inventory;
 pub mod key;
+pub mod layout;
+pub mod off_site;
 mod restore;
 pub mod secrets;
+pub mod site;
 pub mod source;
 pub mod storage;
 pub mod survivor;
-pub mod volumes;
+pub mod upload;
 
 pub use file::{Backup, read, write};
 pub use restore::{

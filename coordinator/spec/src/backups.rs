@@ -20,6 +20,12 @@ pub struct Backups {
     /// age's public keys.
     pub recipients: Vec<String>,
     pub keep_seconds: u32,
+    /// The file has `volumes: false`.
+    #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
+    pub without_volumes: bool,
+    /// A person has said that something else copies the directory away from the machine.
+    #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
+    pub copied_elsewhere: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +84,8 @@ pub fn resolve(
             .keep_for
             .as_deref()
             .map_or(Ok(DEFAULT_KEEP_SECONDS), keep)?,
+        without_volumes: matches!(section.volumes, Some(file::Switch::Enabled(false))),
+        copied_elsewhere: section.copied_elsewhere,
     }))
 }
 
@@ -232,6 +240,24 @@ mod tests {
             ("x/y/", "hunter2")
         );
         assert_eq!(bucket.endpoint.unwrap(), "https://s3.example.com");
+    }
+
+    #[test]
+    fn volumes_are_backed_up_unless_the_file_says_no() {
+        let recipient = pq::Identity::generate().to_public();
+        let every = |volumes: &str| {
+            let node = "{name: a, address: 192.0.2.1, roles: [control-plane]}";
+            let backups = format!("{{location: /a, recipient: {recipient}{volumes}}}");
+            let text = format!(
+                "{{name: c, distribution: kubeadm, version: v1.33.4, nodes: [{node}], backups: {backups}}}"
+            );
+            let spec = crate::resolve::resolve(&text, &BTreeMap::new(), &|_| None).unwrap();
+            spec.volume_schedule().map(|it| it.every_seconds)
+        };
+        assert_eq!(every(""), Some(DAY));
+        assert_eq!(every(", volumes: true"), Some(DAY));
+        assert_eq!(every(", volumes: {every: 1h}"), Some(3_600));
+        assert_eq!(every(", volumes: false"), None);
     }
 
     #[test]

@@ -173,7 +173,10 @@ pub struct Backups {
         deserialize_with = "forms::present",
         skip_serializing_if = "Option::is_none"
     )]
-    pub volumes: Option<VolumeBackups>,
+    pub volumes: Option<Switch<VolumeBackups>>,
+    /// Something else copies the directory away from the coordinator's machine.
+    #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
+    pub copied_elsewhere: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -235,19 +238,29 @@ pub struct Storage {
         deserialize_with = "forms::present",
         skip_serializing_if = "Option::is_none"
     )]
-    pub local: Option<LocalVolumes>,
+    pub local: Option<Switch<LocalSettings>>,
 }
 
 #[derive(Clone, Debug, Serialize)]
 #[serde(untagged)]
-pub enum LocalVolumes {
+pub enum Switch<T> {
     Enabled(bool),
-    Settings(LocalSettings),
+    Settings(T),
 }
 
-impl Default for LocalVolumes {
+impl<T> Default for Switch<T> {
     fn default() -> Self {
-        LocalVolumes::Enabled(true)
+        Switch::Enabled(true)
+    }
+}
+
+impl<T: Clone + Default> Switch<T> {
+    /// `None` if it is off.
+    pub fn settings(&self) -> Option<T> {
+        match self {
+            Switch::Enabled(is_on) => is_on.then(T::default),
+            Switch::Settings(settings) => Some(settings.clone()),
+        }
     }
 }
 

@@ -266,6 +266,12 @@ impl Spec {
         self.manifests.iter().any(|it| it.chart.is_some())
     }
 
+    /// `None` if the data of volumes is not backed up.
+    pub fn volume_schedule(&self) -> Option<VolumeBackups> {
+        let backups = self.backups.as_ref()?;
+        (!backups.without_volumes).then(|| self.volume_backups.clone().unwrap_or_default())
+    }
+
     pub fn api_port(&self) -> u16 {
         self.distribution().server_port()
     }

@@ -48,14 +48,21 @@ pub struct VolumeBackups {
     pub max_pause_seconds: u32,
 }
 
+impl Default for VolumeBackups {
+    fn default() -> Self {
+        VolumeBackups {
+            every_seconds: 24 * HOUR,
+            max_pause_seconds: DEFAULT_PAUSE_SECONDS,
+        }
+    }
+}
+
 pub fn local(
     section: &file::Storage,
     kubernetes: bool,
 ) -> Result<Option<LocalVolumes>, FieldError> {
-    let settings = match &section.local {
-        None | Some(file::LocalVolumes::Enabled(false)) => return Ok(None),
-        Some(file::LocalVolumes::Enabled(true)) => &file::LocalSettings::default(),
-        Some(file::LocalVolumes::Settings(settings)) => settings,
+    let Some(settings) = section.local.as_ref().and_then(file::Switch::settings) else {
+        return Ok(None);
     };
     ensure_kubernetes("storage.local", kubernetes)?;
     let mut local = LocalVolumes::default();
@@ -88,11 +95,12 @@ pub fn directory(text: &str) -> Result<String, String> {
     }
 }
 
+/// `None` if the file has no settings for them. They are made unless it says no, which [`crate::Spec::volume_schedule`] knows.
 pub fn backups(
-    section: Option<&file::VolumeBackups>,
+    section: Option<&file::Switch<file::VolumeBackups>>,
     kubernetes: bool,
 ) -> Result<Option<VolumeBackups>, FieldError> {
-    let Some(section) = section else {
+    let Some(section) = section.and_then(file::Switch::settings) else {
         return Ok(None);
     };
     ensure_kubernetes("backups.volumes", kubernetes)?;
@@ -101,10 +109,11 @@ pub fn backups(
         seconds_in("backups.volumes.every", text, range, "from 10m to 30d")
     };
     let pause = |text| seconds_in("backups.volumes.maxPause", text, 1..=120, "from 1s to 2m");
+    let default = VolumeBackups::default();
     Ok(Some(VolumeBackups {
-        every_seconds: section.every.as_deref().map_or(Ok(24 * HOUR), every)?,
+        every_seconds: (section.every.as_deref()).map_or(Ok(default.every_seconds), every)?,
         max_pause_seconds: (section.max_pause.as_deref())
-            .map_or(Ok(DEFAULT_PAUSE_SECONDS), pause)?,
+            .map_or(Ok(default.max_pause_seconds), pause)?,
     }))
 }
 

@@ -3,6 +3,7 @@
 mod active;
 pub mod adoption;
 pub mod artifacts;
+pub mod backups;
 pub mod cache;
 pub mod cures;
 pub mod desired;

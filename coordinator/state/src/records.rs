@@ -2,6 +2,7 @@
 
 use super::active::ActiveOperations;
 use super::adoption::AdoptionRecord;
+use super::backups::Origin;
 use super::in_effect::{InEffect, UpdateRecord};
 use super::kind::OperationKind;
 use quorate_certificate::{Certificate, Issued};
@@ -81,6 +82,9 @@ pub struct ClusterRecord {
     /// The snapshot from which the cluster is bootstrapped, until an apply has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<String>,
+    /// It stays for as long as a restored cluster exists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
     #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
     pub keys: KeysRecord,
     /// The ports that LoadBalancer Services have on the load balancers, oldest Service first. It follows the cluster's API.
@@ -135,6 +139,7 @@ impl ClusterRecord {
             adoption: None,
             upkeep: UpkeepRecord::default(),
             restore: None,
+            origin: None,
             keys: KeysRecord::default(),
             services: Vec::new(),
             issued: None,
@@ -144,6 +149,10 @@ impl ClusterRecord {
     /// Whether an apply has to run to its end, even if the cluster matches its file.
     pub fn awaits_apply(&self) -> bool {
         self.endpoint.balancer_unverified || self.restore.is_some()
+    }
+
+    pub fn is_rehearsal(&self) -> bool {
+        self.origin.as_ref().is_some_and(|it| it.is_rehearsal)
     }
 
     pub fn is_etcd_member(&self, node: &str) -> bool {

@@ -1,5 +1,6 @@
 //! Pairs claims with their volumes and holds. Pure.
 
+use super::definition;
 use super::holds::{Record, is_placeholder};
 use super::objects::{self, NODE};
 use crate::kube::types::{
@@ -54,6 +55,7 @@ impl Objects {
                 .map(|claim| self.without_volume(claim)),
         );
         entries.sort_by(|one, other| (&one.name, &one.uid).cmp(&(&other.name, &other.uid)));
+        definition::limit(&mut entries);
         entries
     }
 
@@ -96,6 +98,7 @@ impl Objects {
         phase: ClaimPhase,
     ) -> Claim {
         let owner = &volume.spec.claim_ref;
+        let local_claim = claim.filter(|_| volume.is_local());
         let size = claim.map_or(&volume.spec.capacity, |claim| {
             &claim.spec.resources.requests
         });
@@ -112,6 +115,7 @@ impl Objects {
             node: self.node_of(volume).unwrap_or_default().to_owned(),
             path: objects::path_on_node(volume).unwrap_or_default().to_owned(),
             volume_uid: volume.metadata.uid.clone(),
+            definition: String::from_iter(local_claim.map(definition::of)),
             ..Claim::default()
         }
     }

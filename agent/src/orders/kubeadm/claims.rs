@@ -2,6 +2,7 @@
 //! is checked against the live objects.
 //!
 //! - `class`: quorate's storage class; `provisioner`: the life of its volumes; `own_volume`: the object of one;
+//! - `recreate`: brings a deleted claim back, on restored data;
 //! - `hold` and `release`: keep pods off a claim, and let them on again; `users`: stops those pods;
 //! - [`restore_gate`]: holds the volumes of a restored cluster; `webhooks`: lets that pass the webhooks that cannot answer yet.
 
@@ -9,6 +10,7 @@ mod class;
 mod hold;
 mod own_volume;
 mod provisioner;
+mod recreate;
 mod release;
 pub mod restore_gate;
 mod users;
@@ -28,6 +30,9 @@ pub async fn run(context: &Context, action: &ChangeClaims) -> Done {
     problems.note(class::ensure(context, api, action.local_class()).await);
     for claim in &action.provision {
         problems.note(provisioner::provision(context, api, claim).await);
+    }
+    for claim in &action.recreate {
+        problems.note(recreate::run(context, api, claim).await);
     }
     for claim in &action.reschedule {
         problems.note(provisioner::reschedule(api, claim).await);

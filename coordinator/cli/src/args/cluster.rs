@@ -77,6 +77,9 @@ pub struct RestoreClusterArgs {
     /// ID of the backup [default: the newest]
     #[arg(long, value_name = "ID")]
     pub backup: Option<String>,
+    /// Restore a copy beside the running original; it writes and deletes nothing at the location
+    #[arg(long)]
+    pub rehearsal: bool,
     /// New virtual IP [default: the one in the backup]
     #[arg(long, value_name = "IP")]
     pub virtual_ip: Option<IpAddr>,

@@ -134,6 +134,9 @@ pub struct RestoreSiteArgs {
     /// ID of the backup [default: the newest]
     #[arg(long, value_name = "ID", requires = "restore_from")]
     pub backup: Option<String>,
+    /// Restore a copy on a spare machine while the site runs; it writes and deletes nothing at the location
+    #[arg(long, requires = "restore_from")]
+    pub rehearsal: bool,
     /// New virtual IP of a highly available site [default: the one in the backup]
     #[arg(long, value_name = "IP", requires = "restore_from")]
     pub virtual_ip: Option<IpAddr>,
@@ -147,6 +150,9 @@ pub struct ApplicationBackupsArgs {
     /// How often the data is backed up [default: as before, or 24h]
     #[arg(long, value_name = "TIME")]
     pub every: Option<String>,
+    /// The directory is on this machine, and something else copies it away
+    #[arg(long)]
+    pub copied_elsewhere: bool,
     /// File for the new key, when backups are first turned on; it is never overwritten
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,

@@ -58,8 +58,7 @@ pub enum SnapshotCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum BackupsCommand {
-    /// List the backups at a location; needs no coordinator
-    #[command(group = clap::ArgGroup::new("location").arg("from").required(true))]
+    /// List the restore points of each site; with --from, it needs no coordinator
     List(SnapshotListArgs),
     /// Check that a backup can rebuild its cluster
     ///
@@ -94,13 +93,4 @@ pub struct VerifyArgs {
     pub source: SourceArgs,
     #[command(flatten)]
     pub output: OutputArgs,
-}
-
-impl From<BackupsCommand> for SnapshotCommand {
-    fn from(command: BackupsCommand) -> Self {
-        match command {
-            BackupsCommand::List(args) => SnapshotCommand::List(args),
-            BackupsCommand::Verify(args) => SnapshotCommand::Verify(args),
-        }
-    }
 }

@@ -15,7 +15,7 @@ pub enum VolumeCommand {
     },
     /// Send the data of claims to the location of the backups now
     ///
-    /// Pods pause briefly. The command ends once a backup of the cluster has followed.
+    /// Pods pause briefly. The command ends once the location has a new restore point.
     #[command(verbatim_doc_comment)]
     Backup {
         /// Claims, as NAMESPACE/NAME; the default is all
@@ -39,6 +39,7 @@ pub enum VolumeCommand {
     /// Put the data of claims back from a backup
     ///
     /// The pods keep running until the data has arrived, and are then restarted.
+    /// A claim that was deleted is created again.
     #[command(verbatim_doc_comment)]
     Restore(RestoreVolumeArgs),
     /// Return claims to the local copy from before an application's update
@@ -104,7 +105,7 @@ pub struct RestoreVolumeArgs {
     /// File with the age identity that decrypts them
     #[arg(long, value_name = "FILE")]
     pub identity: PathBuf,
-    /// ID of the backup, as `quorate volume backups` shows it; the default is the newest
+    /// ID of a restore point, or of a backup in `quorate volume backups`; the default is the newest
     #[arg(long, value_name = "ID")]
     pub backup: Option<String>,
 }

@@ -1,21 +1,18 @@
-//! Opens the backups at `--from`, and sends one to a node.
+//! Reaches the location at `--from`, and sends what a restore point holds to a node.
 
-use crate::args::SourceArgs;
 use crate::connect::{Api, Client};
 use crate::failure::Outcome;
 use crate::progress;
-use crate::streams::Streams;
 use indicatif::ProgressBar;
+use quorate_planner::history::choice::Stored;
 use quorate_proto::limits::ARTIFACT_CHUNK_BYTES;
 use quorate_proto::v1::import_snapshot_request::Part;
 use quorate_proto::v1::*;
 use quorate_setup::backup::blocking;
-use quorate_setup::backup::catalog::Catalog;
 use quorate_setup::backup::source::{Source, Vault};
-use quorate_setup::backup::storage::Storage;
-use quorate_setup::backup::volumes::Stored;
 use quorate_spec::backups::{self, Location};
 use quorate_spec::file::{S3, Secret};
+use quorate_state::backups::snapshot_info;
 use quorate_system::files::{self, problem};
 use quorate_text::clean;
 use std::collections::BTreeMap;
@@ -74,57 +71,6 @@ pub fn location(text: &str) -> Result<Location, Problem> {
     Ok(location)
 }
 
-/// `None` without `--from`.
-pub async fn open(
-    args: &SourceArgs,
-    cluster: Option<String>,
-    id: Option<String>,
-) -> Outcome<Option<Arc<Source>>> {
-    let Some((from, identity)) = args.from.as_ref().zip(args.identity.clone()) else {
-        return Ok(None);
-    };
-    let location = location(from)?;
-    let source =
-        blocking(move || Source::open(&location, &identity, cluster.as_deref(), id.as_deref()))
-            .await?;
-    Ok(Some(Arc::new(source)))
-}
-
-pub async fn list(
-    streams: &Streams,
-    from: &str,
-    cluster: Option<String>,
-) -> Outcome<ListSnapshotsResponse> {
-    let location = location(from)?;
-    let (catalog, storage) = blocking(move || {
-        let storage = Storage::open(&location)?;
-        Ok((Catalog::read(&storage, cluster.as_deref())?, storage))
-    })
-    .await?;
-    warn_of_unreadable(streams, &catalog.unreadable);
-    let lines = catalog.entries.into_iter().rev().map(|it| SnapshotLine {
-        snapshot: Some(SnapshotInfo {
-            location: storage.url(&it.archive()),
-            ..it.snapshot
-        }),
-        cluster: it.cluster,
-        node: String::new(),
-        connected: true,
-    });
-    Ok(ListSnapshotsResponse {
-        snapshots: lines.collect(),
-    })
-}
-
-pub fn warn_of_unreadable(streams: &Streams, urls: &[String]) {
-    for url in urls {
-        let url = clean(url);
-        streams.note(format!(
-            "warning: {url} is damaged, or from a later release"
-        ));
-    }
-}
-
 /// Where the backup of a volume goes.
 pub struct VolumeImport<'a> {
     pub node: &'a str,
@@ -143,23 +89,23 @@ pub async fn send_volume(
     import: VolumeImport<'_>,
 ) -> Outcome<()> {
     use import_volume_request::Part;
-    let backup = stored.backup;
-    let label = format!("sending {} to {}", clean(&backup.claim), clean(import.node));
-    let bar = progress::bytes(api.streams, &label, Some(backup.bytes));
+    let Stored { claim, data, .. } = stored;
+    let label = format!("sending {} to {}", clean(&claim.name), clean(import.node));
+    let bar = progress::bytes(api.streams, &label, Some(data.bytes));
     let header = Part::Header(ImportVolumeHeader {
         node: import.node.to_owned(),
         cluster_id: import.cluster_id.to_owned(),
         directory: import.restored_into.unwrap_or_default().to_owned(),
-        claim: backup.claim.clone(),
+        claim: claim.name.clone(),
         claim_uid: import.claim_uid.to_owned(),
         id: import.id.to_owned(),
-        bytes: backup.bytes,
+        bytes: data.bytes,
         for_cluster_restore: import.restored_into.is_some(),
     });
     let ((sender, receiver), vault, name) = (
         mpsc::channel(READ_AHEAD),
         Arc::clone(vault),
-        stored.archive(),
+        data.archive.clone(),
     );
     let feeding = blocking(move || {
         let send = |part| {
@@ -214,7 +160,7 @@ pub enum Parts {
 }
 
 pub async fn send(api: &Api<'_>, source: &Arc<Source>, node: &str, parts: Parts) -> Outcome<()> {
-    let snapshot = (parts != Parts::Keys).then(|| source.entry.snapshot.clone());
+    let snapshot = (parts != Parts::Keys).then(|| snapshot_info(&source.point.snapshot));
     let bytes = snapshot.as_ref().map_or(0, |it| it.bytes);
     let bar = progress::bytes(
         api.streams,
@@ -222,7 +168,7 @@ pub async fn send(api: &Api<'_>, source: &Arc<Source>, node: &str, parts: Parts)
         Some(bytes),
     );
     let mut header = ImportSnapshotHeader {
-        cluster_id: source.entry.cluster_id.clone(),
+        cluster_id: source.point.cluster_id.clone(),
         node: node.to_owned(),
         snapshot,
         keys: None,

@@ -1,7 +1,8 @@
 //! `quorate coordinator backup` and `quorate coordinator restore`.
 
 use super::local::{start, suggest_root};
-use super::{Session, archives, download};
+use super::restore_points::{self, Wanted};
+use super::{Session, download};
 use crate::args::{BackupArgs, RestoreArgs};
 use crate::connect::Client;
 use crate::exit::Exit;
@@ -68,7 +69,12 @@ fn backup_summary(verified: &Backup, path: &Path) -> String {
 }
 
 pub async fn restore(streams: &Streams, args: &RestoreArgs) -> Outcome<Exit> {
-    let source = archives::open(&args.source, None, args.backup.clone()).await?;
+    let wanted = Wanted {
+        id: args.backup.clone(),
+        ..Wanted::default()
+    };
+    let chosen = restore_points::choose(streams, &args.source, wanted).await?;
+    let source = chosen.map(|(source, _)| source);
     let backup = match source.clone() {
         Some(source) => {
             backup::blocking(move || backup::read(source.contents()?.coordinator.as_slice()))
@@ -105,12 +111,12 @@ async fn fetch_artifacts(
     state_dir: &Path,
 ) -> Result<(), Problem> {
     make_state_folder(state_dir)?;
-    let all = &source.entry.artifacts;
+    let all = &source.point.artifacts;
     let bar = progress::percent(
         streams,
         &format!("downloading {}", count(all.len(), "artifact", "artifacts")),
     );
-    for (done, sha256) in all.iter().cloned().enumerate() {
+    for (done, sha256) in all.keys().cloned().enumerate() {
         let source = Arc::clone(source);
         let state_dir = state_dir.to_owned();
         if let Err(problem) =

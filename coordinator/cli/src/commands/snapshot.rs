@@ -3,19 +3,22 @@
 mod examine;
 
 use super::archives::{self, Parts};
+use super::restore_points::{self, Wanted};
 use super::{Session, download, explain_version, resolve_cluster};
-use crate::args::{Format, SnapshotCommand, SourceArgs};
+use crate::args::{BackupsCommand, SnapshotCommand, SourceArgs};
 use crate::connect::{Api, Client};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::files::PrivateFile;
 use crate::output::show;
 use crate::progress;
+use crate::render::restore_points::RestorePoints;
 use quorate_proto::v1::{
     Code, CreateSnapshotRequest, ExportSnapshotRequest, ListSnapshotsRequest,
     ListSnapshotsResponse, Problem, SnapshotInfo, SnapshotLine, VerifySnapshotResponse,
 };
 use quorate_setup::backup::{blocking, inventory};
+use quorate_state::backups::snapshot_info;
 use quorate_text::units::bytes;
 use quorate_text::{clean, clean_path};
 use sha2::{Digest, Sha256};
@@ -26,6 +29,30 @@ use std::time::Duration;
 pub(super) const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(450);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(870);
+
+pub async fn backups(session: &Session<'_>, command: BackupsCommand) -> Outcome<Exit> {
+    match command {
+        BackupsCommand::List(args) if args.from.is_none() => {
+            let api = &session.open().await?;
+            let cluster = resolve_cluster(api, args.cluster.name()).await?;
+            let known = restore_points::of_coordinator(api, &cluster).await?;
+            if !known.known {
+                let what =
+                    "the cluster has no backups, or the coordinator cannot read their location";
+                let next =
+                    format!("quorate status {cluster}\nquorate backups list --from LOCATION");
+                return Err(Problem::new(Code::MissingBackup, what).next(next).into());
+            }
+            let points = RestorePoints {
+                points: known.points,
+                snapshots: Vec::new(),
+            };
+            show(session.streams, args.output.output, &points)
+        }
+        BackupsCommand::List(args) => run(session, SnapshotCommand::List(args)).await,
+        BackupsCommand::Verify(args) => run(session, SnapshotCommand::Verify(args)).await,
+    }
+}
 
 pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exit> {
     match command {
@@ -43,18 +70,22 @@ pub async fn run(session: &Session<'_>, command: SnapshotCommand) -> Outcome<Exi
         }
         SnapshotCommand::List(args) => {
             let cluster = args.cluster.name();
-            let from = args.from;
-            let list = match &from {
-                Some(from) => archives::list(session.streams, from, cluster).await?,
-                None => list(&session.open().await?, cluster.unwrap_or_default()).await?,
-            };
-            let is_table = matches!(args.output.output, Format::Table | Format::Wide);
-            if from.is_some() && list.snapshots.is_empty() && is_table {
-                let text =
-                    "No backups at this location. It must be the same as in the cluster file.\n";
-                return session.streams.print(text).map(|()| Exit::Ok);
+            let (streams, format) = (session.streams, args.output.output);
+            match &args.from {
+                Some(from) => show(
+                    streams,
+                    format,
+                    &restore_points::list(streams, from, cluster).await?,
+                ),
+                None => {
+                    let api = &session.open().await?;
+                    show(
+                        streams,
+                        format,
+                        &list(api, cluster.unwrap_or_default()).await?,
+                    )
+                }
             }
-            show(session.streams, args.output.output, &list)
         }
         SnapshotCommand::Create(args) => {
             let api = &session.open().await?;
@@ -108,15 +139,26 @@ async fn verify(
     let api = &session.open().await?;
     let cluster = resolve_cluster(api, cluster).await?;
     let list = list(api, cluster.clone()).await?;
+    let wanted = Wanted {
+        cluster: Some(cluster.clone()),
+        id: id.clone(),
+        site: Some(restore_points::identity(api, &cluster).await?.site),
+        is_unattended: false,
+    };
     let (node, snapshot, mut backup, keys) =
-        match archives::open(source, Some(cluster.clone()), id.clone()).await? {
-            Some(source) => {
-                let node = receiver(&list, &source.entry.snapshot)?;
+        match restore_points::choose(session.streams, source, wanted).await? {
+            Some((source, _)) => {
+                let node = receiver(&list, &snapshot_info(&source.point.snapshot))?;
                 archives::send(api, &source, &node, Parts::Snapshot).await?;
-                let id = source.entry.snapshot.id.clone();
+                let snapshot = source.point.snapshot.id.clone();
+                let unknown = match id {
+                    Some(_) => Vec::new(),
+                    None => examine::later_claims(api, &cluster, &source.point).await?,
+                };
                 let bar = progress::percent(session.streams, "reading the artifacts");
-                let (report, keys) = blocking(move || examine::backup(&source, &bar)).await?;
-                (node, id, Some(report), keys)
+                let (mut report, keys) = blocking(move || examine::backup(&source, &bar)).await?;
+                report.problems.extend(unknown);
+                (node, snapshot, Some(report), keys)
             }
             None => {
                 let newest = list

@@ -121,12 +121,14 @@ pub fn ways_in(status: &ApplicationStatus, style: &Style) -> String {
 fn backups(status: &ApplicationStatus, style: &Style) -> String {
     match &status.backups {
         _ if status.version.is_empty() => String::new(),
+        _ if status.rehearsal => super::restore_points::REHEARSAL.to_owned(),
+        Some(it) if !it.progress.is_empty() => format!("{}, {}", it.location, it.progress),
         None => {
             "none, so the data is lost with its machines; see: quorate application backups --help"
                 .to_owned()
         }
         Some(it) if it.every_seconds == 0 => format!("{}, without the data", it.location),
-        Some(it) if it.newest_unix_ms == 0 => format!("{}, none yet", it.location),
+        Some(it) if it.newest_unix_ms == 0 => format!("{}, none of all data yet", it.location),
         Some(it) => format!("{}, newest {}", it.location, style.when(it.newest_unix_ms)),
     }
 }

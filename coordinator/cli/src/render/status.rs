@@ -5,6 +5,7 @@ mod ceph;
 mod nodes;
 
 use super::plan::{availability, failures, tolerates};
+use super::restore_points::REHEARSAL;
 use super::{Show, entrances, section};
 use quorate_proto::coordinators::CLUSTER;
 use quorate_proto::v1::{
@@ -12,6 +13,7 @@ use quorate_proto::v1::{
     EtcdStatus, LoadBalancerStatus, Problem, StatusResponse,
 };
 use quorate_spec::address::host_port;
+use quorate_state::backups::ShowsProgress;
 use quorate_text::causes::awaited;
 use quorate_text::units::{bytes, ms, rfc3339};
 use quorate_text::{Cell, Style, Table, Tone, clean, json, one_line};
@@ -168,27 +170,27 @@ fn heading(status: &ClusterStatus, etcd: &EtcdStatus, style: &Style) -> String {
         out.push_str(&format!("  in progress: quorate operation watch {id}\n"));
     }
     out.push_str(&own_certificates(status, style));
-    out.extend(status.backups.iter().map(|it| backups(it, style)));
+    match status.rehearsal {
+        true => out.push_str(&format!("  {}\n", style.paint(Tone::Warn, REHEARSAL))),
+        false => out.extend(status.backups.iter().map(|it| backups(it, style))),
+    }
     out
 }
 
 fn backups(status: &BackupStatus, style: &Style) -> String {
-    let newest = status
-        .newest
-        .as_ref()
-        .map(|it| format!("newest {}", style.when(it.taken_unix_ms)));
-    let mut line = format!(
-        "  backups: {}, {}",
-        clean(&status.location),
-        newest.as_deref().unwrap_or("none yet")
-    );
-    if status.total_bytes > 0 {
-        line += &format!(
-            "; uploading, {} of {}",
-            bytes(status.uploaded_bytes),
-            bytes(status.total_bytes)
-        );
-    } else if let Some(problem) = &status.problem {
+    let newest = match (status.data_unix_ms, &status.newest) {
+        (0, None) => "none yet".to_owned(),
+        (0, Some(_)) => "none of all data yet".to_owned(),
+        (time, _) if status.without_data => {
+            format!("newest {}, without the volumes", style.when(time))
+        }
+        (time, _) => format!("newest {}", style.when(time)),
+    };
+    let mut line = format!("  backups: {}, {newest}", clean(&status.location));
+    if let Some(progress) = status.progress() {
+        line += &format!("; {}", clean(&progress));
+    }
+    if let Some(problem) = &status.problem {
         line += &format!(
             "; {}",
             style.paint(

@@ -2,20 +2,37 @@
 
 use super::Show;
 use super::plan::Outline;
+use quorate_planner::history::age::Observer;
+use quorate_planner::history::choice::Stored;
+use quorate_planner::history::{Consistency, History, Point};
 use quorate_proto::v1::{
     BackUpVolumesResponse, ListVolumesResponse, PlanSwitchResponse, Problem, VolumeBackup,
     VolumeLine,
 };
 use quorate_proto::volumes;
-use quorate_setup::backup::volumes::BY_COMMAND;
+use quorate_state::backups::volume_backup;
 use quorate_text::units::{bytes, rfc3339};
 use quorate_text::{Cell, Style, Table, clean, one_line};
 use serde::Serialize;
+use std::collections::BTreeSet;
 
 /// The backups of volumes at a location, newest first.
 #[derive(Serialize)]
 pub struct StoredBackups {
     pub backups: Vec<VolumeBackup>,
+}
+
+impl StoredBackups {
+    /// Each copy is listed once, however many points share it.
+    pub fn of(history: &History) -> Self {
+        let mut seen = BTreeSet::new();
+        let all = history.newest_first().into_iter().flat_map(Point::data);
+        let copies = all.filter(|(_, data)| seen.insert(&data.archive));
+        let backups = copies.map(|(claim, data)| volume_backup(claim, data, Observer::OUTSIDER));
+        StoredBackups {
+            backups: backups.collect(),
+        }
+    }
 }
 
 impl Show for ListVolumesResponse {
@@ -61,6 +78,7 @@ impl Show for ListVolumesResponse {
             .column("BACKUP", |line| {
                 line.newest_backup
                     .as_ref()
+                    .filter(|it| it.taken_unix_ms != 0)
                     .map(|it| style.when(it.taken_unix_ms))
                     .unwrap_or_default()
             });
@@ -105,8 +123,8 @@ pub fn explained(problems: &[Problem]) -> String {
 }
 
 /// The warning for a restore of this backup, if it needs one.
-pub fn partly_consistent(backup: &VolumeBackup) -> Option<String> {
-    (backup.consistency == BY_COMMAND).then(|| volumes::partly_consistent(&backup.claim))
+pub fn partly_consistent(Stored { claim, data, .. }: Stored<'_>) -> Option<String> {
+    (data.consistency == Consistency::Command).then(|| volumes::partly_consistent(&claim.name))
 }
 
 fn below(problems: &[Problem]) -> String {

@@ -1,7 +1,8 @@
 //! Sets up the application's backups without a cluster file, and describes them. The private key never comes here.
 
+use super::change::Change;
 use super::failures::is_admin;
-use super::record::{S3_CA, S3_SECRET, State};
+use super::record::{S3_CA, S3_SECRET, State, change_key};
 use super::{Application, cluster_file, refused};
 use quorate_installer::deployment::Attachments;
 use quorate_proto::v1::{
@@ -9,9 +10,13 @@ use quorate_proto::v1::{
     SetApplicationBackupsRequest,
 };
 use quorate_setup::backup::blocking;
+use quorate_setup::backup::off_site::ensure_away;
 use quorate_setup::backup::storage::Storage;
 use quorate_spec::backups::{self, Backups, Location};
 use quorate_spec::{file, volumes};
+use quorate_state::backups::ShowsProgress;
+use quorate_state::disclosure::has_application;
+use quorate_store::Store;
 use std::time::Duration;
 
 /// Shorter than a browser waits for a form.
@@ -35,13 +40,17 @@ impl Application {
         let cluster = state.cluster.as_ref().filter(|_| state.installed.is_some());
         let cluster = cluster
             .ok_or_else(|| refused("the application is not installed", "install it first"))?;
+        if cluster.is_rehearsal() {
+            let next = "set up the backups at the original site";
+            return Err(refused("this is a rehearsal, which makes no backups", next));
+        }
         let mut file = state.current_file(cluster)?;
         let mut attachments = state.attachments.clone();
         let s3 = bucket_access(&request, cluster.spec.backups.as_ref(), &mut attachments)?;
         let section = section(&request, file.backups.take(), s3)?;
         volumes::backups(section.volumes.as_ref(), true).map_err(invalid)?;
         let location = backups::location(&section.location, section.s3.as_ref(), &attachments);
-        ensure_writable(location.map_err(invalid)?).await?;
+        ensure_usable(location.map_err(invalid)?, request.copied_elsewhere).await?;
         if request.dry_run {
             return Ok(ApplyResponse::default());
         }
@@ -60,22 +69,28 @@ impl Application {
 
     pub(super) fn backups(&self, state: &State, who: &str) -> Option<ApplicationBackups> {
         let cluster = state.cluster.as_ref()?;
-        let location = &cluster.spec.backups.as_ref()?.location;
-        let mut all = self.engine.backup_health().into_iter();
-        let status = all.find_map(|(name, status, _)| (name == cluster.name).then_some(status));
-        let status = status.unwrap_or_default();
+        let settings = cluster.spec.backups.as_ref()?;
+        let location = &settings.location;
+        let (status, problem) = self.engine.backup_health(cluster)?;
         let of_claims = self
             .volumes(state)
             .into_iter()
             .flat_map(|line| line.problems);
         let of_claims =
             of_claims.filter(|problem| OF_BACKUPS.iter().any(|code| problem.code == *code));
-        let schedule = cluster.spec.volume_backups.as_ref();
+        let mut problems = Vec::from_iter(status.problem.clone().into_iter().chain(of_claims));
+        problems.dedup_by(|a, b| a.what == b.what);
+        if problems.is_empty() && status.data_unix_ms != 0 {
+            problems.extend(problem);
+        }
+        let schedule = cluster.spec.volume_schedule();
         let mut shown = ApplicationBackups {
             location: location.to_string(),
             every_seconds: schedule.map_or(0, |schedule| schedule.every_seconds),
-            newest_unix_ms: status.newest.map_or(0, |newest| newest.taken_unix_ms),
-            problems: status.problem.into_iter().chain(of_claims).collect(),
+            newest_unix_ms: status.data_unix_ms,
+            progress: status.progress().unwrap_or_default(),
+            copied_elsewhere: settings.copied_elsewhere,
+            problems,
             ..ApplicationBackups::default()
         };
         if let Location::Bucket(bucket) = location
@@ -88,6 +103,13 @@ impl Application {
         }
         Some(shown)
     }
+}
+
+/// Whether the cluster runs an application, and no change of it is running.
+pub fn is_settled(store: &Store, cluster: &str) -> bool {
+    let change = store.read::<Change>(&change_key());
+    let is_idle = change.is_ok_and(|it| it.is_none_or(|change| change.progress.step().is_none()));
+    is_idle && has_application(store, cluster)
 }
 
 fn given(text: &str) -> Option<String> {
@@ -119,14 +141,15 @@ fn section(
             return Err(refused("the backups have a key already", next));
         }
     };
-    let mut volumes = volumes.unwrap_or_default();
+    let mut volumes = volumes.and_then(|it| it.settings()).unwrap_or_default();
     volumes.every = given(&request.every).or(volumes.every);
     Ok(file::Backups {
         location: request.location.trim().to_owned(),
         recipients,
         keep_for,
+        volumes: Some(file::Switch::Settings(volumes)),
+        copied_elsewhere: request.copied_elsewhere && s3.is_none(),
         s3,
-        volumes: Some(volumes),
     })
 }
 
@@ -171,7 +194,7 @@ fn bucket_access(
     }))
 }
 
-async fn ensure_writable(location: Location) -> Result<(), Problem> {
+async fn ensure_usable(location: Location, is_copied_elsewhere: bool) -> Result<(), Problem> {
     let silent = Problem::new(Code::BackupLocation, "the location does not answer")
         .at(location.to_string())
         .next("check the endpoint or the mount, and that this machine can reach it");
@@ -183,7 +206,7 @@ async fn ensure_writable(location: Location) -> Result<(), Problem> {
         })?;
         // A bucket may forbid deletions, and still take backups.
         let _ = storage.delete(TEST_FILE);
-        Ok(())
+        ensure_away(&location, is_copied_elsewhere)
     });
     let tested = tokio::time::timeout(TEST_TIMEOUT, test).await;
     tested.unwrap_or(Err(silent))
@@ -209,6 +232,8 @@ mod tests {
             location: backups::location(&request.location, s3.as_ref(), &attachments).unwrap(),
             recipients: Vec::new(),
             keep_seconds: 0,
+            without_volumes: false,
+            copied_elsewhere: false,
         };
         (request.location, request.secret_access_key) = ("s3://second".to_owned(), String::new());
         bucket_access(&request, Some(&old), &mut attachments).unwrap();

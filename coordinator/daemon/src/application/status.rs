@@ -76,6 +76,7 @@ impl Application {
                 false => Vec::new(),
             },
             backups: self.backups(&state, who),
+            rehearsal: record.is_some_and(ClusterRecord::is_rehearsal),
             data_directory: state.data_directory(release).unwrap_or_default(),
             chart_names,
             held_release: match release.artifacts.iter().all(is_held) {

@@ -95,16 +95,20 @@ pub fn collect(parts: Option<&Components>) -> Result<Registry, Problem> {
         tolerances,
     );
     let [times, warnings] = [(); 2].map(|()| Family::<Labels, Gauge>::default());
-    for (cluster, status, is_ok) in parts.engine.backup_health() {
-        let labels = vec![("cluster", cluster)];
+    for cluster in parts.engine.shared.cached_clusters() {
+        let Some((status, problem)) = parts.engine.backup_health(&cluster.record) else {
+            continue;
+        };
+        let labels = vec![("cluster", cluster.record.name.clone())];
+        let is_failing = i64::from(problem.is_some());
         times
             .get_or_create(&labels)
-            .set(status.newest.map_or(0, |it| it.taken_unix_ms / 1_000));
-        warnings.get_or_create(&labels).set(i64::from(!is_ok));
+            .set(status.data_unix_ms / 1_000);
+        warnings.get_or_create(&labels).set(is_failing);
     }
     registry.register(
         "quorate_backup_timestamp_seconds",
-        "Time of the newest uploaded backup, in seconds since 1970; 0 if none is known",
+        "Time of the oldest data that a restore would bring, in seconds since 1970; 0 if none is known",
         times,
     );
     registry.register(

@@ -38,7 +38,7 @@ const ALLOWED_WHEN_SUPERSEDED: [&str; 4] = [
 const RENEW: &str = "/quorate.v1.Agent/Renew";
 const OPERATOR: &str = "/quorate.v1.Operator/";
 
-pub const METHODS: [(&str, Allowed); 83] = [
+pub const METHODS: [(&str, Allowed); 85] = [
     ("/quorate.v1.Enrollment/Enroll", Allowed::Anybody),
     ("/quorate.v1.Agent/Session", Allowed::Agents),
     ("/quorate.v1.Agent/FetchArtifact", Allowed::Agents),
@@ -71,6 +71,7 @@ pub const METHODS: [(&str, Allowed); 83] = [
     ("/quorate.v1.Operator/PlanRepair", Allowed::Readers),
     ("/quorate.v1.Operator/ListSnapshots", Allowed::Readers),
     ("/quorate.v1.Operator/ListVolumes", Allowed::Readers),
+    ("/quorate.v1.Operator/ListRestorePoints", Allowed::Readers),
     ("/quorate.v1.Operator/PlanSwitch", Allowed::Readers),
     ("/quorate.v1.Operator/OpenConsole", Allowed::Readers),
     ("/quorate.v1.Operator/CloseConsole", Allowed::Operators),
@@ -113,6 +114,7 @@ pub const METHODS: [(&str, Allowed); 83] = [
     ("/quorate.v1.Operator/ExportSnapshot", Allowed::Admins),
     ("/quorate.v1.Operator/ImportSnapshot", Allowed::Admins),
     // They replace or delete the data of an application.
+    ("/quorate.v1.Operator/RecreateClaim", Allowed::Admins),
     ("/quorate.v1.Operator/ImportVolume", Allowed::Admins),
     ("/quorate.v1.Operator/SwitchVolumes", Allowed::Admins),
     ("/quorate.v1.Operator/PruneVolumes", Allowed::Admins),
@@ -341,6 +343,7 @@ pub(crate) mod tests {
             "PlanRepair",
             "ListSnapshots",
             "ListVolumes",
+            "ListRestorePoints",
             "PlanSwitch",
             "OpenConsole",
         ];

@@ -14,6 +14,7 @@ mod tokens;
 use super::agent::caller;
 use super::status::{Answer, answer, problem, to_status};
 use super::{Components, run_to_completion};
+use crate::backups::location;
 use quorate_proto::v1::operator_server::Operator;
 use quorate_proto::v1::*;
 use std::pin::Pin;
@@ -81,7 +82,6 @@ impl Operator for OperatorService {
     }
 
     forward! {
-        plan(PlanRequest) -> PlanResponse;
         plan_adoption(AdoptRequest) -> PlanAdoptionResponse;
         adopt(AdoptRequest) -> ApplyResponse;
         export_cluster(ExportClusterRequest) -> ExportClusterResponse;
@@ -94,6 +94,8 @@ impl Operator for OperatorService {
         list_snapshots(ListSnapshotsRequest) -> ListSnapshotsResponse;
         verify_snapshot(ExportSnapshotRequest) -> VerifySnapshotResponse;
         list_volumes(ListVolumesRequest) -> ListVolumesResponse;
+        list_restore_points(ListRestorePointsRequest) -> ListRestorePointsResponse;
+        recreate_claim(RecreateClaimRequest) -> SwitchedVolume;
         plan_switch(SwitchVolumesRequest) -> PlanSwitchResponse;
         switch_volumes(SwitchVolumesRequest) -> ApplyResponse;
         prune_volumes(PruneVolumesRequest) -> PruneVolumesResponse;
@@ -123,8 +125,22 @@ impl Operator for OperatorService {
 
     type WatchOperationStream = BoxStream<OperationEvent>;
 
+    async fn plan(&self, request: Request<PlanRequest>) -> Answer<PlanResponse> {
+        let (who, request) = open(request)?;
+        let engine = &self.parts.engine;
+        let refusal = location::refusal(engine, &who, &request).await;
+        let mut plan = engine.plan(&who, request).await.map_err(to_status)?;
+        plan.refusals.extend(refusal);
+        answer(Ok(plan))
+    }
+
     async fn apply(&self, request: Request<ApplyRequest>) -> Answer<ApplyResponse> {
         let (who, request) = open(request)?;
+        if let Some(plan) = &request.plan
+            && let Some(refusal) = location::refusal(&self.parts.engine, &who, plan).await
+        {
+            return Err(to_status(refusal));
+        }
         self.parts
             .coordinators
             .artifacts_copied()
@@ -300,9 +316,9 @@ impl Operator for OperatorService {
         request: Request<BackUpVolumesRequest>,
     ) -> Answer<BackUpVolumesResponse> {
         let (who, request) = open(request)?;
-        let uploads = self.parts.volume_uploads.clone();
+        let backups = self.parts.backups.clone();
         answer(
-            super::run_to_completion(async move { uploads.back_up_now(&who, request).await }).await,
+            super::run_to_completion(async move { backups.back_up_now(&who, request).await }).await,
         )
     }
 

@@ -1,31 +1,100 @@
-//! What uploading, restoring and verifying backups needs from the engine, and how the backups of a cluster are judged.
+//! What uploading, restoring and verifying backups needs from the engine.
 
 use super::Engine;
+use crate::agents::AgentState;
 use crate::execute::orders::{self, RESTORE_SECONDS};
 use crate::execute::{query, snapshots};
 use crate::shared::Shared;
 use prost::Message;
-use quorate_planner::model::Capability;
+use quorate_access::epoch::restored_key;
+use quorate_planner::backups::Coverage;
+use quorate_planner::history::age::Observer;
+use quorate_planner::history::schedule::{Facts, HeldSnapshot};
+use quorate_planner::history::{Identity, Point};
+use quorate_planner::model::{Capability, ClaimUid, Reading, Time};
 use quorate_planner::unattended::Work;
 use quorate_proto::kubeadm::{encryption, security};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use quorate_spec::export;
+use quorate_spec::settings::digest;
 use quorate_state::ClusterRecord;
+use quorate_state::backups::{SiteReport, snapshot_of, volume_backup};
 use quorate_store::Key;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use ulid::Ulid;
 use zeroize::Zeroizing;
 
 const EXPORT_SECONDS: u32 = 30;
 
-/// A cluster with `backups`.
-pub struct Target {
-    pub record: Arc<ClusterRecord>,
-    /// No operation holds the backup back, and etcd has a quorum.
-    pub is_ready: bool,
-    /// The snapshots that connected members hold, newest first.
-    pub snapshots: Vec<(String, SnapshotInfo)>,
+/// What is known of a cluster's backups now.
+pub struct Known {
+    pub identity: Identity,
+    pub report: SiteReport,
+    pub now: Reading,
+}
+
+impl Known {
+    pub fn of(shared: &Shared, record: &ClusterRecord) -> Self {
+        let location = record
+            .spec
+            .backups
+            .as_ref()
+            .map(|it| it.location.to_string());
+        let report = shared.backups.get(&record.name);
+        let report = report.filter(|it| location.as_ref() == Some(&it.location));
+        Known {
+            identity: identity(shared, record),
+            report: report.unwrap_or_default(),
+            now: shared.steady_clock().now(),
+        }
+    }
+
+    pub fn observer(&self) -> Observer<'_> {
+        Observer {
+            site: &self.identity.site,
+            now: self.now,
+        }
+    }
+
+    pub fn newest(&self) -> Option<&Point> {
+        self.report.history.as_ref()?.newest(&self.identity)
+    }
+
+    /// The data that a restore of the claim would bring.
+    pub fn newest_of(&self, uid: &ClaimUid) -> Option<VolumeBackup> {
+        let claim = self
+            .report
+            .history
+            .as_ref()?
+            .current(&self.identity)?
+            .claim(uid)?;
+        Some(volume_backup(claim, claim.data.as_ref()?, self.observer()))
+    }
+}
+
+/// A cluster becomes another site when it is restored, and when its coordinator is, because the former one may still run.
+pub fn identity(shared: &Shared, record: &ClusterRecord) -> Identity {
+    let coordinator: Option<u64> = shared.store.read(&restored_key()).unwrap_or_default();
+    let origin = record.origin.as_ref();
+    Identity {
+        cluster: record.name.clone(),
+        cluster_id: record.id.clone(),
+        site: digest(&(&record.id, origin.map(|it| &it.id), coordinator)),
+        origin: origin.map(|it| it.point.clone()),
+        is_rehearsal: record.is_rehearsal(),
+    }
+}
+
+pub fn held_snapshot(record: &ClusterRecord, line: &SnapshotLine) -> Option<HeldSnapshot> {
+    let info = line.snapshot.as_ref()?;
+    let mut before_update = record.update.snapshot.iter();
+    Some(HeldSnapshot {
+        node: line.node.clone(),
+        snapshot: snapshot_of(info),
+        requested: Time(Ulid::from_string(&info.id).ok()?.timestamp_ms()),
+        precedes_update: before_update.any(|(_, id)| *id == info.id),
+    })
 }
 
 /// What a cluster's backup holds besides the snapshot.
@@ -36,36 +105,47 @@ pub struct Settings {
 }
 
 impl Engine {
-    pub fn backup_targets(&self) -> Vec<Target> {
+    /// The facts for the schedule of restore points, as far as the engine has them. It waits briefly for claims that are unknown.
+    pub async fn backup_facts(&self, record: &ClusterRecord) -> Facts {
         let shared = &self.shared;
-        let target = |record: Arc<ClusterRecord>| {
-            let lines = snapshots::list(shared, &record.name)
-                .unwrap_or_default()
-                .snapshots
-                .into_iter();
-            let of_member =
-                |line: &SnapshotLine| line.connected && record.is_etcd_member(&line.node);
-            Target {
-                is_ready: (!snapshots::is_busy(shared, &record)
-                    || shared.may_start(&record.name, Work::Backup))
-                    && snapshots::can_take_snapshot(shared, &record),
-                snapshots: lines
-                    .filter(of_member)
-                    .filter_map(|it| Some((it.node, it.snapshot?)))
-                    .collect(),
-                record,
-            }
+        let spec = &record.spec;
+        let coverage = match spec.has_kubernetes() {
+            true => self.volume_coverage(record, &[]).await.ok(),
+            false => Some(Coverage::default()),
         };
-        let records = shared.cached_clusters().into_iter().map(|it| it.record);
-        records
-            .filter(|it| it.spec.backups.is_some())
-            .map(target)
-            .collect()
+        let listed = snapshots::list(shared, &record.name).unwrap_or_default();
+        let of_member = |line: &&SnapshotLine| line.connected && record.is_etcd_member(&line.node);
+        let held = listed.snapshots.iter().filter(of_member);
+        let is_free =
+            !snapshots::is_busy(shared, record) || shared.may_start(&record.name, Work::Backup);
+        let ms = |seconds: u32| 1_000 * u64::from(seconds);
+        let backups = spec.backups.as_ref();
+        Facts {
+            keep_ms: backups.map_or(u64::MAX, |it| ms(it.keep_seconds)),
+            recipients: String::from_iter(backups.map(|it| digest(&it.recipients))),
+            data_every_ms: spec.volume_schedule().map(|it| ms(it.every_seconds)),
+            snapshot_every_ms: spec.snapshots.every_seconds.map(ms),
+            is_ready: is_free && snapshots::can_take_snapshot(shared, record),
+            is_restoring: record.restore.is_some(),
+            revision: record.revision,
+            addons: digest(&spec.manifests),
+            snapshots: Vec::from_iter(held.filter_map(|line| held_snapshot(record, line))),
+            coverage,
+            endpoint: endpoint(record),
+            ..Facts::default()
+        }
     }
 
-    pub async fn backup_settings(&self, target: &Target) -> Result<Settings, Problem> {
+    /// Whether the cluster has been formed or restored here, and a connected machine holds a part of it.
+    pub fn is_running(&self, record: &ClusterRecord) -> bool {
+        let holds_it = |agent: &AgentState| {
+            agent.connected && agent.markers().is_some_and(|it| it.cluster_id == record.id)
+        };
+        record.restore.is_none() && self.shared.agents_of(record).values().any(holds_it)
+    }
+
+    pub async fn backup_settings(&self, record: &ClusterRecord) -> Result<Settings, Problem> {
         let store = &self.shared.store;
-        let record = &target.record;
         let applied: Option<String> = store.read(&Key::source(&record.name))?;
         Ok(Settings {
             file: export::file(&record.spec, applied.as_deref()),
@@ -139,6 +219,19 @@ impl Engine {
     }
 }
 
+/// How people tell the sites of a cluster apart.
+pub fn endpoint(record: &ClusterRecord) -> String {
+    let own = record
+        .spec
+        .cluster
+        .endpoint
+        .as_ref()
+        .map(|it| it.host.clone());
+    let first = record.spec.nodes.iter().next();
+    own.or(first.map(|node| node.config.address.clone()))
+        .unwrap_or_default()
+}
+
 /// The keys of the first control plane that answers, and the files of all: a flag may have been added on only one.
 async fn keys(shared: &Shared, record: &ClusterRecord) -> Result<JoinMaterial, Problem> {
     let mut found = None::<JoinMaterial>;
@@ -200,7 +293,7 @@ fn merge(known: &mut Vec<FlagFile>, files: Vec<FlagFile>, node: &str) {
 }
 
 /// Older agents leave out an encryption configuration that is not among the cluster file's `files`.
-fn lacking_keys(shared: &Shared, record: &ClusterRecord) -> Option<Problem> {
+pub(super) fn lacking_keys(shared: &Shared, record: &ClusterRecord) -> Option<Problem> {
     let spec = &record.spec;
     let is_old = |name: &str| shared.is_too_old(name, Capability::FlagFiles);
     let node = spec
@@ -223,66 +316,6 @@ fn lacking_keys(shared: &Shared, record: &ClusterRecord) -> Option<Problem> {
         ))
         .next(format!("quorate node upgrade-agent {node}"))
     })
-}
-
-pub fn status(shared: &Shared, record: &ClusterRecord) -> Option<BackupStatus> {
-    let location = record.spec.backups.as_ref()?.location.to_string();
-    let known = shared
-        .backups
-        .get(&record.name)
-        .filter(|it| it.location == location);
-    let mut status = BackupStatus {
-        location,
-        ..known.unwrap_or_default()
-    };
-    if record.restore.is_some() && record.operation.is_none() && status.problem.is_none() {
-        let problem = Problem::new(
-            Code::BackupOverdue,
-            "the restore has not finished, which holds uploads back for a day",
-        );
-        status.problem = Some(
-            problem
-                .at(&status.location)
-                .next("run quorate cluster restore again, or apply the cluster file"),
-        );
-    }
-    status.problem = status.problem.or_else(|| lacking_keys(shared, record));
-    Some(status)
-}
-
-pub fn finding(record: &ClusterRecord, status: &BackupStatus, now_ms: u64) -> Finding {
-    let age_ms = status
-        .newest
-        .as_ref()
-        .map(|it| now_ms.saturating_sub(it.taken_unix_ms.unsigned_abs()));
-    let every_seconds = record
-        .spec
-        .snapshots
-        .every_seconds
-        .filter(|_| record.active.shutdown().is_none());
-    let overdue = |what: String| {
-        let cause = match status.total_bytes {
-            0 => "a backup is uploaded only while no operation runs and etcd has a quorum",
-            _ => "an upload is running",
-        };
-        Problem::new(Code::BackupOverdue, what)
-            .at(&status.location)
-            .because(cause)
-            .next(format!("quorate status {}", record.name))
-    };
-    let problem = status.problem.clone().or(match age_ms {
-        None => Some(overdue("there is no backup yet".to_owned())),
-        Some(age) if every_seconds.is_some_and(|it| age > 2_000 * u64::from(it)) => Some(overdue(
-            format!("the newest backup is {} minutes old", age / 60_000),
-        )),
-        Some(_) => None,
-    });
-    let severity = if problem.is_some() {
-        Severity::Warning
-    } else {
-        Severity::Ok
-    };
-    Finding::new(CheckName::Backups, severity, problem)
 }
 
 fn ensure_able(shared: &Shared, node: &str) -> Result<(), Problem> {

@@ -136,7 +136,7 @@ fn advice(
     findings.extend(
         status
             .backups
-            .map(|it| super::backups::finding(record, &it, shared.now_ms())),
+            .map(|it| super::restore_points::finding(record, &it, shared.now_ms())),
     );
     let key = apt::key_expiry(record.spec.apt.as_ref(), clock::unix().unsigned_abs());
     findings.extend(

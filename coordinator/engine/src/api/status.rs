@@ -258,7 +258,8 @@ pub fn assess(
         version_notes: versions::notes(record, &agents),
         postponed: unattended::describe(shared, &record.name),
         addons: components::addons(record, &agents, now),
-        backups: super::backups::status(shared, record),
+        backups: super::restore_points::status(shared, record, facts.volumes.claims()),
+        rehearsal: record.is_rehearsal(),
         joins: joins::describe(shared, record, desired, &facts)?,
         orphans: orphans::describe(record, &facts, desired, now),
         shutdown_unix: record

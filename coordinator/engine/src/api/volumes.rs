@@ -7,28 +7,16 @@ mod room;
 mod transfers;
 
 pub use crate::operations::volumes::copy::{CopyPlan, CopyRequest};
-pub use crate::shared::volume_backups::VolumeBackups;
 
 use super::Engine;
-use crate::execute::snapshots;
 use crate::observe::Observation;
 use crate::observe::claims::{self, Claims};
 use crate::operations::volumes::copy;
 use lines::Volumes;
-use quorate_planner::backups::{self, Group, LeftOut};
+use quorate_planner::backups::{self, Coverage};
 use quorate_planner::model::Claim;
-use quorate_planner::unattended::Work;
 use quorate_proto::v1::{ListVolumesRequest, ListVolumesResponse, Problem, VolumeLine};
 use quorate_state::ClusterRecord;
-use std::collections::BTreeSet;
-
-/// What a backup of a cluster's volumes has to cover.
-pub struct Coverage {
-    pub groups: Vec<Group>,
-    pub left_out: Vec<(Claim, LeftOut)>,
-    /// The UIDs of all claims that the cluster has.
-    pub claim_uids: BTreeSet<String>,
-}
 
 impl Engine {
     pub async fn list_volumes(
@@ -110,29 +98,10 @@ impl Engine {
         groups.retain(|group| group.claims.iter().any(is_wanted));
         Ok(Coverage {
             groups,
-            claim_uids: cx
-                .facts
-                .volumes
-                .claims()
-                .iter()
-                .map(|it| it.uid.0.clone())
-                .collect(),
             left_out: backups::bound(cx)
                 .filter(|it| is_wanted(it))
                 .filter_map(left_out)
                 .collect(),
         })
-    }
-
-    /// Whether a scheduled backup may start. It gives way to an operation as that of the cluster does.
-    pub fn may_back_up_volumes(&self, record: &ClusterRecord) -> bool {
-        let shared = &self.shared;
-        let is_free =
-            !snapshots::is_busy(shared, record) || shared.may_start(&record.name, Work::Backup);
-        is_free && record.restore.is_none() && record.active.shutdown().is_none()
-    }
-
-    pub fn report_volume_backups(&self, cluster: &str, change: impl FnOnce(&mut VolumeBackups)) {
-        self.shared.volume_backups.update(cluster, change);
     }
 }

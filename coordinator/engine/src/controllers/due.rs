@@ -86,23 +86,10 @@ fn needs_snapshot(view: &View) -> bool {
         })
 }
 
-/// Whether a member has a newer snapshot than the newest backup. Their IDs sort by age.
 fn needs_backup(shared: &Shared, view: &View) -> bool {
     let record = &view.record;
-    let spec = &view.record.spec;
-    spec.backups.is_some() && {
-        let uploaded = shared
-            .backups
-            .get(&record.name)
-            .and_then(|status| status.newest)
-            .unwrap_or_default();
-        let reports = spec
-            .etcd_members()
-            .filter_map(|node| view.agents.get(&node.config.name)?.report.as_ref());
-        reports
-            .flat_map(|report| &report.snapshots)
-            .any(|snapshot| snapshot.id > uploaded.id)
-    }
+    let is_due = shared.backups.read(&record.name, |report| report.is_due);
+    record.spec.backups.is_some() && is_due == Some(true)
 }
 
 /// A failed step may have left new files whose readers still use the old ones.

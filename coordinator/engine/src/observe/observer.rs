@@ -110,6 +110,7 @@ impl Observer {
             started_ms: shared.started_ms,
             coordinators: shared.coordinator_facts(),
             running_backup: shared.running_volume_backup(&self.cluster),
+            clock: shared.steady_clock(),
             storage: shared.storage.get(&self.cluster),
             now: durable.now,
         };

@@ -2,7 +2,9 @@
 
 use super::pace;
 use crate::agents::{AgentState, AgentStates};
-use quorate_planner::model::{CoordinatorQuorum, DesiredState, NodeName, StorageCheck, Time};
+use quorate_planner::model::{
+    CoordinatorQuorum, DesiredState, NodeName, SteadyClock, StorageCheck, Time,
+};
 use quorate_planner::model::{MembershipChange, RunningStep, StepFailure};
 use quorate_proto::v1::{KubeView, NodeReport};
 use quorate_state::{ClusterRecord, FindingsRecord};
@@ -33,6 +35,7 @@ pub struct Sources<'a> {
     pub coordinators: CoordinatorQuorum,
     /// The ID of the backup of volumes that is being made.
     pub running_backup: Option<String>,
+    pub clock: SteadyClock,
     pub now: Time,
 }
 

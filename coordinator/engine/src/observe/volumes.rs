@@ -8,6 +8,7 @@ use quorate_planner::model::{
     Listing, LocalClass, NodeName, Observed, PathContent, PathFacts, Time, VolumeFacts,
     VolumeSource,
 };
+use quorate_planner::safety::volumes::MIN_UNUSED_MS;
 use quorate_proto::v1::{self, ClaimUser, FileSystem, VolumeDisk, VolumeWatch};
 use quorate_proto::volumes::DirectoryPath;
 use quorate_spec::Spec;
@@ -40,6 +41,8 @@ pub fn facts(sources: &Sources<'_>) -> VolumeFacts {
         disks,
         unable,
         running_backup: sources.running_backup.clone(),
+        clock_doubt_ms: (sources.clock)
+            .doubt_ms(sources.desired.volumes.keep_ms.max(MIN_UNUSED_MS)),
     }
 }
 
@@ -162,7 +165,7 @@ fn listing_of(via: NodeName, listing: &v1::ClaimListing) -> Listing {
     }
 }
 
-fn claim_of(claim: &v1::Claim) -> Claim {
+pub fn claim_of(claim: &v1::Claim) -> Claim {
     let unless_empty = |text: &String| Some(text.clone()).filter(|it| !it.is_empty());
     Claim {
         name: claim.name.clone(),
@@ -184,6 +187,7 @@ fn claim_of(claim: &v1::Claim) -> Claim {
         node: unless_empty(&claim.node).map(NodeName),
         path: unless_empty(&claim.path),
         volume_uid: claim.volume_uid.clone(),
+        definition: claim.definition.clone(),
         hold: claim.hold.as_ref().map(|hold| Hold {
             id: hold.id.clone(),
             after_restore: hold.after_restore,

@@ -140,7 +140,6 @@ async fn forget(cx: &mut LoopState, view: &View) -> Result<Effect, Problem> {
     cx.shared.storage.remove(&cx.cluster);
     cx.shared.snapshot_failures.remove(&cx.cluster);
     cx.shared.backups.remove(&cx.cluster);
-    cx.shared.volume_backups.remove(&cx.cluster);
     cx.shared.agendas.remove(&cx.cluster);
     Ok(Effect::ClusterDeleted)
 }

@@ -1,6 +1,7 @@
 //! The operations on volumes: the local copy before an application's update, and `quorate volume restore`, `revert` and `accept-empty`.
 
 pub mod copy;
+pub mod recreate;
 pub mod switch;
 
 use super::operation::{

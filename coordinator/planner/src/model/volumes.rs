@@ -14,6 +14,8 @@ pub struct VolumeFacts {
     pub unable: BTreeSet<NodeName>,
     /// The ID of the running backup, which needs its outgoing directories.
     pub running_backup: Option<String>,
+    /// By how much the clock may overstate the age of a directory.
+    pub clock_doubt_ms: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -54,6 +56,8 @@ pub struct Claim {
     pub requested_bytes: u64,
     /// Why quorate's class cannot serve it.
     pub refusal: Option<String>,
+    /// What an agent needs besides these fields to create the claim again.
+    pub definition: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// A copy or an import may wait this long for a person, however soon the data of deleted claims goes.
-const MIN_UNUSED_MS: u64 = 24 * 3_600_000;
+pub const MIN_UNUSED_MS: u64 = 24 * 3_600_000;
 
 /// The node to which the removal carries volumes, and the ID of their new directories.
 pub fn successor(removal: &Removal) -> Option<(&NodeName, &str)> {
@@ -212,7 +212,8 @@ fn is_dispensable(cx: Inputs<'_>, node: &NodeName, directory: &Directory) -> boo
 /// Whether the directory is due for deletion.
 pub fn may_delete(cx: Inputs<'_>, node: &NodeName, directory: &Directory) -> bool {
     let volumes = &cx.facts.volumes;
-    let has_expired = expiry(cx, directory).is_some_and(|time| time <= cx.now);
+    let has_expired =
+        expiry(cx, directory).is_some_and(|time| time.plus(volumes.clock_doubt_ms) <= cx.now);
     let is_low = volumes.disks.get(node).is_some_and(|disk| disk.is_low);
     let is_uploaded = volumes
         .running_backup

@@ -1,13 +1,12 @@
-//! Opens one backup at a location with an age identity. Only the CLI does this, so the identity never reaches the daemon. Every call blocks.
+//! Opens a restore point with an age identity. Only the CLI does this, so the identity never reaches the daemon. Every call blocks.
 
 use super::archive::{self, Contents, Verified};
-use super::catalog::{Catalog, Entry};
 use super::key;
 use super::storage::Storage;
-use super::volumes;
 use crate::init::with_owner;
 use age::{DecryptError, Decryptor, Identity};
 use quorate_artifacts::MAX_ARTIFACT_BYTES;
+use quorate_planner::history::Point;
 use quorate_proto::v1::{Code, Problem};
 use quorate_spec::backups::Location;
 use quorate_system::files::{make_folder, problem};
@@ -16,9 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub struct Source {
-    pub entry: Entry,
-    /// The cluster has no later backup.
-    pub is_newest: bool,
+    pub point: Point,
     pub vault: Arc<Vault>,
 }
 
@@ -29,38 +26,15 @@ pub struct Vault {
 }
 
 impl Source {
-    /// Without an ID this is the newest backup, and without a cluster that of any cluster.
-    pub fn open(
-        location: &Location,
-        identity: &Path,
-        cluster: Option<&str>,
-        id: Option<&str>,
-    ) -> Result<Self, Problem> {
-        let vault = Vault::open(location, identity)?;
-        let storage = &vault.storage;
-        let catalog = Catalog::read(storage, cluster)?;
-        let entry = catalog
-            .choose(id)
-            .map_err(|problem| problem.at(storage.url(cluster.unwrap_or_default())))?
-            .clone();
-        Ok(Source {
-            is_newest: catalog
-                .entries
-                .iter()
-                .rfind(|it| it.cluster_id == entry.cluster_id)
-                == Some(&entry),
-            entry,
-            vault: Arc::new(vault),
-        })
+    fn missing(&self, what: &str) -> Problem {
+        Problem::new(Code::BackupDamaged, format!("the location lacks {what}"))
+            .at(format!("restore point {}", self.point.id))
+            .next("choose another restore point: quorate backups list --from LOCATION")
     }
 
-    /// The backups of this cluster's volumes.
-    pub fn volumes(&self) -> Result<volumes::Catalog, Problem> {
-        volumes::Catalog::read(
-            &self.vault.storage,
-            &self.entry.cluster,
-            Some(&self.entry.cluster_id),
-        )
+    fn artifact(&self, sha256: &str) -> Result<&String, Problem> {
+        let path = self.point.artifacts.get(sha256);
+        path.ok_or_else(|| self.missing(&format!("the artifact sha256:{sha256}")))
     }
 
     pub fn contents(&self) -> Result<Contents, Problem> {
@@ -72,19 +46,20 @@ impl Source {
         &self,
         then: impl FnOnce(Contents, &mut dyn Read) -> io::Result<T>,
     ) -> Result<T, Problem> {
-        let name = self.entry.archive();
-        archive::read(self.vault.decrypt(&name)?, then)
-            .map_err(|error| self.vault.damaged(&name, &error))
+        let name = self.point.archive.as_ref();
+        let name = name.ok_or_else(|| self.missing("its snapshot of the cluster"))?;
+        archive::read(self.vault.decrypt(name)?, then)
+            .map_err(|error| self.vault.damaged(name, &error))
     }
 
     /// Writes an artifact into a coordinator's state directory, unless it is there.
     pub fn fetch_artifact(&self, sha256: &str, state_dir: &Path) -> Result<(), Problem> {
-        let name = self.entry.artifact(sha256);
+        let name = self.artifact(sha256)?;
         let folder = state_dir.join("artifacts");
         if folder.join(sha256).exists() {
             return Ok(());
         }
-        let mut content = Verified::new(self.vault.decrypt(&name)?, MAX_ARTIFACT_BYTES, sha256);
+        let mut content = Verified::new(self.vault.decrypt(name)?, MAX_ARTIFACT_BYTES, sha256);
         with_owner(state_dir, || {
             let fail = |error| problem("write", &folder, &error);
             make_folder(&folder, 0o700)?;
@@ -92,7 +67,7 @@ impl Source {
             io::copy(&mut content, &mut file).map_err(|error| {
                 match error.kind() == io::ErrorKind::StorageFull {
                     true => fail(error),
-                    false => self.vault.damaged(&name, &error),
+                    false => self.vault.damaged(name, &error),
                 }
             })?;
             file.as_file().sync_all().map_err(fail)?;
@@ -104,11 +79,11 @@ impl Source {
 
     /// Downloads and decrypts an artifact, and compares it with its digest.
     pub fn verify_artifact(&self, sha256: &str) -> Result<(), Problem> {
-        let name = self.entry.artifact(sha256);
-        let mut content = Verified::new(self.vault.decrypt(&name)?, MAX_ARTIFACT_BYTES, sha256);
+        let name = self.artifact(sha256)?;
+        let mut content = Verified::new(self.vault.decrypt(name)?, MAX_ARTIFACT_BYTES, sha256);
         io::copy(&mut content, &mut io::sink())
             .map(drop)
-            .map_err(|error| self.vault.damaged(&name, &error))
+            .map_err(|error| self.vault.damaged(name, &error))
     }
 }
 
@@ -127,6 +102,14 @@ impl Vault {
             storage,
             identities,
         })
+    }
+
+    /// Fails only if the identity is not one of the file's recipients. Damage shows when the file is read.
+    pub fn ensure_opens(&self, name: &str) -> Result<(), Problem> {
+        match self.decrypt(name) {
+            Err(problem) if problem.code == Code::BackupKey => Err(problem),
+            Ok(_) | Err(_) => Ok(()),
+        }
     }
 
     /// Passes the tar archive of a volume to `then`.
@@ -166,9 +149,11 @@ impl Vault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup::catalog::FORMAT_VERSION;
+    use crate::backup::catalog::Catalog;
+    use crate::backup::layout::SiteFolder;
     use age::secrecy::ExposeSecret;
     use quorate_proto::v1::{FlagFile, SnapshotInfo};
+    use quorate_state::backups::snapshot_of;
     use sha2::{Digest, Sha256};
     use tempfile::TempDir;
 
@@ -184,65 +169,69 @@ mod tests {
     }
 
     /// Writes a backup whose snapshot has this content into a new directory, and its identity beside it.
-    fn written(mut snapshot: &[u8]) -> (TempDir, Entry, Result<(), Problem>) {
+    fn written(mut snapshot: &[u8]) -> (TempDir, Point, Result<(), Problem>) {
         let folder = tempfile::tempdir().unwrap();
         let identity = age::pq::Identity::generate();
         let key = identity.to_string();
         std::fs::write(folder.path().join("key"), key.expose_secret()).unwrap();
-        let entry = Entry {
-            format: FORMAT_VERSION,
-            cluster: "c".into(),
-            snapshot: SnapshotInfo {
-                id: ulid::Ulid::generate().to_string(),
-                bytes: SNAPSHOT.len() as u64,
-                sha256: hex::encode(Sha256::digest(SNAPSHOT)),
-                ..SnapshotInfo::default()
-            },
-            recipients: "0".into(),
-            ..Entry::default()
+        let info = SnapshotInfo {
+            id: ulid::Ulid::generate().to_string(),
+            bytes: SNAPSHOT.len() as u64,
+            sha256: hex::encode(Sha256::digest(SNAPSHOT)),
+            ..SnapshotInfo::default()
         };
+        let name = SiteFolder::new("c", "5e").archive(&info.id);
+        let mut point = Point {
+            id: info.id.clone(),
+            cluster: "c".into(),
+            snapshot: snapshot_of(&info),
+            archive: Some(name.clone()),
+            ..Point::default()
+        };
+        point.site.id = "5e".into();
         let mut contents = Contents::default();
         contents
             .keys
             .insert("etcd/ca.key".into(), b"private".to_vec());
         contents.flag_files.push(flag_file());
         let storage = Storage::open(&Location::Folder(folder.path().into())).unwrap();
-        let result = storage.write(&entry.archive(), &mut |to| {
+        let result = storage.write(&name, &mut |to| {
             archive::encrypt(&[identity.to_public().to_string()], to, |to| {
-                archive::write(to, &contents, &entry.snapshot, &mut snapshot)
+                archive::write(to, &contents, &info, &mut snapshot)
             })
         });
-        let result = result.and_then(|()| {
-            storage.write(&entry.name(), &mut |to| {
-                Ok(serde_json::to_writer(to, &entry)?)
-            })
-        });
-        (folder, entry, result)
+        let result = result.and_then(|()| Catalog::default().add(&storage, point.clone()));
+        (folder, point, result)
+    }
+
+    fn open(folder: &TempDir, key_of: &TempDir) -> Source {
+        let location = Location::Folder(folder.path().into());
+        let vault = Arc::new(Vault::open(&location, &key_of.path().join("key")).unwrap());
+        let catalog = Catalog::read(&vault.storage, None).unwrap();
+        let point = catalog.history.points()[0].clone();
+        Source { point, vault }
     }
 
     fn read(folder: &TempDir, key_of: &TempDir) -> Result<(Contents, u64), String> {
-        let location = Location::Folder(folder.path().into());
-        let source = Source::open(&location, &key_of.path().join("key"), None, None);
-        let read = source.and_then(|it| {
-            it.read(|contents, snapshot| Ok((contents, io::copy(snapshot, &mut io::sink())?)))
-        });
+        let read = open(folder, key_of)
+            .read(|contents, snapshot| Ok((contents, io::copy(snapshot, &mut io::sink())?)));
         read.map_err(|problem| problem.code)
     }
 
     #[test]
     fn only_its_key_opens_a_backup_and_only_while_it_is_intact() {
-        let (folder, entry, _) = written(SNAPSHOT);
+        let (folder, point, _) = written(SNAPSHOT);
         let (contents, bytes) = read(&folder, &folder).unwrap();
         assert_eq!(contents.flag_files, [flag_file()]);
         assert_eq!(
             (&*contents.keys["etcd/ca.key"], bytes),
-            (&b"private"[..], entry.snapshot.bytes)
+            (&b"private"[..], point.snapshot.bytes)
         );
         assert_eq!(
             read(&folder, &written(SNAPSHOT).0).err().unwrap(),
             "backup-key"
         );
-        let path = folder.path().join(entry.archive());
+        let path = folder.path().join(point.archive.unwrap());
         let mut bytes = std::fs::read(&path).unwrap();
         bytes[150_000] ^= 1;
         std::fs::write(path, bytes).unwrap();
@@ -253,15 +242,16 @@ mod tests {
     fn a_snapshot_that_arrives_in_part_leaves_no_file() {
         let (folder, _, result) = written(&SNAPSHOT[1..]);
         assert_eq!(result.unwrap_err().code, "backup-damaged");
-        assert_eq!(folder.path().join("c").read_dir().unwrap().count(), 0);
+        let points = folder.path().join("c/sites/5e/points");
+        assert_eq!(points.read_dir().unwrap().count(), 0);
     }
 
     #[test]
     fn an_entry_cannot_name_a_path() {
-        let (folder, mut entry, _) = written(SNAPSHOT);
-        entry.artifacts.push("../../ca/ca.key".into());
-        let text = serde_json::to_vec(&entry).unwrap();
-        std::fs::write(folder.path().join(entry.name()), text).unwrap();
-        assert_eq!(read(&folder, &folder).err().unwrap(), "missing-backup");
+        let (folder, mut point, _) = written(SNAPSHOT);
+        point.artifacts.insert("0a".into(), "key".into());
+        let storage = Storage::open(&Location::Folder(folder.path().into())).unwrap();
+        Catalog::default().add(&storage, point).unwrap();
+        assert!(open(&folder, &folder).point.artifacts.is_empty());
     }
 }

@@ -1,6 +1,6 @@
 //! Fields of the cluster file that can be written in more than one form.
 
-use super::{Addon, LocalSettings, LocalVolumes, Taint};
+use super::{Addon, Switch, Taint};
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -67,28 +67,27 @@ pub fn present<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     Ok(Some(Option::deserialize(from)?.unwrap_or_default()))
 }
 
-impl<'de> Deserialize<'de> for LocalVolumes {
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Switch<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        struct Forms;
+        struct Forms<T>(PhantomData<T>);
 
-        impl<'de> Visitor<'de> for Forms {
-            type Value = LocalVolumes;
+        impl<'de, T: Deserialize<'de>> Visitor<'de> for Forms<T> {
+            type Value = Switch<T>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("true, false, or a map such as {directory: /data}")
+                f.write_str("true, false, or a map of settings")
             }
 
-            fn visit_bool<E: Error>(self, enabled: bool) -> Result<LocalVolumes, E> {
-                Ok(LocalVolumes::Enabled(enabled))
+            fn visit_bool<E: Error>(self, enabled: bool) -> Result<Switch<T>, E> {
+                Ok(Switch::Enabled(enabled))
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<LocalVolumes, A::Error> {
-                LocalSettings::deserialize(MapAccessDeserializer::new(map))
-                    .map(LocalVolumes::Settings)
+            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Switch<T>, A::Error> {
+                T::deserialize(MapAccessDeserializer::new(map)).map(Switch::Settings)
             }
         }
 
-        from.deserialize_any(Forms)
+        from.deserialize_any(Forms(PhantomData))
     }
 }
 

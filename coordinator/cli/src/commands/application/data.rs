@@ -55,6 +55,7 @@ pub async fn set_backups(
     let mut request = SetApplicationBackupsRequest {
         every: args.every.unwrap_or_default(),
         recipient: String::from_iter(key.iter().map(|(_, key)| key.recipient.as_str())),
+        copied_elsewhere: args.copied_elsewhere,
         dry_run: true,
         ..request_for(archives::location(&args.location)?)?
     };

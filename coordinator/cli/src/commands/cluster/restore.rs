@@ -1,16 +1,20 @@
 //! `quorate cluster restore`: gives the first machines the backup, and applies its cluster file.
 
+mod original;
 mod volumes;
 
 use crate::args::{RestoreClusterArgs, SourceArgs};
 use crate::attachments::path_fields;
 use crate::commands::archives::{self, Parts};
 use crate::commands::change::Change;
+use crate::commands::restore_points::{self, Wanted};
 use crate::commands::{Session, apply, list_artifacts, list_nodes};
 use crate::connect::{Api, Client};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
+use crate::streams::Streams;
 use crate::watch::Audience;
+use original::Original;
 use quorate_artifacts::find_addon;
 use quorate_proto::kubeadm::encryption;
 use quorate_proto::v1::{ApplyRequest, Code, PlanRequest, Problem, Restore};
@@ -33,6 +37,21 @@ use volumes::Volumes;
 pub struct Backup {
     source: Arc<Source>,
     pub contents: Contents,
+    /// `None` for a rehearsal, beside which the original may run.
+    original: Option<Original>,
+}
+
+impl Backup {
+    pub fn is_rehearsal(&self) -> bool {
+        self.original.is_none()
+    }
+
+    pub async fn ensure_original_is_gone(&self, streams: &Streams) -> Outcome<()> {
+        match &self.original {
+            Some(original) => original.ensure_gone(streams, &self.source).await,
+            None => Ok(()),
+        }
+    }
 }
 
 /// How the new site differs from the lost one.
@@ -46,7 +65,13 @@ pub struct Site {
 }
 
 pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exit> {
-    let backup = open(&args.source, args.cluster.name(), args.backup).await?;
+    let wanted = Wanted {
+        cluster: Some(args.cluster.name()),
+        id: args.backup,
+        site: None,
+        is_unattended: args.plan.change.yes,
+    };
+    let backup = open(session.streams, &args.source, wanted, args.rehearsal).await?;
     let api = &session.open().await?;
     let site = Site {
         file: args.file,
@@ -56,31 +81,45 @@ pub async fn run(session: &Session<'_>, args: RestoreClusterArgs) -> Outcome<Exi
     restore(api, backup, &site, Change::planned(api, &args.plan)).await
 }
 
-pub async fn open(from: &SourceArgs, cluster: String, id: Option<String>) -> Outcome<Backup> {
-    let source = archives::open(from, Some(cluster), id).await?;
-    let source = source.ok_or(
+pub async fn open(
+    streams: &Streams,
+    from: &SourceArgs,
+    wanted: Wanted,
+    is_rehearsal: bool,
+) -> Outcome<Backup> {
+    let chosen = restore_points::choose(streams, from, wanted).await?;
+    let (source, location) = chosen.ok_or(
         Problem::new(Code::MissingBackup, "there is no backup to restore")
             .next("add --from and --identity"),
     )?;
+    let original = (!is_rehearsal).then(|| Original {
+        heartbeats: location.history.heartbeats.clone(),
+        read: tokio::time::Instant::now(),
+    });
     let opened = Arc::clone(&source);
     let contents = blocking(move || opened.contents()).await?;
-    Ok(Backup { source, contents })
+    Ok(Backup {
+        source,
+        contents,
+        original,
+    })
 }
 
 pub async fn restore(
     api: &Api<'_>,
-    Backup { source, contents }: Backup,
+    backup: Backup,
     site: &Site,
     change: Change<'_>,
 ) -> Outcome<Exit> {
     let streams = api.streams;
-    let name = source.entry.cluster.clone();
+    let (source, contents) = (&backup.source, &backup.contents);
+    let name = source.point.cluster.clone();
     let refused = Failure::refused;
     let lost = contents.cluster_file()?;
     let mut attachments = contents.attachments.clone();
     let mut addons = BTreeMap::new();
     let artifacts = list_artifacts(api).await?;
-    let stored = Inventory::read(&contents, &source.entry.cluster)?;
+    let stored = Inventory::read(contents, &source.point.cluster)?;
     for (addon, content) in stored.addons(&contents.file) {
         if find_addon(&artifacts, &addon).is_none() {
             attachments
@@ -122,24 +161,29 @@ pub async fn restore(
     };
     let file = parse(&request.file)?;
     relocate::ensure_same_cluster(&lost, &file).map_err(refused)?;
+    if backup.is_rehearsal() {
+        original::ensure_apart(&lost, &file).map_err(refused)?;
+    }
     let lacking =
-        secrets::ensure_readable(&contents, &lost, &file, &request.attachments).map_err(refused)?;
+        secrets::ensure_readable(contents, &lost, &file, &request.attachments).map_err(refused)?;
     apply::download_addons(api, &mut request).await?;
-    let snapshot = &source.entry.snapshot;
-    let volumes = Volumes::read(&source, &file).await?;
+    let snapshot = &source.point.snapshot;
+    let volumes = Volumes::new(source, &file);
     request.restore = Some(Restore {
-        cluster_id: source.entry.cluster_id.clone(),
+        cluster_id: source.point.cluster_id.clone(),
         snapshot: snapshot.id.clone(),
         flag_files: !contents.flag_files.is_empty(),
         key_rotation: stored.key_rotation,
         issued_certificate: stored.issued_certificate,
         local_claims: volumes.are_known_to_exist(),
+        point: source.point.id.clone(),
+        rehearsal: backup.is_rehearsal(),
     });
 
     let mut plan = api.long(Client::plan, request.clone()).await?;
     let keys =
-        secrets::of_backup(&contents, &lost).and_then(|config| encryption::keys(&config.content?));
-    let outside = inventory::outside(&contents, &keys.unwrap_or_default());
+        secrets::of_backup(contents, &lost).and_then(|config| encryption::keys(&config.content?));
+    let outside = inventory::outside(contents, &keys.unwrap_or_default());
     plan.warnings.extend(
         outside
             .iter()
@@ -149,9 +193,12 @@ pub async fn restore(
     plan.warnings.extend(relocate::leftovers(
         &lost,
         &file,
-        &texts(&request, &contents, addons),
+        &texts(&request, contents, addons),
     ));
     plan.warnings.extend(volumes.warnings());
+    if plan.refusals.is_empty() {
+        backup.ensure_original_is_gone(streams).await?;
+    }
     let would_start = plan.refusals.is_empty() && change.dry_run.is_none();
     if would_start && change.audience == Audience::Customer {
         let lines = plan
@@ -166,12 +213,13 @@ pub async fn restore(
         "{} to its state at {} (backup {})",
         clean(&name),
         rfc3339(snapshot.taken_unix_ms),
-        clean(&snapshot.id)
+        clean(&source.point.id)
     );
-    change.confirm_typed(
-        &format!("This restores {state}. All later writes are lost."),
-        &name,
-    )?;
+    let warning = match backup.is_rehearsal() {
+        true => format!("This rehearses the restore of {state}."),
+        false => format!("This restores {state}. All later writes are lost."),
+    };
+    change.confirm_typed(&warning, &name)?;
     streams.note(format!("Restoring {state}."));
     // With external etcd, the first etcd node bootstraps etcd, and the first control plane bootstraps Kubernetes.
     let first = |role| file.nodes.iter().find(|it| it.roles.contains(&role));
@@ -179,7 +227,7 @@ pub async fn restore(
         .into_iter()
         .flatten();
     for (node, parts) in receivers.zip([Parts::Both, Parts::Keys]) {
-        archives::send(api, &source, &node.name, parts).await?;
+        archives::send(api, source, &node.name, parts).await?;
     }
     let is_whole = volumes.send(api).await;
     apply::containerd::provide(api, &request).await?;
@@ -191,6 +239,11 @@ pub async fn restore(
     let exit = change.run(Client::apply, request).await?;
     if exit == Exit::Ok && waits && lost.distribution.has_kubernetes() {
         volumes::name_missing(api, &name).await;
+    }
+    if exit == Exit::Ok && backup.is_rehearsal() {
+        streams.alert(
+            "This cluster is a rehearsal. It makes no backups, and the original's are untouched.",
+        );
     }
     Ok(if is_whole || exit != Exit::Ok {
         exit

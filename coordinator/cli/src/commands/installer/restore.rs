@@ -4,9 +4,11 @@ use crate::args::{ChangeArgs, DeployArgs, Format, RestoreSiteArgs, SourceArgs};
 use crate::commands::application::{Application, POLL};
 use crate::commands::change::Change;
 use crate::commands::cluster::restore::{self, Backup, Site};
+use crate::commands::restore_points::Wanted;
 use crate::connect::Client;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
+use crate::streams::Streams;
 use crate::watch::Audience;
 use quorate_installer::deployment::Deployment;
 use quorate_proto::v1::{
@@ -21,7 +23,8 @@ use tokio::time::{Instant, sleep};
 
 /// How long the other machines may take to enroll, unless `--timeout` says otherwise.
 const MACHINES_AWAITED_FOR: Duration = Duration::from_secs(3_600);
-pub const WARNING: &str = "This file restores a lost site. Make sure that its machines never start again: they would serve the same application, and write to the same backups.";
+const WARNING: &str = "This file restores a lost site. Make sure that its machines never start again: they would serve the same application.";
+const REHEARSAL: &str = "This file rehearses the restore of a site. Run it on a spare machine, and not on one of that site.";
 
 pub struct LostSite {
     backup: Backup,
@@ -36,7 +39,9 @@ fn refused(what: impl Into<String>, next: impl Into<String>) -> Failure {
 impl LostSite {
     /// Changes nothing, so that a wrong file, key or location leaves the machine bare. `None` without `--restore-from`.
     pub async fn read(
+        streams: &Streams,
         args: RestoreSiteArgs,
+        is_unattended: bool,
         release: &ApplicationRelease,
     ) -> Outcome<Option<Self>> {
         if args.restore_from.is_none() {
@@ -46,7 +51,13 @@ impl LostSite {
             from: args.restore_from.clone(),
             identity: args.identity.clone(),
         };
-        let backup = restore::open(&source, release.name.clone(), args.backup.clone()).await?;
+        let wanted = Wanted {
+            cluster: Some(release.name.clone()),
+            id: args.backup.clone(),
+            site: None,
+            is_unattended,
+        };
+        let backup = restore::open(streams, &source, wanted, args.rehearsal).await?;
         let deployment = Deployment::attached(&backup.contents.attachments);
         ensure_same_release(&deployment.unwrap_or_default().release, release)?;
         let file = backup.contents.cluster_file()?;
@@ -56,7 +67,15 @@ impl LostSite {
                 "omit --virtual-ip",
             ));
         }
+        backup.ensure_original_is_gone(streams).await?;
         Ok(Some(LostSite { backup, file, args }))
+    }
+
+    pub fn warning(&self) -> &'static str {
+        match self.backup.is_rehearsal() {
+            true => REHEARSAL,
+            false => WARNING,
+        }
     }
 
     pub async fn restore(self, application: &Application<'_>, args: &DeployArgs) -> Outcome<Exit> {

@@ -83,7 +83,7 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     if let Some(https) = &answers.https {
         crate::certificate_files::check(https)?;
     }
-    let lost = LostSite::read(args.restore, &release).await?;
+    let lost = LostSite::read(streams, args.restore, args.deploy.yes, &release).await?;
     let digest = quorate_installer::release_digest(&release);
     let artifacts = release.artifacts.clone();
     let locate = |(artifact, offset)| LocalArtifact {
@@ -102,10 +102,7 @@ pub async fn run(session: &Session<'_>, mut args: RunArgs) -> Outcome<Exit> {
     if is_local && !machine::has_coordinator() {
         let address = machine.check(args.address).map_err(Failure::classified)?;
         firewall::warn_if_enabled(streams);
-        streams.alert(match lost {
-            Some(_) => restore::WARNING,
-            None => NEW_INSTALLATION,
-        });
+        streams.alert(lost.as_ref().map_or(NEW_INSTALLATION, LostSite::warning));
         if args.deploy.dry_run {
             streams.print(&format!(
                 "This machine would become the coordinator at {address}, and the first node.\n"

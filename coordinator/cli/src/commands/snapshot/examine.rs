@@ -1,13 +1,19 @@
 //! The part of `backups verify --from` that needs no node: it reads all that the backup holds besides the snapshot.
 
+use crate::connect::{Api, Client};
+use crate::failure::Outcome;
 use crate::render::count;
 use indicatif::ProgressBar;
+use quorate_planner::history::{Data, Point};
 use quorate_proto::kubeadm::encryption;
-use quorate_proto::v1::{BackupReport, Code, FlagFileKind, JoinMaterial, Problem};
+use quorate_proto::v1::{
+    BackupReport, Code, FlagFileKind, JoinMaterial, ListVolumesRequest, Problem, VolumeLine,
+};
 use quorate_setup::backup::inventory::{self, Inventory};
 use quorate_setup::backup::secrets;
 use quorate_setup::backup::source::Source;
 use quorate_spec::{Spec, resolve};
+use quorate_state::backups::unix_ms;
 use quorate_text::units::rfc3339;
 use std::io;
 
@@ -17,9 +23,9 @@ pub fn backup(
     bar: &ProgressBar,
 ) -> Result<(BackupReport, Option<JoinMaterial>), Problem> {
     let contents = source.contents()?;
-    let entry = &source.entry;
+    let point = &source.point;
     let lost = contents.cluster_file()?;
-    let mut stored = Inventory::read(&contents, &entry.cluster)?;
+    let mut stored = Inventory::read(&contents, &point.cluster)?;
     let mut report = BackupReport::default();
 
     let all = std::mem::take(&mut stored.artifacts);
@@ -29,7 +35,7 @@ pub fn backup(
             Ok(()) => stored.artifacts.push(artifact.clone()),
             Err(problem) => report.problems.push(
                 Problem::new(Code::BackupIncomplete, format!("the artifact {} cannot be read from the backup", artifact.name))
-                    .at(entry.artifact(sha256))
+                    .at(point.artifacts.get(sha256).unwrap_or(&artifact.digest))
                     .because(format!("{}: {}", problem.what, problem.cause))
                     .next("if that happens again, delete this file at the location, add the artifact again, and run: quorate snapshot create"),
             ),
@@ -73,7 +79,7 @@ pub fn backup(
             .map(|addon| format!("the add-on {}", addon.name)),
     );
     report.holds.extend(
-        entry
+        point
             .coordinator_packages
             .iter()
             .map(|(name, path)| format!("the package {name}, as {path}")),
@@ -81,7 +87,7 @@ pub fn backup(
     report
         .holds
         .push(count(stored.artifacts.len(), "artifact", "artifacts"));
-    examine_volumes(source, &stored.spec, &mut report)?;
+    examine_volumes(source, &stored.spec, &mut report);
     report.holds.sort();
     report.holds.dedup();
 
@@ -100,65 +106,76 @@ pub fn backup(
     Ok((report, keys))
 }
 
-/// Downloads and decrypts the data that a restore of the backup would bring back, and names the claims that would have none.
-fn examine_volumes(source: &Source, spec: &Spec, report: &mut BackupReport) -> Result<(), Problem> {
-    let entry = &source.entry;
-    let catalog = source.volumes()?;
-    let volumes = catalog.of_backup(entry, source.is_newest);
+/// Downloads and decrypts the data that a restore of the point would bring back, and names the claims that would have none.
+fn examine_volumes(source: &Source, spec: &Spec, report: &mut BackupReport) {
+    let point = &source.point;
     let stale_after_ms = spec
-        .volume_backups
-        .as_ref()
+        .volume_schedule()
         .map(|it| 2_000 * u64::from(it.every_seconds));
-    for stored in &volumes {
-        let claim = &stored.backup.claim;
-        let time = rfc3339(stored.backup.taken_unix_ms);
-        let incomplete = |what: String| {
-            Problem::new(Code::BackupIncomplete, what)
-                .at(stored.archive())
-                .next(format!("quorate volume backup {claim}"))
+    for claim in &point.claims {
+        let name = &claim.name;
+        let failed = |what: String| {
+            let problem = incomplete(name, what);
+            problem.because(claim.failure.clone().unwrap_or_default())
         };
-        let size = source.vault.read_volume(&stored.archive(), |archive| {
-            io::copy(archive, &mut io::sink())
-        });
-        let unreadable = || {
-            incomplete(format!(
-                "the data of {claim} cannot be read from the backup"
-            ))
+        let Some(data) = &claim.data else {
+            match &claim.left_out {
+                Some(why) => report
+                    .needs
+                    .push(format!("the data of {name}, because {why}")),
+                None => (report.problems).push(failed(format!("the backup has no data of {name}"))),
+            }
+            continue;
         };
-        match size {
-            Ok(size) if size == stored.backup.bytes => report
+        let time = rfc3339(unix_ms(Some(data.taken.wall)));
+        match read(source, data) {
+            Ok(()) => report
                 .holds
-                .push(format!("the data of {claim}, from {time}")),
-            Ok(_) => report
-                .problems
-                .push(unreadable().because("it does not have the size that was uploaded")),
-            Err(problem) => report.problems.push(unreadable().because(problem.reason())),
+                .push(format!("the data of {name}, from {time}")),
+            Err(cause) => {
+                let what = format!("the data of {name} cannot be read from the backup");
+                (report.problems).push(incomplete(name, what).at(&data.archive).because(cause));
+            }
         }
-        if stale_after_ms.is_some_and(|ms| stored.entry.time_ms() + ms < entry.time_ms()) {
-            report.problems.push(incomplete(format!(
-                "the data of {claim} is stale: it is from {time}"
-            )));
+        let age_ms = point.written.wall.since(data.taken.wall);
+        if claim.is_incomplete() || stale_after_ms.is_some_and(|ms| age_ms > ms) {
+            let what = format!("the data of {name} is stale: it is from {time}");
+            report.problems.push(failed(what));
         }
     }
-    for claim in entry
-        .claims
-        .iter()
-        .flatten()
-        .filter(|claim| volumes.iter().all(|it| it.claim_uid != claim.uid))
-    {
-        let why = match claim.left_out.as_str() {
-            "" if stale_after_ms.is_none() => "the cluster file has no backups.volumes",
-            "" => "it has no backup yet",
-            why => why,
-        };
-        report
-            .needs
-            .push(format!("the data of {}, because {why}", claim.name));
-    }
-    if entry.claims.is_none() && spec.has_kubernetes() {
+    if point.claims_unknown && spec.has_kubernetes() {
         report.needs.push(
             "the data of any other volume claim, because the backup does not list them".to_owned(),
         );
     }
-    Ok(())
+}
+
+fn incomplete(claim: &str, what: String) -> Problem {
+    Problem::new(Code::BackupIncomplete, what).next(format!("quorate volume backup {claim}"))
+}
+
+fn read(source: &Source, data: &Data) -> Result<(), String> {
+    let count = |archive: &mut dyn io::Read| io::copy(archive, &mut io::sink());
+    match source.vault.read_volume(&data.archive, count) {
+        Ok(size) if size == data.bytes => Ok(()),
+        Ok(_) => Err("it does not have the size that was uploaded".to_owned()),
+        Err(problem) => Err(problem.reason()),
+    }
+}
+
+/// What has happened to the running cluster's claims since its newest point: they are new, or their backups fail or are overdue.
+pub async fn later_claims(api: &Api<'_>, cluster: &str, point: &Point) -> Outcome<Vec<Problem>> {
+    let request = ListVolumesRequest {
+        cluster: cluster.to_owned(),
+    };
+    let list = api.long(Client::list_volumes, request).await?;
+    let is_reported = |line: &VolumeLine| {
+        let mut claims = point.claims.iter();
+        claims.any(|claim| claim.name == line.claim && claim.is_incomplete())
+    };
+    let codes = [Code::VolumeBackupFailed, Code::VolumeBackupStale];
+    let lines = list.volumes.into_iter().filter(|line| !is_reported(line));
+    let mut problems = Vec::from_iter(lines.flat_map(|line| line.problems));
+    problems.retain(|problem| codes.iter().any(|code| problem.code == *code));
+    Ok(problems)
 }

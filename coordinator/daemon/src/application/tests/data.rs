@@ -162,6 +162,7 @@ async fn backups_need_a_key_and_a_writable_location_and_keep_the_key_for_good() 
         let request = SetApplicationBackupsRequest {
             location: location.display().to_string(),
             recipient: recipient.into(),
+            copied_elsewhere: true,
             ..Default::default()
         };
         site.app.set_backups(WHO, request)
@@ -170,6 +171,13 @@ async fn backups_need_a_key_and_a_writable_location_and_keep_the_key_for_good() 
     assert_contains(&set(first.path(), "").await.unwrap_err().what, "no key yet");
     let absent = set(&first.path().join("absent"), &recipient).await;
     assert_contains(&absent.unwrap_err().cause, "No such file");
+    let on_own_disk = SetApplicationBackupsRequest {
+        location: first.path().display().to_string(),
+        recipient: recipient.clone(),
+        ..Default::default()
+    };
+    let refusal = site.app.set_backups(WHO, on_own_disk).await.unwrap_err();
+    assert_contains(&refusal.what, "this machine's own disk");
     assert_eq!(site.app.show(WHO).unwrap().backups, None);
 
     for (folder, recipient) in [(&first, recipient.as_str()), (&second, "")] {

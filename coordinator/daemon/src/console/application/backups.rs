@@ -17,8 +17,8 @@ use std::time::Duration;
 const PAGE: &str = "/application/backups";
 /// The script reads the public key from it, so that it never posts a part of the private key's file.
 const RECIPIENT_HEADER: &str = "x-recipient";
-/// A backup that takes longer continues without the browser.
-const AWAITED_FOR: Duration = Duration::from_secs(20);
+/// A refusal comes sooner. The backup continues without the browser, and the page shows its progress and its result.
+const AWAITED_FOR: Duration = Duration::from_secs(1);
 const HOUR: u32 = 3_600;
 const DEFAULT_INTERVAL: u32 = 24 * HOUR;
 const INTERVALS: [u32; 4] = [HOUR, 6 * HOUR, DEFAULT_INTERVAL, 7 * 24 * HOUR];
@@ -96,20 +96,10 @@ pub async fn now(session: Session) -> Result<Redirect, PageError> {
     let cluster = session.application().await?.name;
     let mut api = session.api();
     let request = BackUpVolumesRequest {
-        cluster: cluster.clone(),
+        cluster,
         claims: Vec::new(),
     };
     let backup = tokio::time::timeout(AWAITED_FOR, answer(api.back_up_volumes(request)));
-    let Some(done) = backup.await.ok().transpose()? else {
-        return Ok(Redirect::to(PAGE));
-    };
-    if let Some(problem) = done.problems.into_iter().next() {
-        return Err(problem.into());
-    }
-    // Without volumes, no backup of the cluster has followed.
-    if done.backups.is_empty() {
-        api.create_snapshot(CreateSnapshotRequest { cluster })
-            .await?;
-    }
+    backup.await.ok().transpose()?;
     Ok(Redirect::to(PAGE))
 }

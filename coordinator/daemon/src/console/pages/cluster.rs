@@ -7,6 +7,7 @@ use crate::console::view::*;
 use askama::Template;
 use axum::extract::Path;
 use quorate_proto::v1::*;
+use quorate_state::backups::ShowsProgress;
 use quorate_text::{causes, group_by};
 
 /// Checks run on every node, so a larger cluster is checked only on request.

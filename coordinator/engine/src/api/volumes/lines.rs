@@ -1,9 +1,9 @@
 //! The lines of `quorate volume list`: one for each claim, and one for each directory that has lost its claim (pure).
 
 use crate::agents::AgentStates;
+use crate::api::backups::Known;
 use crate::observe::{claims, volumes};
 use crate::shared::Shared;
-use crate::shared::volume_backups::VolumeBackups;
 use quorate_planner::backups::{self, Mount};
 use quorate_planner::health::volumes::{Data, data};
 use quorate_planner::model::{
@@ -18,7 +18,7 @@ use quorate_state::ClusterRecord;
 pub struct Volumes<'a> {
     pub record: &'a ClusterRecord,
     pub cx: Inputs<'a>,
-    pub backups: VolumeBackups,
+    pub backups: Known,
     /// `None` if the pods are unknown.
     pub mounts: Option<Vec<Mount>>,
     agents: &'a AgentStates,
@@ -36,7 +36,7 @@ impl<'a> Volumes<'a> {
         Volumes {
             record,
             cx,
-            backups: shared.volume_backups.get(&record.name).unwrap_or_default(),
+            backups: Known::of(shared, record),
             mounts: users.map(claims::mounts),
             agents,
             users: users.unwrap_or_default(),
@@ -109,11 +109,7 @@ impl<'a> Volumes<'a> {
                     .iter()
                     .filter(|it| is_live && it.claim == claim.name),
             ),
-            newest_backup: self
-                .backups
-                .newest
-                .as_ref()
-                .and_then(|all| all.get(&claim.uid.0).cloned()),
+            newest_backup: self.backups.newest_of(&claim.uid),
             copies: self.copies(claim),
             kept_until_unix_ms: kept_until
                 .and_then(|it| expiry(self.cx, it))

@@ -4,10 +4,11 @@ use super::lines::Volumes;
 use super::room;
 use quorate_planner::backups::{self, LeftOut};
 use quorate_planner::health::volumes::has_left;
-use quorate_planner::model::{Claim, ClaimPhase};
+use quorate_planner::model::{Claim, ClaimPhase, VolumeSource};
 use quorate_proto::v1::{CheckName, Code, Finding, Problem, VolumeLine, VolumeState};
 use quorate_proto::volumes::is_fatal;
 use quorate_text::units::duration;
+use quorate_text::names::named;
 use std::time::Duration;
 
 pub fn lines_with_problems(volumes: &Volumes<'_>) -> Vec<VolumeLine> {
@@ -22,6 +23,7 @@ pub fn lines_with_problems(volumes: &Volumes<'_>) -> Vec<VolumeLine> {
 pub fn all(volumes: &Volumes<'_>) -> Vec<Problem> {
     let claims = volumes.cx.facts.volumes.claims().iter();
     let mut problems = Vec::from_iter(claims.flat_map(|claim| of_claim(volumes, claim)));
+    problems.extend(without_backups(volumes));
     problems.sort_by_key(|problem| !is_fatal(problem));
     problems
 }
@@ -136,41 +138,52 @@ fn unserved(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
     }
 }
 
-/// A cluster without `backups` has none of anything, which needs no line for each claim.
+/// One problem for all claims of a cluster that has no `backups`.
+fn without_backups(volumes: &Volumes<'_>) -> Option<Problem> {
+    let record = volumes.record;
+    let on_disks = backups::bound(volumes.cx).filter(|it| it.source != VolumeSource::Elsewhere);
+    let names = Vec::from_iter(on_disks.map(|claim| &claim.name));
+    let applies = record.spec.backups.is_none() && !record.is_rehearsal() && !names.is_empty();
+    applies.then(|| {
+        let what = format!("the data of {} has no backup", named(&names));
+        Problem::new(Code::VolumeBackupsOff, what)
+            .at(&record.name)
+            .because("it is on the nodes' disks, and is lost with them")
+            .next(
+                "for an application: quorate application backups --help\notherwise add the section `backups` to the cluster file: man quorate-backups",
+            )
+    })
+}
+
 fn of_backups(volumes: &Volumes<'_>, claim: &Claim) -> Option<Problem> {
     let spec = &volumes.record.spec;
+    let known = &volumes.backups;
     let name = &claim.name;
-    spec.backups.as_ref()?;
+    if spec.backups.is_none() || volumes.record.is_rehearsal() {
+        return None;
+    }
     if let Err(why) = backups::source(volumes.cx, claim, volumes.mounts.as_ref()?) {
         return Some(left_out(claim, &why));
     }
-    if let Some(failure) = volumes.backups.failures.get(&claim.uid.0) {
-        return Some(failure.clone());
-    }
-    let Some(schedule) = &spec.volume_backups else {
+    let Some(schedule) = spec.volume_schedule() else {
         let what =
-            format!("{name} is left out of the backups: the cluster file has no backups.volumes");
+            format!("{name} is left out of the backups: the cluster file has `volumes: false`");
         return Some(
             Problem::new(Code::VolumeBackupLeftOut, what)
-                .next("add `volumes: {every: 24h}` to the section `backups`, and apply the file"),
+                .next("remove that field from the section `backups`, and apply the file"),
         );
     };
-    let newest = volumes
-        .backups
-        .newest
-        .as_ref()
-        .map(|all| all.get(&claim.uid.0));
-    let what = match newest {
-        None => {
+    if let Some(failure) = known.report.failures.claims.get(&claim.uid) {
+        return Some(failure.clone());
+    }
+    let what = match known.newest_of(&claim.uid).map(|it| it.taken_unix_ms) {
+        None if known.report.history.is_none() => {
             format!("the backups of {name} are unknown, because their location has not been read")
         }
-        Some(None) => format!("{name} has no backup yet"),
-        Some(Some(backup)) => {
-            let age_ms = volumes
-                .cx
-                .now
-                .0
-                .saturating_sub(backup.taken_unix_ms.unsigned_abs());
+        None => format!("{name} has no backup yet"),
+        Some(0) => format!("the age of the backup of {name} is unknown, because a clock was wrong"),
+        Some(taken_ms) => {
+            let age_ms = volumes.cx.now.0.saturating_sub(taken_ms.unsigned_abs());
             let is_stale = age_ms > 2_000 * u64::from(schedule.every_seconds);
             let age = duration(Duration::from_millis(age_ms));
             is_stale.then(|| format!("the newest backup of {name} is {age} old"))?

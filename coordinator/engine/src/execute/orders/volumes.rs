@@ -55,6 +55,16 @@ pub fn release(releases: &[Release]) -> Action {
     })
 }
 
+pub fn recreate(deleted: &Claim, place: &Place) -> Action {
+    Action::ChangeClaims(ChangeClaims {
+        recreate: vec![v1::Claim {
+            definition: deleted.definition.clone(),
+            ..claim_at(deleted, Some(place))
+        }],
+        ..ChangeClaims::default()
+    })
+}
+
 pub fn carry(from: &Claim, to: &Directory) -> Action {
     Action::ReceiveVolume(ReceiveVolume {
         directory: Some(directory(to)),
@@ -114,6 +124,7 @@ fn claim(claim: &Claim) -> v1::Claim {
             stopped: hold.stopped,
         }),
         refusal: String::new(),
+        definition: String::new(),
     }
 }
 

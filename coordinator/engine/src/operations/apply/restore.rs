@@ -7,6 +7,7 @@ use quorate_planner::model::{Capability, KeyRotation};
 use quorate_proto::v1::{Code, Problem, Restore};
 use quorate_spec::Spec;
 use quorate_state::ClusterRecord;
+use quorate_state::backups::Origin;
 use quorate_state::records::{IsolationRecord, KeysRecord};
 use quorate_text::names::named;
 use std::collections::BTreeSet;
@@ -40,7 +41,21 @@ pub fn beginning<'a>(
         old.restore.as_ref() == Some(&restore.snapshot)
             && !holders(admission.shared, restore, [&old.spec]).is_empty()
     };
-    Ok((!existing.is_some_and(continues)).then_some(restore))
+    let Some(continued) = existing.filter(|old| continues(old)) else {
+        return Ok(Some(restore));
+    };
+    let name = &continued.name;
+    match continued.is_rehearsal() == restore.rehearsal {
+        true => Ok(None),
+        false => Err(Problem::new(
+            Code::RefusedRestore,
+            "the unfinished restore differs in --rehearsal",
+        )
+        .at(name)
+        .next(format!(
+            "repeat the first command\nto start over: quorate cluster forget {name} --reset"
+        ))),
+    }
 }
 
 /// The connected machines that hold a part of the cluster.
@@ -86,6 +101,8 @@ pub fn refusals(
         lost.map(|it| &it.spec).into_iter().chain([spec]),
     ));
     let unfinished = lost.and_then(|record| record.restore.as_ref());
+    let origin = lost.and_then(|record| record.origin.as_ref());
+    let unfinished = unfinished.map(|snapshot| origin.map_or(snapshot, |it| &it.point));
     if let Some(backup) = unfinished.filter(|_| !holders.is_empty()) {
         refusals.push(refusal(format!("the restore of backup {backup} has not finished")).next(format!(
             "to continue it, add --backup {backup}\nto start over: quorate cluster forget {name} --reset"
@@ -154,7 +171,10 @@ pub fn warnings(
     spec: &Spec,
     lost: Option<&ClusterRecord>,
 ) -> Vec<String> {
-    let mut warnings = vec!["the lost machines must never start again: they would serve the same cluster beside the restored one".to_owned()];
+    let mut warnings = vec![match restore.rehearsal {
+        true => "this is a rehearsal: the copy makes no backups and deletes none, but its pods reach whatever the original's do, such as a mail server".to_owned(),
+        false => "the lost machines must never start again: they would serve the same cluster beside the restored one".to_owned(),
+    }];
     let former = lost
         .iter()
         .flat_map(|it| &it.spec.nodes)
@@ -170,9 +190,10 @@ pub fn warnings(
     warnings.extend(key_rotation(restore).map(|_| {
         "the backup is from an unfinished key rotation; after the restore, quorate status says how to continue it".to_owned()
     }));
-    warnings.extend(spec.backups.iter().map(|it| {
+    let backups = spec.backups.iter().filter(|_| !restore.rehearsal);
+    warnings.extend(backups.map(|it| {
         format!(
-            "the restored cluster adds backups to {}, and deletes old ones there",
+            "the restored cluster adds restore points to {}, and deletes the lost site's there after keepFor",
             it.location
         )
     }));
@@ -198,6 +219,11 @@ pub fn record(
         bootstrap_node,
         operation: lost.and_then(|it| it.operation.clone()),
         restore: Some(restore.snapshot.clone()),
+        origin: Some(Origin {
+            id: shared.new_id().to_string(),
+            point: restore.point.clone(),
+            is_rehearsal: restore.rehearsal,
+        }),
         issued: serde_json::from_str(&restore.issued_certificate).ok(),
         keys: KeysRecord {
             rotation: key_rotation(restore),

@@ -217,7 +217,7 @@ fn ensure_stoppable(cx: Inputs<'_>, claim: &Claim) -> Result<(), Problem> {
 }
 
 /// The claim's own node, or else the worker with the fewest other volumes, so that the replicas of a database stay apart.
-fn node_for(
+pub(super) fn node_for(
     seen: &Claims,
     record: &ClusterRecord,
     claim: &Claim,

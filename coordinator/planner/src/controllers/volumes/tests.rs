@@ -124,6 +124,7 @@ fn a_directory_is_deleted_only_when_it_is_due_and_not_the_last_of_its_claim() {
     let unknown: Edit = |facts, _| facts.volumes.listing = Observed::Unknown;
     let low: Edit = |facts, _| disk(facts, "n2").is_low = true;
     let uploading: Edit = |facts, _| facts.volumes.running_backup = Some("ID".to_owned());
+    let jumped: Edit = |facts, _| facts.volumes.clock_doubt_ms = 2 * DAY_MS;
     let unseen: Edit = |facts, _| {
         db(facts).node = Some(name("n3"));
         facts.volumes.disks.remove(&name("n3"));
@@ -139,6 +140,8 @@ fn a_directory_is_deleted_only_when_it_is_due_and_not_the_last_of_its_claim() {
         (forgotten, "db", Retired, KEEP_MS, true),
         (unknown, "db.ID", Retired, DAY_MS, false),
         (same, "db.ID", Retired, KEEP_MS, true),
+        (jumped, "db.ID", Retired, 2 * DAY_MS, false),
+        (jumped, "db.ID", Copy, 2 * DAY_MS, false),
         (held, "db.ID", Retired, DAY_MS, false),
         (missing, "db.ID", Retired, DAY_MS, false),
         (unseen, "db.ID", Retired, DAY_MS, false),

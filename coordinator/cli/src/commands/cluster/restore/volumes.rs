@@ -2,13 +2,13 @@
 
 use crate::commands::archives::{self, VolumeImport};
 use crate::connect::{Api, Client};
-use crate::failure::Outcome;
 use crate::render::volumes::{explained, partly_consistent};
+use quorate_planner::history::Point;
+use quorate_planner::history::choice::Stored;
 use quorate_proto::v1::{ListVolumesRequest, VolumeLine, VolumeState};
-use quorate_setup::backup::blocking;
 use quorate_setup::backup::source::Source;
-use quorate_setup::backup::volumes::{Catalog, Stored};
 use quorate_spec::file::{ClusterFile, Role};
+use quorate_state::backups::unix_ms;
 use quorate_text::names::named;
 use quorate_text::units::{bytes, rfc3339};
 use std::collections::BTreeMap;
@@ -16,7 +16,6 @@ use std::sync::Arc;
 
 pub struct Volumes {
     source: Arc<Source>,
-    catalog: Catalog,
     /// The new machine for the volumes of each old one.
     nodes: BTreeMap<String, String>,
     directory: String,
@@ -24,62 +23,47 @@ pub struct Volumes {
 }
 
 impl Volumes {
-    pub async fn read(source: &Arc<Source>, file: &ClusterFile) -> Outcome<Self> {
-        let opened = Arc::clone(source);
-        let catalog = blocking(move || opened.volumes()).await?;
+    pub fn new(source: &Arc<Source>, file: &ClusterFile) -> Self {
         let local = quorate_spec::volumes::local(&file.storage, true)
             .ok()
             .flatten();
-        let old = catalog.of_backup(&source.entry, source.is_newest);
-        let nodes = successors(old.iter().map(|stored| old_node(source, stored)), file);
-        Ok(Volumes {
+        Volumes {
             source: Arc::clone(source),
-            catalog,
-            nodes,
+            nodes: successors(stored(&source.point).map(old_node), file),
             has_kubernetes: file.distribution.has_kubernetes(),
             directory: local.unwrap_or_default().directory,
-        })
+        }
     }
 
     /// Each backup with the node that gets it.
     fn placed(&self) -> impl Iterator<Item = (Stored<'_>, &String)> {
-        let stored = self
-            .catalog
-            .of_backup(&self.source.entry, self.source.is_newest)
-            .into_iter();
-        stored.filter_map(|stored| Some((stored, self.nodes.get(old_node(&self.source, &stored))?)))
+        let all = stored(&self.source.point);
+        all.filter_map(|stored| Some((stored, self.nodes.get(old_node(stored))?)))
     }
 
     /// A backup of version 0.4.0 or earlier does not list its claims.
     pub fn are_known_to_exist(&self) -> bool {
-        let mut claims = self.source.entry.claims.iter().flatten();
-        claims.any(|claim| claim.is_on_disk) || self.placed().next().is_some()
+        let mut claims = self.source.point.claims.iter();
+        claims.any(|claim| claim.is_on_disk)
     }
 
     pub fn warnings(&self) -> Vec<String> {
-        let entry = &self.source.entry;
-        let describe = |(stored, node): (Stored<'_>, &String)| {
-            let backup = stored.backup;
-            let claim = &backup.claim;
-            let size = bytes(backup.bytes);
-            let time = rfc3339(backup.taken_unix_ms);
-            let misfit = match stored.entry.addons == entry.addons {
+        let point = &self.source.point;
+        let describe = |(Stored { claim, data, .. }, node): (Stored<'_>, &String)| {
+            let size = bytes(data.bytes);
+            let time = rfc3339(unix_ms(Some(data.taken.wall)));
+            let misfit = match data.addons == point.addons {
                 true => "",
                 false => {
                     "; the add-ons were different then, so their migrations may have to run again"
                 }
             };
-            format!("{claim} returns to its state at {time} ({size}, on {node}){misfit}")
+            let name = &claim.name;
+            format!("{name} returns to its state at {time} ({size}, on {node}){misfit}")
         };
         let mut warnings = Vec::from_iter(self.placed().map(describe));
-        let backups = self.placed().map(|(stored, _)| stored.backup);
-        warnings.extend(backups.filter_map(partly_consistent));
-        let has_data = |uid: &str| self.placed().any(|(stored, _)| stored.claim_uid == uid);
-        let lacking = entry
-            .claims
-            .iter()
-            .flatten()
-            .filter(|claim| claim.is_on_disk && !has_data(&claim.uid));
+        warnings.extend(self.placed().filter_map(|(it, _)| partly_consistent(it)));
+        let lacking = (point.claims.iter()).filter(|it| it.is_on_disk && it.data.is_none());
         let lacking = Vec::from_iter(lacking.map(|claim| &claim.name));
         let waits = "pods wait until you restore the data or accept an empty volume, unless the machines still have it";
         if !lacking.is_empty() {
@@ -87,26 +71,20 @@ impl Volumes {
                 "the backup has no data of {}: their {waits}",
                 named(&lacking)
             ));
-        } else if entry.claims.is_none() && self.has_kubernetes {
+        } else if point.claims_unknown && self.has_kubernetes {
             warnings.push(format!(
                 "the backup does not list its claims; for any other one on a node's disk, and with agents of version 0.5.0 or later, {waits}"
             ));
         }
-        warnings.extend(
-            self.catalog
-                .unreadable
-                .iter()
-                .map(|url| format!("{url} is damaged, or from a later release")),
-        );
         warnings
     }
 
     /// A volume that cannot be sent is missing afterwards, and does not keep the rest of the site from returning. Returns whether all were sent.
     pub async fn send(&self, api: &Api<'_>) -> bool {
-        let entry = &self.source.entry;
+        let point = &self.source.point;
         // A restore that is continued may have put some back already.
         let lines = match self.placed().next() {
-            Some(_) => lines(api, &entry.cluster).await,
+            Some(_) => lines(api, &point.cluster).await,
             None => Vec::new(),
         };
         let is_back = |claim: &str| {
@@ -118,12 +96,12 @@ impl Volumes {
         let mut is_whole = true;
         for (stored, node) in self
             .placed()
-            .filter(|(stored, _)| !is_back(&stored.backup.claim))
+            .filter(|(stored, _)| !is_back(&stored.claim.name))
         {
             let import = VolumeImport {
                 node,
-                cluster_id: &entry.cluster_id,
-                claim_uid: stored.claim_uid,
+                cluster_id: &point.cluster_id,
+                claim_uid: &stored.claim.uid.0,
                 id: &id,
                 restored_into: Some(&self.directory),
             };
@@ -137,7 +115,7 @@ impl Volumes {
                     .unwrap_or_default();
                 api.streams.alert(&quorate_text::clean(&format!(
                     "warning: {} is not restored: {cause}",
-                    stored.backup.claim
+                    stored.claim.name
                 )));
                 is_whole = false;
             }
@@ -166,11 +144,18 @@ async fn lines(api: &Api<'_>, cluster: &str) -> Vec<VolumeLine> {
     list.map(|list| list.volumes).unwrap_or_default()
 }
 
+/// The data of the claims that the snapshot has.
+fn stored(point: &Point) -> impl Iterator<Item = Stored<'_>> {
+    let data = point.data().filter(|(claim, _)| !claim.is_after_snapshot);
+    data.map(move |(claim, data)| Stored { point, claim, data })
+}
+
 /// The volume may have moved since its backup.
-fn old_node<'a>(source: &'a Source, stored: &Stored<'a>) -> &'a str {
-    let mut claims = source.entry.claims.iter().flatten();
-    let claim = claims.find(|claim| claim.uid == stored.claim_uid && !claim.node.is_empty());
-    claim.map_or(&stored.entry.node, |claim| &claim.node)
+fn old_node(Stored { claim, data, .. }: Stored<'_>) -> &str {
+    match claim.node.as_str() {
+        "" => &data.node,
+        node => node,
+    }
 }
 
 /// A node keeps its volumes if the file has its name. Each other one goes to the worker that has taken the fewest.

@@ -1,11 +1,9 @@
-//! Tests which claims are backed up together, and when.
+//! Tests which claims are backed up together.
 
 use super::{add_claim, cluster, db, lose_directory, make_host_path};
-use crate::backups::{History, LeftOut, Mount, groups, is_due, source};
-use crate::model::{Facts, Time, VolumeSource};
+use crate::backups::{LeftOut, Mount, groups, source};
+use crate::model::{Facts, VolumeSource};
 use crate::testing::{NOW, inputs, name};
-
-const MINUTE_MS: u64 = 60_000;
 
 fn mount(pod: &str, claim: &str, node: &str) -> Mount {
     Mount {
@@ -88,36 +86,4 @@ fn a_claim_that_cannot_be_read_is_left_out_with_its_reason() {
         );
         assert_eq!(groups(cx, &mounts), []);
     }
-}
-
-#[test]
-fn a_backup_is_due_after_its_interval_a_change_or_a_growing_pause() {
-    const DAY: u64 = 24 * 60;
-    let last = Time(10 * DAY * MINUTE_MS);
-    let history = |addons_have_changed, attempts: Option<u32>| History {
-        taken: Some(last),
-        addons_have_changed,
-        failed: attempts.map(|attempts| (attempts, last)),
-    };
-    for (history, every_minutes, due_minutes) in [
-        (history(false, None), DAY, DAY),
-        (history(true, None), DAY, 60),
-        (history(true, None), 30, 30),
-        (history(false, Some(1)), DAY, 2),
-        (history(false, Some(3)), DAY, 8),
-        (history(false, Some(u32::MAX)), DAY, 360),
-        (history(false, Some(9)), 30, 30),
-    ] {
-        let is_due = |now| is_due(history, every_minutes * MINUTE_MS, now);
-        let due_ms = due_minutes * MINUTE_MS;
-        assert!(
-            !is_due(last.plus(due_ms - 1)) && is_due(last.plus(due_ms)),
-            "{history:?}"
-        );
-        assert!(
-            is_due(Time(last.0 - due_ms)),
-            "the clock was set back: {history:?}"
-        );
-    }
-    assert!(is_due(History::default(), DAY * MINUTE_MS, last));
 }

@@ -1,0 +1,254 @@
+//! Gets what a restore point holds from the nodes and the store, and encrypts it on its way. Every call blocks.
+
+use super::received::Received;
+use super::runner::Runner;
+use quorate_engine::api::backups::held_snapshot;
+use quorate_installer::deployment::Deployment;
+use quorate_planner::backups::Group;
+use quorate_planner::history::schedule::{Facts, HeldSnapshot};
+use quorate_planner::history::{Application, Consistency, Data, Point};
+use quorate_planner::model::Reading;
+use quorate_proto::coordinators::PACKAGE;
+use quorate_proto::v1::{
+    self, ArtifactRef, Code, CreateSnapshotRequest, ExportSnapshotRequest, Problem,
+};
+use quorate_setup::backup::archive::{self, Verified};
+use quorate_setup::backup::site::Cluster;
+use quorate_setup::backup::upload::Upload;
+use quorate_setup::backup::{self, Installation};
+use quorate_state::backups::{Failures, SiteReport, snapshot_info};
+use quorate_state::records::COORDINATOR;
+use quorate_store::Transaction;
+use std::io::{self, BufReader, Read, Write};
+use std::sync::Arc;
+use tokio::runtime::Handle;
+
+const BUFFER_BYTES: usize = 256 * 1024;
+
+pub struct Contents {
+    pub runner: Arc<Runner>,
+    pub runtime: Handle,
+    /// For the audit log.
+    pub who: String,
+}
+
+impl Contents {
+    fn wait<T>(&self, work: impl Future<Output = Result<T, Problem>>) -> Result<T, Problem> {
+        self.runtime.block_on(self.runner.unless_stopped(work))
+    }
+
+    fn expect(&self, activity: String, total_bytes: u64) {
+        self.runner.report(|report| {
+            let progress = report.progress.insert(Default::default());
+            (progress.activity, progress.total_bytes) = (activity, total_bytes);
+        });
+    }
+
+    /// Returns the size before the encryption.
+    fn encrypt(&self, from: impl Read, to: &mut dyn Write) -> io::Result<u64> {
+        let mut bytes = 0;
+        archive::encrypt(&self.runner.settings.recipients, to, |to| {
+            bytes = io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, from), to)?;
+            Ok(())
+        })?;
+        Ok(bytes)
+    }
+
+    fn receive_volume(&self, node: &str, path: &str) -> Result<Received, Problem> {
+        let runner = Arc::clone(&self.runner);
+        let (sender, path) = (node.to_owned(), path.to_owned());
+        let order = async move |transfer: String| {
+            let sending = runner.sources.engine.send_volume(&sender, path, &transfer);
+            runner.unless_stopped(sending).await
+        };
+        Received::start(&self.runtime, &self.runner.sources.transfers, node, order)
+    }
+
+    fn receive_snapshot(&self, node: &str, point: &Point) -> Result<Received, Problem> {
+        let runner = Arc::clone(&self.runner);
+        let request = ExportSnapshotRequest {
+            cluster: point.cluster.clone(),
+            node: node.to_owned(),
+            snapshot: point.snapshot.id.clone(),
+            keys: None,
+        };
+        let order = async move |transfer: String| {
+            let engine = &runner.sources.engine;
+            let sending = engine.send_snapshot(COORDINATOR, request, &transfer);
+            runner.unless_stopped(sending).await
+        };
+        Received::start(&self.runtime, &self.runner.sources.transfers, node, order)
+    }
+
+    fn send_copies(
+        &self,
+        group: &Group,
+        id: &str,
+        upload: &Upload<'_>,
+    ) -> Result<Vec<Data>, Problem> {
+        let engine = &self.runner.sources.engine;
+        let node = &group.node.0;
+        let (paths, copied) =
+            self.wait(engine.copy_for_backup(&*self.runner.record()?, group, id))?;
+        let mut sent = Vec::new();
+        for (claim, path) in group.claims.iter().zip(&paths) {
+            self.expect(format!("sending {}", claim.name), 0);
+            let mut volume = self.receive_volume(node, path)?;
+            let mut bytes = 0;
+            let archive = upload.volume(id, &claim.uid, &mut |to| {
+                self.encrypt(&mut volume, to).map(|size| bytes = size)
+            })?;
+            sent.push(Data {
+                id: id.to_owned(),
+                archive,
+                bytes,
+                consistency: consistency(copied.consistency()),
+                paused_ms: copied.paused_ms,
+                ..Data::default()
+            });
+        }
+        // The next group needs the room.
+        if let Err(problem) = self.wait(engine.delete_directories(node, paths)) {
+            tracing::warn!(cluster = self.runner.cluster(), %problem, "cannot delete the copies of a backup");
+        }
+        Ok(sent)
+    }
+
+    fn send_artifact(
+        &self,
+        artifact: &ArtifactRef,
+        upload: &Upload<'_>,
+    ) -> Result<String, Problem> {
+        let store = &self.runner.sources.artifacts;
+        let file =
+            self.wait(async { Ok(store.read(&artifact.digest, 0).await?.0.into_std().await) })?;
+        let mut content = Verified::new(file, artifact.size, sha256(artifact));
+        upload.artifact(sha256(artifact), &mut |to| {
+            self.encrypt(&mut content, to).map(drop)
+        })
+    }
+
+    fn add_artifacts(&self, point: &mut Point, upload: &Upload<'_>) -> Result<(), Problem> {
+        let artifacts = self.runner.sources.artifacts.list()?;
+        let is_new = |it: &&ArtifactRef| upload.present_artifact(sha256(it)).is_none();
+        let new_bytes: u64 = artifacts.iter().filter(is_new).map(|it| it.size).sum();
+        let total_bytes = point.snapshot.bytes + new_bytes;
+        self.expect("sending the cluster".to_owned(), total_bytes);
+        let of_location = [
+            Code::BackupLocation,
+            Code::BackupLocationFull,
+            Code::OrderInterrupted,
+        ];
+        for artifact in &artifacts {
+            let present = upload.present_artifact(sha256(artifact));
+            let path = match present.map_or_else(|| self.send_artifact(artifact, upload), Ok) {
+                Ok(path) => path,
+                Err(problem) if of_location.iter().any(|code| problem.code == *code) => {
+                    return Err(problem);
+                }
+                // An artifact that is damaged here can be added again, and must not cost the snapshot.
+                Err(problem) => {
+                    tracing::warn!(artifact = artifact.name, %problem, "the backup lacks an artifact");
+                    continue;
+                }
+            };
+            if artifact.package == PACKAGE {
+                let name = format!(
+                    "{PACKAGE}_{}_{}.deb",
+                    artifact.version, artifact.architecture
+                );
+                point.coordinator_packages.insert(name, path.clone());
+            }
+            point.artifacts.insert(sha256(artifact).to_owned(), path);
+        }
+        Ok(())
+    }
+}
+
+impl Cluster for Contents {
+    fn now(&self) -> Reading {
+        self.runner.now()
+    }
+
+    fn facts(&self) -> Result<Facts, Problem> {
+        self.wait(self.runner.facts())
+    }
+
+    /// The planner deletes the copies that are left once the report no longer names them.
+    fn copy(&self, group: &Group, upload: &Upload<'_>) -> Result<Vec<Data>, Problem> {
+        let id = self.runner.sources.engine.shared.new_id().to_string();
+        (self.runner).report(|report| report.running_copy = Some(id.clone()));
+        let sent = self.send_copies(group, &id, upload);
+        self.runner.report(|report| report.running_copy = None);
+        sent
+    }
+
+    fn take_snapshot(&self) -> Result<HeldSnapshot, Problem> {
+        let record = self.runner.record()?;
+        let request = CreateSnapshotRequest {
+            cluster: record.name.clone(),
+        };
+        let engine = &self.runner.sources.engine;
+        let taken = self.wait(engine.create_snapshot(&self.who, request))?;
+        let mut lines = taken.snapshots.iter();
+        let held = lines.find_map(|line| held_snapshot(&record, line));
+        held.ok_or_else(|| Problem::internal("no member has the new snapshot"))
+    }
+
+    fn pack(&self, node: &str, point: &mut Point, upload: &Upload<'_>) -> Result<(), Problem> {
+        let sources = &self.runner.sources;
+        let settings = self.wait(sources.engine.backup_settings(&*self.runner.record()?))?;
+        point.application = Deployment::attached(&settings.attachments).map(|it| Application {
+            name: it.release.name,
+            version: it.release.version,
+        });
+        let mut contents = archive::Contents {
+            coordinator: Vec::new(),
+            file: settings.file,
+            attachments: settings.attachments,
+            keys: settings.keys.files,
+            flag_files: settings.keys.flag_files,
+        };
+        let installation = Installation::of_running(&sources.config, &sources.auth);
+        let records = sources.engine.shared.store.copy();
+        backup::write(installation, &records, &mut contents.coordinator)?;
+        self.add_artifacts(point, upload)?;
+
+        let info = snapshot_info(&point.snapshot);
+        let mut snapshot = self.receive_snapshot(node, point)?;
+        let archive = upload.archive(&point.id, &mut |to| {
+            archive::encrypt(&self.runner.settings.recipients, to, |to| {
+                archive::write(to, &contents, &info, &mut snapshot)
+            })
+        })?;
+        point.archive = Some(archive);
+        Ok(())
+    }
+
+    fn report(&self, change: &mut dyn FnMut(&mut SiteReport)) {
+        self.runner.report(change);
+    }
+
+    fn store(&self, failures: &Failures) {
+        let cluster = self.runner.cluster();
+        let change = Transaction::new().put(Failures::key(cluster), failures);
+        let shared = &self.runner.sources.engine.shared;
+        let stored = (self.runner.record()).and_then(|_| self.wait(shared.commit(change)));
+        if let Err(problem) = stored {
+            tracing::debug!(cluster, %problem, "cannot store the result of a backup");
+        }
+    }
+}
+
+fn sha256(artifact: &ArtifactRef) -> &str {
+    artifact.digest.trim_start_matches("sha256:")
+}
+
+fn consistency(reported: v1::Consistency) -> Consistency {
+    match reported {
+        v1::Consistency::Unspecified => Consistency::Unknown,
+        v1::Consistency::Idle => Consistency::Idle,
+        v1::Consistency::Paused => Consistency::Paused,
+        v1::Consistency::Command => Consistency::Command,
+    }
+}

@@ -1,0 +1,102 @@
+//! Which files a site deletes. Ages are lower bounds, so a clock that jumps deletes nothing.
+
+use super::{Consistency, History, Point, Site};
+use crate::model::{ClaimUid, Reading};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// So many points, and so many copies of each claim, stay whatever their age.
+const ALWAYS_KEPT: usize = 3;
+
+/// The files of the points whose time is up, as far as no other point needs them. They are the site's own, or those of a predecessor that
+/// has been silent for all of `keep_ms`.
+pub fn expired<'a>(
+    history: &'a History,
+    site: &str,
+    keep_ms: u64,
+    now: Reading,
+) -> BTreeSet<&'a String> {
+    let own = history.of_site(site);
+    let Some(newest) = own.last() else {
+        return BTreeSet::new();
+    };
+    let line = line(history, &newest.site, own);
+    let is_old = |at: usize| now.at_least_since(replaced(&line, at, &newest.site)) > keep_ms;
+    let protected = protected(&line, is_old);
+    let is_expired = |at: &usize| !protected.contains(at) && is_old(*at);
+    let expired = Vec::from_iter((0..line.len()).filter(is_expired).map(|at| line[at]));
+
+    let ids = BTreeSet::from_iter(expired.iter().map(|point| (&point.site.id, &point.id)));
+    let kept = history.points().iter();
+    let kept = kept.filter(|point| !ids.contains(&(&point.site.id, &point.id)));
+    let needed = BTreeSet::from_iter(kept.flat_map(Point::files).map(|(file, _)| file));
+    let may_delete = |writer: &str| writer == site || history.is_inherited(&newest.site, writer);
+    let files = expired.into_iter().flat_map(Point::files);
+    files
+        .filter(|(file, writer)| !needed.contains(file) && may_delete(writer))
+        .map(|(file, _)| file)
+        .collect()
+}
+
+/// The points that the site looks after, oldest first: those that it has inherited, and then its own.
+fn line<'a>(history: &'a History, site: &Site, own: &'a [Point]) -> Vec<&'a Point> {
+    let mut inherited = Vec::from_iter(history.sites());
+    inherited.retain(|points| history.is_inherited(site, &points[0].site.id));
+    inherited.sort_by_key(|points| points[0].site.began.wall);
+    inherited.into_iter().flatten().chain(own).collect()
+}
+
+/// When the point ceased to be the newest. Until then it was the state that a person may want back, however long ago it was taken.
+fn replaced(line: &[&Point], at: usize, site: &Site) -> Reading {
+    match line.get(at + 1) {
+        Some(next) if next.site.id == site.id => next.written,
+        Some(_) => site.began,
+        None => Reading {
+            running_ms: u64::MAX,
+            ..Reading::default()
+        },
+    }
+}
+
+/// The positions of the points that stay whatever their age.
+fn protected(line: &[&Point], is_old: impl Fn(usize) -> bool) -> BTreeSet<usize> {
+    let mut kept = BTreeSet::from_iter((0..line.len()).rev().take(ALWAYS_KEPT));
+    kept.extend(line.iter().rposition(|point| point.is_complete()));
+    let mut claims = BTreeMap::<&ClaimUid, Copies<'_>>::new();
+    for (at, point) in line.iter().enumerate().rev() {
+        for (claim, data) in point.data() {
+            let copies = claims.entry(&claim.uid).or_insert_with(|| Copies {
+                is_given_up: is_old(at),
+                ..Copies::default()
+            });
+            let is_recent = copies.ids.len() < ALWAYS_KEPT && copies.ids.insert(&data.id);
+            let is_consistent = data.consistency != Consistency::Command;
+            let is_last_consistent = is_consistent && !copies.has_consistent;
+            let is_last_complete = point.is_complete() && !copies.has_complete;
+            copies.has_consistent |= is_consistent;
+            copies.has_complete |= point.is_complete();
+            if !copies.is_given_up && (is_recent || is_last_consistent || is_last_complete) {
+                kept.insert(at);
+            }
+        }
+    }
+    kept
+}
+
+/// What the later points have of one claim.
+#[derive(Default)]
+struct Copies<'a> {
+    /// The claim was deleted longer ago than points are kept.
+    is_given_up: bool,
+    ids: BTreeSet<&'a String>,
+    has_consistent: bool,
+    has_complete: bool,
+}
+
+/// Whether the site deletes the files of `writer` that no point has. Those are left from interrupted work.
+pub fn tidies(history: &History, site: &str, writer: &str, keep_ms: u64, now: Reading) -> bool {
+    let has_inherited = |newest: &Point| {
+        history.is_inherited(&newest.site, writer)
+            && now.at_least_since(newest.site.began) > keep_ms
+    };
+    writer == site || history.of_site(site).last().is_some_and(has_inherited)
+}

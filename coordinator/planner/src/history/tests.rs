@@ -1,0 +1,328 @@
+use super::age::Observer;
+use super::choice::{self, Choice};
+use super::schedule::{Facts, HeldSnapshot, Schedule};
+use super::*;
+use crate::backups::{Coverage, Group};
+use crate::model::{Claim, ClaimUid, NodeName, Reading, Time, VolumeSource};
+
+const MINUTE: u64 = 60_000;
+const HOUR: u64 = 60 * MINUTE;
+const DAY: u64 = 24 * HOUR;
+const CLAIM: &str = "default/data";
+
+fn at(ms: u64) -> Reading {
+    Reading {
+        wall: Time(ms),
+        running_ms: ms,
+        set_back_ms: 0,
+    }
+}
+
+fn identity(site: &str) -> Identity {
+    Identity {
+        cluster: "prod".into(),
+        cluster_id: "c".into(),
+        site: site.into(),
+        ..Identity::default()
+    }
+}
+
+/// The point of this day, with new data of the claims whose UIDs are the letters of `claims`.
+fn point(site: &str, day: u64, claims: &str) -> Point {
+    let id = format!("{site}{day}");
+    let claim = |uid: char| PointClaim {
+        name: CLAIM.into(),
+        uid: ClaimUid(uid.into()),
+        data: Some(Data {
+            id: format!("{id}{uid}"),
+            site: site.into(),
+            archive: format!("{id}{uid}"),
+            taken: at(day * DAY),
+            consistency: Consistency::Paused,
+            ..Data::default()
+        }),
+        ..PointClaim::default()
+    };
+    Point {
+        cluster: "prod".into(),
+        cluster_id: "c".into(),
+        site: Site {
+            id: site.into(),
+            ..Site::default()
+        },
+        number: day,
+        taken: at(day * DAY),
+        written: at(day * DAY),
+        archive: Some(id.clone()),
+        claims: claims.chars().map(claim).collect(),
+        id,
+        ..Point::default()
+    }
+}
+
+fn history(points: impl IntoIterator<Item = Point>) -> History {
+    History::new(points.into_iter().collect(), Heartbeats::new())
+}
+
+/// Makes the points those of a site that has found `earlier` at the location on this day.
+fn succeeding(earlier: &History, day: u64, mut points: Vec<Point>) -> Vec<Point> {
+    for point in &mut points {
+        point.site.began = at(day * DAY);
+        point.site.predecessors = earlier.predecessors(&identity(&point.site.id));
+    }
+    [earlier.points().to_vec(), points].concat()
+}
+
+fn expired(history: &History, site: &str, now: Reading) -> String {
+    let files = retention::expired(history, site, 14 * DAY, now);
+    Vec::from_iter(files.into_iter().cloned()).join(" ")
+}
+
+fn days(site: &str, days: impl IntoIterator<Item = u64>, claims: &str) -> Vec<Point> {
+    Vec::from_iter(days.into_iter().map(|day| point(site, day, claims)))
+}
+
+#[test]
+fn a_point_stays_until_it_has_been_replaced_for_keep_for() {
+    let history = history(days("a", 1..=6, ""));
+    assert_eq!(expired(&history, "a", at(16 * DAY)), "");
+    assert_eq!(expired(&history, "a", at(16 * DAY + 1)), "a1");
+    assert_eq!(expired(&history, "a", at(900 * DAY)), "a1 a2 a3");
+    let jumped = Reading {
+        wall: Time(900 * DAY),
+        ..at(7 * DAY)
+    };
+    assert_eq!(expired(&history, "a", jumped), "");
+}
+
+#[test]
+fn a_deleted_claim_keeps_its_last_three_copies_for_keep_for() {
+    let history = history([days("a", 1..=4, "x"), days("a", 20..=23, "")].concat());
+    assert_eq!(expired(&history, "a", at(34 * DAY)), "a1 a1x");
+    assert!(expired(&history, "a", at(34 * DAY + 1)).ends_with("a4 a4x"));
+}
+
+#[test]
+fn the_last_consistent_copy_stays() {
+    let mut points = days("a", 1..=6, "x");
+    for point in &mut points[2..] {
+        point.claims[0].data.as_mut().unwrap().consistency = Consistency::Command;
+    }
+    let expired = expired(&history(points), "a", at(900 * DAY));
+    assert_eq!(expired, "a1 a1x a3 a3x");
+}
+
+#[test]
+fn a_predecessor_is_pruned_only_while_it_stays_silent() {
+    let lost = history(days("a", 1..=2, ""));
+    let points = succeeding(&lost, 3, days("b", 3..=5, ""));
+    let mut both = history(points.clone());
+    assert_eq!(expired(&both, "b", at(17 * DAY)), "");
+    assert_eq!(expired(&both, "b", at(17 * DAY + 1)), "a1 a2");
+    both.heartbeats.insert("a".into(), Heartbeat::default());
+    assert_eq!(expired(&both, "b", at(900 * DAY)), "");
+    let returned = history([points, days("a", [4], "")].concat());
+    assert_eq!(expired(&returned, "b", at(900 * DAY)), "");
+}
+
+fn chosen(history: &History, key_opens: &str) -> Choice<String> {
+    match choice::of_site(history, |point| key_opens.contains(&point.site.id)) {
+        Choice::None => Choice::None,
+        Choice::Locked(point) => Choice::Locked(point.id.clone()),
+        Choice::One(point) => Choice::One(point.id.clone()),
+        Choice::Ask(points) => Choice::Ask(points.iter().map(|it| it.id.clone()).collect()),
+    }
+}
+
+#[test]
+fn the_newest_point_has_the_highest_number_whatever_its_time() {
+    let mut points = days("a", 1..=3, "");
+    points[1].written = at(900 * DAY);
+    assert_eq!(chosen(&history(points), "a"), Choice::One("a3".into()));
+}
+
+#[test]
+fn of_two_sites_the_key_chooses_or_else_the_person() {
+    let mut other = point("b", 9, "");
+    other.cluster_id = "reinstalled".into();
+    let history = history([point("a", 1, ""), other]);
+    assert_eq!(chosen(&history, "a"), Choice::One("a1".into()));
+    assert_eq!(chosen(&history, ""), Choice::Locked("a1".into()));
+    let both = Choice::Ask(vec!["a1".into(), "b9".into()]);
+    assert_eq!(chosen(&history, "ab"), both);
+}
+
+#[test]
+fn a_restored_site_takes_the_place_of_the_lost_one_until_that_writes_again() {
+    let points = succeeding(&history(days("a", 1..=2, "")), 3, days("b", [3], ""));
+    let both = history(points.clone());
+    assert_eq!(chosen(&both, "ab"), Choice::One("b3".into()));
+    let returned = history([points, days("a", [4], "")].concat());
+    assert!(matches!(chosen(&returned, "ab"), Choice::Ask(_)));
+}
+
+fn copies(history: &History, site: &Identity) -> (bool, Vec<String>) {
+    let id = |stored: &choice::Stored<'_>| stored.data.id.clone();
+    match choice::of_claim(history, site, CLAIM, Time(100 * DAY), |_| true) {
+        Choice::One(stored) => (false, vec![id(&stored)]),
+        Choice::Ask(all) => (true, all.iter().map(id).collect()),
+        Choice::None | Choice::Locked(_) => (false, Vec::new()),
+    }
+}
+
+#[test]
+fn a_claim_that_was_created_again_is_another_claim() {
+    let mut points = [days("a", 1..=2, "x"), days("a", [3], "")].concat();
+    let gone = copies(&history(points.clone()), &identity("a"));
+    assert_eq!(gone, (false, vec!["a2x".into()]));
+    points.push(point("a", 4, "y"));
+    let recreated = copies(&history(points), &identity("a"));
+    assert_eq!(recreated, (true, vec!["a2x".into(), "a4y".into()]));
+}
+
+#[test]
+fn a_site_restores_its_own_data_and_a_restored_one_that_of_its_origin() {
+    let points = succeeding(&history(days("a", 1..=2, "x")), 3, days("b", [3], "x"));
+    let history = history(points);
+    assert_eq!(copies(&history, &identity("a")).1, ["a2x"]);
+    let restored = Identity {
+        origin: Some("a1".into()),
+        ..identity("c")
+    };
+    assert_eq!(copies(&history, &restored).1, ["a1x"]);
+}
+
+#[test]
+fn a_reinstalled_cluster_is_asked_unless_the_other_one_runs() {
+    let mut other = point("b", 1, "y");
+    other.cluster_id = "other".into();
+    let mut history = history([point("a", 2, "x"), other]);
+    assert!(copies(&history, &identity("a")).0);
+    let beat = Heartbeat {
+        cluster_id: "other".into(),
+        at: at(100 * DAY),
+        ..Heartbeat::default()
+    };
+    history.heartbeats.insert("b".into(), beat);
+    assert_eq!(
+        copies(&history, &identity("a")),
+        (false, vec!["a2x".into()])
+    );
+}
+
+#[test]
+fn the_age_is_that_of_the_oldest_data() {
+    let observer = Observer {
+        site: "a",
+        now: at(9 * DAY),
+    };
+    let mut newest = point("a", 8, "");
+    newest.claims = point("a", 2, "x").claims;
+    assert_eq!(observer.oldest(&newest), Some(Time(2 * DAY)));
+    newest.claims[0].data = None;
+    assert_eq!(observer.oldest(&newest), None);
+    assert_eq!(observer.oldest(&point("b", 10, "")), None);
+}
+
+fn facts(claims: &str) -> Facts {
+    let group = |uid: char| Group {
+        node: NodeName("n1".into()),
+        claims: vec![Claim {
+            uid: ClaimUid(uid.into()),
+            source: VolumeSource::Own,
+            ..Claim::default()
+        }],
+    };
+    Facts {
+        data_every_ms: Some(DAY),
+        is_ready: true,
+        coverage: Some(Coverage {
+            groups: claims.chars().map(group).collect(),
+            ..Coverage::default()
+        }),
+        ..Facts::default()
+    }
+}
+
+fn held(node: &str, ms: u64) -> HeldSnapshot {
+    HeldSnapshot {
+        node: node.into(),
+        snapshot: Snapshot {
+            id: ms.to_string(),
+            etcd_version: "3.6".into(),
+            ..Snapshot::default()
+        },
+        requested: Time(ms),
+        precedes_update: false,
+    }
+}
+
+/// How many groups are due after the point of the first day, or `None` if no point is.
+fn due(schedule: &mut Schedule, facts: &Facts, after_ms: u64) -> Option<usize> {
+    let now = at(DAY + after_ms);
+    schedule.observe(facts, now);
+    let due = schedule.due(Some(&point("a", 1, "x")), facts, now)?;
+    Some(due.groups.len())
+}
+
+#[test]
+fn a_new_snapshot_gets_a_point_and_data_follows_its_own_interval() {
+    let (mut schedule, mut facts) = (Schedule::default(), facts("x"));
+    assert_eq!(due(&mut schedule, &facts, HOUR), None);
+    facts.snapshots = vec![held("n1", DAY + 2 * HOUR)];
+    assert_eq!(due(&mut schedule, &facts, 2 * HOUR), Some(0));
+    assert_eq!(due(&mut schedule, &facts, DAY), Some(1));
+}
+
+#[test]
+fn an_application_is_backed_up_at_once_after_a_change_and_a_cluster_within_an_hour() {
+    let (mut schedule, mut facts) = (Schedule::default(), facts("x"));
+    (facts.revision, facts.addons) = (1, "other".into());
+    assert_eq!(due(&mut schedule, &facts, 59 * MINUTE), None);
+    assert_eq!(due(&mut schedule, &facts, 61 * MINUTE), Some(1));
+    facts.has_settled_application = true;
+    assert_eq!(due(&mut Schedule::default(), &facts, MINUTE), Some(1));
+}
+
+#[test]
+fn claims_that_keep_appearing_get_three_points_an_hour() {
+    let (mut schedule, facts) = (Schedule::default(), facts("xy"));
+    let newest = point("a", 1, "x");
+    for _ in 0..3 {
+        let due = schedule.due(Some(&newest), &facts, at(DAY)).unwrap();
+        schedule.written(&newest, &due);
+    }
+    assert_eq!(due(&mut schedule, &facts, 59 * MINUTE), None);
+    assert_eq!(due(&mut schedule, &facts, 60 * MINUTE), Some(1));
+}
+
+#[test]
+fn a_half_restored_cluster_is_not_backed_up_for_a_day() {
+    let (mut schedule, mut facts) = (Schedule::default(), facts("xy"));
+    facts.is_restoring = true;
+    assert_eq!(due(&mut schedule, &facts, HOUR), None);
+    assert_eq!(due(&mut schedule, &facts, HOUR + DAY), Some(2));
+}
+
+#[test]
+fn a_failing_upload_keeps_its_snapshot_and_tries_each_member() {
+    let (mut schedule, mut facts) = (Schedule::default(), facts(""));
+    schedule.observe(&facts, at(DAY));
+    facts.snapshots = vec![held("n0", DAY - 1), held("n1", DAY), held("n2", DAY)];
+    for (hours, node) in [(1, "n1"), (2, "n2"), (3, "n1")] {
+        let now = at(DAY + hours * HOUR);
+        assert!(schedule.may_try(now));
+        assert_eq!(schedule.fitting_snapshot(None, &facts).unwrap().node, node);
+        schedule.attempt_failed(now);
+        assert!(!schedule.may_try(now));
+    }
+}
+
+#[test]
+fn a_snapshot_from_before_the_clock_was_set_back_never_looks_new() {
+    let (mut schedule, mut facts) = (Schedule::default(), facts("x"));
+    facts.snapshots = vec![held("n1", DAY + 2 * HOUR)];
+    assert_eq!(due(&mut schedule, &facts, HOUR), None);
+    assert_eq!(due(&mut schedule, &facts, 3 * HOUR), None);
+    assert_eq!(schedule.fitting_snapshot(None, &facts), None);
+}
