@@ -11,6 +11,7 @@
 //!   of `faults`. Some end with an `absence` of the operator.
 //! - A vendor's `application` has schedules of its own, in which a `customer` takes the operator's place.
 //! - So has a cluster with volumes, whose `owner` moves and replaces their data.
+//! - The [`restore_points`] have schedules of their own, which last weeks and have no agents.
 //! - Verdict: `checks` holds the invariants, `outcome` the result of the goals, `broken` the coordinators that must violate them, and
 //!   `coverage` the operations and crash points that were reached.
 
@@ -39,6 +40,7 @@ mod outcome;
 mod owner;
 mod random;
 mod requests;
+pub mod restore_points;
 mod scenario;
 mod schedule;
 mod site;

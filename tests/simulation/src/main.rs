@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::Parser;
 use quorate_simulation::command::{self, Kind};
+use quorate_simulation::restore_points;
 use std::ops::RangeInclusive;
 
 /// Run the coordinator and its agents through simulated fault schedules
@@ -26,10 +27,20 @@ struct Simulate {
     /// Give every schedule volumes with data, instead of only a few
     #[arg(long, conflicts_with = "application")]
     volumes: bool,
+    /// Run the schedules of the restore points instead, on one thread
+    #[arg(long, conflicts_with_all = ["application", "volumes", "jobs"])]
+    restore_points: bool,
 }
 
 fn main() -> Result<()> {
     let args = Simulate::parse();
+    if args.restore_points {
+        let seeds = args.seed.map_or(args.seeds, |seed| seed..=seed);
+        for (what, count) in restore_points::many(seeds, args.trace)? {
+            println!("{count:>10}  {what}");
+        }
+        return Ok(());
+    }
     let application = args.application.then_some(Kind::Application);
     let kind = application.or(args.volumes.then_some(Kind::Volumes));
     if let Some(seed) = args.seed {
