@@ -14,6 +14,8 @@ pub fn tests() -> Vec<Test> {
         Full,     10, 2, cloud_server::joins_by_cloud_init_and_reboots_with_swap_in_fstab;
         Ci,        4, 2, one_control_plane::adoption::a_plain_cluster_is_adopted_and_outlives_its_coordinator;
         Ci,        5, 2, one_control_plane::installer::an_application_is_installed_updated_and_rolled_back;
+        Full,     20, 3, one_control_plane::restore_points::a_restore_brings_the_right_data;
+        Released,  6, 2, one_control_plane::restore_points::a_site_of_an_earlier_release_is_restored;
         Full,     10, 2, one_control_plane::installer::migrations::no_migration_is_interrupted_unasked;
         Full,     15, 2, one_control_plane::safe_defaults::an_application_is_safe_by_default;
         Full,     20, 2, one_control_plane::keys::the_keys_of_an_adopted_cluster_are_rotated_in_spite_of_faults;

@@ -13,6 +13,7 @@ pub mod ordinary_machines;
 pub mod own_encryption;
 pub mod purge;
 pub mod released;
+pub mod restore_points;
 pub mod safe_defaults;
 pub mod stateful;
 pub mod tutorial;

@@ -4,7 +4,7 @@ use crate::support::backups::{KEY_FILE, LOCATION, Offsite, SECRET_KEY, back_up};
 use crate::support::expect::{ensure_says, ensure_voters, says};
 use crate::support::fleets::{CLUSTER, FORM, SOON, etcd_fleet, hosts, sh, without_node};
 use crate::support::repair::named;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use quorate_tests::product::{Fleet, etcd, file};
 
 const MEMBERS: [&str; 2] = ["n1", "n2"];
@@ -39,7 +39,7 @@ pub fn a_cluster_and_its_coordinator_return_from_a_bucket() -> Result<()> {
     )?;
     offsite.curl(
         "-o /root/archive",
-        &format!("backups/site-a/prod/{id}.tar.age"),
+        &format!("{}points/{id}.tar.age", offsite.site_folder()?),
     )?;
     let names = sh(
         &offsite.host,
@@ -79,40 +79,19 @@ pub fn a_cluster_and_its_coordinator_return_from_a_bucket() -> Result<()> {
         ca(&fleet)? == before
             && etcd::get(fleet.node("n2")?, None, "/app/key")?.trim() == "from before the loss"
     );
-    old_backups_expire(&fleet, &offsite, &id)?;
+    the_new_site_has_a_history_of_its_own(&fleet, &offsite, &id)?;
     onto_one_machine(&fleet, &offsite, &id)
 }
 
-/// The bucket gets copies of an entry that are dated 1970. The one of another cluster stays, and so does a file of the user's.
-fn old_backups_expire(fleet: &Fleet, offsite: &Offsite, id: &str) -> Result<()> {
-    const OLD: [&str; 2] = ["00000000000000000000000001", "00000000000000000000000002"];
-    let path = |name: &str| format!("backups/site-a/prod/{name}");
-    let entry = offsite.curl("", &path(&format!("{id}.json")))?;
-    let cluster = fleet.status(CLUSTER)?["id"]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned();
-    for (name, text) in [
-        (format!("{}.json", OLD[0]), entry.replace(id, OLD[0])),
-        (
-            format!("{}.json", OLD[1]),
-            entry.replace(id, OLD[1]).replace(&cluster, "another"),
-        ),
-        ("notes.json".to_owned(), "{}".to_owned()),
-    ] {
-        offsite.host.write("/root/upload", text, 0o600)?;
-        offsite.curl("-T /root/upload", &path(&name))?;
-    }
-    back_up(fleet)?;
-    back_up(fleet)?;
-    let listed = offsite
-        .quorate(fleet, &format!("snapshot list --from {LOCATION}"))?
-        .printed();
-    ensure!(
-        !listed.contains(OLD[0]) && listed.contains(OLD[1]) && listed.contains(id),
-        "{listed}"
-    );
-    offsite.curl("", &path("notes.json")).map(drop)
+fn the_new_site_has_a_history_of_its_own(fleet: &Fleet, offsite: &Offsite, id: &str) -> Result<()> {
+    let own = back_up(fleet)?;
+    let listed = offsite.quorate(fleet, &format!("backups list --from {LOCATION} -o json"))?;
+    let listed: serde_json::Value = serde_json::from_str(&listed.or_fail("backups list")?)?;
+    let points = listed["points"].as_array().context("no points")?;
+    let lost = points.iter().find(|point| point["id"] == id);
+    let is_apart = lost.is_some_and(|lost| lost["site"] != points[0]["site"]);
+    ensure!(points[0]["id"] == own && is_apart, "{listed}");
+    Ok(())
 }
 
 /// The same machines start over from an older backup, with a file that lacks the first node and the file that it references.
@@ -144,13 +123,18 @@ fn to_a_directory(fleet: &Fleet, offsite: &Offsite, text: &str) -> Result<()> {
         &fleet.coordinator,
         "install -d -g quorate -m 770 /mnt/backups",
     )?;
-    fleet.apply(
-        &format!(
-            "{text}backups: {{location: /mnt/backups, recipient: {}}}\n",
-            offsite.recipient
-        ),
-        FORM,
+    let file = |more: &str| {
+        let recipient = &offsite.recipient;
+        format!("{text}backups: {{location: /mnt/backups, recipient: {recipient}{more}}}\n")
+    };
+    let on_own_disk = fleet.write_file("own-disk.yaml", &file(""))?;
+    says(
+        fleet,
+        &format!("apply -f {on_own_disk} --yes"),
+        5,
+        &["own disk"],
     )?;
+    fleet.apply(&file(", copiedElsewhere: true"), FORM)?;
     etcd::put(fleet.node("n1")?, None, "/app/key", "first")?;
     back_up(fleet)?;
     // What a leader with another user ID leaves behind.
@@ -168,7 +152,7 @@ fn to_a_directory(fleet: &Fleet, offsite: &Offsite, text: &str) -> Result<()> {
     )?;
     sh(
         &fleet.coordinator,
-        &format!("truncate -s -2000 /mnt/backups/prod/{id}.tar.age"),
+        &format!("truncate -s -2000 /mnt/backups/prod/sites/*/points/{id}.tar.age"),
     )?;
     ensure_says(
         &offsite.quorate(fleet, &verify)?,

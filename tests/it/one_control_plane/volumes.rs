@@ -105,14 +105,10 @@ fn turn_backups_on(fleet: &Fleet) -> Result<()> {
     offsite.create_bucket()?;
     let section = offsite.section(fleet, SECRET_KEY)?;
     let text = fleet.applied()?;
-    fleet.apply(&format!("{text}{section}"), FORM)?;
-    soon_says(
-        fleet,
-        "status",
-        0,
-        &["data-db-0 is left out", "backups.volumes"],
-    )?;
-    let section = section.replacen('{', "{volumes: {every: 24h}, ", 1);
+    let without = section.replacen('{', "{volumes: false, ", 1);
+    fleet.apply(&format!("{text}{without}"), FORM)?;
+    let left_out = ["data-db-0 is left out", "without the volumes"];
+    soon_says(fleet, "status", 0, &left_out)?;
     fleet.apply(&(text + &section), FORM)?;
     eventually(2 * SOON, "the scheduled backups", || {
         let is_done = |claim| anyhow::Ok(volume(fleet, claim)?["newest_backup"].is_object());

@@ -11,10 +11,13 @@ use std::time::Instant;
 
 pub const LOCATION: &str = "s3://backups/site-a";
 pub const SECRET_KEY: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCY";
+/// The ID of an access key that has the same secret, and may only read.
+pub const READER: &str = "reader";
 pub const KEY_FILE: &str = "/root/key.txt";
 const HOST: &str = "s3";
 const CA_FILE: &str = "/root/s3.crt";
-const IDENTITIES: &str = r#"{"identities": [{"name": "quorate", "credentials": [{"accessKey": "quorate", "secretKey": "SECRET"}], "actions": ["Admin", "Read", "List", "Write"]}]}"#;
+const IDENTITIES: &str = r#"{"identities": [{"name": "quorate", "credentials": [{"accessKey": "quorate", "secretKey": "SECRET"}], "actions": ["Admin", "Read", "List", "Write"]},
+    {"name": "reader", "credentials": [{"accessKey": "reader", "secretKey": "SECRET"}], "actions": ["Read", "List"]}]}"#;
 
 /// What survives the site: SeaweedFS, and a key from age's own program.
 pub struct Offsite {
@@ -93,8 +96,9 @@ impl Offsite {
 
     /// Frees the disk.
     pub fn delete_volume_backups(&self) -> Result<()> {
+        let folder = self.site_folder()?;
         let commands = format!(
-            "lock\nfs.rm -r /buckets/backups/site-a/{CLUSTER}/volumes\nvolume.vacuum -garbageThreshold 0.01\nunlock"
+            "lock\nfs.rm -r /buckets/{folder}volumes\nvolume.vacuum -garbageThreshold 0.01\nunlock"
         );
         sh(
             &self.host,
@@ -104,6 +108,16 @@ impl Offsite {
             ),
         )
         .map(drop)
+    }
+
+    /// The path of the first site's directory, with the bucket and a final slash.
+    pub fn site_folder(&self) -> Result<String> {
+        let sites = format!("site-a/{CLUSTER}/sites/");
+        let query = format!("backups?prefix={}", sites.replace('/', "%2F"));
+        let listed = self.curl("", &query)?;
+        let below = listed.split_once(&format!("<Key>{sites}"));
+        let site = below.and_then(|(_, rest)| rest.split('/').next());
+        Ok(format!("backups/{sites}{}/", site.context("no site")?))
     }
 
     pub fn ca(&self) -> Result<String> {
@@ -234,8 +248,8 @@ impl Offsite {
 
     /// The SHA-256 of the coordinator's package, taken out of a backup without quorate.
     pub fn package_digest(&self, id: &str) -> Result<String> {
-        let entry: serde_json::Value =
-            serde_json::from_str(&self.curl("", &format!("backups/site-a/{CLUSTER}/{id}.json"))?)?;
+        let entry = self.curl("", &format!("{}points/{id}.json", self.site_folder()?))?;
+        let entry: serde_json::Value = serde_json::from_str(&entry)?;
         let path = entry["coordinator_packages"]
             .as_object()
             .and_then(|all| all.values().next()?.as_str());

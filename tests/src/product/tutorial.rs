@@ -71,8 +71,20 @@ impl Tutorial<'_> {
 
     /// Types one block of a section in the example's directory. The first block has the number 0.
     pub fn follow(&self, host: &str, section: u32, block: usize) -> Result<()> {
+        self.follow_with(host, section, block, str::to_owned)
+    }
+
+    /// Like [`Self::follow`], with each line edited.
+    pub fn follow_with(
+        &self,
+        host: &str,
+        section: u32,
+        block: usize,
+        edit: impl Fn(&str) -> String,
+    ) -> Result<()> {
         let directory = format!("{}/notes", Lab::STORAGE);
-        self.type_in(host, &directory, &commands(section, block)?)
+        let lines = Vec::from_iter(commands(section, block)?.iter().map(|line| edit(line)));
+        self.type_in(host, &directory, &lines)
     }
 
     fn file(&self, name: &str) -> PathBuf {

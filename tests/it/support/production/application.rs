@@ -56,7 +56,15 @@ pub fn form() -> Result<Fleet> {
     fleet.coordinator.ok(["mkdir", "-m", "777", &location])?;
     let key = stored(BACKUP_KEY);
     fleet.succeeds(
-        &["application", "backups", &location, "--key", &key, "--yes"],
+        &[
+            "application",
+            "backups",
+            &location,
+            "--copied-elsewhere",
+            "--key",
+            &key,
+            "--yes",
+        ],
         FORM,
     )?;
     await_applications_and_backup(&fleet)?;

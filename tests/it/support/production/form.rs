@@ -90,7 +90,12 @@ fn apply_the_starter(fleet: &Fleet) -> Result<()> {
     };
     let location = format!("{}/backups", Lab::STORAGE);
     n1.ok(["install", "--directory", "--owner=quorate", &location])?;
-    let backups = format!("backups: {{location: {location}, recipients: [{RECIPIENT}]}}\n");
+    // The lab's shared storage is a directory of the same disk, and no network share.
+    let copied = match is_todays(&fleet.packages)? {
+        true => ", copiedElsewhere: true",
+        false => "",
+    };
+    let backups = format!("backups: {{location: {location}, recipients: [{RECIPIENT}]{copied}}}\n");
     if is_todays(&fleet.packages)? {
         firewall::print_rules(fleet, &text)?;
         each(&fleet.nodes, firewall::turn_on)?;

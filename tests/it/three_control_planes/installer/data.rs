@@ -26,6 +26,9 @@ pub fn data_outlasts_a_migration_and_the_site() -> Steps<Customer> {
         ])
 }
 
+/// The lab's shared storage is a directory of the same disk, and no network share.
+const COPIED: &str = "The directory is on this machine";
+
 pub(super) fn location() -> String {
     format!("{}/backups", Lab::STORAGE)
 }
@@ -60,6 +63,9 @@ fn sets_up_backups(customer: &Customer) -> Result<()> {
     browser.click("Test the location")?;
     customer.page("no-directory", "main .bad", "No such file")?;
     sh(&n1, &format!("mkdir -m 777 {}", location()))?;
+    browser.click("Test the location")?;
+    customer.page("own-disk", "main .bad", "own disk")?;
+    browser.click(COPIED)?;
     browser.click("Test the location")?;
     let key = String::from_utf8(browser.downloaded(KEY)?)?;
     let status = n1.run(["quorate", "application", "status"])?;
@@ -100,8 +106,8 @@ fn tries_a_bucket(customer: &Customer) -> Result<()> {
     browser.click("Save")?;
     browser.shows("#backups", LOCATION, FORM)?;
     eventually(FORM, "the data in the bucket", || {
-        let listed = offsite.curl("", "backups?prefix=site-a%2Fnotes%2Fvolumes")?;
-        Ok(listed.contains(".json").then_some(()))
+        let listed = offsite.curl("", "backups?prefix=site-a%2Fnotes%2Fsites")?;
+        Ok(listed.contains("/points/").then_some(()))
     })?;
     browser.open("/clusters/notes")?;
     customer.page("cluster-volumes", "#volumes", "notes/")?;
@@ -110,6 +116,7 @@ fn tries_a_bucket(customer: &Customer) -> Result<()> {
     let shown = customer.page("bucket", "#backups", LOCATION)?;
     ensure!(!shown.contains(SECRET_KEY), "it shows the secret key");
     browser.fill("location", &location())?;
+    browser.click(COPIED)?;
     browser.click("Save")?;
     browser.shows("#backups", &location(), FORM)?;
     offsite.host.down()
@@ -147,20 +154,13 @@ fn undoes_a_migration(customer: &Customer) -> Result<()> {
 fn restores_with_the_same_file(customer: &Customer) -> Result<()> {
     let n1 = customer.host("n1")?;
     let n2 = customer.host("n2")?;
-    let count = format!("ls {}/notes/volumes/*.json | wc -l", location());
+    let count = format!("ls {}/notes/sites/*/points/*.json | wc -l", location());
     let notes = database::notes(&n1)?;
     let before = sh(&n1, &count)?;
     customer.signs_in()?.open("/application/backups")?;
     customer.browser.click("Back up now")?;
     eventually(FORM, "the backup", || {
         Ok((sh(&n1, &count)? != before).then_some(()))
-    })?;
-    let newest = format!(
-        "cd {}/notes; ls -t *.json volumes/*.json | sed -n 1p",
-        location()
-    );
-    eventually(FORM, "the cluster's backup that follows", || {
-        Ok((!sh(&n1, &newest)?.contains("volumes/")).then_some(()))
     })?;
     n1.down()?;
 

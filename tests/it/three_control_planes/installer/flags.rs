@@ -66,10 +66,10 @@ fn backs_up(customer: &Customer) -> Result<()> {
     let n1 = customer.host("n1")?;
     n1.install_folder(&customer.lab().debs(&["age"])?)?;
     let line = r#"mkdir -m 777 backups; age-keygen -o key.txt; quorate cluster export notes >cluster.yaml
-        echo "backups: {location: $PWD/backups, recipient: $(age-keygen -y key.txt)}" >>cluster.yaml
+        echo "backups: {location: $PWD/backups, copiedElsewhere: true, recipient: $(age-keygen -y key.txt)}" >>cluster.yaml
         quorate apply -f cluster.yaml --yes"#;
     ensure_says(&customer.types("n1", line)?, 0, &[])?;
-    let finished = format!("ls {}/backups/notes/*.json", Lab::STORAGE);
+    let finished = format!("ls {}/backups/notes/sites/*/points/*.json", Lab::STORAGE);
     eventually(FORM, "a backup", || sh(&n1, &finished).map(Some))?;
     ensure_says(&customer.types("n1", "quorate volume backup")?, 0, &[])
 }

@@ -116,7 +116,7 @@ fn loses_the_site(customer: &Customer) -> Result<()> {
     let writer = start_writer(customer)?;
     let notes = database::notes(&customer.host("n1")?)?;
     let line = format!(
-        "mkdir -m 777 {location}; quorate application backups {location} --key {KEY} --yes; quorate volume backup"
+        "mkdir -m 777 {location}; quorate application backups {location} --copied-elsewhere --key {KEY} --yes; quorate volume backup"
     );
     ensure_says(&customer.types("n1", &line)?, 0, &[])?;
     println!("writes paused for {:.0?}", writer.longest_gap());

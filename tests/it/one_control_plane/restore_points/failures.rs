@@ -1,0 +1,129 @@
+//! Backups that fail, and a clock that is wrong. What the customer sees stays true.
+
+use super::{await_complete_point, back_up, backups, reading, signed_in};
+use crate::support::backups::{LOCATION, Offsite};
+use crate::support::fleets::{SOON, sh};
+use crate::support::wiki::{Wiki, release::IMAGE};
+use anyhow::{Result, ensure};
+use quorate_tests::lab::eventually;
+use quorate_tests::product::clock;
+use serde_json::Value;
+use std::time::Duration;
+
+const DAY: i64 = 24 * 3_600;
+/// Its backup command fails while `/data/ok` is missing.
+const STUBBORN: &str = "
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: stubborn}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata:
+  name: stubborn
+  annotations: {pre.hook.backup.velero.io/command: '[\"sh\", \"-c\", \"test -e /data/ok\"]'}
+spec:
+  terminationGracePeriodSeconds: 0
+  containers: [{name: main, image: IMAGE, command: [sleep, '9999'], volumeMounts: [{name: data, mountPath: /data}]}]
+  volumes: [{name: data, persistentVolumeClaim: {claimName: stubborn}}]
+";
+
+pub fn a_claim_without_a_backup_fails_until_it_has_one(wiki: &Wiki) -> Result<()> {
+    const FAILED: &str = "the backup of default/stubborn has failed";
+    let in_default =
+        |words: &str| wiki.kubectl(&Vec::from_iter(format!("-n default {words}").split(' ')));
+    wiki.apply(&STUBBORN.replace("IMAGE", IMAGE))?;
+    in_default("wait --for=condition=Ready pod/stubborn --timeout=60s")?;
+    // The first copy may have come before the pod, and so without its command.
+    eventually(SOON, "the failure", || {
+        Ok(wiki
+            .types("quorate volume backup")?
+            .printed()
+            .contains(FAILED)
+            .then_some(()))
+    })?;
+    let point = wiki.json("backups list")?["points"][0].take();
+    let status = backups(wiki)?;
+    let is_older = status["data_unix_ms"].as_i64() < status["newest"]["taken_unix_ms"].as_i64();
+    ensure!(point["complete"] == false && is_older, "{point} {status}");
+    wiki.says(&reading("backups verify"), 1, &["default/stubborn"])?;
+
+    // The restarted coordinator cannot try again, so it shows what it has stored.
+    let offsite = Offsite::of(&wiki.fleet)?;
+    sh(&offsite.host, "pkill -STOP weed")?;
+    let restarted = wiki.sh("systemctl restart quorate-coordinator");
+    let shown = eventually(SOON, "the stored failure", || {
+        let status = backups(wiki)?;
+        ensure!(status["problem"].to_string().contains(FAILED), "{status}");
+        Ok(Some(()))
+    });
+    sh(&offsite.host, "pkill -CONT weed")?;
+    restarted.and(shown)?;
+
+    in_default("exec stubborn -- touch /data/ok")?;
+    wiki.says("volume backup", 0, &["default/stubborn"])?;
+    await_complete_point(wiki)?;
+    in_default("delete pod/stubborn pvc/stubborn").map(drop)
+}
+
+pub fn a_silent_bucket_fails_in_the_console(wiki: &Wiki) -> Result<()> {
+    await_complete_point(wiki)?;
+    let offsite = Offsite::of(&wiki.fleet)?;
+    let browser = signed_in(wiki)?;
+    browser.open("/application/backups")?;
+    browser.shows("#backups .good", "Newest backup of all data", SOON)?;
+    browser.shows("#restore-points", "complete", SOON)?;
+    browser.screenshot("restore-points")?;
+
+    sh(&offsite.host, "pkill -STOP weed")?;
+    let seen = (|| {
+        browser.click("Back up now")?;
+        browser.shows("#backups", "Backing up", Duration::from_secs(10))?;
+        browser.screenshot("restore-points-running")?;
+        browser.shows("#backups .warn", "backups", Duration::from_secs(115))?;
+        browser.screenshot("restore-points-failed")?;
+        let ticks = browser.script(
+            "return document.querySelectorAll('#backups .good').length",
+            "",
+        )?;
+        ensure!(ticks == 0, "the earlier backup has kept its tick");
+        Ok(())
+    })();
+    sh(&offsite.host, "pkill -CONT weed")?;
+    seen?;
+    await_complete_point(wiki)?;
+    browser.shows("#backups .good", "Newest backup of all data", SOON)?;
+    browser.ensure_no_errors()
+}
+
+/// The jump is longer than `keepFor` and `keepDeleted`. Go programs ignore it, so it affects only quorate.
+pub fn a_clock_that_was_ahead_changes_nothing(wiki: &Wiki) -> Result<()> {
+    let ids = || -> Result<Vec<String>> {
+        let listed = wiki.quorate(&format!("backups list --from {LOCATION} -o name"))?;
+        Ok(listed.lines().map(str::to_owned).collect())
+    };
+    let directories = || wiki.sh("ls /var/lib/quorate-volumes/*/ | grep json");
+    back_up(wiki, "before the jump")?;
+    let (points, kept) = (ids()?, directories()?);
+    clock::shift(wiki.machine(), 20 * DAY, Duration::from_secs(45))?;
+    await_complete_point(wiki)?;
+    back_up(wiki, "after the jump")?;
+
+    let (later, left) = (ids()?, directories()?);
+    ensure!(
+        later.ends_with(&points),
+        "{later:?} lacks some of {points:?}"
+    );
+    ensure!(kept.lines().all(|it| left.contains(it)), "{left} of {kept}");
+    let listed = wiki.sh(&format!("quorate backups list --from {LOCATION} -o json"))?;
+    let listed: Value = serde_json::from_str(&listed)?;
+    let created = |point: &Value| point["created_unix_ms"].as_i64().unwrap_or_default();
+    let newest = created(&listed["points"][0]);
+    let mut all = listed["points"].as_array().into_iter().flatten();
+    ensure!(
+        all.any(|it| created(it) > newest + 1_000 * DAY),
+        "no point is from the future"
+    );
+    wiki.says(&reading("backups verify"), 0, &[&later[0]])
+}
