@@ -22,12 +22,13 @@ pub fn a_restore_brings_the_right_data() -> Steps<Wiki> {
             backs_up
         ])
         .each(steps![
+            // Afterwards the claim has a namesake, and each restore asks.
+            sites::a_rehearsal_leaves_the_original_alone,
             claims::a_recreated_claim_gets_the_data_from_before,
             claims::a_claim_that_is_gone_is_created_again,
             failures::a_claim_without_a_backup_fails_until_it_has_one,
             failures::a_silent_bucket_fails_in_the_console,
             failures::a_clock_that_was_ahead_changes_nothing,
-            sites::a_rehearsal_leaves_the_original_alone,
             sites::a_reinstallation_is_kept_apart
         ])
 }

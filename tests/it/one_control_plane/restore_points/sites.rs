@@ -60,9 +60,7 @@ pub fn a_rehearsal_leaves_the_original_alone(wiki: &Wiki) -> Result<()> {
     );
 
     wiki.write_marker("damaged")?;
-    let newest = wiki.json("backups list")?["points"][0]["id"].take();
-    let flags = format!("--backup {} --yes", newest.as_str().unwrap_or_default());
-    wiki.says(&reading(&format!("volume restore {CLAIM} {flags}")), 0, &[])?;
+    wiki.says(&reading(&format!("volume restore {CLAIM} --yes")), 0, &[])?;
     wiki.await_marker("of production")
 }
 
