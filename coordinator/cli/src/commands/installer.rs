@@ -6,6 +6,7 @@ mod cluster_file;
 mod firewall;
 mod image_ids;
 mod later_revision;
+mod lost_release;
 mod machine;
 mod previous;
 mod recipe;

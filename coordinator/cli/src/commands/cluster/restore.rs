@@ -35,7 +35,7 @@ use volumes::Volumes;
 
 /// A backup that has been read.
 pub struct Backup {
-    source: Arc<Source>,
+    pub source: Arc<Source>,
     pub contents: Contents,
     /// `None` for a rehearsal, beside which the original may run.
     original: Option<Original>,

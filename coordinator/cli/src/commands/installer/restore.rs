@@ -1,5 +1,6 @@
 //! `--restore-from`: brings a lost site back with `cluster restore`, on the machines that the installer has enrolled.
 
+use super::lost_release::LostRelease;
 use crate::args::{ChangeArgs, DeployArgs, Format, RestoreSiteArgs, SourceArgs};
 use crate::commands::application::{Application, POLL};
 use crate::commands::change::Change;
@@ -10,7 +11,6 @@ use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::streams::Streams;
 use crate::watch::Audience;
-use quorate_installer::deployment::Deployment;
 use quorate_proto::v1::{
     ApplicationRelease, Code, CreateTokenRequest, ListCoordinatorsRequest, Problem,
 };
@@ -28,6 +28,7 @@ const REHEARSAL: &str = "This file rehearses the restore of a site. Run it on a 
 
 pub struct LostSite {
     backup: Backup,
+    release: LostRelease,
     file: ClusterFile,
     args: RestoreSiteArgs,
 }
@@ -58,8 +59,7 @@ impl LostSite {
             is_unattended,
         };
         let backup = restore::open(streams, &source, wanted, args.rehearsal).await?;
-        let deployment = Deployment::attached(&backup.contents.attachments);
-        ensure_same_release(&deployment.unwrap_or_default().release, release)?;
+        let release = LostRelease::read(&backup, release)?;
         let file = backup.contents.cluster_file()?;
         if args.virtual_ip.is_some() && file.load_balancer.virtual_ip.is_none() {
             return Err(refused(
@@ -68,7 +68,12 @@ impl LostSite {
             ));
         }
         backup.ensure_original_is_gone(streams).await?;
-        Ok(Some(LostSite { backup, file, args }))
+        Ok(Some(LostSite {
+            backup,
+            release,
+            file,
+            args,
+        }))
     }
 
     pub fn warning(&self) -> &'static str {
@@ -81,6 +86,7 @@ impl LostSite {
     pub async fn restore(self, application: &Application<'_>, args: &DeployArgs) -> Outcome<Exit> {
         let api = &application.api;
         let streams = application.api.streams;
+        self.release.prepare(api, args.dry_run).await?;
         let machines = await_machines(application, self.file.nodes.len(), args).await?;
         let mut nodes = self.file.nodes.clone();
         nodes.sort_by_key(|node| !node.roles.contains(&Role::ControlPlane));
@@ -112,6 +118,7 @@ impl LostSite {
             "{} {} is restored. For its console, run: quorate console",
             now.title, now.version
         )));
+        self.release.finish(application).await?;
         if now.highly_available {
             let new = self.args.virtual_ip.map(|ip| ip.to_string());
             let address = match new.or(self.file.load_balancer.virtual_ip) {
@@ -133,27 +140,6 @@ pub fn ensure_not_installed(version: &str) -> Outcome<()> {
         false => Err(refused(
             "the application is installed here already",
             "run the file on a new machine; to put back only data, see: quorate volume restore --help",
-        )),
-    }
-}
-
-/// Another version's file lacks the images that the backup's charts name.
-fn ensure_same_release(lost: &ApplicationRelease, own: &ApplicationRelease) -> Outcome<()> {
-    if lost.vendor_key != own.vendor_key {
-        return Err(refused(
-            "the backup is not of this vendor's application",
-            "use the file that had installed the lost site",
-        ));
-    }
-    let version = &lost.version;
-    let own = &own.version;
-    match version == own {
-        true => Ok(()),
-        false => Err(refused(
-            format!("the backup is of version {version}, and this file has {own}"),
-            format!(
-                "run the file of version {version}, and update afterward; or choose another backup with --backup ID"
-            ),
         )),
     }
 }
@@ -228,25 +214,5 @@ mod tests {
         let found = successors(&names(["n1", "n2", "n3"]), &names(["z", "a", "n2"]));
         let pairs = Vec::from_iter(found.iter().map(|(old, new)| format!("{old}>{new}")));
         assert_eq!(pairs, ["n1>z", "n3>a"]);
-    }
-
-    #[test]
-    fn only_the_file_of_the_backups_version_restores_it() {
-        let release = |version: &str, key: &str| ApplicationRelease {
-            version: version.to_owned(),
-            vendor_key: key.to_owned(),
-            ..Default::default()
-        };
-        let next = |own| {
-            let refusal = ensure_same_release(&release("1.0.0", "a"), &own).err()?;
-            Some(refusal.problems[0].next.clone())
-        };
-        assert_eq!(next(release("1.0.0", "a")), None);
-        assert!(
-            next(release("1.1.0", "a"))
-                .unwrap()
-                .contains("version 1.0.0")
-        );
-        assert!(next(release("1.0.0", "b")).is_some());
     }
 }
