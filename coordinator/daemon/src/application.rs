@@ -1,10 +1,10 @@
 //! A vendor's application: add-ons with a form.
 //!
 //! What runs is a [`Deployment`], which is stored with the cluster's desired state by the same apply. The `record` has only the draft and
-//! the `change` in progress. `draft` takes files, settings and licences, `plan` admits a change, `steps` requests its operations as the
-//! planner decides, `stop` ends it early, `status` and `activity` describe it all, and `failures` decides who sees why a change has failed.
-//! `keep_data` copies the `volumes` before an update, and `backups` sends them away from the site. `https` has the host name and its
-//! certificate, and `link` finds out whether visitors get in.
+//! the `change` in progress. `draft` takes files, settings and licences, `plan` admits a change, `steps` follows the planner through it,
+//! `start` begins each step's operation or `errand`, and `stop` ends it early. `status` and `activity` describe it all, and `failures`
+//! decides who sees why a change has failed. `keep_data` copies the `volumes` before an update, and `backups` sends them away
+//! from the site. `https` has the host name and its certificate, and `link` finds out whether visitors get in.
 
 mod activity;
 mod backups;
@@ -12,6 +12,7 @@ pub mod change;
 mod cluster_file;
 mod describe;
 mod draft;
+mod errand;
 mod failures;
 mod high_availability;
 mod https;
@@ -20,6 +21,7 @@ mod link;
 mod plan;
 pub mod record;
 mod requirements;
+mod start;
 mod status;
 mod steps;
 mod stop;
@@ -46,6 +48,7 @@ pub struct Application {
     engine: Arc<Engine>,
     artifacts: Arc<Artifacts>,
     leader: Arc<dyn Leader>,
+    off_site: Arc<dyn OffSite>,
     /// The file of an update, until it is deployed. As artifacts, its images and packages would take effect at once.
     staged: PathBuf,
     uploading: Mutex<()>,
@@ -60,6 +63,7 @@ impl Application {
         engine: Arc<Engine>,
         artifacts: Arc<Artifacts>,
         leader: Arc<dyn Leader>,
+        off_site: Arc<dyn OffSite>,
         state_dir: &Path,
     ) -> Arc<Self> {
         Arc::new(Application {
@@ -67,6 +71,7 @@ impl Application {
             engine,
             artifacts,
             leader,
+            off_site,
             staged: state_dir.join("installer.staged"),
             uploading: Mutex::default(),
             forms: Default::default(),
@@ -113,6 +118,13 @@ impl Leader for Coordinators {
     async fn await_copies(&self) -> Result<(), Problem> {
         self.artifacts_copied().await
     }
+}
+
+/// What an update needs of the backups.
+#[tonic::async_trait]
+pub trait OffSite: Send + Sync {
+    /// Returns once the location has a complete restore point from after the call. The call is dropped if the change is stopped.
+    async fn back_up(&self, who: &str, cluster: &str) -> Result<(), Problem>;
 }
 
 fn refused(what: impl Into<String>, next: impl Into<String>) -> Problem {

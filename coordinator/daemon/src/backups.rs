@@ -9,6 +9,7 @@ pub mod location;
 mod received;
 mod runner;
 
+use crate::application::OffSite;
 use crate::transfers::Transfers;
 use quorate_access::auth::Auth;
 use quorate_artifacts::Artifacts;
@@ -150,6 +151,18 @@ impl Backups {
             left_out: Vec::from_iter(left_out.map(|(claim, why)| problems::left_out(claim, why))),
             problems: outcome.problems,
         })
+    }
+}
+
+#[tonic::async_trait]
+impl OffSite for Backups {
+    async fn back_up(&self, who: &str, cluster: &str) -> Result<(), Problem> {
+        let request = BackUpVolumesRequest {
+            cluster: cluster.to_owned(),
+            ..Default::default()
+        };
+        let done = self.back_up_now(who, request).await?;
+        done.problems.into_iter().next().map_or(Ok(()), Err)
     }
 }
 

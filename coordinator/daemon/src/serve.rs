@@ -192,6 +192,7 @@ impl Daemon {
                 Arc::clone(&engine),
                 Arc::clone(&artifacts),
                 coordinators.clone(),
+                backups.clone(),
                 state,
             ),
             store,

@@ -8,6 +8,7 @@ mod cluster_file;
 pub mod coordinators;
 mod endpoint;
 mod jobs;
+pub mod preparation;
 mod restore_points;
 mod status;
 mod support;

@@ -1,6 +1,7 @@
 //! The true state of a vendor's application, which is one Helm release, and the checks of it.
 
 pub mod vendor;
+mod ways_back;
 
 use crate::State;
 use quorate_agent::kube::health::addons::Addon;
@@ -10,6 +11,7 @@ use quorate_proto::helm::Helm;
 use quorate_proto::v1::{Finding, Severity};
 use std::collections::BTreeMap;
 use vendor::{CHART, Version};
+use ways_back::WaysBack;
 
 /// The pods of a Deployment serve or crash this long after it has changed.
 const PODS_START_MS: u64 = 4_000;
@@ -24,16 +26,19 @@ pub struct Application {
     /// All that the vendor has published, oldest first.
     pub versions: Vec<Version>,
     pub procedure: Procedure,
+    pub ways_back: WaysBack,
     /// How often each decision of an agent was carried out, and each kind of change has ended.
     pub reached: BTreeMap<&'static str, u64>,
 }
 
-/// How the agents treat a release. The tests break it, to prove the checks.
+/// How the agents and the coordinator treat a release. The tests break it, to prove the checks.
 #[derive(Clone, Copy)]
 pub struct Procedure {
     pub decide: fn(Facts<'_>) -> Decision,
     pub awaits_hooks: bool,
     pub keeps_data: bool,
+    /// Whether an update needs the customer's acceptance to do without a backup or a copy.
+    pub needs_acceptance: bool,
 }
 
 impl Default for Procedure {
@@ -42,6 +47,7 @@ impl Default for Procedure {
             decide: decide::decide,
             awaits_hooks: true,
             keeps_data: true,
+            needs_acceptance: true,
         }
     }
 }
@@ -55,6 +61,7 @@ impl Default for Application {
             applied_by: String::new(),
             versions: Vec::new(),
             procedure: Procedure::default(),
+            ways_back: WaysBack::default(),
             reached: BTreeMap::new(),
         }
     }

@@ -135,7 +135,7 @@ impl Coordinator {
     /// Starts or ends the application's loop too.
     fn set(&self, engine: Option<Arc<Engine>>) -> Option<Arc<Engine>> {
         let parts = engine.as_ref().zip(self.setup.state_directory.as_ref());
-        let started = parts.map(|(engine, folder)| application::start(engine, folder));
+        let started = parts.map(|(engine, folder)| application::start(&self.world, engine, folder));
         *lock(&self.application) = started.transpose().unwrap_or_else(|problem| {
             let violation = format!("the application's loop does not start: {problem}");
             self.world.violated(violation);

@@ -6,6 +6,7 @@ use super::random::Random;
 use super::requests::WHO;
 use super::{World, faults};
 use quorate_daemon::application::Application;
+use quorate_planner::application::Accepted;
 use quorate_proto::v1::*;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,8 @@ const POLL: Duration = Duration::from_secs(2);
 const VIEWER: &str = "viewer/simulation";
 /// How long a hook hangs before the customer interrupts it.
 const PATIENCE_MS: u64 = 40_000;
+/// Without faults, a new claim has its volume after this time.
+const GETS_VOLUME_WITHIN: Duration = Duration::from_secs(20);
 /// Tasks that are due at one instant have all run after this many turns.
 const TURNS_OF_AN_INSTANT: usize = 64;
 
@@ -99,10 +102,49 @@ impl Customer {
         self.insist(discard).await;
     }
 
+    /// Chooses whether the backup and the copy of the next change fail, and whether the customer accepts that.
+    async fn choose_ways_back(&mut self) -> Accepted {
+        let show = |application: Arc<Application>| async move { application.show(VIEWER) };
+        let status = self.insist(show).await;
+        let state = &mut *self.world.lock();
+        let has_faults = !state.faults_over;
+        let mut happens = |per_mille| has_faults && self.random.chance(per_mille);
+        state.application.ways_back.copies_fail = happens(200);
+        state.application.ways_back.backups_fail = happens(150);
+        let accepted = Accepted {
+            no_copy: happens(300),
+            no_backup: happens(300),
+        };
+        if !status.version.is_empty() && !status.staged_version.is_empty() {
+            state.expect_ways_back(&status.staged_version, accepted);
+        }
+        accepted
+    }
+
+    /// Starts a pod that keeps writing to a claim, once there is a cluster for it.
+    async fn start_database(&self, status: &ApplicationStatus) {
+        let is_first = self
+            .world
+            .lock()
+            .model
+            .kubernetes
+            .storage
+            .workloads
+            .is_empty();
+        if is_first && !status.version.is_empty() {
+            self.world.lock().model.create_workload("database", 1);
+            tokio::time::sleep(GETS_VOLUME_WITHIN).await;
+        }
+    }
+
     /// Returns the status once the change has ended.
     async fn deploy(&mut self) -> ApplicationStatus {
+        let accepted = self.choose_ways_back().await;
+        let needs_acceptance = self.world.lock().application.procedure.needs_acceptance;
         let request = DeployApplicationRequest {
             machines: self.machines.clone(),
+            accept_no_copy: accepted.no_copy || !needs_acceptance,
+            accept_no_backup: accepted.no_backup || !needs_acceptance,
             ..DeployApplicationRequest::default()
         };
         let deploy = |application: Arc<Application>| {
@@ -129,6 +171,7 @@ impl Customer {
         let show = |application: Arc<Application>| async move { application.show(WHO) };
         let status = self.insist(show).await;
         self.note_end(&status);
+        self.start_database(&status).await;
         status
     }
 

@@ -193,6 +193,12 @@ pub struct DeployArgs {
     /// Accept machines that do not meet the vendor's requirements
     #[arg(long)]
     pub ignore_requirements: bool,
+    /// Update even if a volume gets no local copy, so that a failed migration cannot be undone
+    #[arg(long)]
+    pub accept_no_copy: bool,
+    /// Update even if the off-site backup before the update fails
+    #[arg(long)]
+    pub accept_no_backup: bool,
     #[command(flatten)]
     pub watch: WatchArgs,
 }

@@ -361,6 +361,8 @@ impl<'a> Application<'a> {
         let streams = self.api.streams;
         request.answers = self.request(answers).await?;
         (request.dry_run, request.ignore_requirements) = (true, args.ignore_requirements);
+        request.accept_no_copy = args.accept_no_copy;
+        request.accept_no_backup = args.accept_no_backup;
         streams.note("Checking what would change.");
         let plan = self
             .api

@@ -1,6 +1,6 @@
 //! The change in progress, and the form in which it is stored.
 
-use quorate_planner::application::{ChangeStep, EndedStep, Outcome, Progress};
+use quorate_planner::application::{Accepted, ChangeStep, EndedStep, Outcome, Progress};
 use quorate_proto::v1::{Endpoint, Problem};
 use serde::{Deserialize, Serialize};
 
@@ -19,17 +19,10 @@ pub struct Change {
     pub machines: Vec<String>,
     /// The machines that were down when the change began, if the application was ready nevertheless.
     pub ready_without: Vec<String>,
-    pub copy: DataCopy,
-}
-
-/// What the step `KeepData` has done.
-#[derive(Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct DataCopy {
-    /// The ID of the local copies. It is empty until the step has begun.
-    pub id: String,
-    /// Warnings that name the claims that have no copy.
-    pub warnings: Vec<String>,
+    /// The ID of the local copies. It is empty until the step `KeepData` has begun.
+    pub copy_id: String,
+    /// Why steps have failed that the change has done without. Its `progress` counts them as succeeded.
+    pub waived: Vec<(ChangeStep, String)>,
 }
 
 #[derive(Clone, Default, PartialEq)]
@@ -93,20 +86,37 @@ struct Stored {
     ready_without: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     keep_data: Option<StoredKeepData>,
+    #[serde(skip_serializing_if = "accepts_nothing")]
+    accepted: Accepted,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    waived: Vec<(ChangeStep, String)>,
+}
+
+fn accepts_nothing(accepted: &Accepted) -> bool {
+    *accepted == Accepted::default()
 }
 
 /// The stored state of the step `KeepData`. It is kept apart from the other steps, because 0.4.0 cannot read the step's name, and
-/// would mistake its operation for the next step's.
+/// would mistake its operation for the next step's. Once it has failed, it is among the others.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct StoredKeepData {
     operation: Option<String>,
     has_ended: bool,
-    copy: DataCopy,
+    copy: StoredCopy,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct StoredCopy {
+    id: String,
+    /// Version 0.5.0 named the claims without a copy here.
+    #[serde(skip_serializing)]
+    warnings: Vec<String>,
 }
 
 impl StoredKeepData {
-    fn take_from(progress: &mut Progress, copy: DataCopy) -> Option<Self> {
+    fn take_from(progress: &mut Progress, id: String) -> Option<Self> {
         if !progress.includes(ChangeStep::KeepData) {
             return None;
         }
@@ -116,12 +126,17 @@ impl StoredKeepData {
             .remaining
             .retain(|step| *step != ChangeStep::KeepData);
         let mut ended = progress.ended.iter();
-        let at = ended.position(|ended| ended.step == ChangeStep::KeepData);
+        let at = ended.position(|ended| {
+            ended.step == ChangeStep::KeepData && ended.outcome == Outcome::Succeeded
+        });
         let ended = at.map(|at| progress.ended.remove(at));
         Some(StoredKeepData {
             has_ended: ended.is_some(),
             operation: ended.map_or(running, |ended| ended.operation),
-            copy,
+            copy: StoredCopy {
+                id,
+                ..StoredCopy::default()
+            },
         })
     }
 
@@ -133,7 +148,7 @@ impl StoredKeepData {
         (is_ahead && progress.includes(ChangeStep::AddArtifacts)).then(Self::default)
     }
 
-    fn put_into(self, progress: &mut Progress) -> DataCopy {
+    fn put_into(self, progress: &mut Progress) -> StoredCopy {
         if self.has_ended {
             let mut ended = progress.ended.iter();
             let at = ended.position(|ended| ended.step == ChangeStep::UpdateApplication);
@@ -174,11 +189,17 @@ impl From<Stored> for Change {
             remaining: steps.collect(),
             operation: id(stored.operation),
             is_stopped: stored.stopped_by.is_some(),
+            accepted: stored.accepted,
         };
         let keep_data = stored.keep_data.or(StoredKeepData::implied_by(&progress));
         let copy = keep_data.map(|step| step.put_into(&mut progress));
+        let copy = copy.unwrap_or_default();
+        let mut waived = stored.waived;
+        let of_copy = copy.warnings.into_iter();
+        waived.extend(of_copy.map(|warning| (ChangeStep::KeepData, warning)));
         Change {
-            copy: copy.unwrap_or_default(),
+            copy_id: copy.id,
+            waived,
             ordered_by: stored.ordered_by,
             cluster: stored.cluster,
             goal: match (stored.endpoint, stored.has_virtual_ip) {
@@ -200,7 +221,7 @@ impl From<Change> for Stored {
         let endpoint = change.balancer().map(Balancer::endpoint).cloned();
         let has_virtual_ip = change.balancer().and_then(Balancer::virtual_ip).is_some();
         let mut progress = change.progress;
-        let keep_data = StoredKeepData::take_from(&mut progress, change.copy);
+        let keep_data = StoredKeepData::take_from(&mut progress, change.copy_id);
         let ended_steps = progress.ended.iter().map(|ended| ended.step);
         let steps = ended_steps.chain(progress.remaining).collect();
         let ended = progress.ended.into_iter().map(|ended| {
@@ -220,6 +241,8 @@ impl From<Change> for Stored {
             has_virtual_ip,
             ready_without: change.ready_without,
             keep_data,
+            accepted: progress.accepted,
+            waived: change.waived,
         }
     }
 }
@@ -227,7 +250,7 @@ impl From<Change> for Stored {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_planner::application::State;
+    use quorate_planner::application::{Applied, Cause, Failure, State};
     use serde_json::json;
 
     #[test]
@@ -274,6 +297,48 @@ mod tests {
                     change.progress.succeed();
                 }
             }
+        }
+    }
+
+    #[test]
+    fn a_failed_copy_and_what_was_accepted_are_read_back() {
+        let mut progress = Progress::new(vec![
+            ChangeStep::AddArtifacts,
+            ChangeStep::KeepData,
+            ChangeStep::UpdateApplication,
+        ]);
+        progress.accepted.no_backup = true;
+        progress.succeed();
+        progress.fail(Failure {
+            applied: Applied::Old,
+            cause: Cause::Other,
+            down: &[],
+            ready_without: &[],
+        });
+        for state in [State::RollingBack(ChangeStep::RestoreImages), State::Failed] {
+            let change = Change {
+                progress: progress.clone(),
+                ..Change::default()
+            };
+            let read: Change = serde_json::from_value(json!(change)).unwrap();
+            assert_eq!((read.progress.state(), &read.progress), (state, &progress));
+            progress.succeed();
+        }
+    }
+
+    #[test]
+    fn an_update_that_0_5_0_has_taken_past_a_failed_copy_continues() {
+        let stored = json!({
+            "steps": ["AddArtifacts", "UpdateApplication"],
+            "ended": [["", true]],
+            "keep_data": {"operation": "first", "has_ended": true, "copy": {"id": "a", "warnings": ["none"]}},
+        });
+        let mut change: Change = serde_json::from_value(stored).unwrap();
+        for _ in ["as 0.5.0 has stored it", "as it is stored again"] {
+            assert_eq!(change.progress.remaining, [ChangeStep::UpdateApplication]);
+            assert_eq!(change.waived, [(ChangeStep::KeepData, "none".to_owned())]);
+            assert_eq!(change.copy_id, "a");
+            change = serde_json::from_value(json!(change)).unwrap();
         }
     }
 

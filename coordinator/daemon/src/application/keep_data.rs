@@ -1,12 +1,16 @@
 //! The local copy of the data before an update, and the offer to return to it after a failed one.
 
-use super::Application;
 use super::record::State;
+use super::{Application, refused};
 use quorate_engine::api::volumes::CopyRequest;
-use quorate_proto::v1::{Code, KeptData, LocalCopy, Problem, VolumeLine};
+use quorate_planner::application::ChangeStep;
+use quorate_proto::v1::{
+    Code, DeployApplicationResponse, KeptData, LocalCopy, Problem, VolumeLine,
+};
 use quorate_proto::volumes::DirectoryPath;
 use quorate_state::store_error;
 use quorate_store::{Key, Transaction};
+use quorate_text::names::named;
 use quorate_text::units::rfc3339;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -64,13 +68,36 @@ impl Attempts {
     }
 }
 
+/// What a person can do instead of correcting the cause, if an update lacks the way back that this step provides.
+pub(super) fn how_to_accept(step: ChangeStep) -> Option<String> {
+    let (what, flag) = match step {
+        ChangeStep::BackUp => ("a backup", "--accept-no-backup"),
+        ChangeStep::KeepData => ("a copy", "--accept-no-copy"),
+        ChangeStep::Install
+        | ChangeStep::AddArtifacts
+        | ChangeStep::UpgradeQuorate
+        | ChangeStep::UpdateCluster
+        | ChangeStep::ImportImages
+        | ChangeStep::UpdateApplication
+        | ChangeStep::JoinControlPlanes
+        | ChangeStep::AddStandbys
+        | ChangeStep::AddVirtualIp
+        | ChangeStep::MoveEndpoint
+        | ChangeStep::RestoreImages
+        | ChangeStep::RollBack => return None,
+    };
+    Some(format!(
+        "to update without {what}, accept that in the console's review, or add {flag}"
+    ))
+}
+
 fn copy_of<'a>(line: &'a VolumeLine, id: &str) -> Option<&'a LocalCopy> {
     line.copies.iter().find(|copy| copy.id == id)
 }
 
 impl Application {
     /// One sentence for each claim that would get no copy now, by the claim's name.
-    pub(super) fn uncopied(&self, state: &State) -> BTreeMap<String, String> {
+    fn uncopied(&self, state: &State) -> BTreeMap<String, String> {
         let plan = |cluster| {
             self.engine
                 .plan_volume_copy(cluster, &state.namespaces())
@@ -80,38 +107,57 @@ impl Application {
         plan.map(|plan| plan.warnings).unwrap_or_default()
     }
 
+    /// Tells the review of the copy, and refuses an update that would leave a claim without one unless that is accepted.
+    pub(super) fn review_copy(&self, state: &State, plan: &mut DeployApplicationResponse) {
+        let line = "A local copy of the data is kept just before the application changes.";
+        plan.changes.push(line.to_owned());
+        plan.copies_data = true;
+        let sentences: Vec<String>;
+        (plan.uncopied_claims, sentences) = self.uncopied(state).into_iter().unzip();
+        if state.change.progress.accepted.no_copy {
+            plan.warnings.extend(sentences);
+        } else if !sentences.is_empty() {
+            let what = "a failed migration could not be undone";
+            let next = how_to_accept(ChangeStep::KeepData).unwrap_or_default();
+            let refusal = refused(what, next).because(sentences.join("; "));
+            plan.refusals.push(refusal);
+        }
+    }
+
     /// Returns the ID of the operation, which is empty if no claim gets a copy.
     pub(super) async fn start_copy(&self, state: &State) -> Result<String, Problem> {
         let change = &state.change;
         let request = CopyRequest {
             cluster: change.cluster.clone(),
             namespaces: state.namespaces(),
-            id: change.copy.id.clone(),
+            id: change.copy_id.clone(),
         };
         let begun = self.engine.copy_volumes(&change.ordered_by, request).await;
         Ok(begun?.operation)
     }
 
-    /// Names each claim that has no copy at the end of the step. `failure` is that of its operation or request.
-    pub(super) fn copy_warnings(&self, state: &State, failure: Option<Problem>) -> Vec<String> {
-        let volumes = self.volumes(state);
-        let foreseen = self.uncopied(state);
-        let cause = failure.map(|problem| format!(": {}", problem.reason()));
-        if volumes.is_empty() {
-            return Vec::from_iter(cause.map(|cause| format!("no claim has a local copy{cause}")));
-        }
-        let warning = |line: &VolumeLine| {
-            let claim = &line.claim;
-            match (&cause, foreseen.get(claim)) {
-                (None, Some(sentence)) => sentence.clone(),
-                (cause, _) => format!(
-                    "{claim} has no local copy{}",
-                    cause.as_deref().unwrap_or("")
-                ),
-            }
+    /// Fails unless every claim has the change's copy. An operation that is done may have left some out. `failure` is the operation's.
+    pub(super) async fn check_copy(
+        &self,
+        state: &State,
+        failure: Option<Problem>,
+    ) -> Result<(), Problem> {
+        let change = &state.change;
+        let namespaces = state.namespaces();
+        let lacking = self
+            .engine
+            .claims_without_copy(&change.cluster, &namespaces, &change.copy_id)
+            .await?;
+        let claims = Vec::from_iter(lacking.keys());
+        let verb = match claims.len() {
+            0 => return Ok(()),
+            1 => "has",
+            _ => "have",
         };
-        let lacks_copy = |line: &&VolumeLine| copy_of(line, &state.change.copy.id).is_none();
-        volumes.iter().filter(lacks_copy).map(warning).collect()
+        let what = format!("{} {verb} no local copy", named(&claims));
+        let foreseen = lacking.into_values().flatten();
+        let causes = Vec::from_iter(foreseen.chain(failure.map(|problem| problem.reason())));
+        Err(refused(what, "correct the cause, and try again").because(causes.join("; ")))
     }
 
     /// Records that the new charts may touch the data from now on.
@@ -125,7 +171,7 @@ impl Application {
             attempts.version.clone_from(version);
             attempts.copies.clear();
         }
-        attempts.copies.push(state.change.copy.id.clone());
+        attempts.copies.push(state.change.copy_id.clone());
         attempts.copies.dedup();
         Ok(Transaction::new().put(attempts_key(), &attempts))
     }

@@ -5,10 +5,11 @@ use super::describe::changes;
 use super::record::{State, draft_key};
 use super::{Application, draft, refused};
 use quorate_installer::deployment::Deployment;
-use quorate_planner::application::{self as planner, ChangeStep, Progress, Update};
+use quorate_planner::application::{self as planner, Accepted, ChangeStep, Progress, Update};
 use quorate_proto::coordinators::{PACKAGE, is_older};
 use quorate_proto::v1::*;
 use quorate_setup::coordinators::local::PACKAGE_VERSION;
+use quorate_state::ClusterRecord;
 use std::collections::BTreeSet;
 
 type Plan = DeployApplicationResponse;
@@ -217,6 +218,7 @@ impl Application {
         if is_ready {
             state.change.ready_without = down;
         }
+        let writes_backups = |it: &ClusterRecord| it.spec.backups.is_some() && !it.is_rehearsal();
         let steps = planner::update(Update {
             is_installed: old.is_some(),
             has_file: is_new && state.draft.release.is_some(),
@@ -225,13 +227,23 @@ impl Application {
             upgrades_quorate: quorate.is_some(),
             changes_cluster: applied.clone().on(release) != *applied,
             is_ready,
+            has_backups: state.cluster.as_deref().is_some_and(writes_backups),
         });
-        if steps.contains(&ChangeStep::KeepData) {
-            plan.changes
-                .push("A local copy of the data is kept first, where there is room.".to_owned());
-            plan.warnings.extend(self.uncopied(state).into_values());
+        state.change.progress = Progress {
+            accepted: Accepted {
+                no_copy: request.accept_no_copy,
+                no_backup: request.accept_no_backup,
+            },
+            ..Progress::new(steps)
+        };
+        plan.backs_up = state.change.progress.includes(ChangeStep::BackUp);
+        if plan.backs_up {
+            let line = "A backup goes off the site before the update, and another after it.";
+            plan.changes.push(line.to_owned());
         }
-        state.change.progress = Progress::new(steps);
+        if state.change.progress.includes(ChangeStep::KeepData) {
+            self.review_copy(state, plan);
+        }
         Ok(())
     }
 }

@@ -126,14 +126,14 @@ impl Application {
     fn steps(&self, change: &Change) -> Result<Vec<ApplicationStep>, Problem> {
         let progress = &change.progress;
         let ended = progress.ended.iter().map(|ended| {
+            let waived = change.waived.iter().filter(|(step, _)| *step == ended.step);
+            let warnings = Vec::from_iter(waived.map(|(_, warning)| warning.clone()));
             let state = match ended.outcome {
-                Outcome::Succeeded => StepState::Done,
-                Outcome::Failed => StepState::Failed,
+                Outcome::Succeeded if warnings.is_empty() => StepState::Done,
+                Outcome::Succeeded | Outcome::Failed => StepState::Failed,
             };
             let mut shown = self.step(ended.step, state, ended.operation.as_deref())?;
-            if ended.step == ChangeStep::KeepData {
-                shown.warnings.extend(change.copy.warnings.clone());
-            }
+            shown.warnings.extend(warnings);
             Ok(shown)
         });
         let remaining = progress

@@ -1,39 +1,47 @@
-//! Requests the operation of each step of a change, when the planner says so. The clusters' own loops do the work.
+//! Starts and ends each step of a change, when the planner says so. The clusters' own loops do the work.
 
-use super::change::{Balancer, Change, Goal};
-use super::plan::quorate_version;
+use super::change::{Change, Goal};
+use super::errand::Errand;
+use super::keep_data::how_to_accept;
 use super::record::{State, change_key, draft_key, ready_key};
+use super::start::{Begun, artifacts_of};
 use super::{Application, refused};
-use quorate_installer::deployment::{Deployment, replaced_archives};
 use quorate_planner::application::{
     self as planner, Applied, Attempt, Cause, ChangeDecision, ChangeFacts, ChangeStep, Failure,
     Outcome, Recovery, Refusal,
 };
 use quorate_planner::model::{StepKind, Time};
-use quorate_proto::v1::{
-    ApplyRequest, ArtifactRef, CancelOperationRequest, Code, OperationState, Problem,
-    RotateEndpointRequest, UpgradeQuorateRequest,
-};
+use quorate_proto::v1::{ArtifactRef, CancelOperationRequest, Code, OperationState, Problem};
 use quorate_state::history;
 use quorate_state::records::{COORDINATOR, OperationRecord};
 use quorate_store::Transaction;
-use quorate_system::files;
 use std::sync::Arc;
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_secs(1);
-/// The nodes use their own proxies, and the old endpoint keeps working as that control plane's address.
-const SOAK_SECONDS: u32 = 1;
 
-/// What has kept the current step from starting or ending, and since when.
+/// What only this leader knows of the current step: its errand, and since when something has kept it from starting or ending.
 #[derive(Default)]
-struct Obstacles {
+struct Current {
+    errand: Option<Errand>,
     busy: Option<Time>,
     refusal: Option<(Time, Problem)>,
     link: Option<Time>,
 }
 
-impl Obstacles {
+impl Current {
+    /// Forgets the step, and returns why it has failed.
+    fn end(&mut self, operation: Option<&OperationRecord>) -> Problem {
+        let Current {
+            errand, refusal, ..
+        } = std::mem::take(self);
+        errand
+            .and_then(Errand::into_failure)
+            .or_else(|| operation?.problem.clone())
+            .or(refusal.map(|(_, problem)| problem))
+            .unwrap_or_else(|| refused("another operation has not ended", "quorate operation list"))
+    }
+
     fn refuse(&mut self, problem: Problem, now: Time) {
         let since = self.refusal.take().map_or(now, |(since, _)| since);
         self.refusal = Some((since, problem));
@@ -47,27 +55,36 @@ impl Application {
     }
 
     async fn follow_changes(&self) {
-        let mut obstacles = Obstacles::default();
+        let mut current = Current::default();
         loop {
             tokio::time::sleep(POLL).await;
-            if let Err(problem) = self.advance(&mut obstacles).await {
+            if let Err(problem) = self.advance(&mut current).await {
                 tracing::warn!(%problem, "cannot advance the change of the application");
             }
         }
     }
 
-    async fn advance(&self, obstacles: &mut Obstacles) -> Result<(), Problem> {
+    async fn advance(&self, current: &mut Current) -> Result<(), Problem> {
         let change: Change = self.store.read(&change_key())?.unwrap_or_default();
-        if change.progress.step().is_none() {
+        let Some(step) = change.progress.step() else {
             self.forget_finished_return().await?;
             return self.forget_undone_attempts().await;
-        }
+        };
         let operation = self.operation(change.progress.operation.as_deref())?;
-        let facts = self.facts(&change, operation.as_ref(), obstacles)?;
+        if let Some(copy) = operation.as_ref().filter(|_| step == ChangeStep::KeepData) {
+            // A person who cancels the copy has not asked for an update without one.
+            if let (Some(who), None) = (&copy.cancelled_by, &change.stopped_by) {
+                let mut state = self.load()?;
+                state.change.stop(who);
+                return self.save(&state, Transaction::new()).await;
+            }
+            self.follow_copy(copy, current).await?;
+        }
+        let facts = self.facts(&change, operation.as_ref(), current)?;
         let id = change.progress.operation.clone().unwrap_or_default();
         match change.progress.next(facts) {
             ChangeDecision::Wait => Ok(()),
-            ChangeDecision::Start(step) => self.begin(step, obstacles).await,
+            ChangeDecision::Start(step) => self.begin(step, current).await,
             ChangeDecision::StopWaiting => {
                 let line = "the application is ready, so the change does not wait for the machines that are down";
                 self.engine
@@ -76,51 +93,67 @@ impl Application {
                     .line(&id, "", line.to_owned());
                 self.cancel(COORDINATOR, id).await
             }
+            ChangeDecision::Cancel if current.errand.is_some() => {
+                current.errand = None;
+                Ok(())
+            }
             ChangeDecision::Cancel => {
                 self.cancel(&change.stopped_by.unwrap_or_default(), id)
                     .await
             }
-            ChangeDecision::End(outcome) => {
-                let is_last = outcome == Outcome::Succeeded && change.progress.remaining.len() == 1;
-                if is_last && !self.is_link_settled(&mut obstacles.link).await {
+            ChangeDecision::Waive => {
+                let warning = current.end(operation.as_ref()).reason();
+                let mut state = self.load()?;
+                state.change.waived.push((step, warning));
+                state.change.progress.succeed();
+                self.save_ended_step(&state).await
+            }
+            ChangeDecision::End(Outcome::Succeeded) => {
+                let is_last = change.progress.remaining.len() == 1;
+                if is_last && !self.is_link_settled(&mut current.link).await {
                     return Ok(());
                 }
-                let refusal = std::mem::take(obstacles)
-                    .refusal
-                    .map(|(_, problem)| problem);
+                *current = Current::default();
                 let mut state = self.load()?;
-                match outcome {
-                    Outcome::Succeeded => {
-                        // A person who cancels the copy has not asked for an update without one.
-                        let cancelled_by =
-                            operation.as_ref().and_then(|it| it.cancelled_by.as_deref());
-                        let is_copy = state.change.progress.step() == Some(ChangeStep::KeepData);
-                        if let Some(who) = cancelled_by.filter(|_| is_copy) {
-                            state.change.stop(who);
-                        }
-                        let failure = operation.and_then(|operation| operation.problem);
-                        self.succeed(&mut state, failure.or(refusal));
-                    }
-                    Outcome::Failed => self.fail(&mut state, operation.as_ref(), refusal),
-                }
+                state.change.progress.succeed();
+                self.save_ended_step(&state).await
+            }
+            ChangeDecision::End(Outcome::Failed) => {
+                let problem = current.end(operation.as_ref());
+                let mut state = self.load()?;
+                self.fail(&mut state, operation.as_ref(), problem);
                 self.save_ended_step(&state).await
             }
         }
+    }
+
+    /// The copies that exist decide how the step ends, and not the outcome of its operation.
+    async fn follow_copy(
+        &self,
+        copy: &OperationRecord,
+        current: &mut Current,
+    ) -> Result<(), Problem> {
+        let has_ended = [OperationState::Done, OperationState::Failed].contains(&copy.state);
+        if has_ended && current.errand.is_none() {
+            let checked = self.check_copy(&self.load()?, copy.problem.clone()).await;
+            current.errand = Some(Errand::Ended(checked));
+        }
+        Ok(())
     }
 
     fn facts(
         &self,
         change: &Change,
         operation: Option<&OperationRecord>,
-        obstacles: &mut Obstacles,
+        current: &mut Current,
     ) -> Result<ChangeFacts, Problem> {
         let now = self.engine.shared.now();
         let cluster = self.engine.shared.cached_cluster(&change.cluster)?;
         let is_busy = cluster.is_some_and(|cluster| cluster.record.operation.is_some());
-        obstacles.busy = is_busy.then_some(obstacles.busy.unwrap_or(now));
-        obstacles.refusal.take_if(|_| is_busy);
+        current.busy = is_busy.then_some(current.busy.unwrap_or(now));
+        current.refusal.take_if(|_| is_busy);
         let cancelled_by = operation.and_then(|operation| operation.cancelled_by.as_deref());
-        let attempt = match operation.map(|operation| operation.state) {
+        let of_operation = match operation.map(|operation| operation.state) {
             None | Some(OperationState::Superseded) => Attempt::None,
             Some(OperationState::Running) if cancelled_by.is_some() => Attempt::Cancelling,
             Some(OperationState::Running) if self.awaits_lost_machine(change)? => {
@@ -132,55 +165,53 @@ impl Application {
             Some(OperationState::Failed | OperationState::Cancelled) => Attempt::Failed,
         };
         Ok(ChangeFacts {
-            attempt,
-            busy_ms: obstacles.busy.map(|since| now.since(since)),
-            refusal: obstacles.refusal.as_ref().map(|(since, problem)| Refusal {
+            attempt: current
+                .errand
+                .as_mut()
+                .map_or(of_operation, Errand::attempt),
+            busy_ms: current.busy.map(|since| now.since(since)),
+            refusal: current.refusal.as_ref().map(|(since, problem)| Refusal {
                 ms: now.since(*since),
                 by_standbys: problem.code == Code::RefusedCoordinators,
             }),
         })
     }
 
-    async fn begin(&self, step: ChangeStep, obstacles: &mut Obstacles) -> Result<(), Problem> {
+    async fn begin(&self, step: ChangeStep, current: &mut Current) -> Result<(), Problem> {
         let mut before = self.load()?;
         if step == ChangeStep::KeepData {
-            before.change.copy.id = self.engine.shared.new_id().to_string();
+            before.change.copy_id = self.engine.shared.new_id().to_string();
         }
-        let id = match self.start(step, &before).await {
-            Ok(id) => id,
+        let begun = match self.start(step, &before).await {
+            Ok(begun) => begun,
             Err(problem) => {
-                obstacles.refuse(problem, self.engine.shared.now());
+                current.refuse(problem, self.engine.shared.now());
                 return Ok(());
             }
         };
+        // A refusal that has passed is not the cause of what becomes of the step.
+        current.refusal = None;
         // A person may have stopped the change meanwhile.
         let mut state = self.load()?;
-        state.change.copy = before.change.copy.clone();
-        if id.is_empty() {
-            if state.change.progress.remaining.len() == 1 {
-                self.is_link_settled(&mut None).await;
+        state.change.copy_id.clone_from(&before.change.copy_id);
+        match begun {
+            Begun::Errand(errand) => current.errand = Some(errand),
+            Begun::Operation(id) if id.is_empty() => {
+                if state.change.progress.remaining.len() == 1 {
+                    self.is_link_settled(&mut None).await;
+                }
+                *current = Current::default();
+                state.change.progress.succeed();
+                return self.save_ended_step(&state).await;
             }
-            *obstacles = Obstacles::default();
-            self.succeed(&mut state, None);
-            return self.save_ended_step(&state).await;
+            Begun::Operation(id) => state.change.progress.operation = Some(id),
         }
-        state.change.progress.operation = Some(id);
-        // A refusal that has passed is not the cause of what becomes of the operation.
-        obstacles.refusal = None;
         let follows_copy = state.change.progress.includes(ChangeStep::KeepData);
         let written = match step == ChangeStep::UpdateApplication && follows_copy {
             true => self.record_attempt(&before)?,
             false => Transaction::new(),
         };
         self.save(&state, written).await
-    }
-
-    /// Marks the current step as succeeded. Only `KeepData` succeeds in spite of a `failure`, which becomes a warning.
-    fn succeed(&self, state: &mut State, failure: Option<Problem>) {
-        if state.change.progress.step() == Some(ChangeStep::KeepData) {
-            state.change.copy.warnings = self.copy_warnings(state, failure);
-        }
-        state.change.progress.succeed();
     }
 
     async fn cancel(&self, who: &str, id: String) -> Result<(), Problem> {
@@ -205,89 +236,6 @@ impl Application {
                 .all(|order| order.step.properties().background || down.contains(&order.on)))
     }
 
-    /// Returns the ID of the step's operation, which is empty if the step is done.
-    async fn start(&self, step: ChangeStep, state: &State) -> Result<String, Problem> {
-        let change = &state.change;
-        let release = state.target()?.release;
-        let who = &change.ordered_by;
-        let installed = artifacts_of(state.installed.clone());
-        match step {
-            ChangeStep::AddArtifacts => {
-                for (artifact, offset) in release.artifacts.iter().zip(&state.draft.offsets) {
-                    self.add_artifact(who, artifact, &self.staged, *offset)
-                        .await?;
-                }
-                // A pod that restarts before the charts change must not get the new code.
-                self.prefer(who, &installed, &release.artifacts).await?;
-                files::remove(&self.staged).map(|()| String::new())
-            }
-            ChangeStep::RestoreImages => {
-                let failed = [release.artifacts, artifacts_of(state.applied.clone())].concat();
-                self.prefer(who, &installed, &failed).await?;
-                Ok(String::new())
-            }
-            ChangeStep::UpgradeQuorate => {
-                let request = UpgradeQuorateRequest {
-                    version: quorate_version(&release).unwrap_or_default(),
-                    digests: release
-                        .artifacts
-                        .iter()
-                        .map(|artifact| artifact.digest.clone())
-                        .collect(),
-                };
-                self.leader.upgrade_quorate(who, request).await
-            }
-            ChangeStep::KeepData => self.start_copy(state).await,
-            ChangeStep::AddStandbys => self.leader.add_standbys(who, change.machines.clone()).await,
-            ChangeStep::MoveEndpoint => {
-                let request = RotateEndpointRequest {
-                    cluster: release.name,
-                    to: change.balancer().map(Balancer::endpoint).cloned(),
-                    external: matches!(change.balancer(), Some(Balancer::External(_))),
-                    soak_seconds: SOAK_SECONDS,
-                    ..RotateEndpointRequest::default()
-                };
-                Ok(self.engine.rotate_endpoint(who, request).await?.operation)
-            }
-            ChangeStep::Install
-            | ChangeStep::UpdateCluster
-            | ChangeStep::UpdateApplication
-            | ChangeStep::JoinControlPlanes
-            | ChangeStep::AddVirtualIp
-            | ChangeStep::RollBack => {
-                if step != ChangeStep::RollBack {
-                    self.leader.await_copies().await?;
-                }
-                if step == ChangeStep::UpdateApplication
-                    && change.progress.includes(ChangeStep::AddArtifacts)
-                {
-                    self.prefer(who, &release.artifacts, &installed).await?;
-                }
-                let request = ApplyRequest {
-                    plan: Some(state.request(step)?),
-                    expected_revision: state.cluster.as_ref().map_or(0, |cluster| cluster.revision),
-                };
-                Ok(self.engine.apply(who, request).await?.operation)
-            }
-        }
-    }
-
-    /// Lets the `wanted` archives win where the `others` have the same tags. A restored coordinator may lack some.
-    async fn prefer(
-        &self,
-        who: &str,
-        wanted: &[ArtifactRef],
-        others: &[ArtifactRef],
-    ) -> Result<(), Problem> {
-        let held = self.held_artifacts()?;
-        for archive in replaced_archives(wanted, others) {
-            if held.contains(&archive.digest) {
-                self.add_artifact(who, archive, &self.staged, 0).await?;
-            }
-        }
-        Ok(())
-    }
-
     /// An apply blames a failed chart on the node that ran Helm, and its advice is for the author of a cluster file.
     fn for_customer(&self, step: ChangeStep, operation: &str, problem: Problem) -> Problem {
         let of_charts = history::last_problem(&self.store, operation, StepKind::ApplyManifests);
@@ -300,18 +248,17 @@ impl Application {
                     step.description(),
                     problem.what
                 ),
+                next: match how_to_accept(step) {
+                    Some(instead) => format!("{}\n{instead}", problem.next).trim().to_owned(),
+                    None => problem.next,
+                },
                 ..problem
             },
         }
     }
 
-    /// Ends the current step as failed. `refusal` is why it got no operation.
-    fn fail(
-        &self,
-        state: &mut State,
-        operation: Option<&OperationRecord>,
-        refusal: Option<Problem>,
-    ) {
+    /// Ends the current step as failed, because of `own`.
+    fn fail(&self, state: &mut State, operation: Option<&OperationRecord>, own: Problem) {
         let down = self.down(state.cluster.as_deref());
         let applied = state.applied_version();
         let change = &mut state.change;
@@ -327,12 +274,6 @@ impl Application {
             Cause::Other
         };
         let step = change.progress.step().unwrap_or(ChangeStep::Install);
-        let own = operation
-            .and_then(|operation| operation.problem.clone())
-            .or(refusal);
-        let own = own.unwrap_or_else(|| {
-            refused("another operation has not ended", "quorate operation list")
-        });
         let mut problem = match &change.stopped_by {
             Some(who) if change.failure.is_none() => Problem::new(
                 Code::OperationCancelled,
@@ -388,10 +329,6 @@ impl Application {
         }
         self.save(state, written).await
     }
-}
-
-fn artifacts_of(deployment: Option<Deployment>) -> Vec<ArtifactRef> {
-    deployment.unwrap_or_default().release.artifacts
 }
 
 /// What has no successor stays, because an add-on that the vendor has dropped keeps running.

@@ -4,6 +4,7 @@ mod data;
 mod room;
 mod secrets;
 mod site;
+mod ways_back;
 
 use super::*;
 use quorate_engine::agents::AgentEvent;

@@ -1,6 +1,7 @@
 //! The state machine of a change: which step runs, when it ends, and what follows a failure.
 
 use super::ChangeStep;
+use serde::{Deserialize, Serialize};
 
 /// How long a step's request is repeated. A new leader refuses some until the agents have reported.
 const REFUSED_FOR_MS: u64 = 45_000;
@@ -42,9 +43,18 @@ pub struct Progress {
     /// The ID of the current step's operation, once it has one.
     pub operation: Option<String>,
     pub is_stopped: bool,
+    pub accepted: Accepted,
 }
 
-/// What has become of the current step's operation.
+/// The ways back that a person has agreed to update without.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Accepted {
+    pub no_copy: bool,
+    pub no_backup: bool,
+}
+
+/// What has become of the current step's operation, or of its work if it needs no operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attempt {
     /// There is none, or another apply has superseded it.
@@ -82,6 +92,8 @@ pub enum ChangeDecision {
     StopWaiting,
     /// Cancel the operation, after which the step has failed.
     Cancel,
+    /// The step has failed, and the change continues with a warning.
+    Waive,
     End(Outcome),
 }
 
@@ -167,11 +179,10 @@ impl Progress {
             State::Idle | State::Succeeded | State::Failed => return ChangeDecision::Wait,
         };
         let changes_charts = matches!(step, ChangeStep::UpdateApplication | ChangeStep::RollBack);
-        // An update continues without a copy. If it is being stopped, its next step ends it.
-        let given_up = ChangeDecision::End(match step == ChangeStep::KeepData {
-            true => Outcome::Succeeded,
-            false => Outcome::Failed,
-        });
+        let given_up = match self.may_do_without(step) && !is_stopping {
+            true => ChangeDecision::Waive,
+            false => ChangeDecision::End(Outcome::Failed),
+        };
         match facts.attempt {
             Attempt::Done => ChangeDecision::End(Outcome::Succeeded),
             Attempt::Failed => given_up,
@@ -183,6 +194,26 @@ impl Progress {
             Attempt::None if is_stopping || is_overdue(step, facts) => given_up,
             Attempt::None if facts.busy_ms.is_some() => ChangeDecision::Wait,
             Attempt::None => ChangeDecision::Start(step),
+        }
+    }
+
+    fn may_do_without(&self, step: ChangeStep) -> bool {
+        match step {
+            ChangeStep::BackUp => self.accepted.no_backup,
+            ChangeStep::KeepData => self.accepted.no_copy,
+            // The apply of the charts repeats a failed import, and names the cause if it fails again.
+            ChangeStep::ImportImages => true,
+            ChangeStep::Install
+            | ChangeStep::AddArtifacts
+            | ChangeStep::UpgradeQuorate
+            | ChangeStep::UpdateCluster
+            | ChangeStep::UpdateApplication
+            | ChangeStep::JoinControlPlanes
+            | ChangeStep::AddStandbys
+            | ChangeStep::AddVirtualIp
+            | ChangeStep::MoveEndpoint
+            | ChangeStep::RestoreImages
+            | ChangeStep::RollBack => false,
         }
     }
 
@@ -222,7 +253,7 @@ impl Progress {
 fn is_overdue(step: ChangeStep, facts: ChangeFacts) -> bool {
     let needs_copies = matches!(
         step,
-        ChangeStep::UpdateCluster | ChangeStep::UpdateApplication
+        ChangeStep::UpdateCluster | ChangeStep::ImportImages | ChangeStep::UpdateApplication
     );
     let is_refused_for_long = |refusal: Refusal| match refusal.by_standbys && needs_copies {
         true => refusal.ms > COPYING_FOR_MS,
@@ -250,152 +281,4 @@ fn recovery(step: Option<ChangeStep>, failure: Failure<'_>) -> Recovery {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::ChangeStep::*;
-    use super::*;
-
-    const CRASH: Failure<'_> = Failure {
-        applied: Applied::NewNotReady,
-        cause: Cause::Charts,
-        down: &[],
-        ready_without: &[],
-    };
-
-    fn update_at(step: ChangeStep) -> Progress {
-        let mut progress = Progress::new(vec![AddArtifacts, UpdateCluster, UpdateApplication]);
-        while progress.step() != Some(step) {
-            progress.succeed();
-        }
-        progress
-    }
-
-    fn facts(attempt: Attempt) -> ChangeFacts {
-        ChangeFacts {
-            attempt,
-            busy_ms: None,
-            refusal: None,
-        }
-    }
-
-    #[test]
-    fn only_what_has_begun_is_undone_and_only_once() {
-        let mut early = update_at(UpdateCluster);
-        early.fail(CRASH);
-        assert_eq!(early.remaining, [RestoreImages]);
-
-        let mut late = update_at(UpdateApplication);
-        let states = [(); 3].map(|()| {
-            late.fail(CRASH);
-            late.state()
-        });
-        let expected = [
-            State::RollingBack(RestoreImages),
-            State::RollingBack(RollBack),
-            State::Failed,
-        ];
-        assert_eq!(states, expected);
-    }
-
-    #[test]
-    fn a_version_stays_if_it_was_ready_or_is_the_first() {
-        for applied in [Applied::First, Applied::NewReady] {
-            let mut progress = update_at(UpdateApplication);
-            assert_eq!(progress.fail(Failure { applied, ..CRASH }), Recovery::None);
-            assert_eq!(progress.state(), State::Failed);
-        }
-    }
-
-    #[test]
-    fn a_return_is_finished_if_it_is_stopped_and_not_repeated_if_it_fails() {
-        let applied = Applied::Returning;
-        for (cause, expected) in [
-            (Cause::Stopped, Recovery::RollBack),
-            (Cause::Charts, Recovery::None),
-        ] {
-            let failure = Failure {
-                applied,
-                cause,
-                ..CRASH
-            };
-            assert_eq!(update_at(UpdateApplication).fail(failure), expected);
-        }
-    }
-
-    #[test]
-    fn a_failure_that_a_lost_machine_may_explain_is_not_blamed_on_the_charts() {
-        let down = &["n1".to_owned()][..];
-        for (cause, ready_without, expected) in [
-            (Cause::Charts, &[][..], Recovery::AwaitMachines),
-            (Cause::Other, down, Recovery::AwaitMachines),
-            (Cause::Charts, down, Recovery::RollBack),
-            (Cause::Stopped, &[], Recovery::RollBack),
-        ] {
-            let failure = Failure {
-                cause,
-                down,
-                ready_without,
-                ..CRASH
-            };
-            assert_eq!(
-                update_at(UpdateApplication).fail(failure),
-                expected,
-                "{cause:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn a_step_waits_for_other_operations_but_not_for_ever() {
-        let decide = |busy_ms, refused_ms: Option<u64>| {
-            let by_standbys = true;
-            update_at(UpdateCluster).next(ChangeFacts {
-                attempt: Attempt::None,
-                busy_ms,
-                refusal: refused_ms.map(|ms| Refusal { ms, by_standbys }),
-            })
-        };
-        let failed = ChangeDecision::End(Outcome::Failed);
-        assert_eq!(decide(Some(0), None), ChangeDecision::Wait);
-        assert_eq!(
-            decide(None, Some(2 * REFUSED_FOR_MS)),
-            ChangeDecision::Start(UpdateCluster)
-        );
-        assert_eq!(decide(Some(u64::MAX), None), failed);
-        assert_eq!(decide(None, Some(u64::MAX)), failed);
-    }
-
-    #[test]
-    fn an_update_outlasts_a_failed_copy_but_not_a_stop() {
-        let mut progress = Progress::new(vec![KeepData, UpdateApplication]);
-        let continues = ChangeDecision::End(Outcome::Succeeded);
-        assert_eq!(progress.next(facts(Attempt::Failed)), continues);
-        progress.is_stopped = true;
-        assert_eq!(
-            progress.next(facts(Attempt::Running)),
-            ChangeDecision::Cancel
-        );
-        progress.succeed();
-        let stops = ChangeDecision::End(Outcome::Failed);
-        assert_eq!(progress.next(facts(Attempt::None)), stops);
-    }
-
-    #[test]
-    fn a_stop_ends_the_change_but_not_its_rollback() {
-        let mut progress = update_at(UpdateApplication);
-        progress.is_stopped = true;
-        for (attempt, expected) in [
-            (Attempt::None, ChangeDecision::End(Outcome::Failed)),
-            (Attempt::Running, ChangeDecision::Cancel),
-            (Attempt::Cancelling, ChangeDecision::Wait),
-            (Attempt::Done, ChangeDecision::End(Outcome::Succeeded)),
-        ] {
-            assert_eq!(progress.next(facts(attempt)), expected, "{attempt:?}");
-        }
-        progress.fail(CRASH);
-        assert_eq!(
-            progress.next(facts(Attempt::None)),
-            ChangeDecision::Start(RestoreImages)
-        );
-        assert_eq!(progress.next(facts(Attempt::Running)), ChangeDecision::Wait);
-    }
-}
+mod tests;

@@ -15,6 +15,13 @@ fn are_outdated(facts: &Facts, node: &DesiredNode) -> bool {
         && (installed(facts, node) || joined(facts, node))
 }
 
+/// Whether the node lacks images that it is able to import.
+pub fn are_due(facts: &Facts, node: &DesiredNode) -> bool {
+    let known = facts.node(&node.name);
+    let able = known.connected && !known.missing_capabilities.contains(&Capability::Images);
+    able && are_outdated(facts, node)
+}
+
 /// An older agent would repeat the whole installation on a running node, and import nothing. A joined node waits for the end of an
 /// operation, so that a broken archive cannot make that fail.
 pub(super) fn step(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> Option<Step> {
@@ -22,8 +29,7 @@ pub(super) fn step(facts: &Facts, desired: &DesiredState, node: &DesiredNode) ->
     if desired.operation.is_some() && known.is_marked(|it| it.finished || it.worker) {
         return None;
     }
-    let able = known.connected && !known.missing_capabilities.contains(&Capability::Images);
-    (able && are_outdated(facts, node)).then(|| Step::Install {
+    are_due(facts, node).then(|| Step::Install {
         node: node.name.clone(),
         images_only: true,
     })

@@ -41,8 +41,8 @@ pub fn fail_an_update_and_revert(operator: &mut Operator<'_>, _: &Host) -> Resul
     }
     operator.confirm("application apply --discard")?;
     ensure_shop_has(operator, "version", &before)?;
-    let warns = |verb| output.contains(&format!("{CLAIM} {verb} no local copy"));
-    if operator.has_struck && (warns("has") || warns("gets")) {
+    let lacks_copy = |line: &str| line.contains(CLAIM) && line.contains("no local copy");
+    if operator.has_struck && output.lines().any(lacks_copy) {
         operator.missed = Some("the fault has left the update without a copy".to_owned());
         return Ok(());
     }
@@ -76,7 +76,9 @@ fn next_release(operator: &Operator<'_>, quality: Quality) -> Result<(String, St
     let version = format!("1.{}.0", jiff::Timestamp::now().as_second());
     build(&fleet.lab, &fleet.coordinator, &version, quality)?;
     operator.cluster.may_restart(&["/shop-"], "it is updated");
-    let line = format!("{} --context {} --yes", stored(INSTALLER), CONTEXT);
+    // The ledger's shared volume gets no copy, and a fault may keep the backup from succeeding.
+    let flags = "--yes --accept-no-copy --accept-no-backup";
+    let line = format!("{} --context {CONTEXT} {flags}", stored(INSTALLER));
     Ok((version, line))
 }
 

@@ -21,7 +21,7 @@ pub fn data_outlasts_a_migration_and_the_site() -> Steps<Customer> {
         .each(steps![tries_a_bucket])
         .chain(steps![
             undoes_a_migration,
-            restores_with_the_same_file,
+            restores_with_a_later_file,
             updates_without_room
         ])
 }
@@ -150,8 +150,8 @@ fn undoes_a_migration(customer: &Customer) -> Result<()> {
     customer.is_refused("n1", "quorate application revert-data --yes", "has no copy")
 }
 
-/// The new machine has another name and another address.
-fn restores_with_the_same_file(customer: &Customer) -> Result<()> {
+/// The new machine has another name and another address. The file is that of the failed update, so the images come from the backup.
+fn restores_with_a_later_file(customer: &Customer) -> Result<()> {
     let n1 = customer.host("n1")?;
     let n2 = customer.host("n2")?;
     let count = format!("ls {}/notes/sites/*/points/*.json | wc -l", location());
@@ -165,19 +165,16 @@ fn restores_with_the_same_file(customer: &Customer) -> Result<()> {
     n1.down()?;
 
     let flags = format!("--restore-from {} --identity {KEY} --yes", location());
-    let other = installer(customer.lab(), Release::Damaging)?;
-    customer.is_refused(
-        "n2",
-        &format!("./{other} {flags}"),
-        "run the file of version 1.0.0",
-    )?;
-    sh(&n2, "test ! -e /usr/bin/quorate")?;
-    let file = installer(customer.lab(), Release::First)?;
+    let file = installer(customer.lab(), Release::Damaging)?;
     let restored = customer.types("n2", &format!("./{file} {flags}"))?;
     ensure_says(
         &restored,
         0,
-        &["n2 takes the place of n1", "starting Kubernetes"],
+        &[
+            "n2 takes the place of n1",
+            "starting Kubernetes",
+            "Version 1.0.0 runs. To update to 1.0.3",
+        ],
     )?;
     for for_operators in ["cluster file", "add-on manifests"] {
         ensure!(
@@ -194,7 +191,7 @@ fn restores_with_the_same_file(customer: &Customer) -> Result<()> {
     writes(customer, "n2", "Written after the restore")
 }
 
-/// The volumes get a disk of which a quarter is free. The update goes on, and offers no copy when it has failed.
+/// The volumes get a disk of which a quarter is free. The update goes on only if that is accepted, and offers no copy when it has failed.
 fn updates_without_room(customer: &Customer) -> Result<()> {
     let n2 = customer.host("n2")?;
     // The copy for a running backup would count as used, and leave room when it goes.
@@ -204,7 +201,12 @@ fn updates_without_room(customer: &Customer) -> Result<()> {
     );
     sh(&n2, &shrink)?;
     let file = installer(customer.lab(), Release::Damaging)?;
-    let update = customer.types("n2", &format!("./{file} --yes"))?;
+    let line = format!("./{file} --yes --accept-no-backup");
+    let stopped = customer.types("n2", &line)?;
+    let has_stopped = stopped.status != 0 && stopped.printed().contains("--accept-no-copy");
+    ensure!(has_stopped, "{}", stopped.printed());
+    database::notes(&n2)?;
+    let update = customer.types("n2", &format!("{line} --accept-no-copy"))?;
     ensure_says(&update, 1, &["no local copy", "room"])?;
     ensure!(!update.printed().contains("revert-data"));
     Ok(())

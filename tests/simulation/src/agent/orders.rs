@@ -136,6 +136,11 @@ impl Worker {
             let voter = state.model.voter_on(&state.model.nodes[&self.name]);
             state.checks.reset(&self.name, voter.is_some());
         }
+        let copies_fail = self.world.lock().application.ways_back.copies_fail;
+        if copies_fail && matches!(action, Action::CopyVolumes(_)) {
+            self.world.fault("a copy fails", &self.name);
+            return Err(Problem::new(Code::ToolFailed, "the disk is full").into());
+        }
         if let Action::Measure(_) = action {
             self.measure(order).await?;
         }

@@ -11,6 +11,11 @@ use quorate_model::helm::{Chart, DeletePolicy, Hook, HookEvent, Kind, Object, Po
 use quorate_proto::v1::{self, ApplicationChart, ApplicationRelease};
 
 pub const CHART: &str = "app";
+/// The model's workloads have their claims there.
+const NAMESPACE: &str = "default";
+/// Nothing is sent to this location, because the simulation stands in for the backups.
+const BACKUPS: &str = "{location: 's3://backups', recipient: age1gda4tfrsnyr8rjkc9f75tu6ncq5lht70kl8vgrn2xal6k2hkzaqqghw7am, \
+    s3: {endpoint: 'https://s3.invalid', accessKeyID: a, secretAccessKey: b}}";
 /// Longer than a chart's timeout.
 const SLOW_HOOK_MS: u64 = 320_000;
 /// A hook that takes this long ends only if someone interrupts it.
@@ -142,14 +147,14 @@ impl Version {
     pub fn installer(&self) -> Vec<u8> {
         let chart = v1::Chart {
             archive: self.archive.clone(),
-            namespace: CHART.to_owned(),
+            namespace: NAMESPACE.to_owned(),
             ..v1::Chart::default()
         };
         let release = ApplicationRelease {
             name: NAME.to_owned(),
             version: self.name.clone(),
             cluster_file: format!(
-                "{{name: {NAME}, distribution: kubeadm, version: v1.33.4, nodes: []}}"
+                "{{name: {NAME}, distribution: kubeadm, version: v1.33.4, nodes: [], storage: {{local: {{}}}}, backups: {BACKUPS}}}"
             ),
             charts: vec![ApplicationChart {
                 name: CHART.to_owned(),

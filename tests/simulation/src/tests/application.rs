@@ -43,6 +43,38 @@ fn a_rollback_beside_a_hook_is_caught() {
 }
 
 #[test]
+fn a_migration_without_a_way_back_is_caught() {
+    let procedure = Procedure {
+        needs_acceptance: false,
+        ..Procedure::default()
+    };
+    assert_caught(procedure, 1, "migrates the data without a copy");
+    assert_caught(procedure, 1, "migrates the data without a backup");
+}
+
+#[test]
+fn updates_keep_their_ways_back_under_faults() {
+    let options = Options {
+        kind: Some(Kind::Application),
+        ..Options::default()
+    };
+    let mut protected = 0;
+    for seed in 1..=12 {
+        let report = run(seed, &scratch(), options.clone()).expect("run");
+        assert!(
+            report.violations.is_empty(),
+            "seed {seed}: {:?}",
+            report.violations
+        );
+        let count = report
+            .reached
+            .get("a migration follows a backup and a copy");
+        protected += count.copied().unwrap_or_default();
+    }
+    assert!(protected > 0, "no update had data to protect");
+}
+
+#[test]
 fn a_deleted_claim_is_caught() {
     let procedure = Procedure {
         keeps_data: false,

@@ -39,13 +39,7 @@ impl LostRelease {
         let lost = deployment.unwrap_or_default().release;
         let source = Arc::clone(&backup.source);
         let mut saved = Inventory::read(&backup.contents, &own.name)?.artifacts;
-        saved.retain(|artifact| {
-            source
-                .entry
-                .artifacts
-                .iter()
-                .any(|it| it == sha256(artifact))
-        });
+        saved.retain(|artifact| source.point.artifacts.contains_key(sha256(artifact)));
         // The restore runs as an admin, who would vouch for what an operator or a push token has added.
         saved.retain(|artifact| artifact.operator.is_empty() && artifact.pushed.is_none());
         saved.sort_by_key(|artifact| artifact.sequence);

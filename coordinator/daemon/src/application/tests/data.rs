@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::application::keep_data::attempts_key;
-use quorate_engine::testing::harness::count_received;
 use quorate_planner::application::ChangeStep;
 use quorate_setup::backup::key;
 
@@ -81,43 +80,6 @@ async fn the_data_from_before_the_first_attempt_returns_even_if_the_rollback_has
     assert_eq!(site.app.show(WHO).unwrap().kept_data, None);
     let attempts = site.app.store.revision_of(&attempts_key());
     assert_eq!(attempts, None, "a move of the volume would revive them");
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_update_continues_without_a_copy_and_names_the_claim() {
-    let site = with_database().await;
-    edit_node(&site.world, "n1", |node| {
-        node.refuses = Some("copy-volumes")
-    });
-    site.stage(with_local_volumes("2.0.0")).await.unwrap();
-    let status = site.deploy(Default::default()).await;
-    assert_eq!((status.failure, &*status.version), (None, "2.0.0"));
-    let warnings = status.steps.into_iter().flat_map(|step| step.warnings);
-    assert_contains(
-        &String::from_iter(warnings),
-        "default/db-0 has no local copy",
-    );
-}
-
-#[tokio::test(start_paused = true)]
-async fn cancelling_the_copy_stops_the_update() {
-    let site = with_database().await;
-    edit_node(&site.world, "n1", |node| {
-        node.hangs_at = Some("copy-volumes")
-    });
-    site.stage(with_local_volumes("2.0.0")).await.unwrap();
-    assert_eq!(site.refusals(Default::default()).await, "");
-    let has_begun = || count_received(&site.world, "copy-volumes") > 0;
-    until("the copy", has_begun).await;
-    let id = cluster_record(&site.app.engine).operation.unwrap();
-    let cancelled = site
-        .app
-        .engine
-        .cancel_operation(WHO, CancelOperationRequest { id });
-    cancelled.await.unwrap();
-    let status = site.ended().await;
-    assert_contains(&status.failure.unwrap().what, "stopped by");
-    assert_eq!((&*status.version, status.kept_data), ("1.1.0", None));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,7 @@
 //! A customer's site, and the files of its vendor.
 
 use super::*;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 pub const SECRET: &str = "{{ .hunter2 }}\u{85}: \"x\"";
 pub const SCHEMA: &[u8] = br#"{"required": ["pin"], "properties": {"pin": {"type": "string", "writeOnly": true}, "size": {"type": "integer"}, "ports": {"items": {"type": "integer"}}}}"#;
@@ -31,6 +32,44 @@ impl Leader for Requests {
 
     async fn await_copies(&self) -> Result<(), Problem> {
         Ok(())
+    }
+}
+
+/// Stands in for the backups.
+#[derive(Default)]
+pub struct Location {
+    state: std::sync::Mutex<LocationState>,
+    begun: AtomicUsize,
+}
+
+#[derive(Clone, Copy, Default)]
+pub enum LocationState {
+    #[default]
+    Works,
+    Refuses,
+    Hangs,
+}
+
+impl Location {
+    pub fn set(&self, state: LocationState) {
+        *self.state.lock().unwrap() = state;
+    }
+
+    pub fn backups_begun(&self) -> usize {
+        self.begun.load(Ordering::Relaxed)
+    }
+}
+
+#[tonic::async_trait]
+impl OffSite for Location {
+    async fn back_up(&self, _: &str, _: &str) -> Result<(), Problem> {
+        self.begun.fetch_add(1, Ordering::Relaxed);
+        let state = *self.state.lock().unwrap();
+        match state {
+            LocationState::Works => Ok(()),
+            LocationState::Refuses => Err(Problem::new(Code::BackupLocation, "the bucket is full")),
+            LocationState::Hangs => std::future::pending().await,
+        }
     }
 }
 
@@ -108,6 +147,7 @@ pub struct Site {
     pub world: Arc<World>,
     pub app: Arc<Application>,
     pub requests: Arc<Requests>,
+    pub location: Arc<Location>,
     pub folder: tempfile::TempDir,
 }
 
@@ -120,12 +160,20 @@ impl Site {
         let choice = Arc::new(ArtifactChooser::new(artifacts.clone(), store.clone()));
         let engine = Engine::start_with(shared_with(&world, &store, choice), events).unwrap();
         let requests = Arc::new(Requests::default());
-        let app = Application::new(engine, artifacts, requests.clone(), folder.path());
+        let location = Arc::new(Location::default());
+        let app = Application::new(
+            engine,
+            artifacts,
+            requests.clone(),
+            location.clone(),
+            folder.path(),
+        );
         app.engine.shared.spawn(app.clone().run());
         Site {
             world,
             app,
             requests,
+            location,
             folder,
         }
     }

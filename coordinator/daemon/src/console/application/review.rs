@@ -18,6 +18,8 @@ pub struct Options {
     address: String,
     external: bool,
     ignore_requirements: bool,
+    accept_no_copy: bool,
+    accept_no_backup: bool,
     /// The revision of the plan that was shown.
     revision: u64,
 }
@@ -32,6 +34,9 @@ impl Options {
             dry_run,
             expected_revision: self.revision,
             ignore_requirements: self.ignore_requirements,
+            // The review shows a lacking copy as a warning with a box to tick, and not as a refusal.
+            accept_no_copy: self.accept_no_copy || dry_run,
+            accept_no_backup: self.accept_no_backup,
             ..Default::default()
         };
         match self.external {

@@ -7,8 +7,8 @@ use quorate_planner::health::volumes::has_left;
 use quorate_planner::model::{Claim, ClaimPhase, VolumeSource};
 use quorate_proto::v1::{CheckName, Code, Finding, Problem, VolumeLine, VolumeState};
 use quorate_proto::volumes::is_fatal;
-use quorate_text::units::duration;
 use quorate_text::names::named;
+use quorate_text::units::duration;
 use std::time::Duration;
 
 pub fn lines_with_problems(volumes: &Volumes<'_>) -> Vec<VolumeLine> {

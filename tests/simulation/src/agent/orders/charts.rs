@@ -280,6 +280,7 @@ impl Installer<'_> {
                 .await?;
         }
         if decision == Decision::Upgrade {
+            self.worker.world.lock().check_migration(&self.version.name);
             return self.upgrade(Hooks::Run).await;
         }
         if decision == Decision::Reinstall {
