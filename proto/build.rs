@@ -17,6 +17,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "ChangeClaims.recreate",
     "Claim.definition",
     "ClusterConfig.containerd_version",
+    "ClusterConfig.defaults",
     "ClusterConfig.etcd_servers",
     "ClusterConfig.external_balancer",
     "ClusterConfig.node_local",
@@ -35,6 +36,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "NodeConfig.etcd",
     "NodeConfig.provider_id",
     "NodeConfig.secondary_address",
+    "Reset.volume_roots",
     "NodeProgress.reason",
 ];
 

@@ -28,6 +28,7 @@ pub mod ownership;
 pub mod pending_restarts;
 pub mod pki;
 pub mod pod_readiness;
+mod reserved_memory;
 pub mod root_kubeconfig;
 pub mod security;
 pub mod static_pod;

@@ -93,6 +93,7 @@ pub enum CheckName {
     Firewalld,
     Flannel,
     HAProxyConfig,
+    Hardening,
     Hostname,
     HTTPProxy,
     HTTPS,

@@ -20,6 +20,16 @@ pub fn boot_id(paths: &Paths) -> String {
     }
 }
 
+/// Returns 0 if the amount is unknown.
+pub fn memory_bytes(paths: &Paths) -> u64 {
+    read_trimmed(paths, "/proc/meminfo")
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:"))
+        .and_then(|rest| rest.split_whitespace().next())
+        .and_then(|kib| kib.parse::<u64>().ok())
+        .map_or(0, |kib| kib.saturating_mul(1024))
+}
+
 /// Returns an empty string, which means unknown, if the file cannot be read.
 pub fn read_trimmed(paths: &Paths, path: &str) -> String {
     files::text_or_empty(&paths.at(path)).trim().to_owned()

@@ -5,7 +5,7 @@
 use super::command::{KUBEADM, dry_run};
 use super::config::Config;
 use super::layout::{KUBELET_SETTINGS, STATIC_PODS};
-use super::{etcd_manifest, local_edits, security};
+use super::{etcd_manifest, local_edits, reserved_memory, security};
 use crate::context::Context;
 use crate::findings;
 use crate::host::files;
@@ -144,6 +144,7 @@ pub fn edits(paths: &Paths, baseline: &Files) -> Result<Vec<String>, Problem> {
         all.extend(
             found
                 .iter()
+                .filter(|it| !reserved_memory::explains(paths, it))
                 .map(|it| format!("{} {it}", paths.on_host(&file))),
         );
     }

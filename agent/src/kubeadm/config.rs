@@ -1,11 +1,12 @@
 //! Builds kubeadm's configuration for one node from the cluster's settings, the node's, and the user's documents.
 
-use super::control_plane_role;
 use super::documents::{self, Kind, merge};
+use super::{control_plane_role, reserved_memory};
 use crate::context::Context;
 use crate::kube::objects::kubeadm_config::cert_sans;
+use crate::paths::Paths;
 use quorate_proto::kubeadm::{guard, ours};
-use quorate_proto::v1::{ClusterConfig, MemberAddress, NodeConfig, Problem};
+use quorate_proto::v1::{ClusterConfig, Defaults, MemberAddress, NodeConfig, Problem};
 use serde_json::{Value, json};
 
 /// The documents of one node, ready for kubeadm.
@@ -23,11 +24,28 @@ pub struct Config {
 }
 
 impl Config {
-    /// The configuration for the order's cluster and node.
+    /// The configuration for the order's cluster and node, on this machine.
     pub fn of(context: &Context) -> Result<Self, Problem> {
-        Config::build(context.cluster()?, context.node()?)
+        Config::on(&context.paths, context.cluster()?, context.node()?)
     }
 
+    fn on(paths: &Paths, cluster: &ClusterConfig, node: &NodeConfig) -> Result<Self, Problem> {
+        let mut config = Config::build(cluster, node)?;
+        if cluster.defaults() == Defaults::Protective {
+            let own = match node.member {
+                true => &mut config.init,
+                false => &mut config.join,
+            };
+            let flags = reserved_memory::arguments(paths, own, &config.kubelet, node.member);
+            merge(
+                own,
+                &json!({"nodeRegistration": {"kubeletExtraArgs": flags}}),
+            );
+        }
+        Ok(config)
+    }
+
+    /// The configuration without what depends on the machine.
     pub fn build(cluster: &ClusterConfig, node: &NodeConfig) -> Result<Self, Problem> {
         if cluster.version.is_empty() {
             return Err(documents::refused("the cluster has no Kubernetes version"));

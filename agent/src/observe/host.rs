@@ -1,7 +1,7 @@
 //! Reports the machine's name, addresses and resources, and the versions of the installed components.
 
 use crate::host::files::{nearest_existing, readable_entries};
-use crate::host::machine::{boot_id, hostname, machine_id, read_trimmed};
+use crate::host::machine::{boot_id, hostname, machine_id, memory_bytes, read_trimmed};
 use crate::host::routes::routes_v4;
 use crate::host::tool::Tool;
 use crate::keepalived;
@@ -71,7 +71,7 @@ pub async fn facts(paths: &Paths) -> HostFacts {
         kernel: read_trimmed(paths, "/proc/sys/kernel/osrelease"),
         architecture: architecture().to_owned(),
         cpus: cpus(&read_trimmed(paths, "/proc/cpuinfo")),
-        memory_bytes: memory(&read_trimmed(paths, "/proc/meminfo")),
+        memory_bytes: memory_bytes(paths),
         disk_bytes: bytes(|disk| disk.blocks()),
         disk_free_bytes: bytes(|disk| disk.blocks_available()),
         versions: versions(paths).await,
@@ -105,15 +105,6 @@ fn cpus(cpuinfo: &str) -> u32 {
         .filter(|line| line.starts_with("processor"))
         .count();
     u32::try_from(listed).unwrap_or(u32::MAX)
-}
-
-fn memory(meminfo: &str) -> u64 {
-    meminfo
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))
-        .and_then(|rest| rest.split_whitespace().next())
-        .and_then(|kib| kib.parse::<u64>().ok())
-        .map_or(0, |kib| kib.saturating_mul(1024))
 }
 
 fn uptime(uptime: &str) -> i64 {
@@ -317,13 +308,9 @@ mod tests {
             os_name("ID=debian\nPRETTY_NAME=\"Debian 12\"\n"),
             "Debian 12"
         );
-        assert_eq!(
-            memory("MemTotal:       16384 kB\nMemFree: 1 kB"),
-            16_777_216
-        );
         assert_eq!(uptime("1234.56 99.0"), 1234);
         assert_eq!(cpus("processor\t: 0\nmodel\t: x\n\nprocessor\t: 1\n"), 2);
-        assert_eq!((memory(""), uptime("x"), cpus("")), (0, 0, 0));
+        assert_eq!((uptime("x"), cpus("")), (0, 0));
     }
 
     #[tokio::test]

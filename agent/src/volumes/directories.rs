@@ -312,6 +312,18 @@ pub fn list(paths: &Paths, root: &str) -> Result<Vec<VolumeDirectory>> {
     Ok(found)
 }
 
+/// Deletes the directories and records of a cluster that no longer runs here, whatever their state. Other entries of the root stay.
+pub fn delete_all(paths: &Paths, root: &str, cluster_id: &str) -> std::result::Result<(), Problem> {
+    let is_ours = |name: &str| {
+        let name = name.trim_end_matches(RECORD).trim_end_matches(INCOMPLETE);
+        let path = format!("{root}/{name}");
+        DirectoryPath::parse(&path).is_some_and(|parsed| parsed.cluster_id() == cluster_id)
+    };
+    files::remove_entries(&paths.at(root), is_ours)?;
+    files::remove_if_empty(&paths.at(root));
+    Ok(())
+}
+
 fn exists(path: &Path) -> Result<bool> {
     match path.symlink_metadata() {
         Ok(_) => Ok(true),

@@ -20,6 +20,7 @@ mod adopted;
 mod coordinator_crashes;
 mod coordinators;
 mod crash_loops;
+mod defaults;
 mod external_etcd;
 mod first_reports;
 mod forged_results;

@@ -1,15 +1,21 @@
 //! Finds the encryption configuration that a cluster file gives the API servers (pure).
 
+use super::defaults::ApiServer;
 use super::file::{ClusterFile, Role};
 use super::kubeadm::convert;
 use quorate_proto::kubeadm::documents::read;
 use quorate_proto::kubeadm::encryption::FLAG;
 use quorate_proto::kubeadm::security::ENCRYPTION_CONFIG;
+use quorate_proto::v1::Defaults;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// The configuration's path on a control plane.
-pub fn path(file: &ClusterFile, attachments: &BTreeMap<String, String>) -> Option<PathBuf> {
+pub fn path(
+    file: &ClusterFile,
+    attachments: &BTreeMap<String, String>,
+    defaults: Defaults,
+) -> Option<PathBuf> {
     let referenced = file
         .kubernetes
         .config_files
@@ -25,7 +31,12 @@ pub fn path(file: &ClusterFile, attachments: &BTreeMap<String, String>) -> Optio
         lists.flatten()
     };
     let Some(argument) = list("extraArgs").rfind(|argument| argument["name"] == FLAG) else {
-        let encrypts = file.security.is_some_and(|section| section.encrypt_secrets);
+        let server = ApiServer {
+            documents: documents.clone(),
+            files: Vec::from_iter(listed(file, attachments).map(|(_, text)| text)),
+        };
+        let section = file.security.or(server.implied_security(defaults));
+        let encrypts = section.is_some_and(|section| section.encrypt_secrets);
         return encrypts.then(|| ENCRYPTION_CONFIG.into());
     };
     let inside = Path::new(

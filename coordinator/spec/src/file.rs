@@ -40,7 +40,7 @@ pub struct ClusterFile {
     pub backups: Option<Backups>,
     #[serde(
         default,
-        deserialize_with = "forms::section",
+        deserialize_with = "forms::security",
         skip_serializing_if = "Option::is_none"
     )]
     pub security: Option<Security>,

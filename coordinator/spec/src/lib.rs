@@ -15,6 +15,7 @@ pub mod backups;
 pub mod charts;
 pub mod compare;
 pub mod dead_nodes;
+pub mod defaults;
 mod duration;
 pub mod encryption;
 pub mod export;

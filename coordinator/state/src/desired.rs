@@ -246,7 +246,10 @@ pub fn capabilities(spec: &Spec, node: &NodeConfig) -> impl Iterator<Item = Capa
         (Capability::StagedAddons, stages && node.member),
         (
             Capability::Security,
-            runs_pods && security::split(&spec.cluster.kubeadm_documents).1.is_some(),
+            runs_pods
+                && security::split(&spec.cluster.kubeadm_documents)
+                    .1
+                    .is_some_and(|(section, _)| section != security::Security::OFF),
         ),
     ];
     all.into_iter().filter(|it| it.1).map(|it| it.0)

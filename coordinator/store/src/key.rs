@@ -49,6 +49,11 @@ impl Key {
         Key::meta("application-cluster")
     }
 
+    /// The digests of the artifacts that installers have added.
+    pub fn application_artifacts() -> Self {
+        Key::meta("application-artifacts")
+    }
+
     pub fn artifact(digest: &str) -> Self {
         Key::new(Kind::Artifact, &[digest])
     }

@@ -63,6 +63,17 @@ impl Default for Security {
 }
 
 impl Security {
+    /// What `security: false` stands for.
+    pub const OFF: Security = Security {
+        profile: Profile::Default,
+        encrypt_secrets: false,
+        audit_log: false,
+        verify_kubelets: false,
+        profiling: true,
+        default_seccomp: false,
+        pod_security: PodSecurity::Privileged,
+    };
+
     /// The first line of the generated text.
     pub fn header(&self) -> String {
         format!("{HEADER}{}\n", serde_json::json!(self))

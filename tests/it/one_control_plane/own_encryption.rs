@@ -23,7 +23,8 @@ pub fn a_control_plane_joins_only_once_it_can_read_secrets() -> Steps<Fleet> {
 
 fn file_with_n2(fleet: &Fleet) -> Result<String> {
     let endpoint = api_on(fleet, "n1")?.to_string();
-    kubernetes::file_at(fleet, CLUSTER, Some(&endpoint), &["n1", "n2"], &[], &[])
+    let text = kubernetes::file_at(fleet, CLUSTER, Some(&endpoint), &["n1", "n2"], &[], &[])?;
+    Ok(text + "security: false\n")
 }
 
 fn encrypt_by_hand(fleet: &Fleet) -> Result<()> {

@@ -1,11 +1,10 @@
 //! Encryption of Secrets at rest.
 
 use crate::support::expect::ensure_says;
-use crate::support::fleets::SOON;
-use crate::support::fleets::edit;
+use crate::support::fleets::{SOON, edit, sh};
 use crate::support::updates::UPGRADED;
-use anyhow::Result;
-use quorate_tests::lab::eventually;
+use anyhow::{Result, ensure};
+use quorate_tests::lab::{Host, eventually};
 use quorate_tests::product::Fleet;
 
 /// The API server's pod mounts this directory.
@@ -19,6 +18,32 @@ pub fn encrypted(fleet: &Fleet, text: &str) -> Result<String> {
     let flag = format!("extraArgs: [{{name: encryption-provider-config, value: {PATH}}}, ");
     Ok(edit(text, "extraArgs: [", &flag)?
         + &format!("files: [{{path: {PATH}, source: encryption.yaml, roles: [control-plane]}}]\n"))
+}
+
+/// Writes a Secret, and looks for it in etcd and in the audit log. `host` is a control plane.
+pub fn ensure_encrypted_and_audited(host: &Host) -> Result<()> {
+    const NAME: &str = "by-default";
+    const KUBECTL: &str = "kubectl --kubeconfig /etc/kubernetes/admin.conf --namespace default";
+    let server = format!("--server https://{}:6443", host.ip());
+    sh(
+        host,
+        &format!(
+            "{KUBECTL} {server} create secret generic {NAME} --from-literal=word=plain-as-day"
+        ),
+    )?;
+    let stored = "cat /var/lib/etcd/member/wal/*.wal | grep -ac";
+    let found = eventually(SOON, "the Secret's traces", || {
+        sh(
+            host,
+            &format!("grep -q secrets.*{NAME} /var/log/quorate-audit/audit.log"),
+        )?;
+        sh(host, &format!("{stored} {NAME}")).map(Some)
+    });
+    let in_clear = sh(host, &format!("{stored} plain-as-day || true"))?;
+    sh(host, &format!("{KUBECTL} delete secret {NAME}"))?;
+    found?;
+    ensure!(in_clear.trim() == "0", "etcd has the Secret in clear");
+    Ok(())
 }
 
 /// Applies a file with a new `security` section, and waits for the encryption that follows. The cluster sets `audit-log-maxage` itself.

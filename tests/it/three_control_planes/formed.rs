@@ -4,6 +4,7 @@ mod ordinary_inputs;
 
 use crate::support::adoption::pods_settled;
 use crate::support::clusters::behind_load_balancers;
+use crate::support::encryption::ensure_encrypted_and_audited;
 use crate::support::expect::{all_ready, says_nothing_to_do, system_field, wait_status_has};
 use crate::support::fleets::{CLUSTER, FIVE_NODES, FORM, MEMBERS, SOON, api_on, edit, hosts};
 use crate::support::nodes::{drill_control_plane, run_drill, stop_cluster};
@@ -24,6 +25,7 @@ pub fn a_formed_cluster_is_as_its_file_says_and_takes_ordinary_inputs() -> Steps
     Steps::on(behind_load_balancers)
         .each(steps![
             nodes_are_as_the_file_says,
+            a_file_without_security_encrypts_and_audits,
             ensure_no_leaks,
             kubeconfig_works,
             drill_control_plane,
@@ -72,6 +74,11 @@ fn nodes_are_as_the_file_says(fleet: &Fleet) -> Result<()> {
     let newest = fleet.newest()?;
     ensure!(newest["rejected_etcd_calls"] == 0, "{newest}");
     Ok(())
+}
+
+fn a_file_without_security_encrypts_and_audits(fleet: &Fleet) -> Result<()> {
+    ensure!(!fleet.applied()?.contains("security:"));
+    ensure_encrypted_and_audited(fleet.node("n2")?)
 }
 
 /// The user's kubeadm documents take effect on every control plane, including those that joined.

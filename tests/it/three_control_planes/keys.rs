@@ -1,7 +1,6 @@
 //! A running cluster gets the `security` section, and then all of its keys are rotated while clients use it.
 
 use crate::support::clusters::with_one_worker;
-use crate::support::encryption::add_security;
 use crate::support::expect::{
     all_ready, ensure_apply_fails, ensure_serves, says_nothing_to_do, system_field,
 };
@@ -9,6 +8,7 @@ use crate::support::fleets::{CLUSTER, FORM, MEMBERS, SOON, api_on, hosts, sh};
 use crate::support::nodes::kill;
 use crate::support::recovery::{kubectl_retried, recover, snapshot_on};
 use crate::support::traffic::{finish_without_failures, without_failed_requests};
+use crate::support::updates::UPGRADED;
 use anyhow::{Context, Result, ensure};
 use quorate_tests::kit;
 use quorate_tests::lab::eventually;
@@ -77,7 +77,7 @@ fn secure(fleet: &Fleet) -> Result<()> {
     )?;
     kubectl(n1, &["label", "namespace", "host", label])?;
 
-    without_failed_requests(fleet, || add_security(fleet, &text))?;
+    without_failed_requests(fleet, || fleet.apply(&text, UPGRADED).map(drop))?;
     says_nothing_to_do(&fleet.apply(&text, FORM)?)
 }
 

@@ -237,7 +237,7 @@ fn failed_attempts(fleet: &Fleet, offsite: &Offsite, text: &str) -> Result<()> {
     };
     let before = backups()?;
     attempt(
-        edit(text, "security: {}\n", "")?,
+        edit(text, "security: {}\n", "security: false\n")?,
         5,
         &["could not read the Secrets"],
     )?;

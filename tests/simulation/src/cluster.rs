@@ -55,7 +55,7 @@ pub struct Cluster {
     pub flag: Option<String>,
     /// The flag is [`BROKEN`] for now.
     pub broken: bool,
-    /// The file has the `security` section.
+    /// The file turns the `security` section on, and otherwise off.
     pub secured: bool,
 
     // Not part of the file
@@ -155,7 +155,10 @@ impl Cluster {
             )
         });
         field("kubernetes", config);
-        field("security", self.secured.then(|| "{}".to_owned()));
+        field(
+            "security",
+            self.has_kubernetes().then(|| self.secured.to_string()),
+        );
         let node = |name: &String| {
             let address = address_of(name);
             let roles = self.roles(name);

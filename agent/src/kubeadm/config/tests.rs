@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::testing::fixtures::{member_at, node_at, strings};
+use crate::testing::temp_root::{temp_paths, write_private};
 use quorate_proto::kubeadm::CRI_SOCKET;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::Endpoint;
@@ -39,6 +40,29 @@ fn with_documents(texts: &[&str]) -> Result<Config, Problem> {
 
 fn parsed(text: &str) -> Vec<Value> {
     serde_saphyr::from_multiple(text).unwrap()
+}
+
+#[test]
+fn only_the_kubelets_of_a_new_cluster_reserve_memory() {
+    let (_root, paths) = temp_paths();
+    write_private(&paths, "/proc/meminfo", "MemTotal: 8000000 kB\n");
+    for (defaults, reserves) in [(Defaults::Kubeadm, false), (Defaults::Protective, true)] {
+        let mut cluster = cluster();
+        cluster.set_defaults(defaults);
+        let control_plane = Config::on(&paths, &cluster, &node()).unwrap().for_init();
+        assert_eq!(control_plane.contains("eviction-hard"), reserves);
+        let worker = NodeConfig {
+            member: false,
+            ..node()
+        };
+        let worker = Config::on(&paths, &cluster, &worker).unwrap();
+        let joins = worker.for_join("", &[]);
+        let updates = worker.with_join_settings().for_init();
+        for text in [control_plane, joins, updates] {
+            assert_eq!(text.contains("system-reserved"), reserves, "{text}");
+            assert!(text.contains("node-ip"), "{text}");
+        }
+    }
 }
 
 /// Builds with one user document, given from the value of its `kind` on.

@@ -5,6 +5,7 @@ use crate::context::{Context, Done, Outcome};
 use crate::host::service;
 use crate::kubeadm::{kubelet, ownership};
 use crate::state::markers;
+use crate::volumes::directories;
 use quorate_proto::v1::Reset;
 
 pub async fn run(context: &Context, action: &Reset) -> Done {
@@ -13,6 +14,10 @@ pub async fn run(context: &Context, action: &Reset) -> Done {
         action.reason
     ));
     cleanup::run(context).await?;
+    for root in &action.volume_roots {
+        context.say(format!("deleting the volumes in {root}"));
+        directories::delete_all(&context.paths, root, &context.cluster()?.id)?;
+    }
     // Without its configuration, the kubelet would restart in a loop after the next boot.
     if service::is_enabled(kubelet::UNIT).await == Ok(true) {
         service::disable(kubelet::UNIT).await?;

@@ -55,7 +55,7 @@ async fn update(
     rollback: &mut Rollback,
 ) -> Result<baseline::Files, Problem> {
     let node = context.node()?;
-    let config = Config::build(context.cluster()?, node)?;
+    let config = Config::of(context)?;
     let installed = required::version("kubelet").await.unwrap_or_default();
     if node.member && minors_differ(&installed, config.version()) {
         rollback.record.recreates_static_pods = true;

@@ -72,7 +72,7 @@ async fn ask_programs(
 ) -> Result<Vec<Finding>, Problem> {
     let cluster = context.cluster()?;
     let node = context.node()?;
-    let config = Config::build(cluster, node)?;
+    let config = Config::of(context)?;
     let upgrades = !required::same(&order.from_version, &cluster.version);
     let mut found = vec![flags::kubelet(context, next, &config).await?];
     let mut wanted = Vec::new();

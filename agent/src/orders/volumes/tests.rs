@@ -41,6 +41,28 @@ fn deleting(path: &str) -> ChangeDirectories {
     }
 }
 
+#[test]
+fn all_directories_of_a_cluster_are_deleted_and_nothing_else() {
+    use crate::volumes::testing::CLUSTER;
+    let (_root, paths) = temp_paths();
+    let in_use = directory(None, InUse);
+    change(
+        &paths,
+        &making(&[in_use.clone(), directory(Some(1), Retired)]),
+    )
+    .unwrap();
+    touch(&paths.at(&in_use.path).join("a/b"));
+    touch(&paths.at(&format!("{}.incomplete/a", in_use.path)));
+    touch(&paths.at(&root()).join("notes.json"));
+    let before = names(&paths);
+    directories::delete_all(&paths, &root(), &CLUSTER.replace('B', "C")).unwrap();
+    assert_eq!(names(&paths), before);
+    for _ in 0..2 {
+        directories::delete_all(&paths, &root(), CLUSTER).unwrap();
+        assert_eq!(names(&paths), ["notes.json"]);
+    }
+}
+
 pub fn directories_are_made_marked_and_deleted_across_kills() {
     let new = directory(None, InUse);
     let old = directory(Some(2), Retired);

@@ -146,9 +146,12 @@ fn parse_subnet(text: &str) -> Result<IpNet, &'static str> {
 pub struct ForgetArgs {
     #[command(flatten)]
     pub cluster: ClusterName,
-    /// Reset the nodes first, which deletes all cluster data on them
+    /// Reset the nodes first, which deletes the cluster but keeps the data of its volumes
     #[arg(long)]
     pub reset: bool,
+    /// Also delete the volumes of quorate's storage class, and their local copies
+    #[arg(long, requires = "reset")]
+    pub delete_volumes: bool,
     #[command(flatten)]
     pub plan: DryRunArgs,
 }

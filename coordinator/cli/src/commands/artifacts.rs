@@ -80,7 +80,8 @@ pub async fn read(streams: &Streams, paths: &[PathBuf]) -> Outcome<(Vec<LocalArt
         }
         match inspect(&path).await {
             Ok(local) => all.push(local),
-            Err(problem) if !named => {
+            // A directory may hold other files, but a broken archive was meant to be used.
+            Err(problem) if !named && problem.code != Code::InvalidImageArchive => {
                 streams.note(format!(
                     "skipped {}: {}",
                     clean_path(&path),

@@ -43,6 +43,7 @@ pub async fn run(session: &Session<'_>, command: ClusterCommand) -> Outcome<Exit
             let request = PowerRequest {
                 forget: args.cluster.name(),
                 reset: args.reset,
+                delete_volumes: args.delete_volumes,
                 ..PowerRequest::default()
             };
             set(session, request, args.plan).await
@@ -77,7 +78,11 @@ async fn set(session: &Session<'_>, request: PowerRequest, args: DryRunArgs) -> 
     }
     let name = clean(&plan.cluster);
     if plan.forget {
-        let warning = format!("quorate will no longer manage {name}.");
+        let warning = match (request.reset, request.delete_volumes) {
+            (true, true) => format!("This deletes {name} and its volumes."),
+            (true, false) => format!("This deletes {name}."),
+            (false, _) => format!("quorate will no longer manage {name}."),
+        };
         change.confirm_typed(&warning, &plan.cluster)?;
     } else {
         let verb = if request.on { "Start" } else { "Stop" };

@@ -24,11 +24,6 @@ const READ_BYTES: usize = 1024 * 1024;
 /// The size limit of the settings, which share a message of 4 MiB with the charts.
 const MAX_SETTINGS_BYTES: usize = 256 * 1024;
 
-/// The digests of the artifacts that installers have added.
-fn brought_key() -> Key {
-    Key::meta("application-artifacts")
-}
-
 /// Whether the two differ only in where the charts get the host name, which quorate 0.4.0 drops from a file that updates it.
 fn is_completed_by(installed: &ApplicationRelease, new: &ApplicationRelease) -> bool {
     let mut charts = new.charts.clone();
@@ -188,9 +183,14 @@ impl Application {
             .await?
             == Upload::Stored
         {
-            let mut brought: Vec<String> = self.store.read(&brought_key())?.unwrap_or_default();
+            let mut brought: Vec<String> = self
+                .store
+                .read(&Key::application_artifacts())?
+                .unwrap_or_default();
             brought.push(artifact.digest.clone());
-            self.store.put(brought_key(), &brought).await?;
+            self.store
+                .put(Key::application_artifacts(), &brought)
+                .await?;
         }
         Ok(())
     }
@@ -201,14 +201,19 @@ impl Application {
         who: &str,
         is_obsolete: impl Fn(&ArtifactRef) -> bool,
     ) -> Result<(), Problem> {
-        let mut brought: Vec<String> = self.store.read(&brought_key())?.unwrap_or_default();
+        let mut brought: Vec<String> = self
+            .store
+            .read(&Key::application_artifacts())?
+            .unwrap_or_default();
         for artifact in self.artifacts.list()? {
             if brought.contains(&artifact.digest) && is_obsolete(&artifact) {
                 self.artifacts.remove(who, &artifact.digest).await?;
                 brought.retain(|digest| *digest != artifact.digest);
             }
         }
-        self.store.put(brought_key(), &brought).await?;
+        self.store
+            .put(Key::application_artifacts(), &brought)
+            .await?;
         Ok(())
     }
 

@@ -64,9 +64,21 @@ impl Application {
         }
     }
 
+    /// Forgetting the cluster deletes the draft, but not its staged file.
+    fn remove_abandoned_file(&self) -> Result<(), Problem> {
+        let Ok(_no_upload) = self.uploading.try_lock() else {
+            return Ok(());
+        };
+        match self.store.revision_of(&draft_key()).is_none() && self.staged.exists() {
+            true => files::remove(&self.staged),
+            false => Ok(()),
+        }
+    }
+
     async fn advance(&self, current: &mut Current) -> Result<(), Problem> {
         let change: Change = self.store.read(&change_key())?.unwrap_or_default();
         let Some(step) = change.progress.step() else {
+            self.remove_abandoned_file()?;
             self.forget_finished_return().await?;
             return self.forget_undone_attempts().await;
         };

@@ -70,6 +70,31 @@ async fn an_installation_needs_its_licence_settings_and_checks_and_shows_no_secr
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_forgotten_cluster_takes_the_settings_and_the_licence_with_it() {
+    use quorate_store::{Kind, Prefix};
+    let site = Site::installed(0).await;
+    site.stage(file(1, "2.0.0", "v1.33.4")).await.unwrap();
+    site.set(json!({"pin": SECRET})).await;
+    let has_secret = || {
+        let stored = site.app.store.scan::<Value>(&Prefix::all(Kind::Meta));
+        format!("{stored:?}").contains("hunter2")
+    };
+    assert!(has_secret() && site.app.staged.exists());
+
+    let request = quorate_engine::testing::harness::forgetting(true);
+    let forgetting = site.app.engine.set_power(WHO, request).await.unwrap();
+    done(&site.app.engine, &forgetting.operation).await;
+    sleep_secs(5).await;
+    assert!(!has_secret() && !site.app.staged.exists());
+    site.stage(file(1, "1.0.0", "v1.33.4")).await.unwrap();
+    let refusals = site.refusals(Default::default()).await;
+    assert!(
+        refusals.contains("needs a licence") && refusals.contains("pin"),
+        "{refusals}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn wrong_files_and_an_expired_licence_change_nothing() {
     let site = Site::installed(EXPIRY).await;
     let newer = file(1, "2.0.0", "v1.33.4");

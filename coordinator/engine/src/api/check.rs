@@ -16,7 +16,7 @@ use crate::shared::Shared;
 use quorate_proto::check::warning;
 use quorate_proto::kubeadm::node_endpoint;
 use quorate_proto::v1::*;
-use quorate_spec::apt;
+use quorate_spec::{apt, defaults};
 use quorate_state::{ClusterRecord, desired};
 use quorate_system::clock;
 use std::sync::Arc;
@@ -130,6 +130,7 @@ fn advice(
         };
         findings.push(Finding::new(NAME, severity, Some(problem)));
     }
+    findings.extend(defaults::finding(&record.spec));
     let (severity, overdue) = snapshots::overdue(shared, record).unzip();
     let severity = severity.unwrap_or(Severity::Ok);
     findings.push(Finding::new(CheckName::Snapshots, severity, overdue));

@@ -298,6 +298,9 @@ impl<'a> OrderBuilder<'a> {
                     registries: spec.access.logins(),
                     reason: reason.into(),
                     load_balancer: balances && (leaves || forgotten),
+                    volume_roots: (desired.shutdown())
+                        .map(|shutdown| shutdown.volume_roots.clone())
+                        .unwrap_or_default(),
                 })
             }
             Step::TaintNode { node, .. } => Action::TaintNode(TaintNode {

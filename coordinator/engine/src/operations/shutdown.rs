@@ -12,8 +12,9 @@ use crate::execute::{LoopState, completion};
 use crate::observe::View;
 use quorate_planner::model::{Decision, Shutdown, ShutdownTarget};
 use quorate_proto::v1::{Code, Health, Problem};
+use quorate_state::disclosure::has_application;
 use quorate_state::{ClusterRecord, OperationState};
-use quorate_store::{Key, Kind, Prefix};
+use quorate_store::{Key, Kind, Prefix, Store, Transaction};
 
 #[tonic::async_trait]
 impl Operation for Shutdown {
@@ -126,6 +127,10 @@ async fn forget(cx: &mut LoopState, view: &View) -> Result<Effect, Problem> {
         .delete(Key::source(name))
         .delete_all(Prefix::under(Kind::Source, &[name]))
         .audit(view.ordered_by(), "cluster-forgotten", detail);
+    if has_application(&cx.shared.store, name) {
+        let keys = application_keys(&cx.shared.store);
+        transaction = keys.fold(transaction, Transaction::delete);
+    }
     if let Some(operation) = &ended {
         transaction = transaction.put(Key::operation(&operation.id), operation);
     }
@@ -142,4 +147,14 @@ async fn forget(cx: &mut LoopState, view: &View) -> Result<Effect, Problem> {
     cx.shared.backups.remove(&cx.cluster);
     cx.shared.agendas.remove(&cx.cluster);
     Ok(Effect::ClusterDeleted)
+}
+
+/// The application's settings, licence, draft and changes. Two keys describe what outlasts the cluster, and are left out: whose operations
+/// hide their causes, and which artifacts installers have brought.
+fn application_keys(store: &Store) -> impl Iterator<Item = Key> {
+    let kept = [Key::application_cluster(), Key::application_artifacts()];
+    let all = store.revisions(&Prefix::all(Kind::Meta)).into_iter();
+    all.filter(|(name, _)| name.starts_with("application-"))
+        .map(|(name, _)| Key::meta(&name))
+        .filter(move |key| !kept.contains(key))
 }

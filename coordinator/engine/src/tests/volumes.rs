@@ -55,6 +55,42 @@ async fn the_agent_accepts_the_paths_that_the_planner_chooses() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_forgotten_cluster_loses_its_volumes_only_on_request() {
+    use quorate_proto::v1::order::Action;
+    for (delete_volumes, promise) in [(false, "the volumes stay"), (true, "are deleted with")] {
+        let in_directory =
+            |path| kubeadm_file(1, &format!("storage: {{local: {{directory: {path}}}}}\n"));
+        let (world, _, engine) = bootstrap(World::new(&TWO), in_directory("/earlier")).await;
+        start_workload(&world, "db", 1).await;
+        converge(&engine, in_directory("/later")).await;
+        sleep_secs(30).await;
+        let id = cluster_record(&engine).id;
+        let roots = ["/earlier", "/later"].map(|directory| format!("{directory}/{id}"));
+
+        let mut request = forgetting(true);
+        request.delete_volumes = delete_volumes;
+        let plan = accepted(engine.plan_power(WHO, request.clone())).await;
+        assert_contains(&plan.warnings.concat(), promise);
+        assert_contains(&plan.warnings.concat(), &roots.join(", "));
+        done(
+            &engine,
+            &accepted(engine.set_power(WHO, request)).await.operation,
+        )
+        .await;
+        let ordered = world
+            .state()
+            .deliveries
+            .iter()
+            .find_map(|it| match &it.0.action {
+                Some(Action::Reset(reset)) => Some(reset.volume_roots.clone()),
+                _ => None,
+            });
+        let expected = if delete_volumes { &roots[..] } else { &[] };
+        assert_eq!(ordered.as_deref(), Some(expected));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_purge_leaves_the_only_copy_to_a_person() {
     let more = format!("{STORAGE}deadNodes: {{policy: purge, purgeAfter: 5m}}\n");
     let file = kubeadm_cluster("v1.33.13", &kubeadm_nodes(3, 2), &more);

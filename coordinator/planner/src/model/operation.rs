@@ -82,6 +82,19 @@ pub struct Shutdown {
     pub wanted: ShutdownTarget,
     /// When it was requested.
     pub since: Time,
+    /// The resets of a forgotten cluster also delete the volumes under these roots.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub volume_roots: Vec<String>,
+}
+
+impl Shutdown {
+    pub fn new(wanted: ShutdownTarget, since: Time) -> Self {
+        Shutdown {
+            wanted,
+            since,
+            volume_roots: Vec::new(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use super::archive::Contents;
 use quorate_proto::kubeadm::encryption::{FLAG, Key, keys};
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::kubeadm::security::ENCRYPTION_CONFIG;
-use quorate_proto::v1::{Code, FlagFileKind, Problem};
+use quorate_proto::v1::{Code, Defaults, FlagFileKind, Problem};
 use quorate_spec::encryption::{listed, path};
 use quorate_spec::file::ClusterFile;
 use std::collections::BTreeMap;
@@ -18,14 +18,18 @@ pub struct Configuration {
     pub content: Option<Vec<u8>>,
 }
 
-/// What the API servers had at the time of the backup. `lost` is the backup's cluster file.
-pub fn of_backup(contents: &Contents, lost: &ClusterFile) -> Option<Configuration> {
+/// What the API servers had at the time of the backup. `lost` is the backup's cluster file, and `defaults` are its cluster's.
+pub fn of_backup(
+    contents: &Contents,
+    lost: &ClusterFile,
+    defaults: Defaults,
+) -> Option<Configuration> {
     match contents.flag_files.iter().find(|file| file.flag == FLAG) {
         Some(file) => Some(Configuration {
             path: PathBuf::from(&file.path),
             content: Some(file.content.clone()),
         }),
-        None => restored(contents, lost, &contents.attachments),
+        None => restored(contents, lost, &contents.attachments, defaults),
     }
 }
 
@@ -34,6 +38,7 @@ fn restored(
     contents: &Contents,
     file: &ClusterFile,
     attachments: &BTreeMap<String, String>,
+    defaults: Defaults,
 ) -> Option<Configuration> {
     let mut saved = contents
         .flag_files
@@ -42,7 +47,8 @@ fn restored(
     // One of kubeadm's patches may add the flag.
     let is_patched = listed(file, attachments).any(|(_, text)| text.contains(&format!("--{FLAG}")));
     let patched = saved.clone().find(|saved| is_patched && saved.flag == FLAG);
-    let path = path(file, attachments).or(patched.map(|saved| PathBuf::from(&saved.path)))?;
+    let path =
+        path(file, attachments, defaults).or(patched.map(|saved| PathBuf::from(&saved.path)))?;
     let given = listed(file, attachments).find(|(at, _)| *at == path);
     let shared = contents
         .keys
@@ -62,11 +68,12 @@ pub fn ensure_readable(
     lost: &ClusterFile,
     file: &ClusterFile,
     attachments: &BTreeMap<String, String>,
+    defaults: Defaults,
 ) -> Result<Option<String>, Problem> {
-    let Some(old) = of_backup(contents, lost) else {
+    let Some(old) = of_backup(contents, lost, defaults) else {
         return Ok(None);
     };
-    let new = restored(contents, file, attachments);
+    let new = restored(contents, file, attachments, defaults);
     let at = old.path.display();
     let is_ours = |config: &Configuration| config.path == Path::new(ENCRYPTION_CONFIG);
     let keys_of = |config: &Configuration| keys(config.content.as_deref()?);
@@ -138,14 +145,40 @@ mod tests {
 
     /// `None` if it is refused, or else whether it warns.
     fn restore(contents: &Contents, lost: &str, new: &str) -> Option<bool> {
+        restore_with(Defaults::Kubeadm, contents, lost, new)
+    }
+
+    fn restore_with(
+        defaults: Defaults,
+        contents: &Contents,
+        lost: &str,
+        new: &str,
+    ) -> Option<bool> {
         let [lost, new] = [lost, new].map(|rest| {
             quorate_spec::file::parse(&format!(
                 "name: c\ndistribution: kubeadm\nnodes: []\n{rest}"
             ))
             .unwrap()
         });
-        let warning = ensure_readable(contents, &lost, &new, &BTreeMap::new()).ok()?;
+        let warning = ensure_readable(contents, &lost, &new, &BTreeMap::new(), defaults).ok()?;
         Some(warning.is_some())
+    }
+
+    #[test]
+    fn the_key_of_a_cluster_that_encrypts_by_default_is_kept() {
+        let contents = Contents {
+            keys: [("quorate-encryption.json".into(), KEY.into())].into(),
+            ..Contents::default()
+        };
+        for (lost, new, expected) in [
+            ("", "", Some(false)),
+            (OURS, "", Some(false)),
+            ("", "security: false", None),
+            ("", OWN, None),
+        ] {
+            let restored = restore_with(Defaults::Protective, &contents, lost, new);
+            assert_eq!(restored, expected, "{lost} to {new}");
+        }
     }
 
     #[test]

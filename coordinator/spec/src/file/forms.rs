@@ -1,6 +1,7 @@
 //! Fields of the cluster file that can be written in more than one form.
 
 use super::{Addon, Switch, Taint};
+use quorate_proto::kubeadm::security::Security;
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{Error, IntoDeserializer, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -65,6 +66,12 @@ pub fn present<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     from: D,
 ) -> Result<Option<T>, D::Error> {
     Ok(Some(Option::deserialize(from)?.unwrap_or_default()))
+}
+
+/// The section's name alone turns on its defaults, and `false` turns all of it off.
+pub fn security<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Security>, D::Error> {
+    let section: Option<Switch<Security>> = present(from)?;
+    Ok(section.map(|it| it.settings().unwrap_or(Security::OFF)))
 }
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Switch<T> {
@@ -179,11 +186,4 @@ pub fn documents<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D
         Some(list) => list.iter().map(text).collect::<Vec<_>>().join("\n---\n"),
         None => text(&value),
     }))
-}
-
-/// A section whose name alone turns on its defaults.
-pub fn section<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
-    from: D,
-) -> Result<Option<T>, D::Error> {
-    Ok(Some(Option::deserialize(from)?.unwrap_or_default()))
 }

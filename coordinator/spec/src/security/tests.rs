@@ -35,6 +35,7 @@ fn the_name_of_the_section_turns_everything_on() {
             && setting_names(&examined("security: {profile: cis}")).contains("extend-token")
     );
     let off = "security: {encryptSecrets: false, auditLog: false, verifyKubelets: false, profiling: true, defaultSeccomp: false, podSecurity: privileged}";
+    assert_eq!(examined("security: false").spec, examined(off).spec);
     assert_eq!(
         setting_names(&examined(off)),
         "ClusterConfiguration.apiServer.extraArgs.shutdown-delay-duration"

@@ -164,14 +164,16 @@ pub async fn restore(
     if backup.is_rehearsal() {
         original::ensure_apart(&lost, &file).map_err(refused)?;
     }
-    let lacking =
-        secrets::ensure_readable(contents, &lost, &file, &request.attachments).map_err(refused)?;
+    let defaults = stored.spec.cluster.defaults();
+    let lacking = secrets::ensure_readable(contents, &lost, &file, &request.attachments, defaults)
+        .map_err(refused)?;
     apply::download_addons(api, &mut request).await?;
     let snapshot = &source.point.snapshot;
     let volumes = Volumes::new(source, &file);
     request.restore = Some(Restore {
         cluster_id: source.point.cluster_id.clone(),
         snapshot: snapshot.id.clone(),
+        defaults: defaults.into(),
         flag_files: !contents.flag_files.is_empty(),
         key_rotation: stored.key_rotation,
         issued_certificate: stored.issued_certificate,
@@ -181,8 +183,8 @@ pub async fn restore(
     });
 
     let mut plan = api.long(Client::plan, request.clone()).await?;
-    let keys =
-        secrets::of_backup(contents, &lost).and_then(|config| encryption::keys(&config.content?));
+    let keys = secrets::of_backup(contents, &lost, defaults)
+        .and_then(|config| encryption::keys(&config.content?));
     let outside = inventory::outside(contents, &keys.unwrap_or_default());
     plan.warnings.extend(
         outside

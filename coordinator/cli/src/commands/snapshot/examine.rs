@@ -54,7 +54,8 @@ pub fn backup(
             .err()
             .unwrap_or_default(),
     );
-    match secrets::ensure_readable(&contents, &lost, &lost, &attachments) {
+    let defaults = spec.cluster.defaults();
+    match secrets::ensure_readable(&contents, &lost, &lost, &attachments, defaults) {
         Ok(warning) => report.needs.extend(warning),
         Err(problem) => report.problems.push(
             Problem::new(Code::BackupIncomplete, "the backup has the keys of the Secrets, but restores only with another cluster file")
@@ -91,7 +92,7 @@ pub fn backup(
     report.holds.sort();
     report.holds.dedup();
 
-    let config = secrets::of_backup(&contents, &lost)
+    let config = secrets::of_backup(&contents, &lost, defaults)
         .and_then(|config| config.content)
         .unwrap_or_default();
     report.needs.extend(inventory::outside(

@@ -185,7 +185,7 @@ async fn a_refused_cancel_names_the_command_to_use_instead() {
     };
     let during_removal = |stopped| during(ActiveOperation::Removal(removal_state(stopped)));
     let since = Time(0);
-    let during_shutdown = |wanted| during(ActiveOperation::Shutdown(Shutdown { wanted, since }));
+    let during_shutdown = |wanted| during(ActiveOperation::Shutdown(Shutdown::new(wanted, since)));
     let rotating = |stage, other: Option<Address>| {
         let rotation = EndpointRotation {
             stage,

@@ -13,7 +13,7 @@ use quorate_proto::coordinators::agent_status;
 use quorate_proto::helm::Helm;
 use quorate_proto::v1::*;
 use quorate_spec::resolve::{self, Examined};
-use quorate_spec::{Spec, addons, compare, export};
+use quorate_spec::{Spec, addons, compare, defaults, export};
 use quorate_state::{ClusterRecord, desired, images, pending_settings, store_error, updates};
 use quorate_store::Key;
 use std::cell::LazyCell;
@@ -80,6 +80,9 @@ pub fn evaluate(
     let mut existing = base.as_ref().map(|entry| entry.value.clone());
     let restores = restore::beginning(admission, request.restore.as_ref(), existing.as_ref())?;
     let lost = existing.take_if(|_| restores.is_some());
+    let restored = restores.map(Restore::defaults);
+    let kept = restored.or(existing.as_ref().map(|old| old.spec.cluster.defaults()));
+    defaults::apply(&mut spec, kept.unwrap_or(defaults::OF_NEW_CLUSTERS));
     let hidden = existing
         .as_ref()
         .filter(|_| is_viewer && request.cluster.is_empty());

@@ -24,6 +24,6 @@ pub fn change(
         Problem::new(Code::RefusedChange, "the encryption of Secrets cannot be turned off or replaced")
             .at("cluster file, security.encryptSecrets")
             .because("the API servers could no longer read the Secrets")
-            .next("keep the security section with encryptSecrets on, and leave encryption-provider-config out of your kubeadm documents")
+            .next("keep encryptSecrets on in the security section, and leave encryption-provider-config out of your kubeadm documents")
     })
 }

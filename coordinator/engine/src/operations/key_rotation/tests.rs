@@ -218,7 +218,7 @@ async fn a_worker_that_is_away_catches_up_when_it_returns() {
 
 #[tokio::test(start_paused = true)]
 async fn a_server_that_is_away_and_an_old_agent_are_refused() {
-    let (world, _, engine) = formed(stacked(3, 1, "")).await;
+    let (world, _, engine) = formed(stacked(3, 1, "security: false")).await;
     edit_node(&world, "n4", |it| it.protocol = Some(9));
     power_off(&world, &["n2"]).await;
     let refusals = plan(&engine, Begin, &[]).await.refusals;

@@ -46,7 +46,7 @@ pub async fn begin(
     }
     let wanted = proposal.wanted;
     let since = shared.now();
-    let updated = record.with(ActiveOperation::Shutdown(Shutdown { wanted, since }));
+    let updated = record.with(ActiveOperation::Shutdown(Shutdown::new(wanted, since)));
     let kind = match request.on {
         true => OperationKind::ClusterStart,
         false => OperationKind::ClusterStop,

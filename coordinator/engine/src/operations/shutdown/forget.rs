@@ -8,10 +8,13 @@ use crate::operations::refusals::ensure_none;
 use crate::shared::Shared;
 use quorate_planner::model::{ActiveOperation, NodeName, Shutdown, ShutdownTarget, StepKind};
 use quorate_proto::v1::*;
+use quorate_proto::volumes::{self, DirectoryPath};
 use quorate_state::disclosure::has_application;
 use quorate_state::records::COORDINATOR;
 use quorate_state::{ClusterRecord, OperationKind};
 use quorate_store::{Entry, Key, Transaction};
+use quorate_text::names::named;
+use std::collections::BTreeSet;
 
 struct Proposal {
     entry: Entry<ClusterRecord>,
@@ -19,6 +22,8 @@ struct Proposal {
     reset: Vec<String>,
     /// The nodes that need a reset but are unreachable.
     disconnected: Vec<String>,
+    /// Where the nodes may have volumes of quorate's storage class.
+    volume_roots: Vec<String>,
     refusals: Vec<Problem>,
 }
 
@@ -75,11 +80,13 @@ pub async fn begin(
                 | ActiveOperation::Drill(_)
         )
     });
-    let wanted = ShutdownTarget::Forgotten;
-    let since = admission.shared.now();
+    let mut shutdown = Shutdown::new(ShutdownTarget::Forgotten, admission.shared.now());
+    if request.delete_volumes {
+        shutdown.volume_roots = proposal.volume_roots;
+    }
     updated
         .active
-        .suspend_for(ActiveOperation::Shutdown(Shutdown { wanted, since }));
+        .suspend_for(ActiveOperation::Shutdown(shutdown));
     let kind = OperationKind::ClusterForget;
     let transaction = Transaction::new().delete(Key::membership_lock(&updated.name));
     let known = Some(proposal.entry.revision);
@@ -98,10 +105,30 @@ fn evaluate(shared: &Shared, request: &PowerRequest) -> Result<Proposal, Problem
     let refusals = fencing_refusal(record).filter(|_| !request.reset);
     Ok(Proposal {
         refusals: refusals.into_iter().collect(),
+        volume_roots: volume_roots(shared, record),
         reset,
         disconnected,
         entry,
     })
+}
+
+/// The nodes know the roots of volumes from before a change of `storage.local`, also while the API is down.
+fn volume_roots(shared: &Shared, record: &ClusterRecord) -> Vec<String> {
+    let local = record.spec.local_volumes.iter();
+    let mut roots = BTreeSet::from_iter(local.map(|it| volumes::root(&it.directory, &record.id)));
+    let agents = shared.agents_of(record);
+    let disks = agents
+        .values()
+        .filter_map(|agent| agent.report.as_ref()?.volumes.as_ref());
+    let paths = disks
+        .flat_map(|disk| &disk.directories)
+        .filter_map(|it| DirectoryPath::parse(&it.path));
+    let own = paths.filter(|path| path.cluster_id() == record.id);
+    roots.extend(own.map(|path| path.root.to_owned()));
+    // An earlier attempt may have reset the nodes that reported them.
+    let earlier = record.active.shutdown().into_iter();
+    roots.extend(earlier.flat_map(|it| it.volume_roots.clone()));
+    Vec::from_iter(roots)
 }
 
 /// Refuses while fencing is armed, because the nodes would unexpectedly stop their pods once the coordinator is gone.
@@ -121,18 +148,28 @@ fn warnings(shared: &Shared, proposal: &Proposal, request: &PowerRequest) -> Vec
     let mut warnings = Vec::new();
     if request.reset && record.bootstrap_node.is_some() {
         warnings.push(format!(
-            "all of the cluster's data will be lost; to save etcd first: quorate snapshot create --cluster {}",
+            "etcd's data is deleted; to save it first: quorate snapshot create --cluster {}",
             record.name
         ));
-    }
-    if let Some(local) = record.spec.local_volumes.as_ref().filter(|_| request.reset) {
-        warnings.push(format!(
-            "the directories of its volumes stay on the machines' disks, in {}, but no claim will point to them",
-            quorate_proto::volumes::root(&local.directory, &record.id)
-        ));
+        warnings.extend(fate_of_volumes(proposal, request));
+        let kept = match record.spec.has_kubernetes() {
+            true => {
+                "snapshots, backups, and the data of hostPath volumes and of other storage classes stay"
+            }
+            false => "snapshots and backups stay",
+        };
+        warnings.push(kept.to_owned());
     }
     if has_application(&shared.store, &record.name) {
-        warnings.push("the coordinator stops managing the application, and does not resume that after an adoption".to_owned());
+        let outcome = match request.reset {
+            true => "the application is removed",
+            false => {
+                "the coordinator stops managing the application, and does not resume that after an adoption"
+            }
+        };
+        warnings.push(format!(
+            "{outcome}; its settings and licence are deleted from the coordinator"
+        ));
     }
     if !proposal.disconnected.is_empty() {
         warnings.push(format!(
@@ -147,4 +184,20 @@ fn warnings(shared: &Shared, proposal: &Proposal, request: &PowerRequest) -> Vec
         );
     }
     warnings
+}
+
+fn fate_of_volumes(proposal: &Proposal, request: &PowerRequest) -> Option<String> {
+    if proposal.volume_roots.is_empty() || proposal.reset.is_empty() {
+        return None;
+    }
+    let roots = proposal.volume_roots.join(", ");
+    Some(match request.delete_volumes {
+        true => format!(
+            "the volumes in {roots} are deleted with their local copies, on {}",
+            named(&proposal.reset)
+        ),
+        false => format!(
+            "the volumes stay on the machines' disks, in {roots}, but no claim will point to them; to delete them too, add --delete-volumes"
+        ),
+    })
 }

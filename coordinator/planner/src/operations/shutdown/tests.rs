@@ -61,7 +61,7 @@ fn all_stopped() -> (Facts, DesiredState) {
 
 fn next_round(facts: &Facts, desired: &DesiredState, wanted: ShutdownTarget, now: Time) -> Round {
     let mut desired = desired.clone();
-    desired.operation = Some(ActiveOperation::Shutdown(Shutdown { wanted, since: NOW }));
+    desired.operation = Some(ActiveOperation::Shutdown(Shutdown::new(wanted, NOW)));
     round::next(facts, &desired, now)
 }
 

@@ -3,6 +3,7 @@
 use super::*;
 
 const SECTION: &str = "security: {}";
+const OFF: &str = "security: false";
 
 fn is_encrypted(world: &World) -> bool {
     world.state().kubernetes.keys.used(ClusterKey::Encryption) != FIRST
@@ -10,7 +11,7 @@ fn is_encrypted(world: &World) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn the_kubelets_go_first_and_the_encryption_follows_by_itself() {
-    let (world, _, engine) = formed(stacked(3, 1, "")).await;
+    let (world, _, engine) = formed(stacked(3, 1, OFF)).await;
     let since = world.state().done.len();
     let warnings = plan_file(&engine, stacked(3, 1, SECTION)).await.warnings;
     assert_contains(&warnings.concat(), "encrypts the Secrets");
@@ -41,20 +42,20 @@ async fn the_kubelets_go_first_and_the_encryption_follows_by_itself() {
         [("certificates-rotate", "done")]
     );
     assert_eq!(count_orders(&world, "install-keys"), 6);
-    for off in ["", "security: {encryptSecrets: false}"] {
+    for off in [OFF, "security: {encryptSecrets: false}"] {
         assert_code(apply(&engine, stacked(3, 1, off)).await, "refused-change");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_key_encrypts_while_an_api_server_could_not_read_it() {
-    let (world, _, engine) = formed(stacked(3, 0, "")).await;
+    let (world, _, engine) = formed(stacked(3, 0, OFF)).await;
     edit_node(&world, "n3", |it| it.refuses = Some("update-control-plane"));
     fail_to_converge(&engine, stacked(3, 0, SECTION)).await;
     sleep_secs(30).await;
     assert_code(begin(&engine, Begin, &[]).await, "refused-keys");
     edit_node(&world, "n3", |it| it.refuses = None);
-    converge(&engine, stacked(3, 0, "")).await;
+    converge(&engine, stacked(3, 0, OFF)).await;
     assert_eq!(count_orders(&world, "create-keys"), 0);
 }
 
