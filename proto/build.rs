@@ -24,10 +24,12 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "ClusterConfig.out_of_service",
     "ClusterConfig.restore",
     "ConfigureLoadBalancer.scope",
+    "ConfigureLoadBalancer.stats_addresses",
     "ConfigureLoadBalancer.virtual_ip",
     "Finding.cure",
     "Finding.reason",
     "Frontend.service",
+    "Frontend.source_ranges",
     "Manifest.chart",
     "Manifest.pod_security",
     "Manifest.wait",
@@ -89,6 +91,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".quorate.v1.OrderResult.inventory")
         .boxed(".quorate.v1.OrderResult.decryption")
         .boxed(".quorate.v1.OrderResult.entrances")
+        .boxed(".quorate.v1.Pace.node_ports")
         .codec_path("crate::codec::SmallBufferCodec")
         .type_attribute(".", "#[derive(serde::Serialize, serde::Deserialize)]")
         // Stored orders and markers may come from an earlier release, which lacked the newest fields.

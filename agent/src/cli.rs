@@ -12,7 +12,7 @@ use crate::orders::kubeadm::addons;
 use crate::orders::snapshot::import;
 use crate::paths::Paths;
 use crate::state::identity::not_enrolled;
-use crate::traffic::{announcements, api_proxies, returning_nodes};
+use crate::traffic::{announcements, api_proxies, node_ports, returning_nodes};
 use crate::volumes::{floor, guard};
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use nix::unistd::geteuid;
@@ -179,6 +179,7 @@ fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
         Command::Fence => in_runtime(async {
             tokio::spawn(api_proxies::run(paths.clone()));
             tokio::spawn(announcements::run(paths.clone()));
+            tokio::spawn(node_ports::run(paths.clone()));
             tokio::spawn(returning_nodes::run(paths.clone()));
             floor::start(paths.clone());
             isolation::service::run(paths).await

@@ -8,6 +8,7 @@ pub mod parse;
 pub mod server_state;
 mod services;
 pub mod socket;
+pub mod statistics_page;
 pub mod stats;
 
 pub use instance::{Instance, user};

@@ -23,7 +23,8 @@ use dial::Dialer;
 use failure::LinkFailure;
 use outbox::Outbox;
 use quorate_proto::v1::{
-    Code, Delivery, Goodbye, Hello, Isolation, NodeReport, OrderResult, Pace, Problem, Welcome,
+    Code, Delivery, Goodbye, Hello, Isolation, NodePortFilter, NodeReport, OrderResult, Pace,
+    Problem, Welcome,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +48,8 @@ pub trait Handler: Send + Sync + 'static {
     async fn report(&self, sequence: u64, pace: Pace, fresh: bool) -> NodeReport;
     /// Receives whether a lost node's pods are withdrawn from all Services.
     fn withdraw_traffic(&self, _all_services: bool) {}
+    /// Receives who may use the node ports.
+    fn filter_node_ports(&self, _filter: &NodePortFilter) {}
     fn changed(&self, _state: &LinkState) {}
     /// The coordinator has acknowledged the heartbeat that was sent at `sent_ms` on the boot clock.
     fn heard(&self, _sent_ms: u64) {}

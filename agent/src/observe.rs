@@ -11,6 +11,7 @@ mod inventory;
 pub mod kube;
 mod listings;
 pub mod load_balancer;
+mod pod_network;
 mod pod_subnet;
 mod services;
 mod silent_nodes;
@@ -99,7 +100,7 @@ impl Observer {
         let certificates = memory.certificates.view(paths);
         let api_probe = memory.api_startup.probe(paths).await;
         let memory = &mut *memory;
-        let (host, mut etcd, mut kube, load_balancer, local_proxy, endpoint, volumes) = tokio::join!(
+        let (host, mut etcd, mut kube, mut load_balancer, local_proxy, endpoint, volumes) = tokio::join!(
             host::facts(paths),
             etcd::view(paths, &known),
             kube::view(paths, &known, &api_probe),
@@ -115,6 +116,9 @@ impl Observer {
             ),
             memory.volumes.view(paths, pace.volumes.as_ref()),
         );
+        if let Some(view) = &mut load_balancer {
+            view.pod_network = pod_network::view(paths, pace);
+        }
         memory.api_startup.record(kube.as_ref());
         memory.components.fill(paths, &known, kube.as_mut()).await;
         let after_order = changed != Changed::Nothing;

@@ -339,6 +339,10 @@ impl Handler for Runner {
         crate::traffic::scope::store(&self.settings.paths, all_services);
     }
 
+    fn filter_node_ports(&self, filter: &v1::NodePortFilter) {
+        crate::traffic::node_ports::store(&self.settings.paths, filter);
+    }
+
     fn changed(&self, state: &LinkState) {
         (self.settings.on_change)(state);
     }

@@ -7,10 +7,12 @@
 //! - [`api_proxies`] runs on each node, so that kube-proxy does not wait for that news from the lost machine.
 //! - [`announcements`] keeps the clients of the virtual IP with a load balancer that is not cut off.
 //! - [`returning_nodes`] keeps visitors away from a node until its kube-proxy has had time to catch up.
+//! - [`node_ports`] keeps everyone from a node port whom its Service does not admit.
 
 pub mod announcements;
 pub mod api_proxies;
 mod endpoints;
+pub mod node_ports;
 pub mod objects;
 mod probe;
 pub mod returning_nodes;

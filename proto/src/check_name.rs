@@ -116,6 +116,7 @@ pub enum CheckName {
     LocalProxy,
     Mem,
     NodeAddress,
+    NodePorts,
     NodePressure,
     NodeReady,
     NoExec,

@@ -2,6 +2,7 @@
 
 use super::instance::Instance;
 use super::services;
+use super::statistics_page::{self, STATS};
 use crate::context::version_skew;
 use crate::paths::Paths;
 use quorate_pki::Name;
@@ -12,8 +13,6 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-/// The frontend of the statistics page, which is not one of the cluster's frontends.
-pub const STATS: &str = "quorate-stats";
 /// With a virtual IP, this path on the statistics port fails while the API frontend has no healthy server.
 pub const HEALTH_PATH: &str = "/healthz";
 pub const API: &str = "api";
@@ -173,30 +172,46 @@ pub fn render_without(
     }
     body.extend(left_out.iter().map(|port| format!("{LEFT_OUT}{port}\n")));
     if order.stats_port != 0 {
-        let bind = bind(
-            instance,
-            family,
-            port("loadBalancer.statsPort", order.stats_port)?,
-        );
-        body += &format!(
-            "\nfrontend {STATS}\n    mode http\n    {bind}\n    timeout client 30s\n    stats enable\n    stats uri /\n    stats refresh 5s\n"
-        );
-        if order.virtual_ip.is_some() {
-            let fails = match order.frontends.iter().any(|it| it.name == API) {
-                true => format!("{{ nbsrv({API}) lt 1 }}"),
-                false => "TRUE".to_owned(),
-            };
-            let _ = writeln!(
-                body,
-                "    monitor-uri {HEALTH_PATH}\n    monitor fail if {fails}"
-            );
-        }
+        body += &statistics(instance, order, family)?;
     }
     Ok(format!(
         "# Written by quorate-agent; changes are overwritten.\n# digest {}\n# content {}\n{body}",
         valid_name("digest", &order.digest, b":-_", 200)?,
         content_hash(&body),
     ))
+}
+
+/// A load balancer that has lost its own address connects to the port of its peers, so with a virtual IP that port is open. So it is if the
+/// order names addresses, which this machine need not have.
+fn statistics(
+    instance: Instance,
+    order: &ConfigureLoadBalancer,
+    family: IpFamily,
+) -> Result<String, Problem> {
+    let port = port("loadBalancer.statsPort", order.stats_port)?;
+    let address = |text: &String| {
+        let what = format!("{text:?} is not an IP address");
+        text.parse::<std::net::IpAddr>()
+            .map_err(|_| invalid("loadBalancer.statsAddress", what))
+    };
+    let addresses = order.stats_addresses.iter().map(address);
+    let addresses = addresses.collect::<Result<Vec<_>, _>>()?;
+    let bind = match addresses.is_empty() && order.virtual_ip.is_none() {
+        true => format!("bind 127.0.0.1:{port}"),
+        false => bind(instance, family, port),
+    };
+    let mut text = statistics_page::section(&bind, &addresses);
+    if order.virtual_ip.is_some() {
+        let fails = match order.frontends.iter().any(|it| it.name == API) {
+            true => format!("{{ nbsrv({API}) lt 1 }}"),
+            false => "TRUE".to_owned(),
+        };
+        let _ = writeln!(
+            text,
+            "    monitor-uri {HEALTH_PATH}\n    monitor fail if {fails}"
+        );
+    }
+    Ok(text)
 }
 
 /// The digest of the order that the file was written for, or `None` if the file has been edited.
@@ -220,7 +235,8 @@ fn proxy(frontend: &Frontend, bind: &str, timing: &str) -> Result<String, Proble
     let name = proxy_name(&frontend.name)?;
     let (checks, options) = health_check(frontend)?;
     let service = frontend.service.clone().unwrap_or_default();
-    let rules = services::source_rules(&service)
+    let ranges = [&frontend.source_ranges[..], &service.source_ranges].concat();
+    let rules = services::source_rules(&ranges)
         .map_err(|range| invalid(name, format!("{range:?} is not a source range")))?;
     let balance = services::balance(&service);
     // One section for both sides: HAProxy 3.3 and later refuse a frontend and a backend of the same name.

@@ -1,10 +1,11 @@
 //! Reads back a configuration that [`super::config`] has rendered (pure).
 
-use super::config::{BACKUP_SUFFIX, LEFT_OUT, STATS};
+use super::config::{BACKUP_SUFFIX, LEFT_OUT};
+use super::statistics_page::{ADMITTED, STATS};
 use quorate_proto::v1::{Backend, ConfigureLoadBalancer, Frontend};
 use std::net::SocketAddr;
 
-/// The frontends with their backends, and the statistics port.
+/// The frontends with their backends, and where the statistics answer.
 pub fn configuration(text: &str) -> ConfigureLoadBalancer {
     let mut found = ConfigureLoadBalancer::default();
     for line in text.lines() {
@@ -26,6 +27,10 @@ pub fn configuration(text: &str) -> ConfigureLoadBalancer {
                         address: it.ip().to_string(),
                         port: it.port().into(),
                     }));
+            }
+            (["acl", ADMITTED, "dst", address], _) => {
+                let address = address.trim_end_matches("/0");
+                found.stats_addresses.push(address.to_owned());
             }
             _ => {}
         }
@@ -58,6 +63,7 @@ mod tests {
             frontend("api", 8443, "fd00::1"),
             frontend("web", 80, "10.0.0.1"),
         ]);
+        order.stats_addresses = ["10.0.0.9", "::"].map(String::from).into();
         let text = render(Instance::Balancer, &order, IpFamily::Both).unwrap();
         order.digest.clear();
         order.frontends.iter_mut().for_each(|it| it.check = 0);

@@ -33,9 +33,9 @@ pub fn server_options(service: &ServiceFrontend) -> &'static str {
 }
 
 /// Fails with the range that is invalid.
-pub fn source_rules(service: &ServiceFrontend) -> Result<Vec<String>, &str> {
+pub fn source_rules(ranges: &[String]) -> Result<Vec<String>, &str> {
     let mut rules = Vec::new();
-    for text in &service.source_ranges {
+    for text in ranges {
         let range = cidr::parse(text).ok_or(text.as_str())?.trunc();
         // HAProxy would compare an IPv4 client with an IPv6 range as ::ffff:ADDRESS.
         let family = if range.addr().is_ipv6() {

@@ -13,6 +13,8 @@ use crate::kube::types::{Container, EnvVar, WorkloadObject};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
+/// The file in which flanneld names the node's pod subnet for its CNI plugin.
+pub const LEASE: &str = "/run/flannel/subnet.env";
 const PROGRAM: &str = "flanneld";
 /// flanneld reads each flag also from a variable. `--iface` takes an interface's name or address.
 const VARIABLE: &str = "FLANNELD_IFACE";

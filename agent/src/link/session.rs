@@ -275,6 +275,9 @@ impl<H: Handler> Session<'_, H> {
         if let Some(isolation) = pace.isolation.take() {
             self.link.handler.isolation(&isolation);
         }
+        if let Some(filter) = &pace.node_ports {
+            self.link.handler.filter_node_ports(filter);
+        }
         self.pace = pace;
     }
 

@@ -237,7 +237,7 @@ fn signal_script(port: u16, sign: PeerSignal, lasts: Duration) -> String {
 }
 
 /// Each agent of the machine has its own table.
-pub(super) async fn nft(script: &str) -> Result<(), Problem> {
+pub(crate) async fn nft(script: &str) -> Result<(), Problem> {
     let script = script.replace(
         "inet quorate",
         &format!("inet {}", Instance::current().filter_table()),

@@ -1,5 +1,6 @@
 //! Reports the state of this node's HAProxy and of its backends.
 
+use crate::haproxy::statistics_page::{self, STATS};
 use crate::haproxy::stats::Row;
 use crate::haproxy::{Instance, config, parse, socket};
 use crate::host::files;
@@ -78,7 +79,9 @@ fn digest(paths: &Paths, instance: Instance, marker: &str) -> Result<String, Pro
     let file = paths.at(instance.config_file());
     let text = files::read_text(&file)?;
     if config::intact_digest(&text) == Some(marker) {
-        return Ok(marker.to_owned());
+        // The coordinator then orders the same configuration again, and it is written in today's form.
+        let outdated = statistics_page::is_unguarded(&text).then_some("outdated-");
+        return Ok(format!("{}{marker}", outdated.unwrap_or_default()));
     }
     Err(Problem::new(
         Code::LoadBalancerChanged,
@@ -92,7 +95,7 @@ fn digest(paths: &Paths, instance: Instance, marker: &str) -> Result<String, Pro
 /// The cluster's frontends, without the statistics page.
 fn frontends(rows: &[Row]) -> Vec<FrontendState> {
     rows.iter()
-        .filter(|row| row.is_frontend() && row.proxy != config::STATS)
+        .filter(|row| row.is_frontend() && row.proxy != STATS)
         .map(|row| {
             let (current, total) = row.connections();
             FrontendState {
@@ -138,6 +141,26 @@ mod tests {
     use crate::testing::temp_root::temp_paths;
     use quorate_proto::v1::HealthCheck;
     use tokio::net::UnixListener;
+
+    #[test]
+    fn a_file_whose_statistics_answer_everyone_is_reported_as_another_configuration() {
+        let (_root, paths) = temp_paths();
+        let instance = Instance::Balancer;
+        let order = balancer_with(Vec::new());
+        let reported = |text: &str| {
+            files::write_atomic(&paths.at(instance.config_file()), text.as_bytes(), 0o644).unwrap();
+            digest(&paths, instance, &order.digest).unwrap()
+        };
+        let body = "\nfrontend quorate-stats\n    bind :::8080 v4v6\n    stats enable\n";
+        let content = files::sha256(body.as_bytes()).unwrap();
+        let released = format!(
+            "#\n# digest {}\n# content sha256:{content}\n{body}",
+            order.digest
+        );
+        assert_ne!(reported(&released), order.digest);
+        let today = config::render(instance, &order, config::IpFamily::Both).unwrap();
+        assert_eq!(reported(&today), order.digest);
+    }
 
     #[tokio::test]
     async fn a_silent_haproxy_keeps_its_backends_and_a_stopped_one_has_none() {

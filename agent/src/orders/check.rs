@@ -115,6 +115,7 @@ async fn check_all(
             crate::isolation::check(paths, &node.name)
         );
         findings.extend([damage, dns, flannel].into_iter().flatten().chain(fencing));
+        findings.extend(crate::traffic::node_ports::check(paths, &node.name).await);
         crashes::add(&mut findings, causes);
     }
     if local_etcd {

@@ -88,7 +88,7 @@ pub fn frontend_to(
         port,
         backends: backends.collect(),
         check: check.into(),
-        service: None,
+        ..Frontend::default()
     }
 }
 

@@ -14,6 +14,7 @@ pub mod isolation;
 pub mod join_tokens;
 pub mod liveness;
 pub mod missing;
+pub mod node_ports;
 pub mod observer;
 mod orphans;
 pub mod pace;

@@ -209,6 +209,7 @@ fn load_balancer(
         "virtualIP": first.virtual_ip.as_ref().map(|it| &it.address),
         "nodeLocal": node_local,
         "statsPort": Some(first.stats_port).filter(|it| *it != u32::from(STATS_PORT)),
+        "statsAddress": Some(&first.stats_addresses).filter(|it| !it.is_empty()),
         "frontends": Value::from_iter(extra.map(frontend)),
     })
 }

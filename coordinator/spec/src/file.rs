@@ -83,6 +83,9 @@ pub struct Https {
     pub password_file: Option<String>,
     #[serde(default, deserialize_with = "forms::one_or_list")]
     pub namespaces: Vec<String>,
+    /// Whether Traefik sends the host name's visitors from port 80 to HTTPS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<bool>,
 }
 
 /// The HTTP proxy through which apt and containerd download. Its URLs may contain a password.
@@ -348,6 +351,12 @@ pub struct LoadBalancer {
     /// Each node reaches the API servers through its own proxy.
     pub node_local: bool,
     pub stats_port: Option<u16>,
+    /// Where the statistics answer besides loopback.
+    #[serde(
+        deserialize_with = "forms::one_or_list",
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    pub stats_address: Vec<String>,
     /// How long an external load balancer may take to route to all control planes or etcd members.
     pub prove_within: Option<String>,
     /// How long an API server fails its health check, but still serves, before a planned stop.

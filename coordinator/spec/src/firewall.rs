@@ -120,6 +120,9 @@ fn add_load_balancer(all: &mut Openings, spec: &Spec) {
     for port in TRAEFIK_PORTS.into_iter().filter(|_| spec.has_traefik) {
         all.port(Source::Anywhere, port, "Traefik");
     }
+    if !spec.stats_addresses.is_empty() && spec.stats_port != 0 {
+        all.port(Source::Anywhere, spec.stats_port, "HAProxy's statistics");
+    }
     if spec.virtual_ip.is_some() {
         all.add(Source::Machines, Traffic::Vrrp, "the virtual IP");
         all.port(

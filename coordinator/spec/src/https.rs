@@ -21,6 +21,9 @@ pub struct Https {
     pub certificate: Option<Certificate>,
     /// Where its Secret is kept.
     pub namespaces: BTreeSet<String>,
+    /// What the file says. `Spec::redirected_host` says what Traefik does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<bool>,
 }
 
 /// The command line has turned each of the files into plain PEM. The dates are checked when the certificate is first applied.
@@ -45,12 +48,17 @@ pub fn resolve(
         let what = format!("there are more than {MAX_NAMESPACES} namespaces");
         return Err(("https.namespaces", what));
     }
+    if section.redirect == Some(true) && !file.has_traefik() {
+        let what = "only quorate's Traefik redirects; add `ingress: traefik`, or remove the field";
+        return Err(("https.redirect", what.to_owned()));
+    }
     namespaces.extend(file.has_traefik().then(|| TRAEFIK.to_owned()));
     let certificate = certificate(&section.certificate, &hostname, attachments);
     Ok(Some(Https {
         certificate: certificate.map_err(|what| ("https.certificate", what))?,
         hostname,
         namespaces,
+        redirect: section.redirect,
     }))
 }
 

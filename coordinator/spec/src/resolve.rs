@@ -23,9 +23,7 @@ use super::rollout::{self, Rollout};
 use super::snapshots::{self, Snapshots};
 use super::storage::{self, Storage};
 use super::volumes::{self, LocalVolumes, VolumeBackups};
-use super::{
-    FieldError, addon_security, addon_subnets, address, dead_nodes, orphans, probes, traefik,
-};
+use super::{FieldError, addon_security, addon_subnets, address, dead_nodes, orphans, probes};
 use quorate_planner::model::{DeadNodeSettings, Distribution, IndexedVec, Keyed, Publishing};
 use quorate_proto::check::is_ignored;
 use quorate_proto::kubeadm::documents as kubeadm_documents;
@@ -50,6 +48,9 @@ pub struct Spec {
     #[serde(default)]
     pub virtual_ip: Option<String>,
     pub stats_port: u16,
+    /// Where the statistics answer besides loopback.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stats_addresses: Vec<String>,
     pub frontends: Vec<SpecFrontend>,
     #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
     pub publishing: Publishing,
@@ -150,32 +151,6 @@ impl Spec {
     /// Whether the cluster file gives the node the role load-balancer.
     pub fn has_balancer_role(&self, node: &NodeConfig) -> bool {
         node.load_balancer && !self.implied_balancers
-    }
-
-    /// For the present nodes, which may not be those that the manifest was made for.
-    pub fn traefik_layout(&self) -> Option<traefik::Layout> {
-        let nodes = self.nodes.iter().map(|node| &node.config);
-        let layout = || traefik::Layout::new(nodes, &self.cluster.pod_subnet);
-        self.has_traefik.then(layout)
-    }
-
-    /// The add-ons as they are applied now. Traefik's stored layout would undo what the nodes that joined or left since have changed.
-    pub fn manifests_to_apply(&self) -> Vec<Manifest> {
-        let mut manifests = self.manifests.clone();
-        if let Some((traefik, layout)) = manifests.last_mut().zip(self.traefik_layout()) {
-            traefik.yaml = layout.rewrite(&traefik.yaml);
-        }
-        manifests
-    }
-
-    /// Traefik's layout has followed the nodes that joined or left since the last apply, so they are no reason to apply its add-on again.
-    pub fn keep_traefik_of(&mut self, old: &Spec) {
-        if let Some((new, stored)) = self.manifests.last_mut().zip(old.manifests.last())
-            && let Some(layout) = old.traefik_layout()
-            && new.yaml == layout.rewrite(&stored.yaml)
-        {
-            new.yaml.clone_from(&stored.yaml);
-        }
     }
 
     /// The add-ons that `kubernetes.addons` lists.
@@ -482,7 +457,8 @@ impl Resolver<'_> {
         let secured = self.security(&cluster.kubeadm_documents);
         cluster.kubeadm_documents.extend(secured);
         let manifests = self.manifests();
-        let manifests = self.with_traefik(manifests, &nodes, &cluster.pod_subnet);
+        let https = self.or_report(https::resolve(self.file, self.attachments));
+        let manifests = self.with_traefik(manifests, &nodes, &cluster.pod_subnet, https.as_ref());
         if kubernetes {
             for manifest in manifests.iter().filter(|it| it.chart.is_none()) {
                 self.check_manifest(manifest);
@@ -505,11 +481,12 @@ impl Resolver<'_> {
             mode: self.file.load_balancer.mode,
             virtual_ip,
             stats_port: self.file.load_balancer.stats_port.unwrap_or(STATS_PORT),
+            stats_addresses: self.stats_addresses(),
             frontends: self.frontends(),
             publishing: self.publishing(),
             implied_balancers: self.implies_balancers(),
             has_traefik: self.file.has_traefik(),
-            https: self.or_report(https::resolve(self.file, self.attachments)),
+            https,
             nodes: nodes.into(),
             images: self.images(&manifests),
             manifests,

@@ -1,7 +1,10 @@
 //! The add-ons that `ingress: traefik` stands for (pure).
 
 mod crds;
+pub mod redirect;
 
+use crate::https::Https;
+use quorate_planner::model::PodNetworkSources;
 use quorate_proto::entrances::{CERTIFICATE_SECRET, TRAEFIK, TRAEFIK_CRDS, TRAEFIK_LAYOUT};
 use quorate_proto::v1::{Manifest, NodeConfig};
 use serde_json::{Value, json};
@@ -27,13 +30,23 @@ pub struct Layout {
 }
 
 impl Layout {
-    pub fn new<'a>(nodes: impl Iterator<Item = &'a NodeConfig>, pod_subnet: &str) -> Self {
+    /// A load balancer that reaches a pod through its own node port has an address of the pod network. Until those `sources` are known,
+    /// the whole `pod_subnet` stands in for them.
+    pub fn new<'a>(
+        nodes: impl Iterator<Item = &'a NodeConfig>,
+        pod_subnet: &str,
+        sources: Option<&PodNetworkSources>,
+    ) -> Self {
         let all = Vec::from_iter(nodes);
         let nodes = || all.iter().copied();
         let balancers = nodes().filter(|node| node.load_balancer);
-        // A load balancer that reaches a pod through its own node port has an address of the pod network.
-        let subnets = pod_subnet.split(',').map(str::trim);
-        let trusted = balancers.flat_map(NodeConfig::addresses).chain(subnets);
+        let in_pod_network: Vec<&str> = match sources {
+            Some(sources) => sources.values().flatten().map(String::as_str).collect(),
+            None => pod_subnet.split(',').map(str::trim).collect(),
+        };
+        let trusted = balancers
+            .flat_map(NodeConfig::addresses)
+            .chain(in_pod_network);
         let trusted = BTreeSet::from_iter(trusted.filter(|source| !source.is_empty()));
         Layout {
             candidates: nodes()
@@ -115,7 +128,7 @@ impl Layout {
 }
 
 /// The CRDs go first, because any add-on may use them. Traefik goes last, because it needs the pod network.
-pub fn around(addons: Vec<Manifest>, layout: &Layout, has_certificate: bool) -> Vec<Manifest> {
+pub fn around(addons: Vec<Manifest>, layout: &Layout, https: Option<&Https>) -> Vec<Manifest> {
     let crds = Manifest {
         name: TRAEFIK_CRDS.to_owned(),
         yaml: crds::DOCUMENTS.clone(),
@@ -125,7 +138,7 @@ pub fn around(addons: Vec<Manifest>, layout: &Layout, has_certificate: bool) -> 
     };
     let traefik = Manifest {
         name: TRAEFIK.to_owned(),
-        yaml: objects(layout, has_certificate),
+        yaml: objects(layout, https.is_some()) + &redirect::objects(https),
         ..Manifest::default()
     };
     [vec![crds], addons, vec![traefik]].concat()

@@ -36,6 +36,7 @@ pub fn action(
             .collect(),
         check: HealthCheck::Tcp as i32,
         service: None,
+        source_ranges: source_ranges_of(record, frontend.backend_port),
     });
     let own = spec.node(node).map(|it| &it.config.address);
     let peers = record.spec.balancers().map(|it| &it.config.address);
@@ -44,6 +45,7 @@ pub fn action(
     let mut action = with_digest(ConfigureLoadBalancer {
         frontends: api.chain(extra).collect(),
         stats_port: spec.stats_port.into(),
+        stats_addresses: spec.stats_addresses.clone(),
         virtual_ip: spec.virtual_ip.clone().map(|address| VirtualIp {
             address,
             peers: peers.into_iter().cloned().collect(),
@@ -60,6 +62,13 @@ pub fn action(
         action.frontends.extend(services);
     }
     action
+}
+
+/// The nodes admit every load balancer, so a frontend to a Service's node port would lead around its source ranges.
+fn source_ranges_of(record: &ClusterRecord, node_port: u16) -> Vec<String> {
+    let mut services = record.services.iter();
+    let service = services.find(|service| service.ports.values().any(|it| *it == node_port));
+    service.map_or_else(Vec::new, |service| service.route.source_ranges.clone())
 }
 
 /// The nodes that a frontend forwards to.
@@ -102,6 +111,7 @@ fn service_frontends(record: &ClusterRecord, members: &BTreeSet<NodeName>) -> Ve
                 proxy_protocol: route.proxy_protocol,
                 client_affinity: route.client_affinity,
             }),
+            source_ranges: Vec::new(),
         }
     };
     let mut frontends = Vec::new();
@@ -141,6 +151,7 @@ fn api_frontend(spec: &Spec, name: String, port: u16, members: &BTreeSet<NodeNam
             HealthCheck::Etcd
         } as i32,
         service: None,
+        source_ranges: Vec::new(),
     }
 }
 

@@ -8,7 +8,7 @@ use super::kind::OperationKind;
 use quorate_certificate::{Certificate, Issued};
 use quorate_planner::model::{
     ActiveOperation, Formation, KeyRotation, MembershipChange, NodeName, OutOfService,
-    PublishedService, StepFailure, StepKind,
+    PodNetworkSources, PublishedService, StepFailure, StepKind,
 };
 use quorate_proto::v1::{
     Finding, Measured, OperationInfo, OperationState, Order, PendingSettings, Problem, Severity,
@@ -90,6 +90,9 @@ pub struct ClusterRecord {
     /// The ports that LoadBalancer Services have on the load balancers, oldest Service first. It follows the cluster's API.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub services: Vec<PublishedService>,
+    /// The addresses of the pod network from which Traefik believes a PROXY header. It follows the load balancers' reports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_network_sources: Option<PodNetworkSources>,
     /// The last HTTPS certificate that quorate has issued. It stays beside a user's own, because browsers may trust its CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issued: Option<Issued>,
@@ -142,6 +145,7 @@ impl ClusterRecord {
             origin: None,
             keys: KeysRecord::default(),
             services: Vec::new(),
+            pod_network_sources: None,
             issued: None,
         }
     }

@@ -20,6 +20,7 @@ pub fn desired(record: &ClusterRecord) -> DesiredServices {
     let spec = &record.spec;
     let certificate = spec.https.as_ref().zip(record.https_certificate());
     let is_node = spec.balancers().any(|node| spec.has_kubelet(&node.config));
+    let sources = record.pod_network_sources.as_ref();
     DesiredServices {
         publishing: spec.publishing,
         implied_balancers: spec.implied_balancers,
@@ -30,10 +31,11 @@ pub fn desired(record: &ClusterRecord) -> DesiredServices {
             digest: Digest(hex::encode(Sha256::digest(&certificate.chain_pem))),
             namespaces: https.namespaces.clone(),
         }),
-        traefik: spec.traefik_layout().map(|layout| DesiredTraefik {
+        traefik: spec.traefik_layout(sources).map(|layout| DesiredTraefik {
             service: TRAEFIK_SERVICE.to_owned(),
             ports: TRAEFIK_PORTS,
             layout: layout.label(),
+            sources: sources.cloned(),
         }),
     }
 }
@@ -84,7 +86,17 @@ pub fn application_link(store: &Store, cluster: &str) -> Option<String> {
 pub fn link(record: &ClusterRecord, template: &str) -> String {
     let hostname = record.spec.https.as_ref().map(|it| it.hostname.clone());
     let host = hostname.or_else(|| link_address(record));
+    let secure = record.spec.redirected_host().and(with_https(template));
+    let template = secure.as_deref().unwrap_or(template);
     template.replace("{host}", &bracketed(&host.unwrap_or_default()))
+}
+
+/// Where the redirect sends a link to port 80. The redirect itself would answer even while the application does not.
+fn with_https(template: &str) -> Option<String> {
+    let rest = template.strip_prefix("http://{host}")?;
+    let rest = rest.strip_prefix(":80").unwrap_or(rest);
+    let is_port_80 = rest.is_empty() || rest.starts_with(['/', '?', '#']);
+    is_port_80.then(|| format!("https://{{host}}{rest}"))
 }
 
 /// Where the link leads if it has no host name of its own.

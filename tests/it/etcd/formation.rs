@@ -105,7 +105,7 @@ fn behind_lb(fleet: &Fleet, members: &[&str]) -> Result<String> {
     Ok(text.replace("{mode: managed}", &managed))
 }
 
-/// The additional frontends carry traffic and appear on HAProxy's statistics page.
+/// The additional frontends carry traffic and appear on HAProxy's statistics page, which only the load balancer itself gets.
 fn extra_frontends_serve(fleet: &Fleet) -> Result<()> {
     let lb = fleet.node("lb")?.ip();
     let get = |port: u16, path: &str| {
@@ -116,7 +116,9 @@ fn extra_frontends_serve(fleet: &Fleet) -> Result<()> {
         let health = || get(port, "health");
         wait_for_texts(Duration::from_secs(30), &[r#""health":"true""#], health)?;
     }
-    let page = get(8080, "")?;
+    ensure!(get(8080, "").is_err(), "the statistics answer others");
+    let local = ["curl", "-sSf", "-m", "5", "http://127.0.0.1:8080/"];
+    let page = fleet.node("lb")?.ok(local)?;
     for name in ["api", "tcp-80", "tcp-5432", "tcp-8800"] {
         ensure!(page.contains(name), "no {name} in the statistics: {page}");
     }

@@ -8,7 +8,7 @@ use crate::observe::load_balancer::view;
 use crate::orders::testing::{eventually, until_ok, write_at};
 use crate::testing::fixtures::{balancer_with, frontend_to};
 use crate::testing::temp_root::temp_paths;
-use quorate_proto::v1::{HealthCheck, Markers};
+use quorate_proto::v1::{HealthCheck, Markers, VirtualIp};
 use std::process::Command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -71,7 +71,7 @@ fn renders_each_kind_of_health_check() {
         "    server n2 [2001:db8::2]:6443 check check-ssl verify none inter 1s fastinter 600ms downinter 500ms fall 3 rise 2",
         "    server n1 10.0.0.1:2379 check port 2381 inter 500ms fall 2 rise 2 on-marked-down shutdown-sessions",
         r#"    http-check expect rstring '"health"\s*:\s*"true"'"#,
-        "    bind :::8080 v4v6",
+        "    bind 127.0.0.1:8080",
     ] {
         assert!(text.lines().any(|l| l == line), "{line} not in\n{text}");
     }
@@ -160,6 +160,7 @@ fn values_cannot_inject_configuration_lines() {
     assert!(with(&|order| order.frontends[0].check = 0).is_err());
     assert!(with(&|order| order.frontends[0].check = 99).is_err());
     assert!(with(&|order| order.stats_port = 70_000).is_err());
+    assert!(with(&|order| order.stats_addresses = vec!["::\n".into()]).is_err());
 }
 
 #[tokio::test]
@@ -276,6 +277,68 @@ async fn the_running_process_is_observed() {
     assert_eq!(edited.problem.unwrap().code, "load-balancer-changed");
 }
 
+/// The first line of the answer, which is empty if the connection is closed without one.
+async fn status_line(address: &str, port: u16, path: &str) -> String {
+    let mut visit = TcpStream::connect((address, port)).await.unwrap();
+    let request = format!("GET {path} HTTP/1.0\r\n\r\n");
+    let _ = visit.write_all(request.as_bytes()).await;
+    let mut answer = String::new();
+    let _ = visit.read_to_string(&mut answer).await;
+    answer.lines().next().unwrap_or_default().to_owned()
+}
+
+/// With a virtual IP, the port is open on every address.
+#[tokio::test]
+async fn the_statistics_answer_only_the_machine_itself_and_at_named_addresses() {
+    let [own] = addresses([1]);
+    for (is_local, named, status) in [
+        (true, None, "200"),
+        (false, None, "403"),
+        (false, Some("192.0.2.1"), "403"),
+        (false, Some(own.as_str()), "200"),
+        (false, Some("0.0.0.0"), "200"),
+        (false, Some("::"), "200"),
+    ] {
+        let (root, paths) = temp_paths();
+        let order = ConfigureLoadBalancer {
+            stats_port: 8404,
+            stats_addresses: Vec::from_iter(named.map(String::from)),
+            virtual_ip: Some(VirtualIp::default()),
+            ..balancer_with(Vec::new())
+        };
+        let mut text = render(Balancer, &order, IpFamily::V4).unwrap();
+        if !is_local {
+            // The test connects from 127.0.0.1, which then counts as another machine.
+            text = text.replace("src 127.0.0.0/8", "src 127.0.0.2");
+        }
+        let _process = start_haproxy(root.path(), &text, &own);
+        eventually(async || is_serving(&paths, Balancer, &order).await).await;
+        let page = status_line(&own, 8404, "/").await;
+        assert!(page.contains(status), "{named:?}: {page}");
+        let health = status_line(&own, 8404, config::HEALTH_PATH).await;
+        assert!(health.contains("503"), "{named:?}: {health}");
+    }
+}
+
+#[tokio::test]
+async fn a_frontend_with_source_ranges_closes_other_connections() {
+    let [address] = addresses([1]);
+    serve_health(&address, 30081, "hello").await;
+    for (range, answer) in [("127.0.0.0/8", "HTTP/1.0 200 OK"), ("192.0.2.0/24", "")] {
+        let (root, paths) = temp_paths();
+        let mut web = frontend_to("web", 23781, HealthCheck::Tcp, &[("n1", &address, 30081)]);
+        web.source_ranges = vec![range.to_owned()];
+        let order = ConfigureLoadBalancer {
+            stats_port: 0,
+            ..balancer_with(vec![web])
+        };
+        let text = render(Balancer, &order, IpFamily::V4).unwrap();
+        let _process = start_haproxy(root.path(), &text, &address);
+        eventually(async || is_serving(&paths, Balancer, &order).await).await;
+        assert_eq!(status_line(&address, 23781, "/").await, answer);
+    }
+}
+
 #[tokio::test]
 async fn a_visitor_is_served_while_all_nodes_are_marked_down() {
     let (root, paths) = temp_paths();
@@ -283,7 +346,7 @@ async fn a_visitor_is_served_while_all_nodes_are_marked_down() {
     serve_health(&address, 30080, "hello").await;
     let web = frontend_to("web", 23780, HealthCheck::Tcp, &[("n1", &address, 30080)]);
     let order = ConfigureLoadBalancer {
-        stats_port: 8404,
+        stats_port: 0,
         ..balancer_with(vec![web])
     };
     let text = render(Balancer, &order, IpFamily::V4).unwrap();

@@ -72,12 +72,12 @@ pub fn write(
             .flat_map(|it| &it.certificate)
             .next();
         content = certificate.map(|it| format!("{}{}", it.chain_pem, it.key_pem));
-        let namespaces = file.https.take().unwrap_or_default().namespaces;
+        let written = file.https.take().unwrap_or_default();
         file.https = deployment.https.as_ref().map(|site| file::Https {
             hostname: site.hostname.clone(),
             certificate: Vec::from_iter(content.is_some().then(|| CERTIFICATE.to_owned())),
             password_file: None,
-            namespaces,
+            ..written
         });
     }
     attachments.extend(content.map(|content| (CERTIFICATE.to_owned(), content)));

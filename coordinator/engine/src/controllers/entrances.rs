@@ -1,5 +1,5 @@
-//! Stores the ports that the planner gives to Services, and issues and renews the HTTPS certificate. Each function returns whether the
-//! record changed.
+//! Stores the ports that the planner gives to Services and the sources that Traefik trusts, and issues and renews the HTTPS certificate.
+//! Each function returns whether the record changed.
 
 use crate::execute::LoopState;
 use crate::observe::View;
@@ -17,6 +17,19 @@ pub async fn record_services(cx: &LoopState, view: &View) -> Result<bool, Proble
     };
     let record = ClusterRecord {
         services,
+        ..ClusterRecord::clone(&view.record)
+    };
+    cx.commit(view.update(&record)).await?;
+    Ok(true)
+}
+
+pub async fn record_sources(cx: &LoopState, view: &View) -> Result<bool, Problem> {
+    let pod_network_sources = services::access::pod_network_sources(view.inputs());
+    if pod_network_sources.is_none() || pod_network_sources == view.record.pod_network_sources {
+        return Ok(false);
+    }
+    let record = ClusterRecord {
+        pod_network_sources,
         ..ClusterRecord::clone(&view.record)
     };
     cx.commit(view.update(&record)).await?;

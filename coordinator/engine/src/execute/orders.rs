@@ -142,7 +142,7 @@ impl<'a> OrderBuilder<'a> {
         }
         let mut order = self.order(&on.0, seconds, action);
         if self.facts.is_able(on, Capability::WithheldParts) {
-            sealed::withhold(&self.record.spec, &mut order);
+            sealed::withhold(self.record, &mut order);
         }
         OrderRecord {
             order,
@@ -178,7 +178,7 @@ impl<'a> OrderBuilder<'a> {
         let nodes = self.desired.nodes.iter();
         Some(Action::ApplyManifests(ApplyManifests {
             digest,
-            manifests: spec.manifests_to_apply(),
+            manifests: spec.manifests_to_apply(self.record.pod_network_sources.as_ref()),
             helm: self.helm(spec.node(&via.0)?),
             wait_seconds: spec
                 .manifests
@@ -213,7 +213,8 @@ impl<'a> OrderBuilder<'a> {
             Step::PublishServices { node, members } => self.publish_services(node, members),
             Step::UpdateServices { updates, .. } => services::update(updates),
             Step::FitTraefik { .. } => {
-                let patch = spec.traefik_layout()?.patch().to_string();
+                let sources = self.record.pod_network_sources.as_ref();
+                let patch = spec.traefik_layout(sources)?.patch().to_string();
                 Action::FitTraefik(FitTraefik { patch })
             }
             Step::WriteCertificate { namespaces, .. } => {

@@ -1,7 +1,9 @@
 //! Tells each agent how often to report.
 
 use crate::observe::pace::{heartbeat_ms, is_watched, watched_ms, worker_ms};
-use crate::observe::{StoredView, View, endpoint, isolation, liveness, services, storage, volumes};
+use crate::observe::{
+    StoredView, View, endpoint, isolation, liveness, node_ports, services, storage, volumes,
+};
 use crate::shared::Shared;
 use quorate_planner::controllers::dead;
 use quorate_proto::v1::Pace;
@@ -54,6 +56,7 @@ impl Pacer {
             withdraw_traffic: false,
             volumes: None,
             services: None,
+            node_ports: None,
         };
         let balancers = Pace {
             report_ms: pace,
@@ -84,8 +87,10 @@ impl Pacer {
             .retain(|name, _| view.agents.get(name).is_some_and(|it| it.connected));
         let users = volumes::users(&view.record.spec, &view.agents, view.now).unwrap_or_default();
         let watches = volumes::Watches::new(&view.facts, &view.desired, users);
+        let filters = node_ports::Filters::new(&view.record, view.inputs());
         for (name, agent) in &view.agents {
-            let wanted = match view.desired.nodes.first(name) {
+            let node = view.desired.nodes.first(name);
+            let wanted = match node {
                 Some(node) if node.control_plane => watcher
                     .as_ref()
                     .filter(|it| *it.0 == node.name)
@@ -98,6 +103,10 @@ impl Pacer {
                 volumes: match &watches {
                     Some(watches) => watches.of(name),
                     None => last.and_then(|last| last.volumes.clone()),
+                },
+                node_ports: match &filters {
+                    Some(filters) => node.and_then(|node| filters.of(node)),
+                    None => last.and_then(|last| last.node_ports.clone()),
                 },
                 ..wanted.clone()
             };

@@ -263,6 +263,7 @@ fn balancer(sources: &Sources<'_>, name: &NodeName, report: &NodeReport) -> Bala
         current: facts.current && !lacks_keepalived,
         retired: !load_balancer::serves_api(sources.record, &name.0),
         virtual_ip,
+        pod_network: super::node_ports::pod_network(sources.record, view),
         ..facts
     }
 }

@@ -156,7 +156,9 @@ async fn record_observations(cx: &mut LoopState, view: &View) -> Result<bool, Pr
     if bookkeeping::migrate(cx, view).await? || bookkeeping::record_nodes(cx, view).await? {
         return Ok(true);
     }
-    if entrances::record_services(cx, view).await? || entrances::renew_certificate(cx, view).await?
+    if entrances::record_services(cx, view).await?
+        || entrances::record_sources(cx, view).await?
+        || entrances::renew_certificate(cx, view).await?
     {
         return Ok(true);
     }

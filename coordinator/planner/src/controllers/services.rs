@@ -4,6 +4,7 @@
 //!   a Service is listed ─> its ports are stored ─> the load balancers get their frontends ─> its status gets their address
 //! ```
 
+pub mod access;
 #[cfg(test)]
 mod tests;
 

@@ -264,6 +264,8 @@ pub struct BalancerFacts {
     pub publishes: bool,
     /// The ports on which other programs listen.
     pub host_ports: BTreeSet<u16>,
+    /// The machine's own addresses in the pod network. `None` if they are unknown.
+    pub pod_network: Option<BTreeSet<String>>,
     /// Whether the load balancer no longer serves the API, and so has no backends.
     pub retired: bool,
     pub virtual_ip: VirtualIpState,

@@ -38,6 +38,28 @@ pub struct DesiredTraefik {
     pub ports: [u16; 2],
     /// Differs when its settings have to, because the nodes have changed.
     pub layout: String,
+    /// What the layout was made with, which is stored.
+    pub sources: Option<PodNetworkSources>,
+}
+
+/// The addresses that each load balancer has in the pod network, by its name. A pod sees one of them when HAProxy uses a node port of its own
+/// machine.
+pub type PodNetworkSources = BTreeMap<String, BTreeSet<String>>;
+
+/// The node ports that not everyone may use.
+#[derive(Debug, Default, PartialEq)]
+pub struct NodePortRules {
+    pub restricted: Vec<RestrictedPort>,
+    /// The pods behind these TCP ports believe the PROXY header of a load balancer.
+    pub proxy_ports: BTreeSet<u16>,
+}
+
+/// A node port that only the load balancers and the `source_ranges` may reach.
+#[derive(Debug, PartialEq)]
+pub struct RestrictedPort {
+    pub protocol: Protocol,
+    pub node_port: u16,
+    pub source_ranges: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

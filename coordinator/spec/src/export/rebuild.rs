@@ -67,6 +67,7 @@ fn fields(spec: &Spec, attachments: &mut Attachments) -> Vec<(&'static str, Valu
         "virtualIP": spec.virtual_ip,
         "nodeLocal": spec.cluster.node_local,
         "statsPort": spec.stats_port,
+        "statsAddress": spec.stats_addresses,
         "proveWithin": duration(u64::from(spec.probes * crate::probes::PAUSE_SECONDS)),
         "shutdownDelay": shutdown_delay::split(&spec.cluster.kubeadm_documents).1,
         "frontends": Value::from_iter(frontends),

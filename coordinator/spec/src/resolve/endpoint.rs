@@ -9,6 +9,7 @@ use quorate_proto::kubeadm::LOCAL_PROXY;
 use quorate_proto::ports;
 use quorate_proto::v1::{Distribution, Endpoint, Manifest, NodeConfig};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 impl Resolver<'_> {
     pub(super) fn endpoint(&mut self, nodes: &[SpecNode], virtual_ip: Option<&str>) -> Endpoint {
@@ -21,6 +22,20 @@ impl Resolver<'_> {
         }
         let host = super::default_host(nodes.iter(), self.file.load_balancer.mode, virtual_ip);
         Endpoint::new(host.unwrap_or_default(), port.into())
+    }
+
+    pub(super) fn stats_addresses(&mut self) -> Vec<String> {
+        let mut addresses = BTreeSet::new();
+        for text in &self.file.load_balancer.stats_address {
+            match text.trim().parse::<IpAddr>() {
+                Ok(address) => drop(addresses.insert(address.to_canonical())),
+                Err(_) => self.report(
+                    "loadBalancer.statsAddress",
+                    format!("{text:?} is not an IP address; write an address of a load balancer without a port, or 0.0.0.0 for all of them"),
+                ),
+            }
+        }
+        addresses.iter().map(IpAddr::to_string).collect()
     }
 
     pub(super) fn check_ports(&mut self, nodes: &[SpecNode], endpoint: &Endpoint) {

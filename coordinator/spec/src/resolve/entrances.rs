@@ -1,9 +1,13 @@
-//! Resolves `loadBalancer.services` and `ingress`.
+//! Resolves `loadBalancer.services` and `ingress`, and fits the stored add-on of Traefik to the present cluster.
 
-use super::{Resolver, SpecNode};
+#[cfg(test)]
+mod tests;
+
+use super::{Resolver, Spec, SpecNode};
 use crate::file::Role;
-use crate::traefik;
-use quorate_planner::model::Publishing;
+use crate::https::Https;
+use crate::traefik::{self, Layout, redirect};
+use quorate_planner::model::{PodNetworkSources, Publishing};
 use quorate_proto::entrances::{TRAEFIK, TRAEFIK_CRDS, TRAEFIK_PORTS};
 use quorate_proto::v1::Manifest;
 
@@ -43,6 +47,7 @@ impl Resolver<'_> {
         addons: Vec<Manifest>,
         nodes: &[SpecNode],
         pod_subnet: &str,
+        https: Option<&Https>,
     ) -> Vec<Manifest> {
         let is_reserved = |name: &str| name == TRAEFIK_CRDS || name == TRAEFIK;
         if !self.file.has_traefik() {
@@ -55,7 +60,63 @@ impl Resolver<'_> {
                 format!("kubernetes.addons has an add-on named {name} too; remove one of the two"),
             );
         }
-        let layout = traefik::Layout::new(nodes.iter().map(|node| &node.config), pod_subnet);
-        traefik::around(addons, &layout, self.file.https.is_some())
+        let layout = Layout::new(nodes.iter().map(|node| &node.config), pod_subnet, None);
+        traefik::around(addons, &layout, https)
+    }
+}
+
+impl Spec {
+    /// For the present nodes, which may not be those that the manifest was made for.
+    pub fn traefik_layout(&self, sources: Option<&PodNetworkSources>) -> Option<Layout> {
+        let nodes = self.nodes.iter().map(|node| &node.config);
+        let layout = || Layout::new(nodes, &self.cluster.pod_subnet, sources);
+        self.has_traefik.then(layout)
+    }
+
+    /// The add-ons as they are applied now. Traefik's stored layout would undo what the nodes that joined or left since have changed.
+    pub fn manifests_to_apply(&self, sources: Option<&PodNetworkSources>) -> Vec<Manifest> {
+        let mut manifests = self.manifests.clone();
+        if let Some((traefik, layout)) = manifests.last_mut().zip(self.traefik_layout(sources)) {
+            traefik.yaml = layout.rewrite(&traefik.yaml);
+        }
+        manifests
+    }
+
+    /// Keeps the stored add-on of Traefik unless there is a reason to apply it again. Its layout has followed the nodes that joined or left
+    /// since the last apply, and one that was stored without the redirect may wait for it.
+    pub fn keep_traefik_of(&mut self, old: &Spec) {
+        let may_wait = !self.begins_redirect(old);
+        let Some((new, stored)) = self.manifests.last_mut().zip(old.manifests.last()) else {
+            return;
+        };
+        let Some(layout) = old.traefik_layout(None) else {
+            return;
+        };
+        let running = layout.rewrite(&stored.yaml);
+        let added = new.yaml.strip_prefix(&running);
+        let redirect = redirect::objects(self.https.as_ref());
+        if added == Some("") || (may_wait && added == Some(redirect.as_str())) {
+            new.yaml.clone_from(&stored.yaml);
+        }
+    }
+
+    /// Whether this change is the one that gives a running site its redirect. With an issued certificate, only a change of the site does,
+    /// because its visitors may not trust the CA, or may come through a proxy that ends TLS.
+    fn begins_redirect(&self, old: &Spec) -> bool {
+        let (Some(new_site), Some(old_site)) = (&self.https, &old.https) else {
+            return self.https != old.https;
+        };
+        let is_same_site = new_site.hostname == old_site.hostname
+            && new_site.certificate == old_site.certificate
+            && new_site.redirect == old_site.redirect;
+        let has_new_addons = self.listed_addons() != old.listed_addons();
+        !is_same_site || (new_site.certificate.is_some() && has_new_addons)
+    }
+
+    /// The host name whose visitors Traefik sends from port 80 to HTTPS.
+    pub fn redirected_host(&self) -> Option<&str> {
+        let traefik = self.manifests.last().filter(|_| self.has_traefik)?;
+        let host = redirect::host(self.https.as_ref())?;
+        redirect::is_in(&traefik.yaml, host).then_some(host)
     }
 }

@@ -310,7 +310,7 @@ fn assert_safe_or_reported(resolved: Result<Spec, Vec<Problem>>) {
 }
 
 /// A single machine without the role `load-balancer`, and these further fields.
-fn single(more: &str) -> Result<Spec, Vec<Problem>> {
+pub(super) fn single(more: &str) -> Result<Spec, Vec<Problem>> {
     let text = format!(
         "name: c\ndistribution: kubeadm\nversion: v1.33.13\nendpoint: 10.0.0.1:6443
 nodes: [{{name: a, address: 10.0.0.1, roles: [control-plane, worker]}}]\n{more}"
@@ -362,10 +362,10 @@ fn traefik_is_applied_for_the_present_nodes() {
         load_balancer: true,
         ..NodeConfig::default()
     });
-    let earlier = crate::traefik::Layout::new(nodes.iter(), "");
-    stored.manifests = crate::traefik::around(Vec::new(), &earlier, false);
+    let earlier = crate::traefik::Layout::new(nodes.iter(), "", None);
+    stored.manifests = crate::traefik::around(Vec::new(), &earlier, None);
     assert_ne!(stored.manifests, present.manifests);
-    assert_eq!(stored.manifests_to_apply(), present.manifests);
+    assert_eq!(stored.manifests_to_apply(None), present.manifests);
 }
 
 #[test]
@@ -383,6 +383,14 @@ fn a_mistake_about_visitors_names_its_field() {
         (
             "ingress: traefik\nloadBalancer: {statsPort: 80}",
             "Traefik needs port 80",
+        ),
+        (
+            "https: {hostname: a.example, redirect: true}",
+            "https.redirect",
+        ),
+        (
+            "loadBalancer: {statsAddress: '10.0.0.1:7441'}",
+            "loadBalancer.statsAddress",
         ),
     ] {
         let problems = format!("{:?}", single(more).err());

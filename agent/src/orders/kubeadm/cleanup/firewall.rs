@@ -3,6 +3,7 @@
 use crate::context::Context;
 use crate::host::files;
 use crate::host::tool::Tool;
+use crate::kubeadm::flannel;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -49,8 +50,6 @@ const INTERFACES: [&str; 23] = [
 /// The route protocol numbers of Calico's Felix, and of BIRD, which administrators run for other purposes too.
 const FELIX: &str = "80";
 const BIRD: &str = "12";
-/// The node's pod subnet, which Flannel's CNI plugin would use in the next cluster until flanneld has replaced it.
-const FLANNEL_LEASE: &str = "/run/flannel/subnet.env";
 
 /// `networks` holds the CNI configurations that stay on the host. A host without one of the tools has nothing of that kind to clean.
 pub async fn clean(context: &Context, networks: &[String]) {
@@ -80,7 +79,8 @@ pub async fn clean(context: &Context, networks: &[String]) {
         }
     }
     let pod_subnets = context.cluster().map_or("", |it| it.pod_subnet.as_str());
-    let lease = context.paths.at(FLANNEL_LEASE);
+    // Flannel's CNI plugin would use it in the next cluster until flanneld has replaced it.
+    let lease = context.paths.at(flannel::LEASE);
     for command in route_removal(pod_subnets, lease.exists()) {
         run_best_effort("ip", &command).await;
     }

@@ -10,6 +10,7 @@ mod form;
 mod images;
 mod immutable;
 mod installation;
+mod link;
 mod local_class;
 mod pod_security;
 mod pod_standards;
@@ -71,6 +72,7 @@ pub fn of_installation(
         findings
     });
     findings.extend(form::check(release));
+    findings.extend(link::check(release));
     findings
 }
 

@@ -48,6 +48,7 @@ pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord) -> Vec<CheckLin
     entrances.extend(link.and_then(|link| list::of_link(record, &link)));
     let mut findings = visitor.judge(entrances, survey).await;
     findings.extend(visitor.resolve_hostname().await);
+    findings.extend(verdict::of_missing_redirect(record));
     let line = |mut finding: Finding| {
         let ignored = &record.spec.cluster.ignore_preflight_errors;
         let is_ignored =
@@ -185,7 +186,7 @@ impl<'a> Visitor<'a> {
         names.iter().map(finding).collect()
     }
 
-    /// An Ingress may be limited to one of Traefik's two ports.
+    /// An Ingress may be limited to one of Traefik's two ports. On port 80, the redirected host name would answer without reaching it.
     async fn retry_without_tls(
         &self,
         entrances: &[Entrance],
@@ -193,6 +194,7 @@ impl<'a> Visitor<'a> {
     ) {
         let is_unrouted = |at: &usize| {
             matches!(entrances[*at].target, Target::Ingress(_))
+                && self.record.spec.redirected_host() != Some(entrances[*at].visit.host.as_str())
                 && outcomes[*at].as_ref().is_some_and(|it| it.unrouted)
         };
         let positions = Vec::from_iter((0..entrances.len()).filter(is_unrouted));

@@ -5,12 +5,12 @@ use quorate_proto::entrances::{CHAIN_FILE, KEY_FILE};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{JoinMaterial, Order, Withheld};
 use quorate_proto::withheld::split_login;
-use quorate_spec::{Spec, access};
+use quorate_spec::access;
 use quorate_state::{ClusterRecord, desired, updates};
 
 /// Takes the add-ons, containerd's drop-ins and the apt source's login out of an order. [`of`] supplies them at each delivery.
-pub fn withhold(spec: &Spec, order: &mut Order) {
-    if let Some((digest, _)) = withheld(spec, order)
+pub fn withhold(record: &ClusterRecord, order: &mut Order) {
+    if let Some((digest, _)) = withheld(record, order)
         && let Some(action) = &mut order.action
     {
         action.withhold(digest);
@@ -18,11 +18,12 @@ pub fn withhold(spec: &Spec, order: &mut Order) {
 }
 
 /// The parts of the cluster file that the order must not be stored with, and their digest.
-fn withheld(spec: &Spec, order: &Order) -> Option<(String, Withheld)> {
+fn withheld(record: &ClusterRecord, order: &Order) -> Option<(String, Withheld)> {
+    let spec = &record.spec;
     let action = order.action.as_ref()?;
     let mut parts = Withheld::default();
     if let Action::ApplyManifests(_) = action {
-        parts.manifests = spec.manifests_to_apply();
+        parts.manifests = spec.manifests_to_apply(record.pod_network_sources.as_ref());
     }
     if let Some(install) = action.install() {
         let apt = install.apt.as_ref().and(spec.apt.as_ref());
@@ -55,7 +56,7 @@ pub fn of(record: &ClusterRecord, order: &Order) -> Vec<u8> {
     let files = updates::files(&record.spec, node).filter(|_| listed.is_some());
     let parts = action
         .withheld()
-        .and_then(|digest| withheld(&record.spec, order).filter(|it| it.0 == digest));
+        .and_then(|digest| withheld(record, order).filter(|it| it.0 == digest));
     let needs_access = action.install().is_some_and(|it| it.sealed_access)
         || matches!(action, Action::PatchNode(_));
     let access = needs_access.then(|| access::for_node(&record.spec, node));

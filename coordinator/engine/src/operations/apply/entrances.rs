@@ -83,6 +83,14 @@ pub fn warnings(old: Option<&ClusterRecord>, new: &ClusterRecord) -> Vec<String>
             "the new host name gets a new CA, which browsers must be told to trust".to_owned(),
         );
     }
+    if let Some(host) = new.spec.redirected_host()
+        && old.spec.has_traefik
+        && old.spec.redirected_host().is_none()
+    {
+        warnings.push(format!(
+            "visitors of http://{host} are sent to HTTPS from now on, and must trust its certificate; if a proxy in front ends TLS and forwards to port 80, set https.redirect to false"
+        ));
+    }
     let is_served = old.services.iter().any(|it| !it.ports.is_empty());
     let withdraws = matches!(
         (old.spec.publishing, new.spec.publishing),

@@ -135,6 +135,7 @@ fn traefik_gets_its_ports_before_older_services_and_follows_the_nodes() {
         service: "traefik".into(),
         ports: [80, 443],
         layout: "three".into(),
+        sources: None,
     });
     assert_eq!(
         cluster.publish(),
@@ -147,6 +148,78 @@ fn traefik_gets_its_ports_before_older_services_and_follows_the_nodes() {
             steps.contains(&Step::FitTraefik { via: name("n1") }),
             is_fitted
         );
+    }
+}
+
+#[test]
+fn source_ranges_cover_each_node_port_of_a_published_service() {
+    let with_ranges = |name: &str, ports: &[u16]| {
+        let mut service = service(name, 1, ports);
+        service.route.as_mut().unwrap().source_ranges = vec!["192.0.2.0/24".into()];
+        service
+    };
+    let mut ranged = with_ranges("ranged", &[81, 82]);
+    ranged.ports[1].protocol = Protocol::Udp;
+    let mut foreign = with_ranges("foreign", &[83]);
+    foreign.owner = ServiceOwner::Other;
+    let mut unreadable = service("unreadable", 1, &[84]);
+    unreadable.route = None;
+    let mut open = service("open", 1, &[85]);
+    open.route.as_mut().unwrap().proxy_protocol = true;
+    let mut cluster = Cluster::with(vec![ranged, foreign, unreadable, open]);
+
+    let rules = access::node_port_rules(cluster.inputs()).unwrap();
+    let restricted = rules.restricted.iter();
+    let restricted = restricted.map(|it| (it.protocol, it.node_port, it.source_ranges.len()));
+    assert_eq!(
+        Vec::from_iter(restricted),
+        [
+            (Protocol::Tcp, 30081, 1),
+            (Protocol::Udp, 30082, 1),
+            (Protocol::Tcp, 30084, 0)
+        ]
+    );
+    assert_eq!(rules.proxy_ports, [30085].into());
+
+    cluster.desired.services.publishing = Publishing::Off;
+    assert_eq!(
+        access::node_port_rules(cluster.inputs()),
+        Some(Default::default())
+    );
+    cluster.facts.services = Observed::Unknown;
+    assert_eq!(access::node_port_rules(cluster.inputs()), None);
+}
+
+#[test]
+fn traefiks_sources_follow_the_load_balancers_and_outlast_a_reboot() {
+    let mut cluster = Cluster::with(Vec::new());
+    let nodes = cluster.desired.nodes.iter().cloned();
+    let nodes = nodes.map(|node| DesiredNode {
+        worker: true,
+        ..node
+    });
+    cluster.desired.nodes = nodes.collect();
+    let mut stored = None;
+    for (is_installed, reported, expected) in [
+        (false, Some(""), None),
+        (true, None, None),
+        (true, Some("a b"), Some("a b")),
+        (true, Some("a"), Some("a b")),
+        (true, None, Some("a b")),
+        (true, Some("c"), Some("c")),
+    ] {
+        let addresses = |text: &str| text.split_whitespace().map(String::from).collect();
+        cluster.desired.services.traefik = Some(DesiredTraefik {
+            service: "traefik".into(),
+            ports: [80, 443],
+            layout: "one".into(),
+            sources: stored,
+        });
+        cluster.listing().traefik_layout = is_installed.then(|| "one".into());
+        cluster.balancer().pod_network = reported.map(addresses);
+        stored = access::pod_network_sources(cluster.inputs());
+        let expected = expected.map(|text| [("n2".to_owned(), addresses(text))].into());
+        assert_eq!(stored, expected, "{reported:?}");
     }
 }
 

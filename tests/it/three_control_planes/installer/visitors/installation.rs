@@ -51,7 +51,7 @@ pub fn https_has_an_issued_certificate(fleet: &Fleet) -> Result<()> {
     let page = chromium::front_page(lab, HOSTNAME, n1.ip(), &ca)?;
     ensure!(page.contains(TITLE), "Chromium shows {page:.300}");
     let status = entrances::get(lab, &Site::plain(HOSTNAME, (n1.ip(), 80)), "/")?.status;
-    ensure!((200..400).contains(&status), "port 80 answers {status}");
+    ensure!(status == 302, "port 80 answers {status}");
 
     for namespace in ["wiki", "traefik"] {
         let get = [

@@ -5,6 +5,7 @@ use quorate_proto::check::ok;
 use quorate_proto::v1::{
     CheckName, Code, Endpoint, EntranceSurvey, Finding, Problem, Severity, VisitOutcome,
 };
+use quorate_spec::traefik::redirect;
 use quorate_state::ClusterRecord;
 
 pub struct Seen<'a> {
@@ -61,6 +62,19 @@ pub fn untried(record: &ClusterRecord, name: &str) -> Finding {
         Severity::Ignored,
         Some(problem),
     )
+}
+
+/// A site whose add-on of Traefik was stored without the redirect, although its file does not say no.
+pub fn of_missing_redirect(record: &ClusterRecord) -> Option<Finding> {
+    let spec = &record.spec;
+    let wanted = redirect::host(spec.https.as_ref()).filter(|_| spec.has_traefik)?;
+    spec.redirected_host().is_none().then(|| {
+        let what = format!("port 80 serves {wanted} without encryption");
+        Problem::new(Code::EntranceUnencrypted, what)
+            .because("the site is older than the redirect to HTTPS, and its visitors may not trust its certificate")
+            .next("set https.redirect in the cluster file to true, or to false to keep port 80 as it is, and apply the file")
+            .warning(CheckName::Entrance.of("redirect"))
+    })
 }
 
 fn unreachable(record: &ClusterRecord, entrance: &Entrance, seen: &Seen<'_>) -> Problem {
@@ -244,6 +258,31 @@ mod tests {
         };
         record.services = vec![service("traefik/traefik", 443), service("wiki/web", 8081)];
         record
+    }
+
+    #[test]
+    fn a_link_that_is_redirected_is_tried_where_the_redirect_leads() {
+        let redirected = record("https: {hostname: a.example},");
+        let plain = record("https: {hostname: a.example, redirect: false},");
+        for (record, link, port) in [
+            (&redirected, "http://{host}", 443),
+            (&redirected, "http://{host}:80/start", 443),
+            (&redirected, "http://{host}:8081/", 8081),
+            (&plain, "http://{host}/", 80),
+        ] {
+            let entrance = list::of_link(record, link).unwrap();
+            assert_eq!(entrance.visit.port, port, "{link}");
+        }
+    }
+
+    #[test]
+    fn a_redirect_that_is_missing_is_named_unless_the_file_says_no() {
+        let mut site = record("https: {hostname: a.example},");
+        assert_eq!(of_missing_redirect(&site), None);
+        site.spec.manifests.last_mut().unwrap().yaml.clear();
+        assert!(of_missing_redirect(&site).is_some());
+        site.spec.https.as_mut().unwrap().redirect = Some(false);
+        assert_eq!(of_missing_redirect(&site), None);
     }
 
     #[test]
