@@ -8,9 +8,10 @@ use crate::json::array;
 use crate::paths::Paths;
 use serde_json::{Value, json};
 
-/// The kubelet's defaults. A threshold for memory alone would turn them off.
+/// The kubelet's defaults evict pods at the same 15% at which it deletes unused images. These leave room between the two for the floor at
+/// which volumes stop, so that a full volume gets no pod evicted.
 const DISK_THRESHOLDS: &str =
-    "nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%";
+    "nodefs.available<5%,nodefs.inodesFree<5%,imagefs.available<5%,imagefs.inodesFree<5%";
 /// The kubelet's default.
 const MIN_THRESHOLD_MIB: u64 = 100;
 /// Together they are less than the smallest control plane has, so the kubelet still starts after a machine has been made smaller.
@@ -34,6 +35,8 @@ struct Flags {
     /// The static pods are in that cgroup too, so a reservation would not help them. They are never evicted, so they get what a higher
     /// threshold keeps free.
     control_plane: (&'static str, String),
+    /// Only its thresholds for disks differ from the kubelet's.
+    worker: (&'static str, String),
 }
 
 impl Flags {
@@ -43,12 +46,16 @@ impl Flags {
         let percent = |share: u64| total * share / 100 / STEP_MIB * STEP_MIB;
         let system = percent(20).min(MAX_SYSTEM_MIB);
         let threshold = percent(10).clamp(MIN_THRESHOLD_MIB, MAX_THRESHOLD_MIB);
+        let eviction = |mib: u64| {
+            (
+                EVICTION.1,
+                format!("memory.available<{mib}Mi,{DISK_THRESHOLDS}"),
+            )
+        };
         Some(Flags {
             system: ("system-reserved", format!("memory={system}Mi")),
-            control_plane: (
-                EVICTION.1,
-                format!("memory.available<{threshold}Mi,{DISK_THRESHOLDS}"),
-            ),
+            control_plane: eviction(threshold),
+            worker: eviction(MIN_THRESHOLD_MIB),
         })
     }
 }
@@ -70,7 +77,11 @@ pub fn arguments(
     let Some(flags) = Flags::of(paths).filter(|_| !RESERVATIONS.into_iter().any(is_set)) else {
         return Vec::new();
     };
-    let threshold = (is_control_plane && !is_set(EVICTION)).then_some(flags.control_plane);
+    let eviction = match is_control_plane {
+        true => flags.control_plane,
+        false => flags.worker,
+    };
+    let threshold = (!is_set(EVICTION)).then_some(eviction);
     let all = [flags.system].into_iter().chain(threshold);
     Vec::from_iter(all.map(|(name, value)| json!({"name": name, "value": value})))
 }
@@ -93,7 +104,7 @@ fn kubelet_patches(paths: &Paths, node: &Value) -> String {
 pub fn explains(paths: &Paths, edit: &str) -> bool {
     let mut flags = Flags::of(paths)
         .into_iter()
-        .flat_map(|it| [it.system, it.control_plane]);
+        .flat_map(|it| [it.system, it.control_plane, it.worker]);
     flags.any(|(name, value)| edit == format!("adds --{name}={value}"))
 }
 
@@ -121,7 +132,7 @@ mod tests {
         let (_root, paths) = temp_paths();
         for (mib, is_control_plane, expected) in [
             (0, true, ""),
-            (460, false, "memory=64Mi"),
+            (460, false, "memory=64Mi memory.available<100Mi"),
             (950, true, "memory=160Mi memory.available<100Mi"),
             (1_950, true, "memory=384Mi memory.available<192Mi"),
             (3_900, true, "memory=768Mi memory.available<384Mi"),
@@ -133,6 +144,17 @@ mod tests {
         }
         assert!(explains(&paths, "adds --system-reserved=memory=1024Mi"));
         assert!(!explains(&paths, "adds --system-reserved=memory=2Gi"));
+    }
+
+    #[test]
+    fn every_node_deletes_unused_images_long_before_it_evicts_pods() {
+        let (_root, paths) = temp_paths();
+        set_memory(&paths, 8_000);
+        for is_control_plane in [false, true] {
+            let all = arguments(&paths, &Value::Null, &Value::Null, is_control_plane);
+            let text = Value::from(all).to_string();
+            assert!(text.contains("nodefs.available<5%") && text.contains("imagefs.available<5%"));
+        }
     }
 
     #[test]
