@@ -1,7 +1,7 @@
 //! A customer's machine, `n1`, with the installer of an ordinary chart.
 //!
-//! The chart is in `wiki/source`, and goes into the namespace `wiki`. The Deployment `web` shows its title and version behind a LoadBalancer
-//! Service on port 8080, and behind an Ingress for [`HOSTNAME`]. The pod `store-0` of a StatefulSet appends a line each second to
+//! The chart is in `wiki/source`, and becomes the Helm release `chart` in the namespace `wiki`. The Deployment `web` shows its title and version behind
+//! a LoadBalancer Service on port 8080, and behind an Ingress for [`HOSTNAME`]. The pod `store-0` of a StatefulSet appends a line each second to
 //! `/data/lines`, on the claim [`CLAIM`] of the default class. The Job `migration` runs before each update.
 //!
 //! # Add a step
@@ -166,7 +166,7 @@ impl Wiki {
         }
     }
 
-    /// Returns the installer's name, so that `./NAME --yes` updates the wiki.
+    /// Returns the installer's name, so that `./NAME --yes` updates the wiki. The file has a gigabyte, and an update takes over a minute.
     pub fn build(&self, release: &Release) -> Result<String> {
         release.installer(self.lab())
     }
