@@ -43,7 +43,7 @@ fn check_record(key: &str, old: &Value) -> Result<()> {
         ["finding", of, id] => (Key::finding(of, id), round_trip::<FindingsRecord>(old)),
         ["history", id] => (Key::history(id), round_trip::<History>(old)),
         ["join", id] => (Key::join(id), round_trip::<JoinRecord>(old)),
-        ["meta", "application-change"] => (change_key(), round_trip::<Change>(old)),
+        ["meta", "application-change"] => (change_key(), round_trip::<Change>(&kept_change(old))),
         ["meta", "application-cluster"] => (Key::application_cluster(), round_trip::<String>(old)),
         ["meta", "application-draft"] => (draft_key(), round_trip::<Draft>(old)),
         ["meta", "application-ready"] => (ready_key(), round_trip::<Deployment>(old)),
@@ -78,6 +78,15 @@ fn kept(cluster: &Value) -> Value {
         update.remove("prepared");
     }
     cluster
+}
+
+/// A change without the empty list of warnings about its copy. Every release takes a missing list for an empty one.
+fn kept_change(change: &Value) -> Value {
+    let mut change = change.clone();
+    if let Some(Value::Object(copy)) = change.pointer_mut("/keep_data/copy") {
+        copy.retain(|_, value| *value != json!([]));
+    }
+    change
 }
 
 #[test]

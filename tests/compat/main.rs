@@ -9,3 +9,4 @@ mod interfaces;
 mod outputs;
 mod release;
 mod unchanged;
+mod volumes;

@@ -1,7 +1,7 @@
 //! Today's `-o json` outputs have the fields, values and exit codes of the releases'.
 
 use crate::coordinator::{Coordinator, restore};
-use crate::release::{Release, V0_1, V0_2, V0_3, V0_4, each, json, name, round_trip};
+use crate::release::{Release, V0_1, V0_2, V0_3, V0_4, V0_5, each, json, name, round_trip};
 use anyhow::{Context, Result, bail, ensure};
 use quorate_proto::v1;
 use quorate_tests::lab::eventually;
@@ -11,11 +11,12 @@ use std::time::Duration;
 
 pub const STARTUP: Duration = Duration::from_secs(10);
 
-/// The coordinators of 0.3.0 and 0.4.0 ran on a node, and the former had the directory of the backups. That of the test has neither.
-const OF_THE_MACHINE: [(&str, &str); 8] = [
+/// The coordinators of 0.3.0 and later ran on a node, and some had a directory for the backups. That of the test has neither.
+const OF_THE_MACHINE: [(&str, &str); 9] = [
     ("/availability", "losses"),
     ("/availability", "other_machines"),
     ("/availability", "single_points_of_failure"),
+    ("/backups", "problems"),
     ("/clusters/0/availability", "losses"),
     ("/clusters/0/availability", "other_machines"),
     ("/clusters/0/availability", "single_points_of_failure"),
@@ -80,7 +81,7 @@ fn replay(coordinator: &Coordinator, folder: &str, changing: &[&str]) -> Result<
                 }
             }
         }
-        if [V0_3, V0_4].contains(&coordinator.release.commit) {
+        if [V0_3, V0_4, V0_5].contains(&coordinator.release.commit) {
             for (object, field) in OF_THE_MACHINE {
                 if let Some(Value::Object(fields)) = old.pointer_mut(object) {
                     fields.remove(field);
@@ -133,6 +134,7 @@ fn a_restored_backup_gives_the_same_outputs() -> Result<()> {
         (V0_2, "updating"),
         (V0_3, "rotating"),
         (V0_4, "updating"),
+        (V0_5, "updating"),
     ] {
         let coordinator = Coordinator::on_backup(Release::unpack(commit)?, backup)?;
         let changing = [".epoch", ".version", ".tokens.state"];
@@ -210,6 +212,7 @@ fn outputs_of_a_live_cluster_fit_the_messages() -> Result<()> {
             let check = match name.split('-').next().unwrap_or_default() {
                 "adopt" => round_trip::<v1::PlanAdoptionResponse>,
                 "application" => round_trip::<v1::ApplicationStatus>,
+                "backup" => round_trip::<v1::BackUpVolumesResponse>,
                 "certificates" => round_trip::<v1::ShowCertificatesResponse>,
                 "check" => round_trip::<v1::CheckResponse>,
                 "coordinators" => round_trip::<v1::ListCoordinatorsResponse>,
@@ -228,6 +231,8 @@ fn outputs_of_a_live_cluster_fit_the_messages() -> Result<()> {
                 "snapshot" => round_trip::<v1::ListSnapshotsResponse>,
                 "start" | "stop" => round_trip::<v1::PlanPowerResponse>,
                 "status" => round_trip::<v1::StatusResponse>,
+                "switch" => round_trip::<v1::PlanSwitchResponse>,
+                "volumes" => round_trip::<v1::ListVolumesResponse>,
                 "watch" => round_trip::<v1::StatusEvent>,
                 _ => bail!("no message for {name}"),
             };

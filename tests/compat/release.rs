@@ -1,6 +1,7 @@
 //! The releases' data, and how it is compared with today's.
 
 use anyhow::{Context, Result, bail, ensure};
+use quorate_spec::backups::encryptor;
 use quorate_state::ClusterRecord;
 use quorate_store::Transaction;
 use serde::Serialize;
@@ -8,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, from_value, json};
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
@@ -17,11 +19,12 @@ pub const V0_1: &str = "c6bafd5";
 pub const V0_2: &str = "67d21198";
 pub const V0_3: &str = "c47807a7";
 pub const V0_4: &str = "718503ae";
+pub const V0_5: &str = "71e29009";
 
 /// Runs the test on the data of each release.
 pub fn each(test: impl Fn(Release) -> Result<()>) -> Result<()> {
     let run = |commit| test(Release::unpack(commit)?).context(commit);
-    [V0_1, V0_2, V0_3, V0_4].into_iter().try_for_each(run)
+    [V0_1, V0_2, V0_3, V0_4, V0_5].into_iter().try_for_each(run)
 }
 
 /// An unpacked copy of a release's data, which a test may change.
@@ -46,6 +49,24 @@ impl Release {
     /// The state directory of an agent.
     pub fn agent(&self, name: &str) -> PathBuf {
         self.path("agents").join(name).join("var/lib/quorate-agent")
+    }
+
+    /// A location of backups, which `location-key.txt` opens. Ciphertext cannot be compressed, so the cluster's archives are encrypted here.
+    pub fn location(&self) -> Result<PathBuf> {
+        let key = fs::read_to_string(self.path("location-key.txt"))?;
+        let recipient = key.split_whitespace().find(|it| it.starts_with("age1"));
+        let recipients = [recipient.context("no public key")?.to_owned()];
+        for archive in self.list("location/wiki")? {
+            if archive.extension().is_some_and(|it| it == "tar") {
+                let encryptor = encryptor(&recipients).map_err(anyhow::Error::msg)?;
+                let file = fs::File::create(archive.with_extension("tar.age"))?;
+                let mut encrypted = encryptor.wrap_output(file)?;
+                encrypted.write_all(&fs::read(&archive)?)?;
+                encrypted.finish()?;
+                fs::remove_file(archive)?;
+            }
+        }
+        Ok(self.path("location"))
     }
 
     pub fn path(&self, path: impl AsRef<Path>) -> PathBuf {

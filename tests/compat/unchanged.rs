@@ -1,7 +1,7 @@
 //! An upgrade of quorate changes nothing in a cluster whose file is unchanged. If a digest changed, that step would be repeated on every node.
 
 use crate::outputs::undecorate;
-use crate::release::{Release, V0_1, V0_2, V0_3, V0_4, contains, json, name};
+use crate::release::{Release, V0_1, V0_2, V0_3, V0_4, V0_5, contains, json, name};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use quorate_access::sessions::Share;
 use quorate_artifacts::Artifacts;
@@ -92,6 +92,7 @@ async fn upgrade(
         V0_2 => ("0.2.0", 7),
         V0_3 => ("0.3.0", 11),
         V0_4 => ("0.4.0", 12),
+        V0_5 => ("0.5.0", 13),
         other => bail!("{other} has no reports"),
     };
     let mut agents = Vec::new();
@@ -165,6 +166,10 @@ async fn the_unchanged_file_plans_nothing_and_no_order_is_sent() -> Result<()> {
         (V0_4, "updated", "updated.yaml"),
         (V0_4, "final", "wiki.yaml"),
         (V0_4, "highly-available", "highly-available.yaml"),
+        (V0_5, "installed", "installed.yaml"),
+        (V0_5, "updated", "updated.yaml"),
+        (V0_5, "rolled-back", "rolled-back.yaml"),
+        (V0_5, "final", "wiki.yaml"),
     ] {
         let release = Release::unpack(commit)?;
         let (plan, ordered) = upgrade(&release, backup, file).await?;
