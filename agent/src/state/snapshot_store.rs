@@ -164,12 +164,16 @@ mod tests {
         fs::write(store.database(&id(2)), "conte").unwrap();
         fs::write(store.part(), "half").unwrap();
         assert_eq!(ids(&paths), [id(1), id(3)]);
-        store.prune(1, &id(1)).unwrap();
+        store.prune(1, &id(1), &id(3)).unwrap();
         assert_eq!(ids(&paths), [id(1), id(3)]);
-        store.prune(1, "").unwrap();
+        store.prune(1, "", &id(3)).unwrap();
         assert_eq!(ids(&paths), [id(3)]);
         assert_eq!(fs::read_dir(&store.folder).unwrap().count(), 2);
-        store.prune(1, "").unwrap();
+        store.prune(1, "", &id(3)).unwrap();
         assert_eq!(ids(&paths), [id(3)]);
+        // The clock has been set back.
+        put(&store, 2);
+        store.prune(1, "", &id(2)).unwrap();
+        assert_eq!(ids(&paths), [id(2)]);
     }
 }

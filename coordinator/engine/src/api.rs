@@ -28,8 +28,8 @@ use crate::{clock, controllers};
 use quorate_proto::v1::*;
 use quorate_state::node_index::NodePlacements;
 use quorate_state::{
-    ArtifactChoice, ClusterRecord, OperationRecord, disclosure, history, retry_on_conflict,
-    store_error, unknown_operation,
+    ArtifactChoice, OperationRecord, disclosure, history, retry_on_conflict, store_error,
+    unknown_operation,
 };
 use quorate_store::{Kind, Store};
 use status::cache::StatusCache;

@@ -5,7 +5,7 @@ use quorate_planner::model::Publishing;
 use quorate_proto::v1::{ApplicationRelease, Code, Problem};
 use quorate_spec::APPLICATION;
 use quorate_spec::export::field;
-use quorate_spec::file::{self, ClusterFile, LocalSettings, LocalVolumes, Mode, Role};
+use quorate_spec::file::{self, ClusterFile, LocalSettings, Mode, Role, Switch};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::cmp::Ordering;
@@ -171,11 +171,11 @@ pub fn add_control_planes(file: &mut ClusterFile, machines: &[String]) -> Result
 
 pub fn set_data_directory(file: &mut ClusterFile, directory: &str) {
     let mut settings = match file.storage.local.take() {
-        Some(LocalVolumes::Settings(settings)) => settings,
-        Some(LocalVolumes::Enabled(_)) | None => LocalSettings::default(),
+        Some(Switch::Settings(settings)) => settings,
+        Some(Switch::Enabled(_)) | None => LocalSettings::default(),
     };
     settings.directory = Some(directory.to_owned());
-    file.storage.local = Some(LocalVolumes::Settings(settings));
+    file.storage.local = Some(Switch::Settings(settings));
 }
 
 /// The managed load balancers are the control planes. A cluster that publishes Services has them as such without the role.

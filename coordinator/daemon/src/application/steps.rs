@@ -15,6 +15,7 @@ use quorate_proto::v1::{ArtifactRef, CancelOperationRequest, Code, OperationStat
 use quorate_state::history;
 use quorate_state::records::{COORDINATOR, OperationRecord};
 use quorate_store::Transaction;
+use quorate_system::files;
 use std::sync::Arc;
 use std::time::Duration;
 

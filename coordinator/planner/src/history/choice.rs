@@ -36,7 +36,7 @@ fn among<T: Copy>(
 }
 
 /// The point that rebuilds a lost site. `opens` says whether the person's key decrypts a point.
-pub fn of_site<'a>(history: &'a History, opens: impl Fn(&Point) -> bool) -> Choice<&'a Point> {
+pub fn of_site(history: &History, opens: impl Fn(&Point) -> bool) -> Choice<&Point> {
     let with_snapshot = |head: &Point| {
         let mut points = history.of_site(&head.site.id).iter();
         points.rfind(|point| point.archive.is_some())

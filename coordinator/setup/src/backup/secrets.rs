@@ -166,10 +166,8 @@ mod tests {
 
     #[test]
     fn the_key_of_a_cluster_that_encrypts_by_default_is_kept() {
-        let contents = Contents {
-            keys: [("quorate-encryption.json".into(), KEY.into())].into(),
-            ..Contents::default()
-        };
+        let mut contents = Contents::default();
+        contents.keys = [("quorate-encryption.json".into(), KEY.into())].into();
         for (lost, new, expected) in [
             ("", "", Some(false)),
             (OURS, "", Some(false)),

@@ -30,6 +30,10 @@ impl RestorePoints {
         sites.collect()
     }
 
+    fn is_foreign(&self, points: &[RestorePoint]) -> bool {
+        points.iter().all(|point| point.site != self.list.site)
+    }
+
     fn has_versions(&self) -> bool {
         let mut points = self.list.points.iter();
         points.any(|point| !point.application_version.is_empty())
