@@ -157,6 +157,17 @@ impl Backups {
 #[tonic::async_trait]
 impl OffSite for Backups {
     async fn back_up(&self, who: &str, cluster: &str) -> Result<(), Problem> {
+        // The original has the backups that a rehearsal's update would need.
+        if self
+            .sources
+            .engine
+            .shared
+            .cluster_entry(cluster)?
+            .value
+            .is_rehearsal()
+        {
+            return Ok(());
+        }
         let request = BackUpVolumesRequest {
             cluster: cluster.to_owned(),
             ..Default::default()

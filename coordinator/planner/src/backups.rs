@@ -43,12 +43,12 @@ pub enum LeftOut {
 }
 
 impl LeftOut {
-    /// Whether the claim may be copied again later, so that its last data is worth keeping.
+    /// Whether the claim may be copied again later, so that a restore point lacks it meanwhile.
     pub fn may_pass(&self) -> bool {
         use LeftOut::*;
         match self {
-            Missing | Unmounted | OnSeveralNodes | AgentTooOld(_) => true,
-            Elsewhere | Block | Excluded | ContainsRoot => false,
+            Missing | Unmounted | AgentTooOld(_) => true,
+            Elsewhere | Block | Excluded | OnSeveralNodes | ContainsRoot => false,
         }
     }
 }

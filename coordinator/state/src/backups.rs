@@ -16,8 +16,8 @@ use std::sync::Arc;
 pub struct Origin {
     /// It tells two restores of the same point apart.
     pub id: String,
-    /// The ID of the restore point.
-    pub point: String,
+    /// The ID of the restore point, until the coordinator is restored.
+    pub point: Option<String>,
     pub is_rehearsal: bool,
 }
 

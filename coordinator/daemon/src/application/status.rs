@@ -46,9 +46,9 @@ impl Application {
             .filter(|_| installed.is_some());
         let volume_problems = self.volume_problems(&state);
         let has_problem = link_problem.is_some() || !volume_problems.is_empty();
-        let health = match health {
-            ApplicationState::Ready if has_problem => ApplicationState::Degraded,
-            health => health,
+        let health = match health == ApplicationState::Ready && has_problem {
+            true => ApplicationState::Degraded,
+            false => health,
         };
         let record = state.cluster.as_deref();
         let summary = match (change.progress.state(), installed) {

@@ -81,7 +81,7 @@ pub fn identity(shared: &Shared, record: &ClusterRecord) -> Identity {
         cluster: record.name.clone(),
         cluster_id: record.id.clone(),
         site: digest(&(&record.id, origin.map(|it| &it.id), coordinator)),
-        origin: origin.map(|it| it.point.clone()),
+        origin: origin.and_then(|it| it.point.clone()),
         is_rehearsal: record.is_rehearsal(),
     }
 }

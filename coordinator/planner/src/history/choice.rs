@@ -47,7 +47,10 @@ pub fn of_site(history: &History, opens: impl Fn(&Point) -> bool) -> Choice<&Poi
         let clusters = BTreeSet::from_iter(heads.iter().map(|it| &it.cluster));
         let coordinators = BTreeSet::from_iter(heads.iter().map(|it| &it.site.coordinator));
         let newest = heads.iter().copied().max_by_key(|it| it.written.wall);
-        match newest.filter(|_| clusters.len() == heads.len() && coordinators.len() == 1) {
+        // Version 0.5.0 does not name its coordinator.
+        let is_named = coordinators.iter().all(|it| !it.is_empty());
+        let is_one = is_named && coordinators.len() == 1 && clusters.len() == heads.len();
+        match newest.filter(|_| is_one || heads.len() == 1) {
             Some(newest) => Choice::One(newest),
             None => Choice::Ask(heads),
         }
@@ -65,10 +68,10 @@ fn copies<'a>(points: &'a [Point], name: &str) -> impl Iterator<Item = Stored<'a
 
 /// The copy of the claim that has this ID, or that the point with this ID has.
 pub fn of_claim_by_id<'a>(history: &'a History, name: &str, id: &str) -> Option<Stored<'a>> {
-    let has_id = |it: &Stored<'_>| {
-        it.data.id.eq_ignore_ascii_case(id) || it.point.id.eq_ignore_ascii_case(id)
-    };
-    copies(history.points(), name).filter(has_id).last()
+    let all = Vec::from_iter(copies(history.points(), name));
+    let by_copy = all.iter().rfind(|it| it.data.id.eq_ignore_ascii_case(id));
+    let by_point = || all.iter().rfind(|it| it.point.id.eq_ignore_ascii_case(id));
+    by_copy.or_else(by_point).copied()
 }
 
 /// The data that a running site restores to the claim `name`. A claim that was deleted and created again is another claim, and so is that
@@ -115,6 +118,12 @@ fn newest_of_each_claim<'a>(history: &'a History, site: &Identity, name: &str) -
         };
         newest.extend(by_site.values().filter(|it| !is_continued(it)));
     }
-    newest.sort_by_key(|it| (it.point.site.began.wall, it.point.number));
+    newest.sort_by_key(|it| {
+        (
+            it.point.site.began.wall,
+            it.point.number,
+            it.data.taken.wall,
+        )
+    });
     newest
 }

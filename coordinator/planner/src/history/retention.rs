@@ -11,16 +11,12 @@ const ALWAYS_KEPT: usize = 3;
 /// has been silent for all of `keep_ms`.
 pub fn expired<'a>(
     history: &'a History,
-    site: &str,
+    site: &Site,
     keep_ms: u64,
     now: Reading,
 ) -> BTreeSet<&'a String> {
-    let own = history.of_site(site);
-    let Some(newest) = own.last() else {
-        return BTreeSet::new();
-    };
-    let line = line(history, &newest.site, own);
-    let is_old = |at: usize| now.at_least_since(replaced(&line, at, &newest.site)) > keep_ms;
+    let line = line(history, site);
+    let is_old = |at: usize| replaced_for_ms(history, site, &line[at..], now) > keep_ms;
     let protected = protected(&line, is_old);
     let is_expired = |at: &usize| !protected.contains(at) && is_old(*at);
     let expired = Vec::from_iter((0..line.len()).filter(is_expired).map(|at| line[at]));
@@ -29,7 +25,7 @@ pub fn expired<'a>(
     let kept = history.points().iter();
     let kept = kept.filter(|point| !ids.contains(&(&point.site.id, &point.id)));
     let needed = BTreeSet::from_iter(kept.flat_map(Point::files).map(|(file, _)| file));
-    let may_delete = |writer: &str| writer == site || history.is_inherited(&newest.site, writer);
+    let may_delete = |writer: &str| writer == site.id || history.is_inherited(site, writer);
     let files = expired.into_iter().flat_map(Point::files);
     files
         .filter(|(file, writer)| !needed.contains(file) && may_delete(writer))
@@ -38,23 +34,31 @@ pub fn expired<'a>(
 }
 
 /// The points that the site looks after, oldest first: those that it has inherited, and then its own.
-fn line<'a>(history: &'a History, site: &Site, own: &'a [Point]) -> Vec<&'a Point> {
+fn line<'a>(history: &'a History, site: &Site) -> Vec<&'a Point> {
     let mut inherited = Vec::from_iter(history.sites());
     inherited.retain(|points| history.is_inherited(site, &points[0].site.id));
     inherited.sort_by_key(|points| points[0].site.began.wall);
+    let own = history.of_site(&site.id);
     inherited.into_iter().flatten().chain(own).collect()
 }
 
-/// When the point ceased to be the newest. Until then it was the state that a person may want back, however long ago it was taken.
-fn replaced(line: &[&Point], at: usize, site: &Site) -> Reading {
-    match line.get(at + 1) {
-        Some(next) if next.site.id == site.id => next.written,
-        Some(_) => site.began,
-        None => Reading {
-            running_ms: u64::MAX,
-            ..Reading::default()
-        },
+/// For how long the first of the points has not been the newest. Until then it was the state that a person may want back, however long ago
+/// it was taken.
+fn replaced_for_ms(history: &History, site: &Site, points: &[&Point], now: Reading) -> u64 {
+    let Some(next) = points.get(1) else {
+        return 0;
+    };
+    if next.site.id == site.id {
+        return now.at_least_since(next.written);
     }
+    // A cluster that was upgraded in place continues the retention of version 0.5.0. Both clocks have to agree that this time has passed.
+    let is_own_past = site.origin.is_none() && next.site.id == next.cluster_id;
+    let last = history
+        .of_site(&next.site.id)
+        .last()
+        .filter(|_| is_own_past);
+    let end = last.map(|last| last.written.wall.min(site.began.wall));
+    now.at_least_since(site.began) + end.map_or(0, |end| end.since(next.written.wall))
 }
 
 /// The positions of the points that stay whatever their age.
@@ -93,10 +97,7 @@ struct Copies<'a> {
 }
 
 /// Whether the site deletes the files of `writer` that no point has. Those are left from interrupted work.
-pub fn tidies(history: &History, site: &str, writer: &str, keep_ms: u64, now: Reading) -> bool {
-    let has_inherited = |newest: &Point| {
-        history.is_inherited(&newest.site, writer)
-            && now.at_least_since(newest.site.began) > keep_ms
-    };
-    writer == site || history.of_site(site).last().is_some_and(has_inherited)
+pub fn tidies(history: &History, site: &Site, writer: &str, keep_ms: u64, now: Reading) -> bool {
+    writer == site.id
+        || (history.is_inherited(site, writer) && now.at_least_since(site.began) > keep_ms)
 }

@@ -113,6 +113,7 @@ pub struct Schedule {
     /// The IDs of snapshots from before the clock was set back, which would one day look new.
     from_the_future: BTreeSet<String>,
     restore_began: Option<Reading>,
+    new_site: Option<Site>,
     early_points: Vec<Reading>,
     retry: Option<Retry>,
     data_retries: BTreeMap<ClaimUid, Retry>,
@@ -306,9 +307,27 @@ impl Schedule {
         self.retry = Some(Retry::after(self.retry, now));
     }
 
+    /// The site as its points describe it. Until it has one, it begins anew whenever an earlier site shows a sign of life.
+    pub fn site(&mut self, history: &History, identity: &Identity, now: Reading) -> Site {
+        if let Some(newest) = history.of_site(&identity.site).last() {
+            return newest.site.clone();
+        }
+        let predecessors = history.predecessors(identity);
+        self.new_site
+            .take_if(|site| site.predecessors != predecessors);
+        let site = self.new_site.get_or_insert_with(|| Site {
+            id: identity.site.clone(),
+            origin: identity.origin.clone(),
+            began: now,
+            predecessors,
+            ..Site::default()
+        });
+        site.clone()
+    }
+
     /// The site's next point, without its files. `failure` says why the last copy of a claim has failed.
     pub fn next_point(
-        &self,
+        &mut self,
         history: &History,
         identity: &Identity,
         facts: &Facts,
@@ -317,22 +336,14 @@ impl Schedule {
         now: Reading,
     ) -> Point {
         let newest = history.of_site(&identity.site).last();
-        let site = newest.map_or_else(
-            || Site {
-                id: identity.site.clone(),
-                origin: identity.origin.clone(),
-                began: now,
-                predecessors: history.predecessors(identity),
-                ..Site::default()
-            },
-            |point| point.site.clone(),
-        );
+        let site = self.site(history, identity, now);
         let current = history.current(identity);
         let mut claims = claims(facts, current);
         for claim in &mut claims {
             let new = self.unlisted.get(&claim.uid).cloned();
             let has_failed = new.is_none() || self.data_retries.contains_key(&claim.uid);
-            claim.failure = failure(&claim.uid).filter(|_| has_failed && claim.left_out.is_none());
+            let failed = failure(&claim.uid).filter(|_| has_failed && claim.left_out.is_none());
+            claim.failure = failed.or(claim.failure.take());
             claim.data = new.or(claim.data.take());
         }
         Point {
@@ -373,23 +384,33 @@ fn claims(facts: &Facts, current: Option<&Point>) -> Vec<PointClaim> {
     let Some(coverage) = &facts.coverage else {
         return current.map(|it| it.claims.clone()).unwrap_or_default();
     };
-    let describe = |(claim, left_out): (&Claim, Option<&LeftOut>)| {
-        let is_wanted = facts.data_every_ms.is_some();
-        let keeps_data = is_wanted && left_out.is_none_or(|why| why.may_pass());
-        let earlier = current.and_then(|point| point.claim(&claim.uid)?.data.clone());
-        let by_file = (!is_wanted).then(|| "the cluster file has `volumes: false`".to_owned());
-        PointClaim {
+    let describe = |(claim, why): (&Claim, Option<&LeftOut>)| {
+        let earlier = current.and_then(|point| point.claim(&claim.uid));
+        let was_on_disk = earlier.is_some_and(|it| it.is_on_disk);
+        // A claim whose volume has been deleted no longer says where it was.
+        let why = match why {
+            Some(LeftOut::Elsewhere) if was_on_disk => Some(&LeftOut::Missing),
+            Some(_) | None => why,
+        };
+        let mut described = PointClaim {
             name: claim.name.clone(),
             uid: claim.uid.clone(),
             node: claim.node.clone().unwrap_or_default().0,
-            is_on_disk: claim.source != VolumeSource::Elsewhere,
+            is_on_disk: was_on_disk || claim.source != VolumeSource::Elsewhere,
             storage_class: claim.storage_class.clone(),
             requested_bytes: claim.requested_bytes,
             definition: claim.definition.clone(),
-            data: earlier.filter(|_| keeps_data),
-            left_out: left_out.map(ToString::to_string).or(by_file),
             ..PointClaim::default()
+        };
+        let data = earlier.and_then(|it| it.data.clone());
+        match why {
+            Some(why) if !why.may_pass() => described.left_out = Some(why.to_string()),
+            _ if facts.data_every_ms.is_none() => {
+                described.left_out = Some("the cluster file has `volumes: false`".to_owned());
+            }
+            _ => (described.data, described.failure) = (data, why.map(ToString::to_string)),
         }
+        described
     };
     coverage.claims().map(describe).collect()
 }

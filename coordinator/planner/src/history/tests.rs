@@ -2,7 +2,7 @@ use super::age::Observer;
 use super::choice::{self, Choice};
 use super::schedule::{Facts, HeldSnapshot, Schedule};
 use super::*;
-use crate::backups::{Coverage, Group};
+use crate::backups::{Coverage, Group, LeftOut};
 use crate::model::{Claim, ClaimUid, NodeName, Reading, Time, VolumeSource};
 
 const MINUTE: u64 = 60_000;
@@ -74,7 +74,8 @@ fn succeeding(earlier: &History, day: u64, mut points: Vec<Point>) -> Vec<Point>
 }
 
 fn expired(history: &History, site: &str, now: Reading) -> String {
-    let files = retention::expired(history, site, 14 * DAY, now);
+    let site = Schedule::default().site(history, &identity(site), at(0));
+    let files = retention::expired(history, &site, 14 * DAY, now);
     Vec::from_iter(files.into_iter().cloned()).join(" ")
 }
 
@@ -123,6 +124,21 @@ fn a_predecessor_is_pruned_only_while_it_stays_silent() {
     assert_eq!(expired(&both, "b", at(900 * DAY)), "");
     let returned = history([points, days("a", [4], "")].concat());
     assert_eq!(expired(&returned, "b", at(900 * DAY)), "");
+}
+
+#[test]
+fn a_site_without_a_point_prunes_what_it_has_inherited() {
+    let lost = history(days("a", 1..=4, ""));
+    assert_eq!(expired(&lost, "b", at(14 * DAY)), "");
+    assert_eq!(expired(&lost, "b", at(14 * DAY + 1)), "a1");
+}
+
+#[test]
+fn an_upgraded_cluster_continues_the_retention_of_its_earlier_backups() {
+    let earlier = history(days("c", [1, 2, 9, 10, 11, 12], ""));
+    let both = history(succeeding(&earlier, 12, days("b", [12], "")));
+    assert_eq!(expired(&both, "b", at(16 * DAY)), "");
+    assert_eq!(expired(&both, "b", at(17 * DAY)), "c1");
 }
 
 fn chosen(history: &History, key_opens: &str) -> Choice<String> {
@@ -176,6 +192,17 @@ fn a_claim_that_was_created_again_is_another_claim() {
     let gone = copies(&history(points.clone()), &identity("a"));
     assert_eq!(gone, (false, vec!["a2x".into()]));
     points.push(point("a", 4, "y"));
+    let mut of_0_5_0 = point("a", 9, "xy");
+    of_0_5_0.claims[1].data.as_mut().unwrap().id = of_0_5_0.id.clone();
+    let both = history([of_0_5_0]);
+    let uid = |id| {
+        &choice::of_claim_by_id(&both, CLAIM, id)
+            .unwrap()
+            .claim
+            .uid
+            .0
+    };
+    assert_eq!([uid("a9x"), uid("a9")], ["x", "y"]);
     let recreated = copies(&history(points), &identity("a"));
     assert_eq!(recreated, (true, vec!["a2x".into(), "a4y".into()]));
 }
@@ -294,6 +321,30 @@ fn claims_that_keep_appearing_get_three_points_an_hour() {
     }
     assert_eq!(due(&mut schedule, &facts, 59 * MINUTE), None);
     assert_eq!(due(&mut schedule, &facts, 60 * MINUTE), Some(1));
+}
+
+#[test]
+fn a_claim_that_cannot_be_copied_now_keeps_its_data_and_makes_the_point_incomplete() {
+    let mut earlier = point("a", 1, "x");
+    earlier.claims[0].is_on_disk = true;
+    let history = history([earlier]);
+    for (uid, why, has_data, is_complete) in [
+        ("x", LeftOut::Unmounted, true, false),
+        ("y", LeftOut::Unmounted, false, false),
+        ("x", LeftOut::Elsewhere, true, false),
+        ("y", LeftOut::Elsewhere, false, true),
+        ("x", LeftOut::Excluded, false, true),
+    ] {
+        let mut facts = facts(uid);
+        let coverage = facts.coverage.as_mut().unwrap();
+        let claim = coverage.groups.remove(0).claims.remove(0);
+        coverage.left_out.push((claim, why.clone()));
+        let (site, held) = (identity("a"), held("n1", 0));
+        let next = Schedule::default().next_point(&history, &site, &facts, &held, |_| None, at(0));
+        let claim = &next.claims[0];
+        let found = (claim.data.is_some(), !claim.is_incomplete());
+        assert_eq!(found, (has_data, is_complete), "{uid}: {why}");
+    }
 }
 
 #[test]

@@ -13,6 +13,7 @@ use quorate_access::auth::{Files, TokenRecord};
 use quorate_access::epoch::{machine, restored_key, superseded_key};
 use quorate_planner::model::{ActiveOperation, ChangeKind, ShutdownTarget};
 use quorate_proto::v1::{ArtifactRef, Code, CredentialState, OperationState, Problem};
+use quorate_state::backups::Origin;
 use quorate_state::records::{
     ClusterRecord, IsolationRecord, MembershipLockRecord, OperationRecord,
 };
@@ -301,6 +302,11 @@ fn reset_cluster(mut cluster: ClusterRecord) -> ClusterRecord {
             ..IsolationRecord::default()
         },
         operation: None,
+        // The cluster has gone on since it was restored from that point.
+        origin: cluster.origin.clone().map(|origin| Origin {
+            point: None,
+            ..origin
+        }),
         update: cluster.update.restarted(),
         dirty: Default::default(),
         survivors: Default::default(),

@@ -269,8 +269,8 @@ impl Site {
         let Some(catalog) = &mut self.catalog else {
             return;
         };
-        let site = &self.identity.site;
         let history = Arc::clone(&catalog.history);
+        let site = &self.schedule.site(&history, &self.identity, now);
         let listed = history.points().iter().flat_map(Point::files);
         let mut used = BTreeSet::from_iter(listed.map(|(file, _)| file));
         used.extend(self.schedule.unlisted().map(|data| &data.archive));

@@ -26,7 +26,7 @@ pub fn a_recreated_claim_gets_the_data_from_before(wiki: &Wiki) -> Result<()> {
 
     let refused = wiki.types(&format!("quorate {}", restore("")))?;
     let earlier = "from before the claim was deleted";
-    ensure_says(&refused, 5, &[earlier, "as it is now"])?;
+    ensure_says(&refused, 5, &[earlier, "the latest claim"])?;
     let printed = refused.printed();
     let line = printed.lines().rfind(|line| line.contains(earlier));
     let flag = line.and_then(|line| line.split_once("--backup ")?.1.split(' ').next());

@@ -2,13 +2,13 @@
 
 use super::own_volume::OwnVolume;
 use crate::context::{Context, malformed};
-use crate::kube::api::{Api, percent_encode};
+use crate::kube::api::Api;
 use crate::kube::claims::definition;
 use crate::kube::claims::objects::{self, VOLUMES};
-use crate::kube::types::{Metadata, ReclaimPolicy, StorageClass, VolumeClaim};
+use crate::kube::types::{Metadata, PersistentVolume, ReclaimPolicy, StorageClass, VolumeClaim};
 use quorate_proto::v1::{Claim, Code, Problem};
 use quorate_proto::volumes::DirectoryPath;
-use serde_json::json;
+use serde_json::{Value, json};
 
 pub async fn run(context: &Context, api: &mut Api, item: &Claim) -> Result<(), Problem> {
     let id = DirectoryPath::parse(&item.path).and_then(|path| path.id);
@@ -52,19 +52,47 @@ pub async fn run(context: &Context, api: &mut Api, item: &Claim) -> Result<(), P
         },
     });
 
-    // The claim comes first, so that a refusal leaves no volume behind. Its pods wait for the volume that it names.
-    let claims = format!(
-        "/api/v1/namespaces/{}/persistentvolumeclaims",
-        percent_encode(namespace)
-    );
-    api.create(&claims, &of_claim).await?;
-    let live: VolumeClaim = api.get_or_empty(&objects::claim_path(&item.name)).await?;
+    // The volume comes first. It is reserved for the claim's name, so an interruption leaves no claim without its data.
+    api.create(VOLUMES, &of_volume).await?;
+    let path = objects::volume_path(&volume);
+    let uid = match create_claim(api, item, &volume, &of_claim).await {
+        Ok(uid) => uid,
+        Err(problem) => {
+            delete_unless_bound(api, &path).await?;
+            return Err(problem);
+        }
+    };
+    // Kubernetes may otherwise bind them only at its next resynchronization.
+    api.merge(&path, &json!({"spec": {"claimRef": {"uid": uid}}}))
+        .await?;
+    context.say(format!("created {} again on {}", item.name, item.node));
+    Ok(())
+}
+
+/// Returns its UID. Fails if the name belongs to a claim with another volume.
+async fn create_claim(
+    api: &mut Api,
+    item: &Claim,
+    volume: &str,
+    object: &Value,
+) -> Result<String, Problem> {
+    let path = objects::claim_path(&item.name);
+    let (claims, _) = path.rsplit_once('/').unwrap_or_default();
+    api.create(claims, object).await?;
+    let live: VolumeClaim = api.get_or_empty(&path).await?;
     if live.spec.volume_name != volume {
         let what = format!("something else has created {} meanwhile", item.name);
         return Err(Problem::new(Code::VolumeInUse, what).next("run the command again"));
     }
-    if api.create(VOLUMES, &of_volume).await?.is_some() {
-        context.say(format!("created {} again on {}", item.name, item.node));
+    Ok(live.metadata.uid)
+}
+
+/// A request that has failed may still have created the claim.
+async fn delete_unless_bound(api: &mut Api, path: &str) -> Result<(), Problem> {
+    match api.get::<PersistentVolume>(path).await? {
+        Some(volume) if volume.spec.claim_ref.uid.is_empty() => {
+            api.delete_unless_changed(path, &volume.metadata).await
+        }
+        Some(_) | None => Ok(()),
     }
-    Ok(())
 }

@@ -35,7 +35,8 @@ pub async fn run(api: &Api<'_>, args: RestoreVolumeArgs) -> Outcome<Exit> {
         Some(cluster.clone()),
     )
     .await?;
-    let existing = existing_claims(api, &cluster).await?;
+    let lines = volumes(api, &cluster).await?;
+    let existing = existing_claims(&lines);
     let mut chosen = Vec::new();
     for name in full_names(&target.claims, &existing, &opened.history)? {
         chosen.push(choose(api, &opened, &site, &name, &args).await?);
@@ -73,6 +74,7 @@ pub async fn run(api: &Api<'_>, args: RestoreVolumeArgs) -> Outcome<Exit> {
         (plan.warnings).push(format!("{name} was deleted, and is created again"));
     }
     plan.warnings.splice(..0, warnings(&chosen));
+    (plan.warnings).extend(chosen.iter().filter_map(|it| kept_on_node(&lines, it)));
     let mut change = Change::planned(api, &target.plan);
     change.present_plan(&plan, &plan.refusals)?;
     change.confirm_typed("All writes since the backup are lost.", &cluster)?;
@@ -116,22 +118,42 @@ pub async fn run(api: &Api<'_>, args: RestoreVolumeArgs) -> Outcome<Exit> {
     }
 }
 
-async fn existing_claims(api: &Api<'_>, cluster: &str) -> Outcome<BTreeSet<String>> {
+async fn volumes(api: &Api<'_>, cluster: &str) -> Outcome<Vec<VolumeLine>> {
     let request = ListVolumesRequest {
         cluster: cluster.to_owned(),
     };
     let list = api.long(Client::list_volumes, request).await?;
-    if !list.unknown.is_empty() {
-        return Err(Failure::all(Exit::Failure, list.unknown));
+    match list.unknown.is_empty() {
+        true => Ok(list.volumes),
+        false => Err(Failure::all(Exit::Failure, list.unknown)),
     }
+}
+
+fn existing_claims(lines: &[VolumeLine]) -> BTreeSet<String> {
     let gone = [
         VolumeState::Deleted,
         VolumeState::Retained,
         VolumeState::Unclaimed,
     ];
-    let exists = |line: &VolumeLine| line.state().is_some_and(|state| !gone.contains(&state));
-    let lines = list.volumes.into_iter().filter(exists);
-    Ok(lines.map(|line| line.claim).collect())
+    let exists = |line: &&VolumeLine| line.state().is_some_and(|state| !gone.contains(&state));
+    lines
+        .iter()
+        .filter(exists)
+        .map(|it| it.claim.clone())
+        .collect()
+}
+
+/// The data of a deleted claim that its node still has is newer than any backup.
+fn kept_on_node(lines: &[VolumeLine], stored: &Stored<'_>) -> Option<String> {
+    let is_kept = |line: &&VolumeLine| {
+        line.state() == Some(VolumeState::Deleted) && stored.data.path.as_ref() == Some(&line.path)
+    };
+    let VolumeLine {
+        claim, node, path, ..
+    } = lines.iter().find(is_kept)?;
+    Some(format!(
+        "{node} still has the data of {claim} as it was at its deletion, in {path}; to use that instead, see: man quorate-volumes"
+    ))
 }
 
 /// A name without a namespace must fit only one claim, whether that exists or has only backups.
@@ -192,29 +214,37 @@ fn candidates(
 ) -> Result<(Option<String>, Vec<Candidate>), Problem> {
     let now = Time(clock::unix_ms().unsigned_abs());
     let ensure_opens = |stored: Stored<'_>| vault.ensure_opens(&stored.data.archive);
-    let current = history.current(site);
-    let describe = |stored: Stored<'_>| {
-        let Stored { point, claim, data } = stored;
-        let is_present = current.is_some_and(|it| it.claim(&claim.uid).is_some());
-        let whose = match (point.cluster_id == site.cluster_id, is_present) {
+    let describe = |stored: Stored<'_>, is_latest: bool| {
+        let Stored { point, data, .. } = stored;
+        let whose = match (point.cluster_id == site.cluster_id, is_latest) {
             (false, _) => format!("of another cluster at {}", point.site.endpoint),
-            (true, true) => "of the claim as it is now".to_owned(),
+            (true, true) => "of the latest claim of that name".to_owned(),
             (true, false) => "from before the claim was deleted".to_owned(),
         };
-        Candidate {
-            id: point.id.clone(),
-            description: format!("the data {whose}, {}, {}", time(stored), bytes(data.bytes)),
-        }
+        // A point's ID serves all claims of a command, but a point of version 0.5.0 can have two of one name.
+        let by_point = choice::of_claim_by_id(history, name, &point.id);
+        let id = match by_point.is_some_and(|it| it.data == data) {
+            true => point.id.clone(),
+            false => data.id.clone(),
+        };
+        let description = format!("the data {whose}, {}, {}", time(stored), bytes(data.bytes));
+        Candidate { id, description }
     };
     let opens = |stored: Stored<'_>| ensure_opens(stored).is_ok();
     Ok(match choice::of_claim(history, site, name, now, opens) {
         Choice::None => (None, Vec::new()),
         Choice::Locked(stored) | Choice::One(stored) => {
-            ensure_opens(stored).map(|()| (None, vec![describe(stored)]))?
+            ensure_opens(stored).map(|()| (None, vec![describe(stored, true)]))?
         }
         Choice::Ask(all) => {
             let what = format!("the location has backups of an earlier claim named {name}");
-            (Some(what), all.into_iter().map(describe).collect())
+            let latest = all
+                .iter()
+                .rfind(|it| it.point.cluster_id == site.cluster_id);
+            let is_latest =
+                |it: &Stored<'_>| latest.is_some_and(|last| last.claim.uid == it.claim.uid);
+            let options = all.iter().map(|it| describe(*it, is_latest(it)));
+            (Some(what), options.collect())
         }
     })
 }

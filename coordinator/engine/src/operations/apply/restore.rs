@@ -101,8 +101,8 @@ pub fn refusals(
         lost.map(|it| &it.spec).into_iter().chain([spec]),
     ));
     let unfinished = lost.and_then(|record| record.restore.as_ref());
-    let origin = lost.and_then(|record| record.origin.as_ref());
-    let unfinished = unfinished.map(|snapshot| origin.map_or(snapshot, |it| &it.point));
+    let point = lost.and_then(|record| record.origin.as_ref()?.point.as_ref());
+    let unfinished = unfinished.map(|snapshot| point.unwrap_or(snapshot));
     if let Some(backup) = unfinished.filter(|_| !holders.is_empty()) {
         refusals.push(refusal(format!("the restore of backup {backup} has not finished")).next(format!(
             "to continue it, add --backup {backup}\nto start over: quorate cluster forget {name} --reset"
@@ -221,7 +221,7 @@ pub fn record(
         restore: Some(restore.snapshot.clone()),
         origin: Some(Origin {
             id: shared.new_id().to_string(),
-            point: restore.point.clone(),
+            point: Some(restore.point.clone()),
             is_rehearsal: restore.rehearsal,
         }),
         issued: serde_json::from_str(&restore.issued_certificate).ok(),
