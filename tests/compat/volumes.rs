@@ -6,8 +6,11 @@ use anyhow::{Context, Result, anyhow, ensure};
 use quorate_agent::paths::Paths;
 use quorate_agent::volumes::directories;
 use quorate_proto::v1::{NodeReport, VolumeDirectory};
+use quorate_setup::backup::catalog::Catalog;
+use quorate_setup::backup::source::{Source, Vault};
 use serde_json::{from_str, from_value};
 use std::fs;
+use std::sync::Arc;
 
 /// quorate takes a directory without a valid record for somebody else's.
 #[test]
@@ -49,5 +52,38 @@ fn a_location_is_listed_as_it_was() -> Result<()> {
         let new = run(list.arg("--from").arg(&location))?;
         resembles(&from_str(&old)?, &from_str(&new)?, "", &[]).context(file)?;
     }
+    Ok(())
+}
+
+#[test]
+fn each_backup_is_a_restore_point_with_the_data_of_its_time() -> Result<()> {
+    let release = Release::unpack(V0_5)?;
+    let location = quorate_spec::backups::Location::Folder(release.location()?);
+    let vault = Arc::new(Vault::open(&location, &release.path("location-key.txt"))?);
+    let history = Catalog::read(&vault.storage, None)?.history;
+    let mut found = Vec::new();
+    for point in history.points() {
+        let (_, data) = point.data().next().context("no data")?;
+        let archive = vault.read_volume(&data.archive, |archive| {
+            let mut content = Vec::new();
+            archive.read_to_end(&mut content).map(|_| content)
+        })?;
+        let has_second_marker = archive.windows(7).any(|bytes| bytes == b"second\0");
+        let source = Source {
+            point: point.clone(),
+            vault: Arc::clone(&vault),
+        };
+        let snapshot = source.read(|_, snapshot| std::io::copy(snapshot, &mut std::io::sink()));
+        let is_whole = snapshot.is_ok_and(|bytes| bytes == point.snapshot.bytes);
+        found.push((has_second_marker, point.snapshot.revision, is_whole));
+    }
+    // The first copy of the volume precedes every snapshot.
+    let expected = [
+        (false, 0, false),
+        (false, 693, true),
+        (true, 693, true),
+        (true, 727, true),
+    ];
+    assert_eq!(found, expected);
     Ok(())
 }

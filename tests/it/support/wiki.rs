@@ -26,8 +26,6 @@
 //! All steps share the machine. A step therefore leaves the wiki ready and without a draft, and removes what it has added. It assumes
 //! neither which version is installed, nor that backups are off.
 
-#![allow(dead_code)]
-
 pub mod release;
 
 pub use release::Release;
