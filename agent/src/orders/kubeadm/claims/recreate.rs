@@ -90,9 +90,10 @@ async fn create_claim(
 /// A request that has failed may still have created the claim.
 async fn delete_unless_bound(api: &mut Api, path: &str) -> Result<(), Problem> {
     match api.get::<PersistentVolume>(path).await? {
-        Some(volume) if volume.spec.claim_ref.uid.is_empty() => {
-            api.delete_unless_changed(path, &volume.metadata).await
-        }
+        Some(volume) if volume.spec.claim_ref.uid.is_empty() => api
+            .delete_unless_changed(path, &volume.metadata)
+            .await
+            .map(drop),
         Some(_) | None => Ok(()),
     }
 }
