@@ -11,14 +11,13 @@
 //!
 //! ```text
 //! pub fn add(steps: Steps<Wiki>) -> Steps<Wiki> {
-//!     steps.each(steps![a_marker_outlasts_a_failed_update])
+//!     steps.each(steps![a_marker_outlasts_an_update])
 //! }
 //!
-//! fn a_marker_outlasts_a_failed_update(wiki: &Wiki) -> Result<()> {
+//! fn a_marker_outlasts_an_update(wiki: &Wiki) -> Result<()> {
 //!     wiki.write_marker("before")?;
-//!     let file = wiki.build(&wiki.next_release().with_failing_migration())?;
-//!     ensure_says(&wiki.types(&format!("./{file} --yes"))?, 1, &[MIGRATION_LOG])?;
-//!     wiki.says("application apply --discard --yes", 0, &[])?;
+//!     let file = wiki.build(&wiki.next_release())?;
+//!     wiki.sh(&format!("./{file} --yes"))?;
 //!     wiki.await_marker("before")
 //! }
 //! ```
@@ -37,7 +36,6 @@ use anyhow::{Context, Result, ensure};
 use quorate_tests::lab::{Host, Lab, Output, eventually};
 use quorate_tests::product::Fleet;
 use quorate_tests::product::kubernetes::kubectl;
-use quorate_tests::product::web::Site;
 use quorate_tests::runner::Subject;
 use serde_json::Value;
 use std::borrow::Borrow;
@@ -46,13 +44,10 @@ use std::borrow::Borrow;
 pub const NAME: &str = "wiki";
 pub const CLAIM: &str = "wiki/data-store-0";
 pub const HOSTNAME: &str = "wiki.lab.test";
-pub const LINK_PORT: u16 = 8080;
 pub const TITLE: &str = "Pages of the workshop";
 /// The setting `adminPassword`, which is a secret.
 pub const PASSWORD: &str = "only-for-the-lab";
 pub const FIRST_VERSION: &str = "1.0.0";
-/// The last line that the migration prints.
-pub const MIGRATION_LOG: &str = "column title is missing";
 /// The key of the backups. Like the installers, it is in the storage that all hosts share, where commands are typed.
 pub const KEY_FILE: &str = "wiki-key.txt";
 /// Exports the bucket's `AWS_` variables on the machines that have it.
@@ -241,12 +236,6 @@ impl Wiki {
     }
 
     // ---- visitors, who come from `Lab::GATEWAY`
-
-    /// Fails at once unless the link shows the text. The page has the title and the version.
-    pub fn shows(&self, text: &str) -> Result<()> {
-        let link = Site::plain(HOSTNAME, (self.machine().ip(), LINK_PORT));
-        self.lab().beside_hosts(|| link.shows(text))?
-    }
 
     /// What a visitor's curl prints. [`HOSTNAME`] leads to the wiki's machine on every port. A failed connection is an error.
     pub fn curl(&self, arguments: &[&str]) -> Result<String> {

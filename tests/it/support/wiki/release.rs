@@ -1,6 +1,6 @@
 //! Builds installers of the wiki, in the storage that all hosts share. The host that builds them gets nothing installed.
 
-use crate::support::fleets::{FORM, edit};
+use crate::support::fleets::FORM;
 use crate::support::timing::timed;
 use anyhow::{Context, Result};
 use quorate_tests::kit;
@@ -27,12 +27,7 @@ pub struct Release {
     helm: &'static str,
     /// The default is the packages under test.
     packages: Option<Packages>,
-    changes: Vec<(String, Change)>,
-}
-
-enum Change {
-    Write(Vec<u8>),
-    Replace { old: String, new: String },
+    files: Vec<(String, Vec<u8>)>,
 }
 
 impl Release {
@@ -42,7 +37,7 @@ impl Release {
             source: root().join(SOURCE),
             helm: "4.2",
             packages: None,
-            changes: Vec::new(),
+            files: Vec::new(),
         }
     }
 
@@ -63,23 +58,8 @@ impl Release {
 
     /// Adds a file, or replaces it.
     pub fn with_file(mut self, path: &str, content: impl Into<Vec<u8>>) -> Self {
-        let change = Change::Write(content.into());
-        self.changes.push((path.to_owned(), change));
+        self.files.push((path.to_owned(), content.into()));
         self
-    }
-
-    /// Replaces the first `old` in a file, which must have it.
-    pub fn with_edit(mut self, path: &str, old: &str, new: &str) -> Self {
-        let change = Change::Replace {
-            old: old.to_owned(),
-            new: new.to_owned(),
-        };
-        self.changes.push((path.to_owned(), change));
-        self
-    }
-
-    pub fn with_failing_migration(self) -> Self {
-        self.with_edit("chart/values.yaml", "exit: 0", "exit: 1")
     }
 
     pub fn file(&self) -> String {
@@ -114,8 +94,8 @@ impl Release {
         let kubernetes = kit::folder()?;
         write_cluster_file(&kubernetes, "ingress: traefik\n", &outside)?;
         self.gather_artifacts(&kubernetes, &outside.join("artifacts"))?;
-        for (path, change) in &self.changes {
-            change.make(&outside.join(path))?;
+        for (path, content) in &self.files {
+            replace(&outside.join(path), content)?;
         }
         let variables = format!("version={}; file={}", self.version, self.file());
         let script = format!("cd {inside}; {variables}; {BUILD}");
@@ -136,20 +116,12 @@ impl Release {
     }
 }
 
-impl Change {
-    fn make(&self, file: &Path) -> Result<()> {
-        let content = match self {
-            Change::Write(content) => content.clone(),
-            Change::Replace { old, new } => {
-                edit(&fs::read_to_string(file)?, old, new)?.into_bytes()
-            }
-        };
-        // An artifact is a link into the cache, which must not change.
-        if file.exists() {
-            fs::remove_file(file)?;
-        }
-        fs::write(file, content).with_context(|| file.display().to_string())
+/// An artifact is a link into the cache, which must not change.
+fn replace(file: &Path, content: &[u8]) -> Result<()> {
+    if file.exists() {
+        fs::remove_file(file)?;
     }
+    fs::write(file, content).with_context(|| file.display().to_string())
 }
 
 /// Upstream's busybox has a /tmp, and the lab's has none.
