@@ -71,7 +71,7 @@ fn backups(wiki: &Wiki) -> Result<Value> {
 fn await_complete_point(wiki: &Wiki) -> Result<()> {
     eventually(FORM, "a complete restore point of this site", || {
         let status = backups(wiki)?;
-        let newest = wiki.json("backups list")?["points"][0].take();
+        let newest = wiki.json("backups list")?["points"][0].clone();
         let is_own = newest["endpoint"] == wiki.machine().ip().to_string();
         let is_calm = status["activity"] == "" && status["problem"].is_null();
         ensure!(
