@@ -35,6 +35,7 @@ mod processes;
 mod record;
 mod saved;
 mod shared;
+mod storage;
 mod sweep;
 mod wait;
 

@@ -94,6 +94,11 @@ impl Layout {
         self.dir.join("storage")
     }
 
+    /// Where the files of [`Self::storage`] are.
+    pub(super) fn storage_layers(&self) -> PathBuf {
+        self.dir.join("storage-layers")
+    }
+
     pub(super) fn host_dir(&self, name: &str) -> PathBuf {
         self.hosts_dir().join(name)
     }

@@ -14,6 +14,7 @@ use super::host::{Host, copy_folder, each, qemu};
 use super::layout::Layout;
 use super::saved::{self, SavedLab};
 use super::shared::Shared;
+use super::storage;
 use super::sweep::sweep;
 use super::{base, cgroups, cloud_image, journals, lock, network};
 use crate::locked;
@@ -94,7 +95,7 @@ impl Lab {
         cgroups::prepare_machine().context("cannot prepare the machine's cgroups")?;
         network::make_switch(&layout).context("cannot create the lab's network")?;
         drop(making);
-        fs::create_dir_all(layout.storage())?;
+        storage::prepare(&layout)?;
         let shared = Arc::new(Shared::new(layout, base)?);
         let hosts = Host::all(&shared);
         let keep = Layout::keep();
@@ -153,7 +154,7 @@ impl Lab {
         let wanted = Vec::from_iter(hosts.map(|(name, ip)| (name.as_str(), Some(*ip))));
         let hosts = lab.create(&wanted, Host::make_disk)?;
         each(&hosts, |host| host.restore_disk(folder))?;
-        copy_folder(&folder.join(saved::STORAGE), &lab.storage())?;
+        storage::restore(&lab.shared.layout, &folder.join(saved::STORAGE))?;
         for (name, addresses) in &saved.record.aliases {
             lab.alias(name, addresses)?;
         }

@@ -30,6 +30,7 @@ pub(super) fn sweep(layout: &Layout) -> Result<()> {
     }
     remove_dir(&hosts)?;
     remove_dir(&layout.storage())?;
+    remove_dir(&layout.storage_layers())?;
     match fs::remove_file(layout.record_file()) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
         _ => Ok(()),
@@ -84,7 +85,7 @@ pub(super) fn remove_dir(dir: &Path) -> Result<()> {
     fs::remove_dir_all(dir).with_context(|| format!("cannot remove {}", dir.display()))
 }
 
-fn mounts_below(dir: &Path) -> Result<Vec<PathBuf>> {
+pub(super) fn mounts_below(dir: &Path) -> Result<Vec<PathBuf>> {
     let mounts = fs::read_to_string("/proc/self/mountinfo")?;
     let points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
     let points = points.map(|point| PathBuf::from(point.replace("\\040", " ")));
