@@ -193,6 +193,7 @@ pub enum Code {
     EntranceNodePort,
     EntranceNoPods,
     EntranceNoRoute,
+    EntranceTrustsPods,
     EntranceUnencrypted,
     EntranceUnreachable,
     EtcdAlarm,

@@ -38,6 +38,9 @@ pub struct Site {
     pub hostname: String,
     /// `None`: quorate issues it.
     pub certificate: Option<quorate_certificate::Certificate>,
+    /// Whether its visitors are sent from port 80 to HTTPS. `None` if the customer has not said.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<bool>,
 }
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]

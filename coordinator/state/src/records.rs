@@ -93,6 +93,13 @@ pub struct ClusterRecord {
     /// The addresses of the pod network from which Traefik believes a PROXY header. It follows the load balancers' reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_network_sources: Option<PodNetworkSources>,
+    /// Whether Traefik's pods may be replaced to give them those addresses. That ends long connections, so a cluster that was stored without
+    /// this field waits for its next apply.
+    #[serde(default, skip_serializing_if = "quorate_proto::is_default")]
+    pub may_replace_traefik: bool,
+    /// The addresses that each load balancer has last reported, while node ports are filtered.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub balancer_addresses: BTreeMap<String, BTreeSet<String>>,
     /// The last HTTPS certificate that quorate has issued. It stays beside a user's own, because browsers may trust its CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issued: Option<Issued>,
@@ -146,6 +153,8 @@ impl ClusterRecord {
             keys: KeysRecord::default(),
             services: Vec::new(),
             pod_network_sources: None,
+            may_replace_traefik: true,
+            balancer_addresses: BTreeMap::new(),
             issued: None,
         }
     }

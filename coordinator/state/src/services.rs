@@ -36,6 +36,7 @@ pub fn desired(record: &ClusterRecord) -> DesiredServices {
             ports: TRAEFIK_PORTS,
             layout: layout.label(),
             sources: sources.cloned(),
+            may_replace_pods: record.may_replace_traefik,
         }),
     }
 }

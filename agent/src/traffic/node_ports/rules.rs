@@ -41,17 +41,24 @@ table inet {TABLE} {{
     )
 }
 
+/// The pod subnet may contain the machines' own addresses, so those are exempt.
 fn pod_rules(filter: &NodePortFilter) -> Vec<String> {
     let ports = filter.proxy_ports.iter();
     let Some(ports) = set(ports.filter_map(|port| u16::try_from(*port).ok())) else {
         return Vec::new();
     };
-    let pods = matches("saddr", &filter.pod_subnets);
-    let nodes = matches("daddr", &filter.nodes);
-    let families = pods.into_iter().zip(nodes);
-    let rules =
-        families.map(|(pods, nodes)| Some(format!("tcp dport {ports} {} {} drop", pods?, nodes?)));
-    rules.flatten().collect()
+    let machines = [&filter.nodes[..], &filter.balancers[..]].concat();
+    let conditions = [
+        matches("saddr", &filter.pod_subnets),
+        matches("saddr !=", &machines),
+        matches("daddr", &filter.nodes),
+    ];
+    let rule = |family: usize| {
+        let own = conditions.iter().map(|both| both[family].as_deref());
+        let own = own.collect::<Option<Vec<&str>>>()?;
+        Some(format!("tcp dport {ports} {} drop", own.join(" ")))
+    };
+    [0, 1].into_iter().filter_map(rule).collect()
 }
 
 fn port_rules(port: &RestrictedPort) -> Option<Vec<String>> {
@@ -125,9 +132,10 @@ mod tests {
             pod_subnets: texts("10.244.0.0/16 fd00:244::/56"),
             proxy_ports: vec![30080, 30443],
             nodes: texts("10.0.0.1 10.0.0.4"),
+            balancers: texts("10.0.0.1 10.244.9.9"),
             ..NodePortFilter::default()
         };
-        let rule = "tcp dport { 30080, 30443 } ip saddr { 10.244.0.0/16 } ip daddr { 10.0.0.1/32, 10.0.0.4/32 } drop";
+        let rule = "tcp dport { 30080, 30443 } ip saddr { 10.244.0.0/16 } ip saddr != { 10.0.0.1/32, 10.0.0.4/32, 10.244.9.9/32 } ip daddr { 10.0.0.1/32, 10.0.0.4/32 } drop";
         assert_eq!(of(&filter), [rule]);
         filter.proxy_ports.clear();
         assert!(!script(&of(&filter)).contains("chain"));

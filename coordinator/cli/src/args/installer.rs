@@ -180,6 +180,9 @@ pub struct AnswerArgs {
     /// Replace your certificate with one that quorate issues and renews
     #[arg(long, conflicts_with = "certificate")]
     pub issue_certificate: bool,
+    /// Whether visitors of the host name are sent from port 80 to HTTPS
+    #[arg(long, value_name = "BOOL")]
+    pub https_redirect: Option<bool>,
 }
 
 #[derive(Debug, Args)]

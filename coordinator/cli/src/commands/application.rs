@@ -210,6 +210,7 @@ impl Answers {
             files: files.collect::<Result<_, _>>()?,
             password: password.unwrap_or_default(),
             issue: args.issue_certificate,
+            redirect: args.https_redirect,
         };
         Ok((answer != HttpsAnswer::default()).then_some(answer))
     }

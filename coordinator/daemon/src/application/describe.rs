@@ -67,8 +67,13 @@ fn site(site: &Site) -> String {
         Some(_) => "your certificate",
         None => "a certificate that quorate issues and renews",
     };
+    let port_80 = match site.redirect {
+        Some(true) => " Port 80 redirects to it.",
+        Some(false) => " Port 80 does not redirect to it.",
+        None => "",
+    };
     format!(
-        "Visitors get HTTPS for {} with {certificate}.",
+        "Visitors get HTTPS for {} with {certificate}.{port_80}",
         site.hostname
     )
 }

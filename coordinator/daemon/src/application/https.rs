@@ -2,8 +2,9 @@
 
 use super::refused;
 use quorate_certificate::Certificate;
+use quorate_engine::api::entrances;
 use quorate_installer::deployment::{Attachments, Deployment, Site};
-use quorate_proto::v1::{ApplicationRelease, HttpsAnswer, Problem};
+use quorate_proto::v1::{ApplicationRelease, HttpsAnswer, HttpsStatus, Problem};
 use quorate_spec::file::{self, ClusterFile};
 use quorate_spec::https::{invalid, read};
 use std::time::SystemTime;
@@ -16,7 +17,7 @@ pub fn site(present: Option<Site>, answer: &HttpsAnswer, now: SystemTime) -> Res
     let hostname = match (answer.hostname.trim(), &present) {
         ("", Some(present)) => present.hostname.clone(),
         ("", None) => {
-            let what = "a certificate needs the host name that visitors use";
+            let what = "HTTPS needs the host name that visitors use";
             return Err(refused(
                 what,
                 "give it in the console, or with --hostname NAME",
@@ -25,6 +26,7 @@ pub fn site(present: Option<Site>, answer: &HttpsAnswer, now: SystemTime) -> Res
         (given, _) => quorate_spec::https::hostname(given)
             .map_err(|what| refused(what, "correct the host name"))?,
     };
+    let earlier = present.as_ref().and_then(|site| site.redirect);
     let certificate = match (answer.issue, &answer.files[..]) {
         (true, []) => None,
         (true, _) => {
@@ -40,6 +42,7 @@ pub fn site(present: Option<Site>, answer: &HttpsAnswer, now: SystemTime) -> Res
     Ok(Site {
         hostname,
         certificate,
+        redirect: answer.redirect.or(earlier),
     })
 }
 
@@ -50,10 +53,23 @@ fn for_other_name(kept: &Certificate, hostname: &str) -> Result<Certificate, Pro
         .map_err(|error| invalid(error).at("the present certificate").next(next))
 }
 
+/// What the draft's site will be. Unless the customer has said, a name that is in use keeps its redirect, and a new one gets it.
+pub fn describe(site: &Site, in_use: Option<&HttpsStatus>) -> HttpsStatus {
+    let in_use = in_use.filter(|it| it.hostname == site.hostname);
+    let unasked = in_use.is_none_or(|it| it.redirects);
+    HttpsStatus {
+        redirects: site.redirect.unwrap_or(unasked),
+        ..entrances::describe(&site.hostname, site.certificate.as_ref())
+    }
+}
+
+pub fn has_traefik(release: &ApplicationRelease) -> bool {
+    file::parse(&release.cluster_file).is_ok_and(|file| file.has_traefik())
+}
+
 /// Whether anything of the release would use a host name.
 pub fn takes_hostname(release: &ApplicationRelease) -> bool {
-    file::parse(&release.cluster_file).is_ok_and(|file| file.has_traefik())
-        || release.charts.iter().any(|it| !it.hostname_path.is_empty())
+    has_traefik(release) || release.charts.iter().any(|it| !it.hostname_path.is_empty())
 }
 
 /// A section that the customer has written into the file stays, until the deployment's changes.
@@ -77,16 +93,56 @@ pub fn write(
             hostname: site.hostname.clone(),
             certificate: Vec::from_iter(content.is_some().then(|| CERTIFICATE.to_owned())),
             password_file: None,
+            redirect: site.redirect.or(written.redirect),
             ..written
         });
     }
     attachments.extend(content.map(|content| (CERTIFICATE.to_owned(), content)));
+    let has_traefik = file.has_traefik();
     if let Some(https) = &mut file.https {
+        // An update may take Traefik away, and must not be refused for the redirect.
+        https.redirect = https.redirect.filter(|_| has_traefik);
         let charts = deployment.release.charts.iter().flat_map(|it| &it.chart);
         https
             .namespaces
             .extend(charts.map(|it| it.namespace.clone()));
         https.namespaces.sort();
         https.namespaces.dedup();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_customers_redirect_reaches_the_file_and_outlasts_other_answers() {
+        let answer = |present: Option<Site>, hostname: &str, redirect: Option<bool>| {
+            let answer = HttpsAnswer {
+                hostname: hostname.to_owned(),
+                redirect,
+                ..HttpsAnswer::default()
+            };
+            site(present, &answer, SystemTime::UNIX_EPOCH).ok()
+        };
+        let named = answer(None, "a.example", None);
+        let turned_off = answer(named, "", Some(false));
+        let deployment = Deployment {
+            https: answer(turned_off, "b.example", None),
+            ..Deployment::default()
+        };
+        for (ingress, expected) in [("traefik", Some(false)), ("none", None)] {
+            let text = format!("{{name: c, distribution: kubeadm, nodes: [], ingress: {ingress}}}");
+            let mut file = file::parse(&text).unwrap();
+            let mut attachments = Attachments::new();
+            write(
+                None,
+                &Attachments::new(),
+                &deployment,
+                &mut file,
+                &mut attachments,
+            );
+            assert_eq!(file.https.unwrap().redirect, expected);
+        }
     }
 }

@@ -317,6 +317,7 @@ impl State {
         let in_use = in_use.map(|https| Site {
             hostname: https.hostname,
             certificate: https.certificate,
+            redirect: https.redirect,
         });
         self.draft.https.clone().or(in_use)
     }

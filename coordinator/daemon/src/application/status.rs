@@ -93,7 +93,8 @@ impl Application {
             volume_problems,
             https: record.and_then(entrances::https),
             drafted_https: (state.draft.https.as_ref())
-                .map(|site| entrances::describe(&site.hostname, site.certificate.as_ref())),
+                .map(|site| https::describe(site, record.and_then(entrances::https).as_ref())),
+            has_traefik: https::has_traefik(release),
             takes_hostname: https::takes_hostname(release),
             published_ports: record
                 .map(|it| entrances::published_ports(it, &desired::desired_state(it)))

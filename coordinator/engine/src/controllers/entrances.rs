@@ -1,8 +1,8 @@
-//! Stores the ports that the planner gives to Services and the sources that Traefik trusts, and issues and renews the HTTPS certificate.
+//! Stores the ports that the planner gives to Services and the addresses of the load balancers, and issues and renews the HTTPS certificate.
 //! Each function returns whether the record changed.
 
 use crate::execute::LoopState;
-use crate::observe::View;
+use crate::observe::{View, node_ports};
 use quorate_certificate::Issued;
 use quorate_planner::controllers::services;
 use quorate_planner::model::Inputs;
@@ -24,14 +24,17 @@ pub async fn record_services(cx: &LoopState, view: &View) -> Result<bool, Proble
 }
 
 pub async fn record_sources(cx: &LoopState, view: &View) -> Result<bool, Problem> {
-    let pod_network_sources = services::access::pod_network_sources(view.inputs());
-    if pod_network_sources.is_none() || pod_network_sources == view.record.pod_network_sources {
+    let stored = &view.record;
+    let pod_network_sources = services::access::pod_network_sources(view.inputs())
+        .filter(|sources| Some(sources) != stored.pod_network_sources.as_ref());
+    let balancer_addresses = node_ports::balancer_addresses(stored, view.inputs(), &view.agents)
+        .filter(|addresses| *addresses != stored.balancer_addresses);
+    if pod_network_sources.is_none() && balancer_addresses.is_none() {
         return Ok(false);
     }
-    let record = ClusterRecord {
-        pod_network_sources,
-        ..ClusterRecord::clone(&view.record)
-    };
+    let mut record = ClusterRecord::clone(stored);
+    record.pod_network_sources = pod_network_sources.or(record.pod_network_sources);
+    record.balancer_addresses = balancer_addresses.unwrap_or(record.balancer_addresses);
     cx.commit(view.update(&record)).await?;
     Ok(true)
 }

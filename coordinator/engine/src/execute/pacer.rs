@@ -87,7 +87,7 @@ impl Pacer {
             .retain(|name, _| view.agents.get(name).is_some_and(|it| it.connected));
         let users = volumes::users(&view.record.spec, &view.agents, view.now).unwrap_or_default();
         let watches = volumes::Watches::new(&view.facts, &view.desired, users);
-        let filters = node_ports::Filters::new(&view.record, view.inputs());
+        let filters = node_ports::Filters::new(&view.record, view.inputs(), &view.agents);
         for (name, agent) in &view.agents {
             let node = view.desired.nodes.first(name);
             let wanted = match node {

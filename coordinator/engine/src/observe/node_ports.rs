@@ -1,15 +1,21 @@
 //! The filter that each node gets for its node ports, and the addresses in the pod network that the load balancers report in return (pure).
 
+use crate::agents::AgentStates;
 use quorate_planner::controllers::services::access;
 use quorate_planner::model::{DesiredNode, Inputs, NodePortRules};
 use quorate_proto::cidr;
 use quorate_proto::v1::{LoadBalancerView, NodePortFilter, RestrictedPort};
 use quorate_state::ClusterRecord;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// A machine has a bridge and a tunnel in each IP family, and a few more while its pod network is replaced.
 const MAX_POD_NETWORK_ADDRESSES: usize = 16;
+/// An agent reports no more than these.
+const MAX_REPORTED_ADDRESSES: usize = 32;
+
+/// The addresses of machines, by their names.
+type Addresses = BTreeMap<String, BTreeSet<String>>;
 
 pub struct Filters {
     of_balancers: NodePortFilter,
@@ -18,35 +24,29 @@ pub struct Filters {
 
 impl Filters {
     /// `None` while the Services are unknown. The nodes then keep what they have.
-    pub fn new(record: &ClusterRecord, cx: Inputs<'_>) -> Option<Self> {
+    pub fn new(record: &ClusterRecord, cx: Inputs<'_>, agents: &AgentStates) -> Option<Self> {
         let rules = access::node_port_rules(cx)?;
-        // A former load balancer serves its visitors until another one does.
-        let is_balancer = |node: &DesiredNode| {
-            let balancer = cx.facts.node(&node.name).balancer.known();
-            node.balancer || balancer.is_some_and(|it| it.publishes)
-        };
-        let balancers = cx.desired.nodes.iter().filter(|node| is_balancer(node));
-        Some(Self::with_rules(record, rules, balancers))
+        let balancers = balancer_addresses(record, cx, agents)?;
+        Some(Self::with_rules(record, rules, &balancers))
     }
 
-    fn with_rules<'a>(
-        record: &ClusterRecord,
-        rules: NodePortRules,
-        balancers: impl Iterator<Item = &'a DesiredNode>,
-    ) -> Self {
+    fn with_rules(record: &ClusterRecord, rules: NodePortRules, balancers: &Addresses) -> Self {
+        let has_pod_rule = holds_back_pods(record, &rules);
         let restricted = rules.restricted.into_iter().map(|port| RestrictedPort {
             protocol: port.protocol.to_string(),
             node_port: port.node_port.into(),
             source_ranges: port.source_ranges,
         });
-        let mut of_others = NodePortFilter {
+        let mut admitted = addresses(record, balancers.keys());
+        admitted.extend(balancers.values().flatten().cloned());
+        admitted.sort();
+        admitted.dedup();
+        let of_others = NodePortFilter {
             cluster_id: record.id.clone(),
             restricted: restricted.collect(),
+            balancers: admitted,
             ..NodePortFilter::default()
         };
-        if !of_others.restricted.is_empty() {
-            of_others.balancers = addresses(record, balancers.map(|node| &node.name.0));
-        }
         let spec = &record.spec;
         let mut of_balancers = NodePortFilter {
             pod_subnets: pod_subnets(record)
@@ -55,8 +55,7 @@ impl Filters {
                 .collect(),
             ..of_others.clone()
         };
-        // A pod keeps its own address on the way to a node port of its own machine.
-        if !rules.proxy_ports.is_empty() && spec.nodes.len() > 1 {
+        if has_pod_rule {
             of_balancers.proxy_ports = rules.proxy_ports.into_iter().map(u32::from).collect();
             of_balancers.nodes = addresses(record, spec.nodes.iter().map(|it| &it.config.name));
         }
@@ -74,6 +73,46 @@ impl Filters {
         };
         (node.control_plane || node.worker).then(|| Box::new(filter.clone()))
     }
+}
+
+/// The addresses that each load balancer has, because HAProxy connects from whichever one its routes choose. They are empty while no node
+/// port is filtered, and `None` while the Services are unknown.
+pub fn balancer_addresses(
+    record: &ClusterRecord,
+    cx: Inputs<'_>,
+    agents: &AgentStates,
+) -> Option<Addresses> {
+    let rules = access::node_port_rules(cx)?;
+    if rules.restricted.is_empty() && !holds_back_pods(record, &rules) {
+        return Some(Addresses::new());
+    }
+    // A former load balancer serves its visitors until another one does.
+    let is_balancer = |node: &DesiredNode| {
+        let balancer = cx.facts.node(&node.name).balancer.known();
+        node.balancer || balancer.is_some_and(|it| it.publishes)
+    };
+    let balancers = cx.desired.nodes.iter().filter(|node| is_balancer(node));
+    let names = balancers.map(|node| &node.name.0);
+    Some(Addresses::from_iter(names.map(|name| {
+        (name.clone(), last_reported(record, agents, name))
+    })))
+}
+
+/// HAProxy keeps serving while its agent is away, so the stored addresses stand in for a report.
+fn last_reported(record: &ClusterRecord, agents: &AgentStates, name: &str) -> BTreeSet<String> {
+    let report = agents.get(name).and_then(|agent| agent.report.as_ref());
+    let Some(host) = report.and_then(|report| report.host.as_ref()) else {
+        let stored = record.balancer_addresses.get(name);
+        return stored.cloned().unwrap_or_default();
+    };
+    let reported = host.addresses.iter().take(MAX_REPORTED_ADDRESSES);
+    let valid = reported.filter(|text| text.parse::<IpAddr>().is_ok());
+    valid.cloned().collect()
+}
+
+/// A pod keeps its own address on the way to a node port of its own machine, so a single machine needs no rule.
+fn holds_back_pods(record: &ClusterRecord, rules: &NodePortRules) -> bool {
+    !rules.proxy_ports.is_empty() && record.spec.nodes.len() > 1
 }
 
 /// The addresses of these nodes, and the virtual IP.
@@ -102,8 +141,9 @@ pub fn pod_network(record: &ClusterRecord, view: &LoadBalancerView) -> Option<BT
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::agents::AgentState;
     use quorate_planner::model::{self, Protocol, PublishedService, Route};
-    use quorate_proto::v1::PodNetworkAddresses;
+    use quorate_proto::v1::{HostFacts, NodeReport, PodNetworkAddresses};
     use quorate_state::{desired, load_balancer};
 
     const RANGE: &str = "192.0.2.0/24";
@@ -134,15 +174,41 @@ nodes:
             }],
             proxy_ports: [30080].into(),
         };
-        let filters = Filters::with_rules(&record, rules, desired.balancers());
+        let balancers = Addresses::from([("n1".to_owned(), ["10.1.0.1".to_owned()].into())]);
+        let filters = Filters::with_rules(&record, rules, &balancers);
         let of = |name| filters.of(desired.nodes.first(name).unwrap()).unwrap();
         for filter in [of("n1"), of("w1")] {
-            assert_eq!(filter.balancers, ["10.0.0.1"]);
+            assert_eq!(filter.balancers, ["10.0.0.1", "10.1.0.1"]);
             assert_eq!(filter.restricted[0].source_ranges, [RANGE]);
         }
         assert_eq!(of("n1").proxy_ports, [30080]);
         assert_eq!(of("n1").nodes, ["10.0.0.1", "10.0.0.2"]);
         assert!(of("w1").proxy_ports.is_empty());
+    }
+
+    #[test]
+    fn a_load_balancer_has_its_reported_addresses_or_else_the_stored_ones() {
+        let mut record = record();
+        let stored = BTreeSet::from(["10.2.0.1".to_owned()]);
+        record
+            .balancer_addresses
+            .insert("n1".into(), stored.clone());
+        assert_eq!(last_reported(&record, &AgentStates::new(), "n1"), stored);
+
+        let report = NodeReport {
+            host: Some(HostFacts {
+                addresses: vec!["10.1.0.1".into(), "0.0.0.0/0".into()],
+                ..HostFacts::default()
+            }),
+            ..NodeReport::default()
+        };
+        let agent = AgentState {
+            report: Some(report.into()),
+            ..AgentState::default()
+        };
+        let agents = AgentStates::from([("n1".to_owned(), agent)]);
+        let reported = last_reported(&record, &agents, "n1");
+        assert_eq!(Vec::from_iter(reported), ["10.1.0.1"]);
     }
 
     #[test]

@@ -40,6 +40,8 @@ pub struct DesiredTraefik {
     pub layout: String,
     /// What the layout was made with, which is stored.
     pub sources: Option<PodNetworkSources>,
+    /// Whether its pods may be replaced for the sake of new `sources`.
+    pub may_replace_pods: bool,
 }
 
 /// The addresses that each load balancer has in the pod network, by its name. A pod sees one of them when HAProxy uses a node port of its own

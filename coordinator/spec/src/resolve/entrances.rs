@@ -100,17 +100,14 @@ impl Spec {
         }
     }
 
-    /// Whether this change is the one that gives a running site its redirect. With an issued certificate, only a change of the site does,
-    /// because its visitors may not trust the CA, or may come through a proxy that ends TLS.
+    /// Whether this change is the one that gives a running site its redirect. Its visitors may not trust its certificate, or may come through
+    /// a proxy that ends TLS, so no routine change does.
     fn begins_redirect(&self, old: &Spec) -> bool {
-        let (Some(new_site), Some(old_site)) = (&self.https, &old.https) else {
-            return self.https != old.https;
-        };
-        let is_same_site = new_site.hostname == old_site.hostname
-            && new_site.certificate == old_site.certificate
-            && new_site.redirect == old_site.redirect;
-        let has_new_addons = self.listed_addons() != old.listed_addons();
-        !is_same_site || (new_site.certificate.is_some() && has_new_addons)
+        let [new, old] = [self, old].map(|spec| {
+            let site = spec.https.as_ref()?;
+            Some((&site.hostname, site.redirect))
+        });
+        new != old
     }
 
     /// The host name whose visitors Traefik sends from port 80 to HTTPS.

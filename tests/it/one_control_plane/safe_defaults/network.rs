@@ -28,6 +28,7 @@ spec:
 pub fn add(steps: Steps<Wiki>) -> Steps<Wiki> {
     steps.each(steps![
         port_80_redirects_to_https,
+        the_customer_can_turn_the_redirect_off,
         the_statistics_answer_only_on_loopback,
         the_file_can_open_port_80_and_the_statistics,
         source_ranges_hold_on_the_node_port,
@@ -78,6 +79,14 @@ fn port_80_redirects_to_https(wiki: &Wiki) -> Result<()> {
     await_text(wiki, &["--location", "--insecure", &url], TITLE)
 }
 
+fn the_customer_can_turn_the_redirect_off(wiki: &Wiki) -> Result<()> {
+    wiki.quorate("application apply --https-redirect false --yes")?;
+    let outcome = await_text(wiki, &[&format!("http://{HOSTNAME}/")], TITLE);
+    wiki.quorate("application apply --https-redirect true --yes")?;
+    outcome?;
+    await_redirect(wiki)
+}
+
 fn the_statistics_answer_only_on_loopback(wiki: &Wiki) -> Result<()> {
     let local = format!("http://127.0.0.1:{STATISTICS_PORT}/");
     let page = wiki.machine().ok(["curl", "-sSf", "-m", "5", &local])?;
@@ -89,6 +98,7 @@ fn the_file_can_open_port_80_and_the_statistics(wiki: &Wiki) -> Result<()> {
     let original = wiki.quorate(&format!("cluster export {NAME}"))?;
     let address = format!("\nloadBalancer:\n  statsAddress: {}\n", wiki.machine().ip());
     let opened = edit(&original, "\nloadBalancer:\n", &address)?;
+    let opened = opened.replace("  redirect: true\n", "");
     let opened = edit(&opened, "\nhttps:\n", "\nhttps:\n  redirect: false\n")?;
     let outcome = wiki.fleet.apply(&opened, FORM).and_then(|_| {
         await_text(wiki, &[&format!("http://{HOSTNAME}/")], TITLE)?;

@@ -21,12 +21,14 @@ struct Https {
     /// The draft's, or else the one in use.
     present: HttpsStatus,
     is_own: bool,
+    redirects: bool,
     session: Session,
 }
 
 pub async fn show(session: Session) -> Shown {
     let app = session.application().await?;
     let present = app.drafted_https.clone().or(app.https.clone());
+    let redirects = present.as_ref().is_none_or(|it| it.redirects);
     let present = present.unwrap_or_default();
     let is_own = !present.issuer.is_empty() && present.ca_pem.is_empty();
     Page::new(
@@ -35,6 +37,7 @@ pub async fn show(session: Session) -> Shown {
             app,
             present,
             is_own,
+            redirects,
             session,
         },
     )
@@ -54,6 +57,8 @@ pub struct Posted {
     /// The script writes a line for each file: its content in base64, a space, and its name.
     files: String,
     password: String,
+    /// The page asks only if there is a Traefik.
+    redirect: Option<bool>,
 }
 
 pub async fn save(session: Session, Form(posted): Form<Posted>) -> Result<Redirect, PageError> {
@@ -80,6 +85,7 @@ pub async fn save(session: Session, Form(posted): Form<Posted>) -> Result<Redire
         files,
         password: posted.password,
         issue,
+        redirect: posted.redirect,
     };
     let request = ConfigureApplicationRequest {
         https: Some(answer),

@@ -49,6 +49,7 @@ pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord) -> Vec<CheckLin
     let mut findings = visitor.judge(entrances, survey).await;
     findings.extend(visitor.resolve_hostname().await);
     findings.extend(verdict::of_missing_redirect(record));
+    findings.extend(verdict::of_trusted_pods(record));
     let line = |mut finding: Finding| {
         let ignored = &record.spec.cluster.ignore_preflight_errors;
         let is_ignored =

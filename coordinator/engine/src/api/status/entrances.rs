@@ -34,6 +34,7 @@ pub fn https(record: &ClusterRecord) -> Option<HttpsStatus> {
         record.https_certificate(),
     );
     status.ca_pem = String::from_iter(record.issued_in_use().map(|it| it.ca_pem.as_str()));
+    status.redirects = record.spec.redirected_host().is_some();
     Some(status)
 }
 

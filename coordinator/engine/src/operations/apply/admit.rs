@@ -101,6 +101,7 @@ pub async fn begin(
     let mut record = proposal.record;
     // An operation without a conflict is superseded.
     record.active.clear();
+    record.may_replace_traefik = true;
     if let Some(repair) = repair {
         record.active.set(ActiveOperation::Repair(repair));
     }

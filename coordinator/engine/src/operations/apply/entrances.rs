@@ -91,6 +91,11 @@ pub fn warnings(old: Option<&ClusterRecord>, new: &ClusterRecord) -> Vec<String>
             "visitors of http://{host} are sent to HTTPS from now on, and must trust its certificate; if a proxy in front ends TLS and forwards to port 80, set https.redirect to false"
         ));
     }
+    if old.spec.has_traefik && !old.may_replace_traefik && old.spec != new.spec {
+        warnings.push(
+            "Traefik's pods are replaced once, so that they no longer trust other pods; that ends long connections".to_owned(),
+        );
+    }
     let is_served = old.services.iter().any(|it| !it.ports.is_empty());
     let withdraws = matches!(
         (old.spec.publishing, new.spec.publishing),

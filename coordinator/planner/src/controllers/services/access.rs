@@ -43,7 +43,8 @@ pub fn node_port_rules(cx: Inputs<'_>) -> Option<NodePortRules> {
 ///
 /// An address that is missing stays until a new one appears, because a machine that has rebooted gets it back only with its first pod.
 pub fn pod_network_sources(cx: Inputs<'_>) -> Option<PodNetworkSources> {
-    let stored = cx.desired.services.traefik.as_ref()?.sources.as_ref();
+    let traefik = cx.desired.services.traefik.as_ref();
+    let stored = traefik.filter(|it| it.may_replace_pods)?.sources.as_ref();
     cx.facts.services.known()?.traefik_layout.as_ref()?;
     if objects::lacks_addons(cx.facts, cx.desired) {
         return None;

@@ -136,6 +136,7 @@ fn traefik_gets_its_ports_before_older_services_and_follows_the_nodes() {
         ports: [80, 443],
         layout: "three".into(),
         sources: None,
+        may_replace_pods: true,
     });
     assert_eq!(
         cluster.publish(),
@@ -214,6 +215,7 @@ fn traefiks_sources_follow_the_load_balancers_and_outlast_a_reboot() {
             ports: [80, 443],
             layout: "one".into(),
             sources: stored,
+            may_replace_pods: true,
         });
         cluster.listing().traefik_layout = is_installed.then(|| "one".into());
         cluster.balancer().pod_network = reported.map(addresses);
@@ -221,6 +223,10 @@ fn traefiks_sources_follow_the_load_balancers_and_outlast_a_reboot() {
         let expected = expected.map(|text| [("n2".to_owned(), addresses(text))].into());
         assert_eq!(stored, expected, "{reported:?}");
     }
+
+    let traefik = cluster.desired.services.traefik.as_mut().unwrap();
+    (traefik.sources, traefik.may_replace_pods) = (None, false);
+    assert_eq!(access::pod_network_sources(cluster.inputs()), None);
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn a_host_name_is_redirected_unless_the_file_says_no() {
 }
 
 #[test]
-fn a_running_site_gets_the_redirect_with_a_change_after_which_its_visitors_still_get_in() {
+fn a_running_site_gets_the_redirect_only_on_request_or_with_a_new_name() {
     const SAME: &str = "{hostname: a.example}";
     for (has_own_certificate, https, has_new_addon, is_redirected) in [
         (false, SAME, false, false),
@@ -44,7 +44,7 @@ fn a_running_site_gets_the_redirect_with_a_change_after_which_its_visitors_still
         (false, "{hostname: a.example, redirect: true}", false, true),
         (false, "{hostname: b.example}", false, true),
         (true, SAME, false, false),
-        (true, SAME, true, true),
+        (true, SAME, true, false),
     ] {
         let [mut old, mut new] = [SAME, https].map(site);
         for spec in [&mut old, &mut new] {

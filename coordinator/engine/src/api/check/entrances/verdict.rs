@@ -70,10 +70,20 @@ pub fn of_missing_redirect(record: &ClusterRecord) -> Option<Finding> {
     let wanted = redirect::host(spec.https.as_ref()).filter(|_| spec.has_traefik)?;
     spec.redirected_host().is_none().then(|| {
         let what = format!("port 80 serves {wanted} without encryption");
+        let next = "for an application, choose under HTTPS in the console, or run: quorate application apply --https-redirect true (or false)\notherwise, set https.redirect in the cluster file to true or false, and apply it";
         Problem::new(Code::EntranceUnencrypted, what)
-            .because("the site is older than the redirect to HTTPS, and its visitors may not trust its certificate")
-            .next("set https.redirect in the cluster file to true, or to false to keep port 80 as it is, and apply the file")
+            .because("the site is older than the redirect to HTTPS, and its visitors may not trust its certificate, or may come through a proxy that ends TLS")
+            .next(next)
             .warning(CheckName::Entrance.of("redirect"))
+    })
+}
+
+pub fn of_trusted_pods(record: &ClusterRecord) -> Option<Finding> {
+    (record.spec.has_traefik && !record.may_replace_traefik).then(|| {
+        Problem::new(Code::EntranceTrustsPods, "Traefik lets any pod claim a visitor's address")
+            .because("ending that replaces Traefik's pods, which cuts long connections, so it waits for the next change")
+            .next("apply any change of the cluster file or of the application")
+            .warning(CheckName::Entrance.of("proxy"))
     })
 }
 
@@ -283,6 +293,14 @@ mod tests {
         assert!(of_missing_redirect(&site).is_some());
         site.spec.https.as_mut().unwrap().redirect = Some(false);
         assert_eq!(of_missing_redirect(&site), None);
+    }
+
+    #[test]
+    fn a_traefik_that_waits_for_an_apply_is_named() {
+        let mut cluster = record("");
+        assert_eq!(of_trusted_pods(&cluster), None);
+        cluster.may_replace_traefik = false;
+        assert!(of_trusted_pods(&cluster).is_some());
     }
 
     #[test]
