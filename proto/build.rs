@@ -38,6 +38,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "NodeConfig.etcd",
     "NodeConfig.provider_id",
     "NodeConfig.secondary_address",
+    "Reset.is_forgotten",
     "Reset.volume_roots",
     "NodeProgress.reason",
 ];

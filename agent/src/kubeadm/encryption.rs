@@ -3,6 +3,7 @@
 use crate::host::{bundle, files};
 use crate::json::{array, from_bytes};
 use crate::paths::Paths;
+use crate::state::snapshot_store::SnapshotStore;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_proto::kubeadm::security::ENCRYPTION_CONFIG;
@@ -48,6 +49,15 @@ pub fn prefix(folder: &Path) -> Result<Option<String>, Problem> {
     Ok(name.map(|name| format!("k8s:enc:secretbox:v1:{name}:")))
 }
 
+/// Copies the keys to the directory of the cluster's snapshots, whose Secrets cannot be read without them.
+pub fn keep_for_snapshots(paths: &Paths, cluster_id: &str) -> Result<(), Problem> {
+    let Some(config) = files::read_optional(&paths.pki().join(FILE))?.map(Zeroizing::new) else {
+        return Ok(());
+    };
+    let store = SnapshotStore::open(paths, cluster_id)?;
+    files::write_atomic(&store.folder().join(FILE), &config, 0o600)
+}
+
 /// Whether this node's API server has the configuration.
 pub fn is_used(paths: &Paths) -> bool {
     let manifest = paths.manifest("kube-apiserver.yaml");
@@ -84,6 +94,20 @@ fn write(folder: &Path, providers: Vec<Value>) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::temp_root::{mode, temp_paths, write_private};
+
+    #[test]
+    fn the_kept_keys_outlast_a_repeated_reset() {
+        let (_root, paths) = temp_paths();
+        write_private(&paths, ENCRYPTION_CONFIG, "keys");
+        for _ in 0..2 {
+            keep_for_snapshots(&paths, "id").unwrap();
+            files::remove(&paths.at(ENCRYPTION_CONFIG)).unwrap();
+        }
+        let kept = paths.at(&quorate_proto::kubeadm::security::kept_keys("id"));
+        assert_eq!(files::read_text(&kept).unwrap(), "keys");
+        assert_eq!(mode(&kept), 0o600);
+    }
 
     #[test]
     fn a_key_encrypts_only_once_it_signs_and_old_ones_stay() {

@@ -39,6 +39,10 @@ impl SnapshotStore {
         Ok(SnapshotStore { folder })
     }
 
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
     /// The path to which the next snapshot is written.
     pub fn part(&self) -> PathBuf {
         self.folder.join(PART)

@@ -102,6 +102,11 @@ pub fn split(texts: &[String]) -> (&[String], Option<(Security, &str)>) {
     generated.unwrap_or((texts, None))
 }
 
+/// Where each control plane keeps a copy of [`ENCRYPTION_CONFIG`] after its cluster has been forgotten and reset.
+pub fn kept_keys(cluster_id: &str) -> String {
+    format!("/var/lib/quorate-agent/snapshots/{cluster_id}/quorate-encryption.json")
+}
+
 /// Whether the documents name this file. Those of an adopted cluster may do so without the section.
 pub fn names(texts: &[String], path: &str) -> bool {
     texts.iter().any(|it| it.contains(path))

@@ -3,7 +3,7 @@
 use super::cleanup;
 use crate::context::{Context, Done, Outcome};
 use crate::host::service;
-use crate::kubeadm::{kubelet, ownership};
+use crate::kubeadm::{encryption, kubelet, ownership};
 use crate::state::markers;
 use crate::volumes::directories;
 use quorate_proto::v1::Reset;
@@ -13,6 +13,10 @@ pub async fn run(context: &Context, action: &Reset) -> Done {
         "resetting Kubernetes on this node: {}",
         action.reason
     ));
+    // A node that only leaves keeps no key of a cluster that goes on.
+    if action.is_forgotten {
+        encryption::keep_for_snapshots(&context.paths, &context.cluster()?.id)?;
+    }
     cleanup::run(context).await?;
     for root in &action.volume_roots {
         context.say(format!("deleting the volumes in {root}"));

@@ -13,6 +13,7 @@ use crate::files::PrivateFile;
 use crate::output::show;
 use crate::progress;
 use crate::render::restore_points::RestorePoints;
+use quorate_proto::kubeadm::security::ENCRYPTION_CONFIG;
 use quorate_proto::v1::{
     Code, CreateSnapshotRequest, ExportSnapshotRequest, ListSnapshotsRequest,
     ListSnapshotsResponse, Problem, SnapshotInfo, SnapshotLine, VerifySnapshotResponse,
@@ -243,7 +244,8 @@ async fn export(api: &Api<'_>, id: &str, file: &Path, force: bool) -> Outcome<Ex
     file.commit()?;
     api.streams.note(format!(
         "Wrote and verified {path} ({} from {}, revision {}).\n\
-         Warning: it contains every secret of the cluster.",
+         Warning: it contains every secret of the cluster.\n\
+         If the control planes have {ENCRYPTION_CONFIG}, keep a copy of that too: the Secrets cannot be read without it.",
         bytes(info.bytes),
         clean(&line.cluster),
         info.revision,

@@ -299,6 +299,7 @@ impl<'a> OrderBuilder<'a> {
                     registries: spec.access.logins(),
                     reason: reason.into(),
                     load_balancer: balances && (leaves || forgotten),
+                    is_forgotten: forgotten,
                     volume_roots: (desired.shutdown())
                         .map(|shutdown| shutdown.volume_roots.clone())
                         .unwrap_or_default(),

@@ -71,6 +71,10 @@ async fn a_forgotten_cluster_loses_its_volumes_only_on_request() {
         request.delete_volumes = delete_volumes;
         let plan = accepted(engine.plan_power(WHO, request.clone())).await;
         assert_contains(&plan.warnings.concat(), promise);
+        assert_contains(
+            &plan.warnings.concat(),
+            &format!("{id}/quorate-encryption.json"),
+        );
         assert_contains(&plan.warnings.concat(), &roots.join(", "));
         done(
             &engine,
@@ -82,7 +86,9 @@ async fn a_forgotten_cluster_loses_its_volumes_only_on_request() {
             .deliveries
             .iter()
             .find_map(|it| match &it.0.action {
-                Some(Action::Reset(reset)) => Some(reset.volume_roots.clone()),
+                Some(Action::Reset(reset)) if reset.is_forgotten => {
+                    Some(reset.volume_roots.clone())
+                }
                 _ => None,
             });
         let expected = if delete_volumes { &roots[..] } else { &[] };

@@ -89,6 +89,8 @@ fn a_reset_deletes_what_its_plan_says(wiki: &Wiki) -> Result<()> {
     let (root, _) = directory.rsplit_once('/').context("no root")?;
     wiki.sh(&format!("test -e {directory}/marker"))?;
 
+    wiki.sh("cp /etc/kubernetes/pki/quorate-encryption.json /root/keys.json")?;
+
     let forget = format!("cluster forget {NAME} --reset");
     wiki.says(
         &format!("{forget} --dry-run"),
@@ -103,6 +105,7 @@ fn a_reset_deletes_what_its_plan_says(wiki: &Wiki) -> Result<()> {
     wiki.sh(&format!(
         "! test -e {directory} && ! test -e {directory}.json"
     ))?;
+    wiki.sh("cmp /root/keys.json /var/lib/quorate-agent/snapshots/*/quorate-encryption.json")?;
     let status = wiki.types("quorate application status")?.printed();
     ensure!(status.contains("has no application"), "{status}");
     Ok(())

@@ -7,6 +7,7 @@ use crate::operations::plan;
 use crate::operations::refusals::ensure_none;
 use crate::shared::Shared;
 use quorate_planner::model::{ActiveOperation, NodeName, Shutdown, ShutdownTarget, StepKind};
+use quorate_proto::kubeadm::security::kept_keys;
 use quorate_proto::v1::*;
 use quorate_proto::volumes::{self, DirectoryPath};
 use quorate_state::disclosure::has_application;
@@ -159,6 +160,12 @@ fn warnings(shared: &Shared, proposal: &Proposal, request: &PowerRequest) -> Vec
             false => "snapshots and backups stay",
         };
         warnings.push(kept.to_owned());
+        if record.spec.encrypts_secrets() {
+            warnings.push(format!(
+                "the Secrets in a snapshot need the encryption keys, which stay on each control plane as {}",
+                kept_keys(&record.id)
+            ));
+        }
     }
     if has_application(&shared.store, &record.name) {
         let outcome = match request.reset {
