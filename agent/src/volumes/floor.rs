@@ -33,9 +33,13 @@ pub fn start(paths: Paths) {
     std::thread::spawn(move || {
         let mut floor = Floor::new(paths);
         loop {
-            let rest = Mounts::read().map_or(MAX_REST, |mounts| {
-                floor.enforce(&Vec::from_iter(mounts.writable_volumes()))
-            });
+            let rest = match Mounts::of_host() {
+                Ok(mounts) => floor.enforce(&Vec::from_iter(mounts.writable_volumes())),
+                Err(problem) => {
+                    floor.note(Err(io::Error::other(problem.to_string())));
+                    MAX_REST
+                }
+            };
             std::thread::sleep(rest);
         }
     });

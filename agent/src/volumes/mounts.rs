@@ -21,7 +21,16 @@ pub struct Mounts(String);
 
 impl Mounts {
     pub fn read() -> Result<Self, Problem> {
-        let table = files::read(Path::new("/proc/thread-self/mountinfo"))?;
+        Mounts::from_table("/proc/thread-self/mountinfo")
+    }
+
+    /// The mounts as they are outside a service's sandbox, in which those that existed at its start are read-only.
+    pub fn of_host() -> Result<Self, Problem> {
+        Mounts::from_table("/proc/1/mountinfo")
+    }
+
+    fn from_table(path: &str) -> Result<Self, Problem> {
+        let table = files::read(Path::new(path))?;
         Ok(Mounts(String::from_utf8_lossy(&table).into_owned()))
     }
 

@@ -85,6 +85,8 @@ fn kept_data_is_named_and_pruned(wiki: &Wiki) -> Result<()> {
 fn a_pod_that_keeps_writing_leaves_room_for_etcd(wiki: &Wiki) -> Result<()> {
     on_small_disk(wiki, "1g", &[ETCD, VOLUMES], || {
         with_filler(wiki, || {
+            // The pod's mount is read-only in the sandbox of the new process.
+            wiki.sh("systemctl restart quorate-fence; sleep 3")?;
             ensure_named(wiki)?;
             let browser = Browser::start(wiki.lab())?;
             browser.open(wiki.quorate("console")?.trim())?;
