@@ -16,6 +16,8 @@ const STEP_SHARE: u64 = 50;
 const MAX_STEP: u64 = 2 << 30;
 /// This has room for a few of etcd's log files of 64 MiB, and for a copy of its database.
 const MIN_SHARED_STEP: u64 = 512 << 20;
+/// The floor precedes a threshold of eviction of at most one part in so many. Above a higher one, it would stop pods that have room.
+const PRECEDED_SHARE: u64 = 20;
 /// The kubelet's signals of disk pressure, with their default thresholds.
 const NODEFS: (&str, &str) = ("nodefs.available", "10%");
 const IMAGEFS: (&str, &str) = ("imagefs.available", "15%");
@@ -83,8 +85,9 @@ impl Levels {
         let collection = collects_below(kubelet, size).filter(|_| sharers.images);
         let after_collection = collection.map_or(u64::MAX, |it| it.saturating_sub(step));
         let floor = match sharers.any() {
-            true => (eviction + step).min(after_collection).max(step),
             false => 0,
+            true if eviction > size / PRECEDED_SHARE => step.min(eviction),
+            true => (eviction + step).min(after_collection).max(step),
         };
         let low = floor.max(eviction) + step;
         Levels {
@@ -172,13 +175,18 @@ mod tests {
             etcd: true,
             ..Sharers::default()
         };
+        let images_elsewhere = Sharers {
+            images: false,
+            ..ONE_DISK
+        };
         let never = "{evictionHard: {imagefs.available: 100%}, imageGCHighThresholdPercent: 100}";
         let soft = "{evictionHard: {}, evictionSoft: {nodefs.available: 3Gi}}";
         let merged = "{evictionHard: {}, mergeDefaultEvictionSettings: true}";
         for (sharers, kubelet, expected) in [
             (ONE_DISK, NEW_CLUSTER, [7, 9, 10]),
-            (ONE_DISK, "{}", [13, 17, 18]),
-            (ONE_DISK, merged, [13, 17, 18]),
+            (ONE_DISK, "{}", [2, 17, 18]),
+            (ONE_DISK, merged, [2, 17, 18]),
+            (images_elsewhere, "{}", [2, 12, 13]),
             (ONE_DISK, never, [2, 4, 5]),
             (ONE_DISK, soft, [5, 7, 8]),
             (etcd, "{}", [2, 4, 5]),

@@ -46,11 +46,18 @@ impl Drop for Pod {
     }
 }
 
-/// The kubelet then wants nearly all of the disk free, which puts the floor above what is.
-fn make_disk_full(paths: &Paths) {
-    let settings = "evictionHard: {nodefs.available: 99.99%}";
-    fs::create_dir_all(paths.at("/var/lib/kubelet")).unwrap();
-    fs::write(paths.kubelet("config.yaml"), settings).unwrap();
+/// A floor that is above all that is free.
+fn too_high(paths: &Paths) -> Floor {
+    const LEVEL: u64 = 1 << 60;
+    let levels = Levels {
+        floor: LEVEL,
+        low: LEVEL,
+        reserve: LEVEL,
+    };
+    let mut floor = Floor::new(paths.clone());
+    let device = paths.state().metadata().unwrap().dev();
+    floor.levels.insert(device, levels);
+    floor
 }
 
 #[test]
@@ -59,8 +66,7 @@ fn below_the_floor_a_pod_with_a_volume_can_read_and_delete_but_not_write() {
     let mut filler = Pod::start(&paths, "a");
     let mut without_volume = Pod::start(&paths, "b");
     assert!(filler.can("echo data >file"));
-    make_disk_full(&paths);
-    let rest = Floor::new(paths).enforce(std::slice::from_ref(&filler.mount));
+    let rest = too_high(&paths).enforce(std::slice::from_ref(&filler.mount));
     assert_eq!(rest, MIN_REST);
     for write in ["echo more >>file", "echo new >new", "fallocate -l 1M large"] {
         assert!(!filler.can(write), "{write}");
@@ -74,11 +80,9 @@ fn a_pod_writes_again_once_there_is_room_even_if_the_service_has_restarted() {
     for has_restarted in [false, true] {
         let (_root, paths) = temp_paths();
         let mut pod = Pod::start(&paths, "a");
-        make_disk_full(&paths);
-        let mut floor = Floor::new(paths.clone());
+        let mut floor = too_high(&paths);
         floor.enforce(std::slice::from_ref(&pod.mount));
         assert!(!pod.can("echo data >file"));
-        fs::remove_file(paths.kubelet("config.yaml")).unwrap();
         floor.levels.clear();
         if has_restarted {
             floor = Floor::new(paths);
@@ -93,8 +97,7 @@ fn a_pod_writes_again_once_there_is_room_even_if_the_service_has_restarted() {
 fn the_processes_of_another_user_are_limited_too() {
     let (_root, paths) = temp_paths();
     let mut pod = Pod::start_with(&paths, "a", Command::new("sh").uid(1001).gid(1002));
-    make_disk_full(&paths);
-    let mut floor = Floor::new(paths);
+    let mut floor = too_high(&paths);
     floor.enforce(std::slice::from_ref(&pod.mount));
     assert!(pod.can("[ $(ulimit -f) = 0 ]"));
     floor.enforce(&[]);

@@ -59,9 +59,12 @@ fn full(claim: &Claim, Place { node, path }: &Place, disk: &FileSystem) -> Optio
         claim.name
     );
     let problem = Problem::new(Code::VolumeFull, what).because(cause);
-    let next = format!(
-        "enlarge the disk, or delete data that you do not need; the volume is {path} on {node}"
+    let mut next = format!(
+        "enlarge the disk, or delete files that you do not need; the volume is {path} on {node}"
     );
+    if floor > 0 {
+        next += "\na database needs room to start and to delete rows: first delete other files on that disk, such as /var/lib/quorate-agent/spare-room";
+    }
     (claim.phase == ClaimPhase::Bound).then(|| problem.next(next))
 }
 
