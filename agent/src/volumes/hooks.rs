@@ -75,6 +75,10 @@ impl Hook {
         })
     }
 
+    pub fn command(&self) -> &[String] {
+        &self.command
+    }
+
     pub async fn run(&self, paths: &Paths) -> Result<(), Problem> {
         let Hook {
             annotation,

@@ -1,6 +1,6 @@
 //! Copies volumes as they are at one instant. The pods run during every pass but the last.
 
-use super::dumps::{self, Span};
+use super::dumps::{self, Run};
 use super::failure::{Failure, Limit, Result};
 use super::hooks::PRE;
 use super::mirror::{Mirror, Writers};
@@ -23,8 +23,8 @@ pub enum Preparation {
     Running {
         /// The longest pause that the probes of all pods allow.
         tolerance: Duration,
-        /// When their commands ran. `None` unless every pod that writes has one that has succeeded.
-        commands: Option<Vec<Span>>,
+        /// Their commands. `None` unless every pod that writes has one that has succeeded.
+        commands: Option<Vec<Run>>,
     },
 }
 
@@ -91,7 +91,7 @@ impl Copy<'_> {
         let sources = Vec::from_iter(self.mirrors.iter().map(Mirror::source));
         if !dumps::are_written(&sources, &commands, self.limit)? {
             return Err(too_slow(format!(
-                "let the command in the pod's annotation {PRE}/command write a dump into a directory of its own at the top of the volume; it has left none"
+                "let the command in the pod's annotation {PRE}/command write a dump as a new file into a directory of its own at the top of the volume; it has left none"
             )));
         }
         self.pass(self.limit)?;

@@ -3,7 +3,7 @@
 //! It freezes their containers' cgroups. Fencing also freezes the pod's own, so a thaw here never undoes that. containerd answers the kubelet
 //! from its own records, in which a frozen container is running.
 
-use super::dumps::{self, Span};
+use super::dumps::Run;
 use super::failure::{Limit, Result};
 use super::guard::{self, Duty, Guard, Launch};
 use super::hooks::Hook;
@@ -71,8 +71,8 @@ impl<'a> Pause<'a> {
         }
     }
 
-    /// Returns when the pod's own command ran, if it has succeeded.
-    fn prepare_one(&mut self, user: &User) -> Result<Option<Span>> {
+    /// Returns the pod's own command, if it has succeeded.
+    fn prepare_one(&mut self, user: &User) -> Result<Option<Run>> {
         if user.hooks.are_skipped {
             let pod = &user.name;
             self.context.warn(format!(
@@ -85,8 +85,8 @@ impl<'a> Pause<'a> {
         let Some(hook) = &user.hooks.pre else {
             return Ok(None);
         };
-        let (has_succeeded, span) = dumps::timed(|| self.run(hook));
-        Ok(has_succeeded?.then_some(span))
+        let (has_succeeded, run) = Run::observe(hook.command(), || self.run(hook));
+        Ok(has_succeeded?.then_some(run))
     }
 }
 

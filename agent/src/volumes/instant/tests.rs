@@ -36,7 +36,7 @@ impl Pods for Fake<'_> {
             tolerance: LONG,
             commands: self
                 .command
-                .map(|it| vec![dumps::timed(|| shell(self.source, it)).1]),
+                .map(|it| vec![Run::observe(&[it.to_owned()], || shell(self.source, it)).1]),
         })
     }
 
@@ -156,6 +156,10 @@ fn the_copy_equals_the_source_at_the_pause_whatever_a_writer_does() {
 fn copy_unpaused(command: Option<&'static str>, work: &str) -> (Result<Copied>, TempDir) {
     let ((source, from), (target, to), turn) = (temp_folder(), temp_folder(), Mutex::new(()));
     populate(source.path());
+    shell(
+        source.path(),
+        "mkdir global log dumps; seq 2000 | tee dump global/control >/dev/null",
+    );
     let mut pods = fake(source.path(), &turn, command);
     let is_over = AtomicBool::new(false);
     let copied = std::thread::scope(|scope| {
@@ -173,7 +177,11 @@ fn copy_unpaused(command: Option<&'static str>, work: &str) -> (Result<Copied>, 
 }
 
 const DATABASE: &str = "echo $n >>table";
-const UPLOADS: &str = "echo $n >upload-$n";
+const LOG: &str = "echo $n >>log/current";
+/// It changes a file in place, and creates a small one and a segment of the log.
+const CHECKPOINT: &str =
+    "echo x >>global/control; cp global/control log/next; echo x | dd of=origin status=none";
+const UPLOADS: &str = "seq 2000 >upload-$n";
 
 #[test]
 fn an_unpaused_copy_fails_unless_the_command_has_left_a_dump() {
@@ -182,6 +190,7 @@ fn an_unpaused_copy_fails_unless_the_command_has_left_a_dump() {
         (Some("true"), "true", "it has left none"),
         (Some("sleep 0.3"), DATABASE, "it has left none"),
         (Some("sleep 0.3"), UPLOADS, "it has left none"),
+        (Some(CHECKPOINT), LOG, "it has left none"),
         (Some("touch dump"), DATABASE, "it has left none"),
     ] {
         let (copied, _) = copy_unpaused(command, work);
@@ -195,14 +204,18 @@ fn an_unpaused_copy_fails_unless_the_command_has_left_a_dump() {
 fn an_unpaused_copy_has_the_dump_of_its_command() {
     for (command, work, dump) in [
         ("echo all >dump", DATABASE, "dump"),
-        ("mkdir dumps; echo all >dumps/db", UPLOADS, "dumps/db"),
+        ("echo all >dumps/db", UPLOADS, "dumps/db"),
+        ("cp global/control dumps/new", LOG, "dumps/new"),
     ] {
         let (copied, target) = copy_unpaused(Some(command), work);
         assert_eq!(copied.unwrap().consistency(), Consistency::Command);
-        assert_eq!(
-            fs::read_to_string(target.path().join(dump)).unwrap(),
+        let text = fs::read_to_string(target.path().join(dump)).unwrap();
+        let end = if command.starts_with("cp") {
+            "2000\n"
+        } else {
             "all\n"
-        );
+        };
+        assert!(text.ends_with(end), "{command}");
     }
 }
 
