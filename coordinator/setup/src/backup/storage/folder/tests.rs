@@ -45,7 +45,7 @@ fn backups_at_any_depth_are_open_to_whoever_may_write_to_the_location() {
     for (location, expected) in [
         (0o755, [0o700, 0o700, 0o600]),
         (0o2775, [0o770, 0o777, 0o644]),
-        (0o755, [0o700, 0o777, 0o644]),
+        (0o711, [0o700, 0o777, 0o644]),
         (0o770, [0o777, 0o777, 0o644]),
         (0o1777, [0o700, 0o777, 0o644]),
         (0o777, [0o777, 0o777, 0o644]),
