@@ -119,6 +119,11 @@ fn a_deployment_gives_the_same_files() -> Result<()> {
             let mut new = old.clone();
             let deployment = Deployment::attached(&old).context("no deployment")?;
             deployment.attach(&mut new)?;
+            // The coordinator attaches the customer's certificate in a step of its own.
+            if let Some(own) = deployment.https.and_then(|site| site.certificate) {
+                let pem = format!("{}{}", own.chain_pem, own.key_pem);
+                new.insert("installer:/https/certificate.pem".to_owned(), pem);
+            }
             for (file, old) in &old {
                 let new = new.get(file).context(file.clone())?;
                 match file.as_str() {
