@@ -98,6 +98,13 @@ fn order() -> Order {
 
 /// Whether an HAProxy configuration may contain this line, whatever its input values were.
 fn is_expected_line(line: &str) -> bool {
+    let guards_statistics = [
+        "acl admitted src 127.0.0.0/8 ::1",
+        "http-request deny unless admitted",
+    ];
+    if guards_statistics.contains(&line.trim()) {
+        return true;
+    }
     let mut words = line.split_whitespace();
     let first = words.next().unwrap_or_default();
     let known = [
