@@ -279,7 +279,11 @@ async fn the_running_process_is_observed() {
 
 /// The first line of the answer, which is empty if the connection is closed without one.
 async fn status_line(address: &str, port: u16, path: &str) -> String {
-    let mut visit = TcpStream::connect((address, port)).await.unwrap();
+    let mut visit = match TcpStream::connect((address, port)).await {
+        // On loopback, HAProxy's reset may arrive before the connection is reported.
+        Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return String::new(),
+        connected => connected.unwrap(),
+    };
     let request = format!("GET {path} HTTP/1.0\r\n\r\n");
     let _ = visit.write_all(request.as_bytes()).await;
     let mut answer = String::new();
