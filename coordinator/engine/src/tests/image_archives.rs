@@ -8,7 +8,7 @@ use std::sync::Mutex;
 
 #[tokio::test(start_paused = true)]
 async fn a_changed_archive_is_planned_and_reaches_running_nodes() {
-    let plain = || kubeadm_file(1, "");
+    let plain = || kubeadm_file(1, "security: false\n");
     struct Archive(Mutex<&'static str>);
     impl ArtifactChoice for Archive {
         fn choose(&self, _: &ArtifactNeeds) -> Vec<ArtifactRef> {
@@ -47,7 +47,7 @@ async fn a_changed_archive_is_planned_and_reaches_running_nodes() {
             entries.map(|it| format!("{} on {}", it.settings.join(" "), it.nodes.join(" "))),
         )
     };
-    let file = kubeadm_file(1, "install: {hold: false}\n");
+    let file = kubeadm_file(1, "security: false\ninstall: {hold: false}\n");
     let hold = "install.hold on n2";
     set_old(true);
     assert_eq!(pending(&file).await, [hold]);

@@ -14,7 +14,8 @@ async fn deliveries(protocol: Option<u32>) -> (Arc<Engine>, Vec<(Action, JoinMat
     edit_node(&world, "n1", |it| it.protocol = protocol);
     let more = format!(
         "install: {{apt: {{uri: 'https://me:{SECRET}@apt.example/', suite: /, key: key}}}}
-kubernetes: {{addons: [secret.yaml], containerd: {{dropIns: {{auth: auth.toml}}}}}}\n"
+kubernetes: {{addons: [secret.yaml], containerd: {{dropIns: {{auth: auth.toml}}}}}}
+security: false\n"
     );
     let mut request = plan_request(kubeadm_file(0, &more));
     let attachments = [

@@ -133,13 +133,15 @@ async fn control_planes_that_are_load_balancers_and_have_proxies_are_not_install
 #[tokio::test(start_paused = true)]
 async fn a_flag_touches_only_the_control_planes() {
     let (world, _, engine) = formed(1).await;
-    let plan = plan_file(&engine, cluster(OLD, 1, &flag("a"))).await;
+    let verbose = "kubernetes: {config: {apiVersion: kubeadm.k8s.io/v1beta4, kind: ClusterConfiguration, \
+                   apiServer: {extraArgs: [{name: v, value: '2'}]}}}\n";
+    let plan = plan_file(&engine, cluster(OLD, 1, verbose)).await;
     let expected = [
-        "ClusterConfiguration.apiServer.extraArgs.audit-log-path: (unset) -> a",
+        "ClusterConfiguration.apiServer.extraArgs.v: (unset) -> 2",
         "restarts on n1, n2, n3: kube-apiserver",
     ];
     assert_eq!(plan.changes, expected);
-    converge(&engine, cluster(OLD, 1, &flag("a"))).await;
+    converge(&engine, cluster(OLD, 1, verbose)).await;
     let servers = THREE.map(|it| format!("update-control-plane {it}"));
     assert_eq!(
         changes(&world),

@@ -11,6 +11,8 @@ use quorate_proto::v1::RotationIntent::{Complete, RollBack, Unspecified as Begin
 use quorate_proto::v1::*;
 
 const NODES: [&str; 6] = ["n1", "n2", "n3", "n4", "n5", "lb"];
+/// Leaves the cluster without a key for Secrets.
+const OFF: &str = "security: false";
 
 /// The control planes are behind a load balancer.
 fn stacked(control_planes: usize, workers: usize, more: &str) -> String {
@@ -122,9 +124,9 @@ async fn all_keys_are_rotated_while_the_coordinator_restarts_in_each_part() {
 
 #[tokio::test(start_paused = true)]
 async fn nodes_that_join_during_the_pause_take_part_in_the_rollback() {
-    let (world, _, engine) = formed(stacked(1, 0, "")).await;
+    let (world, _, engine) = formed(stacked(1, 0, OFF)).await;
     rotate(&engine, Begin, &[]).await;
-    converge(&engine, stacked(3, 1, "")).await;
+    converge(&engine, stacked(3, 1, OFF)).await;
     assert_accepted(&world, ["both", "both", "both", "both", "old"]);
     rotate(&engine, RollBack, &[]).await;
     assert_accepted(&world, ["old"; 5]);
@@ -133,7 +135,7 @@ async fn nodes_that_join_during_the_pause_take_part_in_the_rollback() {
 
 #[tokio::test(start_paused = true)]
 async fn a_single_key_restarts_only_what_depends_on_it() {
-    let (world, _, engine) = formed(stacked(1, 1, "")).await;
+    let (world, _, engine) = formed(stacked(1, 1, OFF)).await;
     rotate(&engine, Begin, &["front-proxy-ca"]).await;
     assert_code(begin(&engine, Complete, &["etcd-ca"]).await, "refused-keys");
     rotate(&engine, Complete, &[]).await;
@@ -163,7 +165,8 @@ async fn an_etcd_cluster_has_one_key() {
 
 #[tokio::test(start_paused = true)]
 async fn an_external_etcd_gets_only_its_own_ca() {
-    let (world, _, engine) = formed(stacked(2, 0, &etcd_nodes(["n3", "n4", "n5"]))).await;
+    let more = format!("{}\n{OFF}", etcd_nodes(["n3", "n4", "n5"]));
+    let (world, _, engine) = formed(stacked(2, 0, &more)).await;
     rotate(&engine, Begin, &[]).await;
     rotate(&engine, Complete, &[]).await;
     assert_accepted(&world, ["new", "new", "new", "new", "old"]);
@@ -185,7 +188,7 @@ async fn an_external_etcd_gets_only_its_own_ca() {
 
 #[tokio::test(start_paused = true)]
 async fn a_worker_that_is_away_catches_up_when_it_returns() {
-    let (world, _, engine) = formed(stacked(1, 2, "")).await;
+    let (world, _, engine) = formed(stacked(1, 2, OFF)).await;
     edit_node(&world, "n3", |it| {
         (it.alive, it.is_left_out) = (false, true)
     });
@@ -218,7 +221,7 @@ async fn a_worker_that_is_away_catches_up_when_it_returns() {
 
 #[tokio::test(start_paused = true)]
 async fn a_server_that_is_away_and_an_old_agent_are_refused() {
-    let (world, _, engine) = formed(stacked(3, 1, "security: false")).await;
+    let (world, _, engine) = formed(stacked(3, 1, OFF)).await;
     edit_node(&world, "n4", |it| it.protocol = Some(9));
     power_off(&world, &["n2"]).await;
     let refusals = plan(&engine, Begin, &[]).await.refusals;
@@ -244,7 +247,7 @@ async fn a_server_that_is_away_and_an_old_agent_are_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn a_rotation_that_fails_is_resumed_and_only_goes_forward_once_the_new_keys_sign() {
-    let (world, _, engine) = formed(stacked(3, 0, "")).await;
+    let (world, _, engine) = formed(stacked(3, 0, OFF)).await;
     for (intent, refused, advice) in [
         (Begin, Complete, "--rollback"),
         (Complete, RollBack, "--complete"),

@@ -103,7 +103,7 @@ async fn with_cluster() -> TestEnv {
         env.node("w1").await.session().await,
     ];
     until(async || env.nodes().await.iter().all(|it| it.connected)).await;
-    let file = "{name: prod, distribution: kubeadm, version: v1.33.13, nodes: [\
+    let file = "{name: prod, distribution: kubeadm, version: v1.33.13, security: false, nodes: [\
                 {name: cp1, address: 10.0.0.1, roles: [control-plane]}, {name: w1, address: 10.0.0.2, roles: [worker]}]}";
     env.apply(file).await;
     drop(sessions);

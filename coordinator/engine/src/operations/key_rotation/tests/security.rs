@@ -3,7 +3,6 @@
 use super::*;
 
 const SECTION: &str = "security: {}";
-const OFF: &str = "security: false";
 
 fn is_encrypted(world: &World) -> bool {
     world.state().kubernetes.keys.used(ClusterKey::Encryption) != FIRST

@@ -123,6 +123,10 @@ async fn documents_that_an_earlier_release_stored_only_warn() {
 
     let mut record = cluster_record(&engine);
     record.spec.cluster.kubeadm_documents = vec![OLD.to_owned()];
+    record
+        .spec
+        .cluster
+        .set_defaults(quorate_proto::v1::Defaults::Kubeadm);
     record.uploaded_documents = None;
     let put = Transaction::new().put(Key::cluster("c"), &record);
     engine.shared.store.commit(put).await.expect("stored");
