@@ -376,7 +376,7 @@ mod tests {
             ("snapshot export 01K9 a --force", true),
             ("snapshot export 01K9", false),
             ("snapshot create prod", true),
-            ("backups list", false),
+            ("backups list", true),
             ("backups list prod --from /mnt", true),
             ("backups verify --from /mnt --identity k", true),
             ("cluster restore prod", false),

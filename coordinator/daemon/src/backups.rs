@@ -1,6 +1,6 @@
 //! Takes the restore points of the clusters that have `backups`, on their schedule or on request.
 //!
-//! Each cluster has a `runner`, which gives the facts to its [`quorate_setup::backup::site::Site`] and renews its heartbeat. `contents` gets
+//! Each such cluster is a `target` with a `runner`, which gives the facts to its [`quorate_setup::backup::site::Site`] and renews its heartbeat. `contents` gets
 //! what a point holds from the nodes and the store, and `received` reads a node's stream. `location` refuses a directory that would be lost
 //! with the machine.
 
@@ -8,6 +8,7 @@ mod contents;
 pub mod location;
 mod received;
 mod runner;
+mod target;
 
 use crate::application::OffSite;
 use crate::transfers::Transfers;
@@ -28,6 +29,7 @@ use runner::Runner;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use target::Target;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -74,9 +76,9 @@ impl Backups {
             let records = Vec::from_iter(shared.cached_clusters().into_iter().map(|it| it.record));
             let current = Vec::from_iter(records.iter().filter_map(|it| self.runner(it)));
             lock(&self.runners).retain(|name, runner| {
-                let is_current = current.iter().any(|it| it.cluster() == name);
+                let is_current = current.iter().any(|it| it.target.cluster() == name);
                 if !is_current {
-                    runner.stop();
+                    runner.target.stop();
                 }
                 is_current
             });
@@ -101,17 +103,19 @@ impl Backups {
         let identity = identity(&self.sources.engine.shared, record);
         let mut runners = lock(&self.runners);
         match runners.get(&record.name) {
-            Some(runner) if runner.serves(&identity, settings) => return Some(Arc::clone(runner)),
-            Some(outdated) => outdated.stop(),
+            Some(runner) if runner.target.serves(&identity, settings) => {
+                return Some(Arc::clone(runner));
+            }
+            Some(outdated) => outdated.target.stop(),
             None => {}
         }
-        let runner = Runner::start(
-            self.sources.clone(),
+        let target = Target {
+            sources: self.sources.clone(),
+            settings: settings.clone(),
+            stopped: self.stopped.child_token(),
             identity,
-            settings.clone(),
-            Arc::clone(&self.slots),
-            self.stopped.child_token(),
-        );
+        };
+        let runner = Runner::start(target, Arc::clone(&self.slots));
         runners.insert(record.name.clone(), Arc::clone(&runner));
         Some(runner)
     }

@@ -1,7 +1,7 @@
 //! Gets what a restore point holds from the nodes and the store, and encrypts it on its way. Every call blocks.
 
 use super::received::Received;
-use super::runner::Runner;
+use super::target::Target;
 use quorate_engine::api::backups::held_snapshot;
 use quorate_installer::deployment::Deployment;
 use quorate_planner::backups::Group;
@@ -26,7 +26,7 @@ use tokio::runtime::Handle;
 const BUFFER_BYTES: usize = 256 * 1024;
 
 pub struct Contents {
-    pub runner: Arc<Runner>,
+    pub target: Arc<Target>,
     pub runtime: Handle,
     /// For the audit log.
     pub who: String,
@@ -34,11 +34,11 @@ pub struct Contents {
 
 impl Contents {
     fn wait<T>(&self, work: impl Future<Output = Result<T, Problem>>) -> Result<T, Problem> {
-        self.runtime.block_on(self.runner.unless_stopped(work))
+        self.runtime.block_on(self.target.unless_stopped(work))
     }
 
     fn expect(&self, activity: String, total_bytes: u64) {
-        self.runner.report(|report| {
+        self.target.report(|report| {
             let progress = report.progress.insert(Default::default());
             (progress.activity, progress.total_bytes) = (activity, total_bytes);
         });
@@ -47,7 +47,7 @@ impl Contents {
     /// Returns the size before the encryption.
     fn encrypt(&self, from: impl Read, to: &mut dyn Write) -> io::Result<u64> {
         let mut bytes = 0;
-        archive::encrypt(&self.runner.settings.recipients, to, |to| {
+        archive::encrypt(&self.target.settings.recipients, to, |to| {
             bytes = io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, from), to)?;
             Ok(())
         })?;
@@ -55,17 +55,17 @@ impl Contents {
     }
 
     fn receive_volume(&self, node: &str, path: &str) -> Result<Received, Problem> {
-        let runner = Arc::clone(&self.runner);
+        let target = Arc::clone(&self.target);
         let (sender, path) = (node.to_owned(), path.to_owned());
         let order = async move |transfer: String| {
-            let sending = runner.sources.engine.send_volume(&sender, path, &transfer);
-            runner.unless_stopped(sending).await
+            let sending = target.sources.engine.send_volume(&sender, path, &transfer);
+            target.unless_stopped(sending).await
         };
-        Received::start(&self.runtime, &self.runner.sources.transfers, node, order)
+        Received::start(&self.runtime, &self.target.sources.transfers, node, order)
     }
 
     fn receive_snapshot(&self, node: &str, point: &Point) -> Result<Received, Problem> {
-        let runner = Arc::clone(&self.runner);
+        let target = Arc::clone(&self.target);
         let request = ExportSnapshotRequest {
             cluster: point.cluster.clone(),
             node: node.to_owned(),
@@ -73,11 +73,11 @@ impl Contents {
             keys: None,
         };
         let order = async move |transfer: String| {
-            let engine = &runner.sources.engine;
+            let engine = &target.sources.engine;
             let sending = engine.send_snapshot(COORDINATOR, request, &transfer);
-            runner.unless_stopped(sending).await
+            target.unless_stopped(sending).await
         };
-        Received::start(&self.runtime, &self.runner.sources.transfers, node, order)
+        Received::start(&self.runtime, &self.target.sources.transfers, node, order)
     }
 
     fn send_copies(
@@ -86,10 +86,10 @@ impl Contents {
         id: &str,
         upload: &Upload<'_>,
     ) -> Result<Vec<Data>, Problem> {
-        let engine = &self.runner.sources.engine;
+        let engine = &self.target.sources.engine;
         let node = &group.node.0;
         let (paths, copied) =
-            self.wait(engine.copy_for_backup(&*self.runner.record()?, group, id))?;
+            self.wait(engine.copy_for_backup(&*self.target.record()?, group, id))?;
         let mut sent = Vec::new();
         for (claim, path) in group.claims.iter().zip(&paths) {
             self.expect(format!("sending {}", claim.name), 0);
@@ -109,7 +109,7 @@ impl Contents {
         }
         // The next group needs the room.
         if let Err(problem) = self.wait(engine.delete_directories(node, paths)) {
-            tracing::warn!(cluster = self.runner.cluster(), %problem, "cannot delete the copies of a backup");
+            tracing::warn!(cluster = self.target.cluster(), %problem, "cannot delete the copies of a backup");
         }
         Ok(sent)
     }
@@ -119,7 +119,7 @@ impl Contents {
         artifact: &ArtifactRef,
         upload: &Upload<'_>,
     ) -> Result<String, Problem> {
-        let store = &self.runner.sources.artifacts;
+        let store = &self.target.sources.artifacts;
         let file =
             self.wait(async { Ok(store.read(&artifact.digest, 0).await?.0.into_std().await) })?;
         let mut content = Verified::new(file, artifact.size, sha256(artifact));
@@ -129,7 +129,7 @@ impl Contents {
     }
 
     fn add_artifacts(&self, point: &mut Point, upload: &Upload<'_>) -> Result<(), Problem> {
-        let artifacts = self.runner.sources.artifacts.list()?;
+        let artifacts = self.target.sources.artifacts.list()?;
         let is_new = |it: &&ArtifactRef| upload.present_artifact(sha256(it)).is_none();
         let new_bytes: u64 = artifacts.iter().filter(is_new).map(|it| it.size).sum();
         let total_bytes = point.snapshot.bytes + new_bytes;
@@ -167,28 +167,28 @@ impl Contents {
 
 impl Cluster for Contents {
     fn now(&self) -> Reading {
-        self.runner.now()
+        self.target.now()
     }
 
     fn facts(&self) -> Result<Facts, Problem> {
-        self.wait(self.runner.facts())
+        self.wait(self.target.facts())
     }
 
     /// The planner deletes the copies that are left once the report no longer names them.
     fn copy(&self, group: &Group, upload: &Upload<'_>) -> Result<Vec<Data>, Problem> {
-        let id = self.runner.sources.engine.shared.new_id().to_string();
-        (self.runner).report(|report| report.running_copy = Some(id.clone()));
+        let id = self.target.sources.engine.shared.new_id().to_string();
+        (self.target).report(|report| report.running_copy = Some(id.clone()));
         let sent = self.send_copies(group, &id, upload);
-        self.runner.report(|report| report.running_copy = None);
+        self.target.report(|report| report.running_copy = None);
         sent
     }
 
     fn take_snapshot(&self) -> Result<HeldSnapshot, Problem> {
-        let record = self.runner.record()?;
+        let record = self.target.record()?;
         let request = CreateSnapshotRequest {
             cluster: record.name.clone(),
         };
-        let engine = &self.runner.sources.engine;
+        let engine = &self.target.sources.engine;
         let taken = self.wait(engine.create_snapshot(&self.who, request))?;
         let mut lines = taken.snapshots.iter();
         let held = lines.find_map(|line| held_snapshot(&record, line));
@@ -196,8 +196,8 @@ impl Cluster for Contents {
     }
 
     fn pack(&self, node: &str, point: &mut Point, upload: &Upload<'_>) -> Result<(), Problem> {
-        let sources = &self.runner.sources;
-        let settings = self.wait(sources.engine.backup_settings(&*self.runner.record()?))?;
+        let sources = &self.target.sources;
+        let settings = self.wait(sources.engine.backup_settings(&*self.target.record()?))?;
         point.application = Deployment::attached(&settings.attachments).map(|it| Application {
             name: it.release.name,
             version: it.release.version,
@@ -217,7 +217,7 @@ impl Cluster for Contents {
         let info = snapshot_info(&point.snapshot);
         let mut snapshot = self.receive_snapshot(node, point)?;
         let archive = upload.archive(&point.id, &mut |to| {
-            archive::encrypt(&self.runner.settings.recipients, to, |to| {
+            archive::encrypt(&self.target.settings.recipients, to, |to| {
                 archive::write(to, &contents, &info, &mut snapshot)
             })
         })?;
@@ -226,14 +226,14 @@ impl Cluster for Contents {
     }
 
     fn report(&self, change: &mut dyn FnMut(&mut SiteReport)) {
-        self.runner.report(change);
+        self.target.report(change);
     }
 
     fn store(&self, failures: &Failures) {
-        let cluster = self.runner.cluster();
+        let cluster = self.target.cluster();
         let change = Transaction::new().put(Failures::key(cluster), failures);
-        let shared = &self.runner.sources.engine.shared;
-        let stored = (self.runner.record()).and_then(|_| self.wait(shared.commit(change)));
+        let shared = &self.target.sources.engine.shared;
+        let stored = (self.target.record()).and_then(|_| self.wait(shared.commit(change)));
         if let Err(problem) = stored {
             tracing::debug!(cluster, %problem, "cannot store the result of a backup");
         }
