@@ -6,6 +6,7 @@ use super::random::Random;
 use super::requests::WHO;
 use super::{World, faults};
 use quorate_daemon::application::Application;
+use quorate_model::helm::HookEvent;
 use quorate_planner::application::Accepted;
 use quorate_proto::v1::*;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub struct Customer {
     pub world: Arc<World>,
     pub coordinators: Arc<Coordinators>,
     pub machines: Vec<String>,
+    pub stops_late_hooks: bool,
     pub vendor: Vendor,
     pub random: Random,
 }
@@ -182,7 +184,8 @@ impl Customer {
         let mut hangs_since_ms = None;
         while self.status().is_none_or(|status| status.busy) {
             let now_ms = world.now_ms();
-            if stop_ms.take_if(|stop_ms| *stop_ms <= now_ms).is_some() {
+            let is_due = stop_ms.take_if(|stop_ms| *stop_ms <= now_ms).is_some();
+            if is_due || (self.stops_late_hooks && self.late_hook_runs()) {
                 world.fault("a change is stopped", "");
                 let request = StopApplicationChangeRequest {};
                 self.ask(|application| async move { application.stop(WHO, request).await })
@@ -198,6 +201,15 @@ impl Customer {
             }
             tokio::time::sleep(POLL).await;
         }
+    }
+
+    /// Whether an update has changed the objects and runs a hook, while there are faults.
+    fn late_hook_runs(&self) -> bool {
+        let state = self.world.lock();
+        let release = &state.application.release;
+        let mut running = release.running(state.model.now_ms);
+        let is_late = running.any(|job| job.hook.events.contains(&HookEvent::PostUpgrade));
+        is_late && release.deployed().is_some() && !state.faults_over
     }
 
     fn hook_hangs(&self) -> bool {

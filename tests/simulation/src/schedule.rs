@@ -70,6 +70,8 @@ pub struct Options {
     /// Replaces what the owner of the volumes does.
     pub actions: Option<Vec<Action>>,
     pub procedure: Procedure,
+    /// The customer of an application stops each update whose hook runs after the objects have changed.
+    pub stops_late_hooks: bool,
 }
 
 #[derive(Debug)]

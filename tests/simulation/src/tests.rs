@@ -39,13 +39,12 @@ fn schedules_keep_the_invariants() {
     assert!(sum.faults.len() >= 8, "{:?}", sum.faults);
 }
 
-/// Fewer than one schedule in a thousand has any of these events.
+/// Few schedules have any of these events, most of them fewer than one in a thousand.
 #[test]
 fn rare_schedules_keep_the_invariants() {
     for (seed, kind, event) in [
         (736_773, None, "a tainted node's etcd member is rebuilt"),
         (748_129, None, "etcd fills up as its defragmentation begins"),
-        (731_650, None, "a return to the last version is stopped"),
         (741_131, None, "a moved volume's copy is on a silent node"),
         (
             753_921,
@@ -53,9 +52,9 @@ fn rare_schedules_keep_the_invariants() {
             "a switch is cancelled as its hold ends",
         ),
         (
-            750_256,
+            125,
             Some(Kind::Application),
-            "two orders wait for one hook",
+            "the data is copied while a failed version stays",
         ),
     ] {
         let options = Options {

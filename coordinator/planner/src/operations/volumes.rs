@@ -44,6 +44,11 @@ impl Operation for VolumeCopy {
         decision.advance_if_idle(Advance::Complete)
     }
 
+    /// The add-ons of a failed version that has stayed would migrate the data meanwhile, and their failure would end the copy.
+    fn allows_step(&self, _: Inputs<'_>, step: &Step) -> bool {
+        step.kind() != StepKind::ApplyManifests
+    }
+
     fn outcome(&self, cx: Inputs<'_>, planned: Planned<'_>) -> Option<Outcome> {
         // An end between another node's copy and its mark would have that copy deleted.
         let may_lead_to_mark = |wait: &WaitReason| {

@@ -11,11 +11,19 @@ const SEEDS: u64 = 100;
 /// `likely_seed` is tried first, because it has caught this agent.
 #[track_caller]
 fn assert_caught(procedure: Procedure, likely_seed: u64, expected: &str) {
-    let options = Options {
+    assert_caught_with(options(procedure), likely_seed, expected);
+}
+
+fn options(procedure: Procedure) -> Options {
+    Options {
         kind: Some(Kind::Application),
         procedure,
         ..Options::default()
-    };
+    }
+}
+
+#[track_caller]
+fn assert_caught_with(options: Options, likely_seed: u64, expected: &str) {
     let is_caught = [likely_seed].into_iter().chain(1..=SEEDS).any(|seed| {
         let report = run(seed, &scratch(), options.clone()).expect("run");
         let seen = report.violations;
@@ -34,12 +42,16 @@ fn impatient() -> Procedure {
 
 #[test]
 fn hooks_that_run_at_once_are_caught() {
-    assert_caught(impatient(), 7, "run at once");
+    assert_caught(impatient(), 5, "run at once");
 }
 
 #[test]
 fn a_rollback_beside_a_hook_is_caught() {
-    assert_caught(impatient(), 36, "is put back while the hook");
+    let options = Options {
+        stops_late_hooks: true,
+        ..options(impatient())
+    };
+    assert_caught_with(options, 1, "is put back while the hook");
 }
 
 #[test]
