@@ -2,6 +2,7 @@
 //! a third of its signature checks. This verifier checks each CRL once and keeps the serials in a set.
 //!
 //! It also lets in an agent whose certificate has expired, so that it can ask for a new one. The server must restrict that caller.
+//! An agent's certificate that is not valid yet is accepted too, because it was issued while the coordinator's clock was ahead.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -64,19 +65,18 @@ impl RevocationVerifier {
     }
 }
 
-/// When the certificate expired, if it is an agent's and can still be renewed.
-fn renewable_expiry(leaf: &CertificateDer<'_>, now: UnixTime) -> Option<UnixTime> {
+/// The time within an agent's certificate's validity that is nearest to `now`, unless it expired too long ago.
+fn nearest_valid_time(leaf: &CertificateDer<'_>, now: UnixTime) -> Option<UnixTime> {
     Identity::from_cert_der(leaf)
         .ok()
         .filter(|it| it.role == Role::Agent)?;
-    let expiry = der::certificate(leaf)
-        .ok()?
-        .validity()
-        .not_after
-        .timestamp();
-    let expiry = Duration::from_secs(expiry.try_into().ok()?);
-    let age = Duration::from_secs(now.as_secs()).checked_sub(expiry)?;
-    (age <= RENEWABLE_FOR).then(|| UnixTime::since_unix_epoch(expiry))
+    let certificate = der::certificate(leaf).ok()?;
+    let validity = certificate.validity();
+    let start = u64::try_from(validity.not_before.timestamp()).ok()?;
+    let expiry = u64::try_from(validity.not_after.timestamp()).ok()?;
+    let since_expiry = Duration::from_secs(now.as_secs().saturating_sub(expiry));
+    let nearest = Duration::from_secs(now.as_secs().max(start).min(expiry));
+    (since_expiry <= RENEWABLE_FOR).then(|| UnixTime::since_unix_epoch(nearest))
 }
 
 impl ClientCertVerifier for RevocationVerifier {
@@ -88,7 +88,7 @@ impl ClientCertVerifier for RevocationVerifier {
     ) -> Result<ClientCertVerified, Error> {
         let verify = |at| self.inner.verify_client_cert(leaf, intermediates, at);
         let verified =
-            verify(now).or_else(|error| verify(renewable_expiry(leaf, now).ok_or(error)?))?;
+            verify(now).or_else(|error| verify(nearest_valid_time(leaf, now).ok_or(error)?))?;
         let leaf = der::certificate(leaf).map_err(|_| CertificateError::BadEncoding)?;
         let lists = self
             .revoked

@@ -57,6 +57,22 @@ fn expired(env: &TestEnv, node: &TestNode, days: u32) -> TestNode {
     env.node_with(&node.id, &issue(env, &load_ca(env), &leaf, days))
 }
 
+#[tokio::test]
+async fn a_certificate_from_a_clock_that_was_ahead_serves_only_an_agent() {
+    let env = TestEnv::with_ca_age(DAY).await;
+    let node = env.node("n1").await;
+    let ca = load_ca(&env);
+    let early = |role, name| {
+        let then = SystemTime::now() + DAY * 20;
+        let made = ca.issue(&leaf(role, name, Usage::Client), then).unwrap();
+        made.trusting(env.daemon.parts.auth.ca_pem())
+    };
+    let user = early(Role::Admin, "early");
+    assert!(!env.accepts(client_config(&user).unwrap()).await);
+    let agent = env.node_with(&node.id, &early(Role::Agent, &node.id));
+    let _session = agent.session().await;
+}
+
 /// Makes the node's record as old as if it had enrolled so many days ago.
 async fn age_record(env: &TestEnv, node: &TestNode, days: i64) {
     let parts = &env.daemon.parts;
