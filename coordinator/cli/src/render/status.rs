@@ -179,6 +179,7 @@ fn heading(status: &ClusterStatus, etcd: &EtcdStatus, style: &Style) -> String {
 
 fn backups(status: &BackupStatus, style: &Style) -> String {
     let newest = match (status.data_unix_ms, &status.newest) {
+        (0, None) if status.problem.is_some() => "none known".to_owned(),
         (0, None) => "none yet".to_owned(),
         (0, Some(_)) => "none of all data yet".to_owned(),
         (time, _) if status.without_data => {

@@ -71,6 +71,14 @@ impl Known {
             .claim(uid)?;
         Some(volume_backup(claim, claim.data.as_ref()?, self.observer()))
     }
+
+    /// The last data that this site has stored of a claim that may be gone.
+    pub fn last_of(&self, uid: &ClaimUid) -> Option<VolumeBackup> {
+        let points = self.report.history.as_ref()?.of_site(&self.identity.site);
+        let mut stored = points.iter().rev().flat_map(|point| point.data());
+        let (claim, data) = stored.find(|(claim, _)| claim.uid == *uid)?;
+        Some(volume_backup(claim, data, self.observer()))
+    }
 }
 
 /// A cluster becomes another site when it is restored, and when its coordinator is, because the former one may still run.

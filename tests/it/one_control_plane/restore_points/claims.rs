@@ -54,6 +54,11 @@ pub fn a_claim_that_is_gone_is_created_again(wiki: &Wiki) -> Result<()> {
         Ok((!wiki.quorate("volume list")?.contains("bound")).then_some(()))
     })?;
 
+    let listed = wiki.quorate("volume list")?;
+    let mut deleted = listed.lines().filter(|line| line.contains(" deleted "));
+    let has_backup = |line: &str| line.contains(" ago ") || line.contains(" now ");
+    ensure!(deleted.any(has_backup), "{listed}");
+
     // An earlier step may have left the backups of another claim with this name.
     let flags = format!("--backup {}", id.as_str().context("no point")?);
     wiki.says(&restore(&flags), 0, &["is back with its data"])?;

@@ -5,7 +5,7 @@ use crate::support::backups::{LOCATION, Offsite};
 use crate::support::fleets::{SOON, sh};
 use crate::support::wiki::{Wiki, release::IMAGE};
 use anyhow::{Result, ensure};
-use quorate_tests::lab::eventually;
+use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::clock;
 use serde_json::Value;
 use std::time::Duration;
@@ -98,9 +98,21 @@ pub fn a_silent_bucket_fails_in_the_console(wiki: &Wiki) -> Result<()> {
 }
 
 /// The jump is longer than `keepFor` and `keepDeleted`. Go programs ignore it, so it affects only quorate.
+/// The location is a directory, because a bucket refuses every request from such a clock.
 pub fn a_clock_that_was_ahead_changes_nothing(wiki: &Wiki) -> Result<()> {
+    let share = format!("{}/clock", Lab::STORAGE);
+    wiki.sh(&format!("mkdir -m 777 {share}"))?;
+    wiki.quorate(&format!(
+        "application backups {share} --copied-elsewhere --yes"
+    ))?;
+    let outcome = the_clock_jumps(wiki, &share);
+    wiki.quorate(&format!("application backups {LOCATION} --yes"))?;
+    outcome.and_then(|()| await_complete_point(wiki))
+}
+
+fn the_clock_jumps(wiki: &Wiki, share: &str) -> Result<()> {
     let ids = || -> Result<Vec<String>> {
-        let listed = wiki.quorate(&format!("backups list --from {LOCATION} -o name"))?;
+        let listed = wiki.quorate(&format!("backups list --from {share} -o name"))?;
         Ok(listed.lines().map(str::to_owned).collect())
     };
     let directories = || wiki.sh("ls /var/lib/quorate-volumes/*/ | grep json");
@@ -116,7 +128,7 @@ pub fn a_clock_that_was_ahead_changes_nothing(wiki: &Wiki) -> Result<()> {
         "{later:?} lacks some of {points:?}"
     );
     ensure!(kept.lines().all(|it| left.contains(it)), "{left} of {kept}");
-    let listed = wiki.sh(&format!("quorate backups list --from {LOCATION} -o json"))?;
+    let listed = wiki.sh(&format!("quorate backups list --from {share} -o json"))?;
     let listed: Value = serde_json::from_str(&listed)?;
     let created = |point: &Value| point["created_unix_ms"].as_i64().unwrap_or_default();
     let newest = created(&listed["points"][0]);
@@ -125,5 +137,6 @@ pub fn a_clock_that_was_ahead_changes_nothing(wiki: &Wiki) -> Result<()> {
         all.any(|it| created(it) > newest + 1_000 * DAY),
         "no point is from the future"
     );
-    wiki.says(&reading("backups verify"), 0, &[&later[0]])
+    let verify = reading("backups verify").replace(LOCATION, share);
+    wiki.says(&verify, 0, &[&later[0]])
 }

@@ -109,7 +109,10 @@ impl<'a> Volumes<'a> {
                     .iter()
                     .filter(|it| is_live && it.claim == claim.name),
             ),
-            newest_backup: self.backups.newest_of(&claim.uid),
+            newest_backup: match is_live {
+                true => self.backups.newest_of(&claim.uid),
+                false => self.backups.last_of(&claim.uid),
+            },
             copies: self.copies(claim),
             kept_until_unix_ms: kept_until
                 .and_then(|it| expiry(self.cx, it))
@@ -157,6 +160,7 @@ impl<'a> Volumes<'a> {
             path: directory.path.clone(),
             provisioned: true,
             used_bytes: directory.used_bytes,
+            newest_backup: self.backups.last_of(&directory.claim_uid),
             kept_until_unix_ms: kept_until.map_or(0, unix_ms),
             loss: loss_of_directory(self.cx, node, directory).unwrap_or_default(),
             ..VolumeLine::default()
