@@ -127,6 +127,8 @@ fn with_filler(wiki: &Wiki, check: impl FnOnce() -> Result<()>) -> Result<()> {
         })
     });
     wiki.kubectl(&["delete", "pod/filler"])?;
+    // The container outlives the pod's object, and would create the file again.
+    wiki.sh("while pgrep -f '[>]>/data/filler'; do sleep 0.2; done")?;
     wiki.sh(&format!("rm -f /var/lib/{VOLUMES}/*/*/filler"))?;
     checked.map(drop)
 }
