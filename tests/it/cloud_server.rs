@@ -35,11 +35,22 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 "#;
 
+/// It has no limit, and `tail` keeps all of a line that never ends.
+const GREEDY: &str = r#"apiVersion: v1
+kind: Pod
+metadata: {name: greedy}
+spec:
+  nodeName: vm
+  restartPolicy: Never
+  containers: [{name: greedy, image: "IMAGE", command: [tail, /dev/zero]}]
+"#;
+
 /// It has no checkpoints, because the lab cannot save a virtual machine.
 pub fn joins_by_cloud_init_and_reboots_with_swap_in_fstab() -> Steps<Fleet> {
     Steps::on(without_swap)
         .prepare(steps![joins_by_cloud_init, runs_a_workload])
         .each(steps![
+            a_pod_that_takes_all_memory_is_killed,
             reboots_without_swap,
             preflight_accepted_the_hostname,
             a_fenced_pod_stays_frozen_while_a_container_stops,
@@ -97,6 +108,41 @@ fn runs_a_confined_pod(n1: &Host) -> Result<()> {
         "the pod's profile: {profile}"
     );
     workload::answer(n1).map(drop)
+}
+
+/// The pods' cgroup runs out of memory before the machine does, so nothing else stalls.
+fn a_pod_that_takes_all_memory_is_killed(fleet: &Fleet) -> Result<()> {
+    let n1 = fleet.node("n1")?;
+    let vm = &fleet.lab.find("vm")?;
+    let processes = || {
+        sh(
+            vm,
+            "systemctl show --property MainPID kubelet containerd quorate-agent",
+        )
+    };
+    let before = processes()?;
+    n1.write(
+        "/root/greedy.yaml",
+        GREEDY.replace("IMAGE", kit::BUSYBOX),
+        0o644,
+    )?;
+    kubectl(n1, &["apply", "-f", "/root/greedy.yaml"])?;
+    let query =
+        "-o=jsonpath={.status.reason} {.status.containerStatuses[0].state.terminated.reason}";
+    let reason = eventually(2 * POD, "the pod to be killed", || {
+        let reason = kubectl(n1, &["get", "pod/greedy", query])?;
+        Ok((!reason.trim().is_empty()).then_some(reason))
+    })?;
+    ensure!(
+        reason.contains("OOMKilled") || reason.contains("Evicted"),
+        "{reason}"
+    );
+    let log = vm.ok(["dmesg"])?;
+    ensure!(!log.contains("global_oom"), "the machine ran out of memory");
+    ensure!(processes()? == before, "a service has restarted");
+    kubectl(n1, &["delete", "pod/greedy"])?;
+    all_ready(fleet, &NODES)?;
+    runs_a_confined_pod(n1)
 }
 
 /// With cgroup v2, systemd thaws a pod's slice when it stops the scope of one of its containers.

@@ -21,7 +21,7 @@ fn secrets_are_encrypted_and_audited(wiki: &Wiki) -> Result<()> {
     ensure_encrypted_and_audited(wiki.machine())
 }
 
-/// A lab host sees all of the machine's memory, so no pod may try to fill it.
+/// A lab host sees all of the machine's memory, so only the virtual machine of `cloud_server` has a pod that fills it.
 fn memory_is_reserved(wiki: &Wiki) -> Result<()> {
     let kib = |field: &str| -> Result<u64> {
         let path = format!("-o=jsonpath={{.items[0].status.{field}.memory}}");
