@@ -12,6 +12,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Much shorter than every lifetime that is checked.
 const INTERVAL: Duration = Duration::from_secs(3600);
+/// A serving certificate from a clock that was ahead locks everyone out, from the correction of the clock until the next check.
+const SERVER_INTERVAL: Duration = Duration::from_secs(10);
 /// Expired certificates stay listed for another day. Verifiers reject them by their expiry date.
 const EXPIRED_KEPT: Duration = Duration::from_secs(24 * 3600);
 /// How long expired tokens and revoked nodes stay listed. All certificates of such a node have expired by then.
@@ -21,15 +23,19 @@ const BATCH_RECORDS: usize = 1_000;
 
 impl Auth {
     pub async fn housekeeping(self: Arc<Self>, shutdown: CancellationToken) {
-        let mut ticks = tokio::time::interval(INTERVAL);
+        let mut ticks = tokio::time::interval(SERVER_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut last_run = Instant::now();
+        let mut last_pruned: Option<Instant> = None;
         while shutdown.run_until_cancelled(ticks.tick()).await.is_some() {
             if let Err(problem) = self.renew_server() {
                 tracing::error!(%problem, "cannot renew the serving certificate");
             }
-            let passed = last_run.elapsed();
-            last_run += passed;
+            let passed = last_pruned.map(|at| at.elapsed());
+            if passed.is_some_and(|it| it < INTERVAL) {
+                continue;
+            }
+            last_pruned = Some(Instant::now());
+            let passed = passed.unwrap_or_default();
             if let Err(problem) = self.prune(clock::unix(), passed).await {
                 tracing::warn!(%problem, "cannot prune expired records");
             }
