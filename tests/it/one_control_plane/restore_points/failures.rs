@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::clock;
 use serde_json::Value;
+use std::thread::sleep;
 use std::time::Duration;
 
 const DAY: i64 = 24 * 3_600;
@@ -118,7 +119,13 @@ fn the_clock_jumps(wiki: &Wiki, share: &str) -> Result<()> {
     let directories = || wiki.sh("ls /var/lib/quorate-volumes/*/ | grep json");
     back_up(wiki, "before the jump")?;
     let (points, kept) = (ids()?, directories()?);
-    clock::shift(wiki.machine(), 20 * DAY, Duration::from_secs(45))?;
+    clock::shift_during(wiki.machine(), 20 * DAY, || {
+        let command = format!("LD_PRELOAD={} quorate volume backup", clock::LIBRARY);
+        eventually(SOON, "a backup", || wiki.sh(&command).map(Some))?;
+        // The coordinator renews its certificate, and the agent decides about the kept data.
+        sleep(Duration::from_secs(30));
+        Ok(())
+    })?;
     await_complete_point(wiki)?;
     back_up(wiki, "after the jump")?;
 
@@ -128,15 +135,9 @@ fn the_clock_jumps(wiki: &Wiki, share: &str) -> Result<()> {
         "{later:?} lacks some of {points:?}"
     );
     ensure!(kept.lines().all(|it| left.contains(it)), "{left} of {kept}");
-    let listed = wiki.sh(&format!("quorate backups list --from {share} -o json"))?;
-    let listed: Value = serde_json::from_str(&listed)?;
-    let created = |point: &Value| point["created_unix_ms"].as_i64().unwrap_or_default();
-    let newest = created(&listed["points"][0]);
-    let mut all = listed["points"].as_array().into_iter().flatten();
-    ensure!(
-        all.any(|it| created(it) > newest + 1_000 * DAY),
-        "no point is from the future"
-    );
+    // An ID starts with its time.
+    let is_from_the_future = |id: &String| *id > later[0];
+    ensure!(later.iter().any(is_from_the_future), "{later:?}");
     let verify = reading("backups verify").replace(LOCATION, share);
     wiki.says(&verify, 0, &[&later[0]])
 }
