@@ -126,6 +126,7 @@ impl World {
             }
             10 | 11 if !site.is_running() => {
                 site.start();
+                site.forget_pruned_points(&self.location);
                 "a site starts again"
             }
             _ if !site.is_running() => return,

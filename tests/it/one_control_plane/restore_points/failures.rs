@@ -7,7 +7,6 @@ use crate::support::wiki::{Wiki, release::IMAGE};
 use anyhow::{Result, ensure};
 use quorate_tests::lab::{Lab, eventually};
 use quorate_tests::product::clock;
-use serde_json::Value;
 use std::thread::sleep;
 use std::time::Duration;
 

@@ -11,6 +11,7 @@ use quorate_planner::model::{
 };
 use quorate_proto::v1::{Code, Problem};
 use quorate_setup::backup::heartbeat::Pulse;
+use quorate_setup::backup::layout::SiteFolder;
 use quorate_setup::backup::site::{Cluster, Outcome, Site};
 use quorate_setup::backup::upload::Upload;
 use quorate_state::backups::{Failures, SiteReport};
@@ -244,6 +245,12 @@ impl SimulatedSite {
         model.clock.advance(0, model.wall());
         let site = Site::new(model.identity.clone(), model.stored.borrow().clone());
         self.process = Some((site, Pulse::default()));
+    }
+
+    /// A successor prunes the history of a site that has been off for all of `keepFor`.
+    pub fn forget_pruned_points(&mut self, location: &Location) {
+        let folder = SiteFolder::of(&self.model.identity);
+        (self.last_complete).retain(|_, point| location.has(&folder.entry(&point.id)));
     }
 
     pub fn stop(&mut self) {
