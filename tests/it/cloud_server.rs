@@ -35,14 +35,17 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 "#;
 
-/// It has no limit, and `tail` keeps all of a line that never ends.
+/// It has no limit, and each `dd` holds its buffer, because nothing reads its output.
 const GREEDY: &str = r#"apiVersion: v1
 kind: Pod
 metadata: {name: greedy}
 spec:
   nodeName: vm
   restartPolicy: Never
-  containers: [{name: greedy, image: "IMAGE", command: [tail, /dev/zero]}]
+  containers:
+  - name: greedy
+    image: "IMAGE"
+    command: [sh, -c, "while :; do dd if=/dev/zero bs=64M count=1 | sleep 9999 & sleep 0.5; done"]
 "#;
 
 /// It has no checkpoints, because the lab cannot save a virtual machine.
