@@ -1,7 +1,7 @@
 //! Runs Ceph's command line in Rook's toolbox.
 
 use crate::host::tool::Output;
-use crate::kube::kubectl::kubectl;
+use crate::kubernetes::kubectl::kubectl;
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;

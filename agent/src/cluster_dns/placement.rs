@@ -1,10 +1,12 @@
 //! Decides the next step that spreads the cluster DNS over nodes and zones. The order and the report both use it. Pure.
 
 use super::snapshot::{RECORD, Snapshot};
-use crate::kube::matching::{covers, selects_node, tolerates};
-use crate::kube::objects::cloud::UNINITIALIZED;
-use crate::kube::objects::nodes::HOSTNAME;
-use crate::kube::types::{Budget, ConfigMap, Metadata, Node, Pod, PodSpec, Taint, WorkloadObject};
+use crate::kubernetes::matching::{covers, selects_node, tolerates};
+use crate::kubernetes::objects::cloud::UNINITIALIZED;
+use crate::kubernetes::objects::nodes::HOSTNAME;
+use crate::kubernetes::types::{
+    Budget, ConfigMap, Metadata, Node, Pod, PodSpec, Taint, WorkloadObject,
+};
 use jiff::Timestamp;
 use quorate_proto::v1::DnsView;
 use serde::{Deserialize, Serialize};

@@ -1,9 +1,9 @@
 //! Reads the objects that decide where the cluster DNS runs.
 
-use crate::kube::api::Api;
-use crate::kube::health::workload::Workload;
-use crate::kube::objects::nodes::node_path;
-use crate::kube::types::{Budget, ConfigMap, Node, Pod, WorkloadObject};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::objects::nodes::node_path;
+use crate::kubernetes::types::{Budget, ConfigMap, Node, Pod, WorkloadObject};
 use quorate_proto::v1::Problem;
 
 pub const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";

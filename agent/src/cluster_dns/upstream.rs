@@ -3,9 +3,9 @@
 use super::node_resolver::NodeResolver;
 use crate::containerd::containers;
 use crate::host::{files, resolv_conf};
-use crate::kube::api::{Api, kubelet_target};
-use crate::kube::objects::nodes::pods_path;
-use crate::kube::types::Pod;
+use crate::kubernetes::api::{Api, kubelet_target};
+use crate::kubernetes::objects::nodes::pods_path;
+use crate::kubernetes::types::Pod;
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 use std::collections::{BTreeMap, BTreeSet};

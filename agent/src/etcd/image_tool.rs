@@ -6,7 +6,7 @@ use crate::host::files;
 use crate::host::tool::Tool;
 use crate::host::version::parse_version;
 use crate::json::from_yaml;
-use crate::kube::types::Pod;
+use crate::kubernetes::types::Pod;
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
 use std::cmp::Reverse;

@@ -2,9 +2,9 @@
 
 use crate::fuzz;
 use crate::json::array;
-use crate::kube::objects::{nodes, pods};
-use crate::kube::types::{Node, Pod};
 use crate::kubeadm::etcd_manifest::{self, SAMPLE, StartMode};
+use crate::kubernetes::objects::{nodes, pods};
+use crate::kubernetes::types::{Node, Pod};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 

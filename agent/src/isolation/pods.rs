@@ -1,9 +1,9 @@
 //! Decides which of this node's pods must not run twice, and what becomes of each after a loss of contact (pure).
 
-use crate::kube::matching::tolerates;
-use crate::kube::objects::nodes::out_of_service;
-use crate::kube::objects::pods::is_force_deleted;
-use crate::kube::types::{Pod, Volume};
+use crate::kubernetes::matching::tolerates;
+use crate::kubernetes::objects::nodes::out_of_service;
+use crate::kubernetes::objects::pods::is_force_deleted;
+use crate::kubernetes::types::{Pod, Volume};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

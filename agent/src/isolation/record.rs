@@ -4,8 +4,8 @@
 use super::decide::Permit;
 use super::pods::Pods;
 use crate::host::{boot_clock, files};
-use crate::kube::api::percent_encode;
-use crate::kube::local_api_server::is_in_cluster;
+use crate::kubernetes::api::percent_encode;
+use crate::kubernetes::local_api_server::is_in_cluster;
 use crate::paths::Paths;
 use crate::state::markers;
 use quorate_proto::v1::{Code, Endpoint, Fencing, Isolation, Problem};

@@ -1,9 +1,9 @@
 //! The requests of fencing to the Kubernetes API, which it makes with the kubelet's certificate.
 
 use super::pods::{Listing, must_not_run_twice};
-use crate::kube::api::{Api, cached, conflict};
-use crate::kube::objects::nodes;
-use crate::kube::types::{Lease, Node, PersistentVolume, Pod, VolumeClaim};
+use crate::kubernetes::api::{Api, cached, conflict};
+use crate::kubernetes::objects::nodes;
+use crate::kubernetes::types::{Lease, Node, PersistentVolume, Pod, VolumeClaim};
 use crate::net::http::Target;
 use jiff::Timestamp;
 use quorate_proto::v1::{Code, Endpoint, Problem};
@@ -124,7 +124,7 @@ async fn has_local_volume(api: &mut Api, pod: &Pod) -> Result<bool, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::testing::FakeApi;
     use tokio::net::TcpListener;
     use tokio::time::timeout;
 
@@ -134,7 +134,7 @@ mod tests {
         let fake = FakeApi::start().await;
         let path = nodes::lease_path("w1");
         fake.put(&path, json!({"metadata": {}, "spec": {"renewTime": "old"}}));
-        let working = crate::kube::api::target(&fake.paths).unwrap();
+        let working = crate::kubernetes::api::target(&fake.paths).unwrap();
         let others = [Endpoint::new(working.host.clone(), working.port.into())];
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let kubelet = Target {

@@ -8,7 +8,7 @@
 
 use super::record::{self, Policy};
 use crate::host::{boot_clock, files};
-use crate::kube::local_api_server::is_control_plane;
+use crate::kubernetes::local_api_server::is_control_plane;
 use crate::paths::Paths;
 use anyhow::{Context, Result, ensure};
 use quorate_pki::TlsMaterial;

@@ -1,8 +1,8 @@
 //! Edits the objects of an add-on, in its manifest or after Helm has created them. An edit returns whether it has changed the object.
 
-use crate::kube::api::Api;
-use crate::kube::health::workload::{Controller, Workload};
-use crate::kube::types::Container;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::workload::{Controller, Workload};
+use crate::kubernetes::types::Container;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 

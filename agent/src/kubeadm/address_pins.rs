@@ -2,9 +2,9 @@
 
 use super::{calico, flannel};
 use crate::context::Context;
-use crate::kube::api::Api;
-use crate::kube::health::workload::Workload;
-use crate::kube::types::WorkloadObject;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::types::WorkloadObject;
 use quorate_proto::v1::Problem;
 use serde_json::Value;
 use std::net::Ipv4Addr;

@@ -1,7 +1,7 @@
 //! Builds the Secret of a short-lived bootstrap token that lets one node join.
 
-use crate::kube::objects::tokens::{DESCRIPTION_PREFIX, field};
-use crate::kube::types::Secret;
+use crate::kubernetes::objects::tokens::{DESCRIPTION_PREFIX, field};
+use crate::kubernetes::types::Secret;
 use quorate_proto::v1::{Code, Problem};
 use rand::RngExt;
 use serde_json::{Value, json};

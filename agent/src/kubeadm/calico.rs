@@ -2,9 +2,9 @@
 
 use super::addon_edits;
 use crate::json::{Verbatim, lenient_structs};
-use crate::kube::api::Api;
-use crate::kube::health::workload::Workload;
-use crate::kube::types::{Container, EnvSource, WorkloadObject};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::types::{Container, EnvSource, WorkloadObject};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
@@ -136,7 +136,7 @@ pub async fn in_release(api: &mut Api, objects: &[Value]) -> Result<(), Problem>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::testing::FakeApi;
 
     const DETECTS: &str = "{name: IP, value: autodetect}";
     const USUAL: &str = "kubernetes-services-endpoint";

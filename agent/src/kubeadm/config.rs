@@ -3,7 +3,7 @@
 use super::documents::{self, Kind, merge};
 use super::{control_plane_role, reserved_memory};
 use crate::context::Context;
-use crate::kube::objects::kubeadm_config::cert_sans;
+use crate::kubernetes::objects::kubeadm_config::cert_sans;
 use crate::paths::Paths;
 use quorate_proto::kubeadm::{guard, ours};
 use quorate_proto::v1::{ClusterConfig, Defaults, MemberAddress, NodeConfig, Problem};

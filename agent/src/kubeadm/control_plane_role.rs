@@ -1,8 +1,8 @@
 //! Builds the role label, taints and CRI socket annotation that kubeadm puts on a control plane's Node.
 
 use crate::json::Verbatim;
-pub use crate::kube::objects::nodes::CONTROL_PLANE;
-use crate::kube::types::{Node, Taint};
+pub use crate::kubernetes::objects::nodes::CONTROL_PLANE;
+use crate::kubernetes::types::{Node, Taint};
 use quorate_proto::kubeadm::CRI_SOCKET;
 use serde_json::{Map, Value, json};
 

@@ -5,7 +5,7 @@ use super::layout::STATIC_PODS;
 use crate::containerd::CONTROL_PLANE;
 use crate::host::files;
 use crate::json::from_yaml;
-use crate::kube::types::Pod;
+use crate::kubernetes::types::Pod;
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
 use std::path::PathBuf;

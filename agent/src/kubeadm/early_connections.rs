@@ -7,8 +7,8 @@
 use super::kubelet::kubelet_target;
 use super::layout::KUBELET_CONF;
 use crate::host::tool::Tool;
-use crate::kube::api::Api;
-use crate::kube::types::Service;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::types::Service;
 use crate::paths::Paths;
 use crate::state::markers;
 use std::net::{IpAddr, SocketAddr};

@@ -2,7 +2,7 @@
 //! including manual edits.
 
 use crate::json::array;
-use crate::kube::types::Pod;
+use crate::kubernetes::types::Pod;
 use quorate_proto::v1::{Code, MemberAddress, Problem};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};

@@ -5,7 +5,7 @@ use super::layout::{KUBECONFIGS, STATIC_PODS, SUPER_ADMIN};
 use super::{etcd_manifest, pki};
 use crate::context::{Context, malformed};
 use crate::host::files;
-use crate::kube::types::Pod;
+use crate::kubernetes::types::Pod;
 use crate::paths::Paths;
 use crate::state::restored_keys;
 use quorate_proto::kubeadm::encryption;

@@ -7,9 +7,9 @@ pub mod node;
 
 use super::addon_edits;
 use crate::json::Verbatim;
-use crate::kube::api::Api;
-use crate::kube::health::workload::Workload;
-use crate::kube::types::{Container, EnvVar, WorkloadObject};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::types::{Container, EnvVar, WorkloadObject};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 
@@ -84,7 +84,7 @@ pub async fn in_release(api: &mut Api, workloads: &[Workload]) -> Result<(), Pro
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::testing::FakeApi;
 
     const OTHER: &str = "---\nkind: ConfigMap # flanneld reads it\ndata: {a: 'yes'}\n";
 

@@ -9,8 +9,8 @@ use super::layout::{KUBECONFIGS, SUPER_ADMIN};
 use super::trust;
 use crate::context::Context;
 use crate::host::{bundle, files, key_pair, service};
-use crate::kube::api;
-use crate::kube::kubeconfig::{Kubeconfig, with_pair_file, with_server};
+use crate::kubernetes::api;
+use crate::kubernetes::kubeconfig::{Kubeconfig, with_pair_file, with_server};
 use crate::net::http::Target;
 use crate::paths::{KUBELET, Paths};
 use quorate_proto::kubeadm::LOCAL_PROXY;
@@ -168,8 +168,8 @@ pub fn kubelet_target(paths: &Paths) -> Option<Target> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::kubeconfig::with_pair;
-    use crate::kube::testing::KUBECONFIG;
+    use crate::kubernetes::kubeconfig::with_pair;
+    use crate::kubernetes::testing::KUBECONFIG;
     use crate::testing::temp_root::{mode, temp_paths, write_private};
 
     #[test]

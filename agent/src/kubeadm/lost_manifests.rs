@@ -4,7 +4,7 @@
 use super::baseline;
 use super::layout::STATIC_PODS;
 use crate::host::files;
-use crate::kube::inventory::copies::Copies;
+use crate::kubernetes::inventory::copies::Copies;
 use crate::paths::Paths;
 use crate::state::markers;
 use quorate_proto::v1::Problem;

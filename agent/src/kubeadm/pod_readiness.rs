@@ -5,9 +5,9 @@
 
 use super::wait::{ready_if, until};
 use crate::context::Context;
-use crate::kube::api::{Api, kubelet_target};
-use crate::kube::objects::nodes::pods_path;
-use crate::kube::types::{Pod, Probe};
+use crate::kubernetes::api::{Api, kubelet_target};
+use crate::kubernetes::objects::nodes::pods_path;
+use crate::kubernetes::types::{Pod, Probe};
 use quorate_proto::v1::Problem;
 use std::collections::BTreeSet;
 use std::time::Duration;

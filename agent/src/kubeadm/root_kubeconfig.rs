@@ -5,7 +5,7 @@
 
 use crate::context::Context;
 use crate::host::files;
-use crate::kube::endpoint::ROOT_KUBECONFIG;
+use crate::kubernetes::endpoint::ROOT_KUBECONFIG;
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 use sha2::{Digest, Sha256};

@@ -7,8 +7,8 @@
 use super::wait::until_started;
 use crate::context::Context;
 use crate::host::files;
-use crate::kube::api::Api;
-use crate::kube::types::Pod;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::types::Pod;
 use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};

@@ -2,10 +2,10 @@
 
 use crate::context::Context;
 use crate::host::{bundle, files, flags};
-use crate::kube::api::Api;
-use crate::kube::kubeconfig::with_ca;
-use crate::kube::objects::cluster_info;
-use crate::kube::types::ConfigMap;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::kubeconfig::with_ca;
+use crate::kubernetes::objects::cluster_info;
+use crate::kubernetes::types::ConfigMap;
 use crate::paths::Paths;
 use quorate_proto::kubeadm::ours::CERTIFICATES;
 use quorate_proto::v1::Problem;

@@ -2,7 +2,7 @@
 //! etcd part of the same report. After a failed call, it therefore has to pass a short handshake before it is called again.
 
 use super::kube::TIMEOUT;
-use crate::kube::api;
+use crate::kubernetes::api;
 use crate::net::http::Connection;
 use crate::paths::Paths;
 use quorate_proto::v1::{KubeView, Problem};
@@ -53,8 +53,8 @@ fn longer(timeout: Duration) -> Duration {
 mod tests {
     use super::*;
     use crate::host::files;
-    use crate::kube::kubeconfig::with_server;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::kubeconfig::with_server;
+    use crate::kubernetes::testing::FakeApi;
     use crate::testing::temp_root::temp_paths;
     use std::net::TcpListener;
 

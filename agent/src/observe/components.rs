@@ -2,9 +2,9 @@
 //! the background, and a report carries the last result.
 
 use crate::findings::warning;
-use crate::kube::api::Api;
-use crate::kube::health::findings;
-use crate::kube::kubeconfig::Kubeconfig;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::findings;
+use crate::kubernetes::kubeconfig::Kubeconfig;
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, Code, Finding, KubeView, Markers, Problem, Severity};
 use std::time::{Duration, Instant};
@@ -129,7 +129,7 @@ fn unknown(cause: Problem) -> Reading {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::testing::FakeApi;
 
     #[tokio::test]
     async fn a_failed_reading_is_reported_and_a_node_that_has_not_joined_reports_nothing() {

@@ -10,9 +10,9 @@ mod user_kubeconfigs;
 
 use super::{Changed, etcd_address};
 use crate::etcd::EtcdAccess;
-use crate::kube::endpoint::HostPort;
-use crate::kube::kubeconfig::split_url;
-use crate::kube::local_api_server;
+use crate::kubernetes::endpoint::HostPort;
+use crate::kubernetes::kubeconfig::split_url;
+use crate::kubernetes::local_api_server;
 use crate::paths::Paths;
 use connections::Connections;
 use dns::DnsCache;
@@ -98,7 +98,7 @@ fn watched(pace: &Pace) -> Vec<HostPort> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::testing::FakeApi;
 
     #[tokio::test]
     async fn the_kubeconfigs_of_a_prepared_control_plane_are_local() {

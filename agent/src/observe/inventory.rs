@@ -3,9 +3,9 @@
 
 use crate::findings::warning;
 use crate::host::files;
-use crate::kube::api::Api;
-use crate::kube::inventory::{self, copies::Copies};
 use crate::kubeadm::lost_manifests;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::inventory::{self, copies::Copies};
 use crate::paths::Paths;
 use quorate_proto::v1::{CheckName, Code, Inventory, KubeView, Markers, MissingObject, Problem};
 use std::time::{Duration, Instant};

@@ -4,11 +4,11 @@
 pub mod dns;
 
 use crate::json::{from_bytes, lenient_structs};
-use crate::kube::api;
-use crate::kube::kubelet_probe::kubelet_health;
-use crate::kube::objects::nodes::node_path;
-use crate::kube::types::Node;
 use crate::kubeadm::encryption;
+use crate::kubernetes::api;
+use crate::kubernetes::kubelet_probe::kubelet_health;
+use crate::kubernetes::objects::nodes::node_path;
+use crate::kubernetes::types::Node;
 use crate::net::http::{Call, Connection, Response};
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, KubeNode, KubeView, Markers, Problem};

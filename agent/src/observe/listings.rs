@@ -2,8 +2,8 @@
 //! read, so that the agent's share of a core does not grow.
 
 use crate::findings::warning;
-use crate::kube::api::Api;
-use crate::kube::health::{fragile, nodes};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::{fragile, nodes};
 use crate::paths::Paths;
 use quorate_proto::v1::{
     CheckName, Claim, ClaimPhase, Code, Finding, KubeNode, KubeView, Markers, Problem, StorageView,

@@ -1,10 +1,10 @@
 //! Notices that the Node has another pod subnet than the machine uses, as after its kubelet has registered a deleted Node again.
 
 use crate::host::files;
-use crate::kube::api::{Api, cached};
-use crate::kube::objects::nodes::node_path;
-use crate::kube::types::Node;
 use crate::kubeadm::kubelet::{kubelet_target, node_name};
+use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::objects::nodes::node_path;
+use crate::kubernetes::types::Node;
 use crate::net::interfaces;
 use crate::paths::Paths;
 use ipnet::IpNet;

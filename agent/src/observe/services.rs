@@ -1,7 +1,7 @@
 //! Follows the LoadBalancer Services on the one control plane that the coordinator asks, and has each change reported at once.
 
-use crate::kube::api::Api;
-use crate::kube::services::{self, LOAD_BALANCERS};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::services::{self, LOAD_BALANCERS};
 use crate::paths::Paths;
 use quorate_proto::limits::WATCHED_IDLE_REPORT_MS;
 use quorate_proto::v1::{KubeView, Pace, Problem, ServiceListing, ServiceWatch};

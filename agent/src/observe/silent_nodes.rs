@@ -2,8 +2,8 @@
 //! their members still respond.
 
 use crate::etcd::metrics::Metrics;
-use crate::kube::api::Api;
-use crate::kube::objects::nodes;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::objects::nodes;
 use crate::paths::Paths;
 use quorate_proto::v1::{EtcdView, NodeLife, Problem};
 use std::collections::{BTreeMap, BTreeSet};

@@ -15,9 +15,9 @@ use super::kubeadm::approve_csrs;
 use crate::context::{Context, Done, Outcome};
 use crate::findings::{ignore, ok, warning};
 use crate::haproxy::Instance;
-use crate::kube::api::Api;
-use crate::kube::evictions;
 use crate::kubeadm::user_settings::Documents;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::evictions;
 use crate::observe;
 use crate::state::markers;
 use quorate_proto::v1::{

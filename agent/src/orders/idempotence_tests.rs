@@ -14,7 +14,7 @@ mod services;
 mod update;
 
 use super::{membership, snapshot};
-use crate::kube::testing::FakeApi;
+use crate::kubernetes::testing::FakeApi;
 use crate::net::traffic_pause;
 use crate::runner::recover::{HostState, Recovery, recover};
 use crate::state::journal::{self, Entry};

@@ -13,7 +13,7 @@ pub mod transfer_leadership;
 
 use crate::context::{Context, Outcome};
 use crate::etcd::{EtcdAccess, EtcdClient, EtcdFailure};
-use crate::kube::kubeconfig::split_url;
+use crate::kubernetes::kubeconfig::split_url;
 use crate::net::kill_connections;
 use quorate_proto::etcd::Member;
 use quorate_proto::v1::{Code, OrderResult, OrderStatus, Problem};

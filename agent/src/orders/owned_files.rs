@@ -10,7 +10,7 @@ use crate::etcd::standalone::{environment_file, unit};
 use crate::haproxy::{self, Instance};
 use crate::host::{files, kernel, service, swap};
 use crate::keepalived;
-use crate::kube::local_api_server::is_in_cluster;
+use crate::kubernetes::local_api_server::is_in_cluster;
 use crate::paths::Paths;
 use crate::state::{markers, written_files};
 use quorate_proto::v1::Problem;
@@ -275,7 +275,7 @@ fn copies(paths: &Paths) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::local_api_server::KEPT_MANIFEST;
+    use crate::kubernetes::local_api_server::KEPT_MANIFEST;
     use crate::orders::testing::{context_at, write_at};
     use crate::testing::temp_root::temp_paths;
 

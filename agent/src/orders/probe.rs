@@ -53,7 +53,7 @@ pub async fn run(context: &Context, order: &ProbeEndpoint) -> Done {
             Some(hairpin) => hairpin.ask_for_node_local(problem),
             None => problem,
         })
-        .map_err(|problem| problem.at(crate::kube::endpoint::format_host_port(&target)))?;
+        .map_err(|problem| problem.at(crate::kubernetes::endpoint::format_host_port(&target)))?;
     if hairpin != Some(Hairpin::Dropped) {
         caller.verify_cluster_id(&target).await?;
     }
@@ -66,7 +66,7 @@ async fn resolve(target: &(String, u16)) -> Result<Vec<SocketAddr>, Problem> {
             Code::EndpointNameUnresolved,
             format!("the name {} does not resolve on this node", target.0),
         )
-        .at(crate::kube::endpoint::format_host_port(target))
+        .at(crate::kubernetes::endpoint::format_host_port(target))
         .because(cause)
         .next("add it to DNS, or to /etc/hosts on every node")
     };

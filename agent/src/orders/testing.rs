@@ -3,8 +3,8 @@
 use crate::context::Context;
 use crate::host::tool::Output;
 use crate::host::{fault_injection, files};
-use crate::kube::objects::kube_proxy;
-use crate::kube::testing::FakeApi;
+use crate::kubernetes::objects::kube_proxy;
+use crate::kubernetes::testing::FakeApi;
 use crate::paths::Paths;
 use crate::state::markers;
 use crate::testing::context::{FakeArtifacts, RecordedProgress, context_under};

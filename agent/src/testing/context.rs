@@ -1,7 +1,7 @@
 //! Builds an order's context for tests, with artifacts from a table, recorded progress, and a temporary root directory.
 
 use crate::context::{Artifacts, Context, Progress};
-use crate::kube::testing::FakeApi;
+use crate::kubernetes::testing::FakeApi;
 use crate::paths::Paths;
 use crate::testing::fixtures::cluster_with_id;
 use quorate_proto::v1::{Activity, ArtifactRef, Order, Problem};

@@ -1,6 +1,6 @@
 //! Decides which pods of a lost node leave their Services, and builds the patches. Pure.
 
-use crate::kube::types::{ConditionType, EndpointSlice, Pod, Service, SliceEndpoint};
+use crate::kubernetes::types::{ConditionType, EndpointSlice, Pod, Service, SliceEndpoint};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

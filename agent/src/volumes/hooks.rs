@@ -2,7 +2,7 @@
 
 use crate::containerd::cri::Cri;
 use crate::containerd::exec::{self, Ending};
-use crate::kube::types::Metadata;
+use crate::kubernetes::types::Metadata;
 use crate::paths::Paths;
 use jiff::SignedDuration;
 use quorate_proto::v1::{Code, Problem};

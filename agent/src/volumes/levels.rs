@@ -3,8 +3,8 @@
 use crate::etcd::standalone;
 use crate::host::kubelet_settings::{self, KubeletSettings};
 use crate::instance::Instance;
-use crate::kube::claims::objects::bytes;
 use crate::kubeadm::etcd_manifest;
+use crate::kubernetes::claims::objects::bytes;
 use crate::paths::Paths;
 use rustix::fs::StatVfs;
 use std::os::unix::fs::MetadataExt;

@@ -3,9 +3,11 @@
 use super::hooks::Hooks;
 use crate::host::cgroups::{self, Cgroup};
 use crate::json::lenient_structs;
-use crate::kube::api::{Api, kubelet_target};
-use crate::kube::objects::nodes::pods_path;
-use crate::kube::types::{Container, ContainerStatus, Metadata, Phase, Probe, Volume, VolumeClaim};
+use crate::kubernetes::api::{Api, kubelet_target};
+use crate::kubernetes::objects::nodes::pods_path;
+use crate::kubernetes::types::{
+    Container, ContainerStatus, Metadata, Phase, Probe, Volume, VolumeClaim,
+};
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;

@@ -5,7 +5,7 @@ use crate::support::client::{CONFIG_MAPS, Resource};
 use crate::support::cluster::Cluster;
 use crate::support::objects::{config_map, definition, manifest, object};
 use anyhow::{Context, Result};
-use quorate_agent::kube::inventory::{self, copies::Copies};
+use quorate_agent::kubernetes::inventory::{self, copies::Copies};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{ApplyManifests, Code, ListMissing, Manifest, ObjectOwner, PutBack};
 use serde_json::json;

@@ -6,7 +6,7 @@ use crate::support::kubelet::Behavior;
 use crate::support::objects::{budget, deployment};
 use crate::support::wait_until;
 use anyhow::Result;
-use quorate_agent::kube::evictions;
+use quorate_agent::kubernetes::evictions;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Code, ConfigureNode, DrainNode, NodeConfig, Severity, Taint};
 use serde_json::json;

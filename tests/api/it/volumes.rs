@@ -10,7 +10,7 @@ use crate::support::kubelet::Behavior;
 use crate::support::objects::{claim, config_map, deployment, hook, job, manifest, pod_on};
 use crate::support::{wait_for, wait_until};
 use anyhow::{Context, Result};
-use quorate_agent::kube::claims::listing;
+use quorate_agent::kubernetes::claims::listing;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     ChangeClaims, Claim, ClaimListing, ClaimPhase, Code, LocalClass, VolumeSource,

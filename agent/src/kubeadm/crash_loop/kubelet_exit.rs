@@ -1,8 +1,8 @@
 //! Finds in the kubelet's journal why it has exited.
 
 use crate::host::logs;
-use crate::kube::health::{QUOTED_LINES, quote};
 use crate::kubeadm::kubelet::UNIT;
+use crate::kubernetes::health::{QUOTED_LINES, quote};
 
 /// Enough for the start of another run after the one that failed. With `--v=1`, each run lists 150 flags.
 const JOURNAL_LINES: usize = 600;

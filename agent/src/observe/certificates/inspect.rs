@@ -2,7 +2,7 @@
 
 use super::locations::{KeyLocation, Source};
 use crate::host::files;
-use crate::kube::kubeconfig::Kubeconfig;
+use crate::kubernetes::kubeconfig::Kubeconfig;
 use crate::net::tls_probe::unix;
 use quorate_pki::{inspect_pem, pair_matches, signed_by};
 use quorate_proto::v1::{CertificateInfo, Code, Problem};

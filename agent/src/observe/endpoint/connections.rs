@@ -3,7 +3,7 @@
 use super::sockets::{Socket, connected_to};
 use crate::haproxy;
 use crate::host::files::readable_entries;
-use crate::kube::endpoint::HostPort;
+use crate::kubernetes::endpoint::HostPort;
 use crate::paths::Paths;
 use nix::unistd::Uid;
 use quorate_proto::v1::{DialCount, Endpoint, Markers, Pace};

@@ -1,6 +1,6 @@
 //! Resolves the endpoint's host name on this node.
 
-use crate::kube::endpoint::HostPort;
+use crate::kubernetes::endpoint::HostPort;
 use quorate_proto::v1::ResolvedName;
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,9 +1,11 @@
 //! Reads the API objects that refer to the endpoint through this node's API server, and caches them.
 
-use crate::kube::api::{Api, cached};
-use crate::kube::endpoint;
-use crate::kube::objects::tokens::{self, TOKENS};
-use crate::kube::objects::{cluster_info, cni_settings, kube_proxy, kubeadm_config, serving_csrs};
+use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::endpoint;
+use crate::kubernetes::objects::tokens::{self, TOKENS};
+use crate::kubernetes::objects::{
+    cluster_info, cni_settings, kube_proxy, kubeadm_config, serving_csrs,
+};
 use crate::observe::Changed;
 use crate::paths::Paths;
 use jiff::Timestamp;

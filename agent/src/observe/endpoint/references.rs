@@ -1,11 +1,11 @@
 //! Finds the files on this node that refer to an API server.
 
 use crate::host::files;
-use crate::kube::endpoint::{
+use crate::kubeadm::pending_restarts;
+use crate::kubernetes::endpoint::{
     HostPort, KUBECONFIGS, ROOT_KUBECONFIG, format_host_port, is_local_proxy, kind, mentions,
 };
-use crate::kube::kubeconfig::{current_server, split_url};
-use crate::kubeadm::pending_restarts;
+use crate::kubernetes::kubeconfig::{current_server, split_url};
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, EndpointRef, EndpointRefKind, Problem};
 use std::fs;
@@ -148,7 +148,7 @@ fn list_files(folder: &Path, suffix: &str) -> Vec<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::kubeconfig_for;
+    use crate::kubernetes::testing::kubeconfig_for;
     use crate::testing::temp_root::{temp_context, temp_paths, write_private};
     use EndpointRefKind::{Follows, Local, Outside};
 

@@ -1,7 +1,7 @@
 //! Reads the certificate that the local API server or etcd member presents on the node's own address.
 
 use crate::etcd::EtcdAccess;
-use crate::kube::endpoint::HostPort;
+use crate::kubernetes::endpoint::HostPort;
 use crate::net::tls_probe::{probe_as, to_proto};
 use quorate_proto::v1::{Code, Problem, ServingCertificate};
 use std::net::{IpAddr, SocketAddr};

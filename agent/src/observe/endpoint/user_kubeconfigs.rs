@@ -1,8 +1,8 @@
 //! Finds the kubeconfigs of this machine's users that point to this cluster. They are reported and never changed.
 
 use crate::host::files::readable_entries;
-use crate::kube::endpoint::format_host_port;
-use crate::kube::kubeconfig::{server_with_ca, split_url};
+use crate::kubernetes::endpoint::format_host_port;
+use crate::kubernetes::kubeconfig::{server_with_ca, split_url};
 use crate::paths::Paths;
 use nix::fcntl::OFlag;
 use quorate_proto::v1::{EndpointRef, EndpointRefKind};
@@ -107,8 +107,8 @@ fn read(file: &Path) -> Option<Zeroizing<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::kubeconfig::{with_ca, with_server};
-    use crate::kube::testing::KUBECONFIG;
+    use crate::kubernetes::kubeconfig::{with_ca, with_server};
+    use crate::kubernetes::testing::KUBECONFIG;
     use crate::testing::temp_root::{temp_paths, write_private};
     use std::os::unix::fs::symlink;
 

@@ -1,7 +1,7 @@
 //! Reports where the cluster DNS runs. That takes five API calls, so the result is reused while nothing changes.
 
 use crate::cluster_dns::{placement, snapshot};
-use crate::kube::api::Api;
+use crate::kubernetes::api::Api;
 use crate::paths::Paths;
 use jiff::Timestamp;
 use quorate_proto::v1::{DnsView, KubeNode, KubeView};

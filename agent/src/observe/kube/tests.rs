@@ -1,7 +1,7 @@
 //! Tests the parsing of responses in the format of a real API server.
 
 use super::*;
-use crate::kube::testing::response;
+use crate::kubernetes::testing::response;
 use serde_json::json;
 
 fn table(rows: &[[&str; 5]]) -> Value {

@@ -1,7 +1,7 @@
 //! Keeps the listing of volume claims fresh. The planner deletes data on its word, so a doubtful listing is not reported at all.
 
-use crate::kube::api::Api;
-use crate::kube::claims::listing;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::claims::listing;
 use crate::paths::Paths;
 use crate::state::markers;
 use quorate_proto::v1::{ClaimListing, KubeNode, Problem};

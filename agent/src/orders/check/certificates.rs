@@ -2,7 +2,7 @@
 
 use crate::findings::ok;
 use crate::host::files;
-use crate::kube::kubeconfig::Kubeconfig;
+use crate::kubernetes::kubeconfig::Kubeconfig;
 use crate::net::tls_probe::unix;
 use crate::observe::certificates::CertificateCache;
 use crate::paths::Paths;

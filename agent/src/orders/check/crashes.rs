@@ -3,8 +3,8 @@
 use crate::containerd::{self, damage};
 use crate::context::Context;
 use crate::findings::fatal;
-use crate::kube::health::quote;
 use crate::kubeadm::crash_loop;
+use crate::kubernetes::health::quote;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem, RepairKind, Severity};
 use std::time::Duration;
 

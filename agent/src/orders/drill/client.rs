@@ -2,9 +2,9 @@
 
 use crate::context::{Context, Distro, malformed};
 use crate::etcd::{EtcdAccess, EtcdClient};
-use crate::kube::api::Api;
-use crate::kube::endpoint;
-use crate::kube::types::Object;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::endpoint;
+use crate::kubernetes::types::Object;
 use crate::net::http::authority;
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};

@@ -1,8 +1,8 @@
 //! Queries the cluster DNS at its Service address during a drill, and computes for how long queries failed.
 
 use super::statistics::ms;
-use crate::kube::api::Api;
-use crate::kube::health::dns::{SERVICE, cluster_domain, query, service_address};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::dns::{SERVICE, cluster_domain, query, service_address};
 use crate::paths::Paths;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -76,8 +76,8 @@ fn longest_outage(failures: &BTreeSet<Duration>) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::health::dns::serve;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::health::dns::serve;
+    use crate::kubernetes::testing::FakeApi;
 
     #[test]
     fn an_outage_spans_the_answers_between_its_failures() {

@@ -2,9 +2,9 @@
 
 use super::statistics::{count, ms};
 use crate::context::{Context, Done, Outcome};
-use crate::kube::api::Api;
-use crate::kube::types::{Pod, VolumeClaim};
 use crate::kubeadm::ownership;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::types::{Pod, VolumeClaim};
 use quorate_proto::v1::{Code, Measured, Problem, ReplacePod};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -5,7 +5,7 @@ use super::{measure, pod};
 use crate::context::Context;
 use crate::etcd::EtcdClient;
 use crate::etcd::testing::TestCluster;
-use crate::kube::testing::FakeApi;
+use crate::kubernetes::testing::FakeApi;
 use crate::orders::testing::{api_in_cluster, context_on, eventually};
 use crate::paths::Paths;
 use crate::testing::temp_root::temp_paths;
@@ -75,12 +75,12 @@ async fn a_killed_etcd_shows_as_a_gap() {
 async fn kubernetes_writes_are_counted_and_removed() {
     const OBJECTS: &str = "/api/v1/namespaces/kube-system/configmaps";
     let api = FakeApi::start().await;
-    crate::kube::health::dns::serve(&api, 0).await;
+    crate::kubernetes::health::dns::serve(&api, 0).await;
     let left = json!({"metadata": {"name": "old-1", "labels": {"quorate.dev/drill": "old"}}});
     api.put(&format!("{OBJECTS}/old-1"), left);
     let other = json!({"metadata": {"name": "other"}});
     api.put(&format!("{OBJECTS}/other"), other);
-    let (host, port) = crate::kube::api::local_endpoint(&api.paths).expect("an address");
+    let (host, port) = crate::kubernetes::api::local_endpoint(&api.paths).expect("an address");
     let part = TcpListener::bind("127.0.0.1:0").expect("a port");
     let watched = part.local_addr().expect("an address");
     let context = context(&api.paths, "01B", Action::Measure(Measure::default()));

@@ -23,7 +23,7 @@ pub async fn wait_for_recovery(
     address: &(String, u16),
     settles: Option<Duration>,
 ) -> Result<Duration, Problem> {
-    let location = crate::kube::endpoint::format_host_port(address);
+    let location = crate::kubernetes::endpoint::format_host_port(address);
     let fail = |code: Code, what: &str| {
         let problem = Problem::new(code, what).at(&location);
         Err(problem.next("quorate status; then repeat the drill"))

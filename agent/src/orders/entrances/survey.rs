@@ -2,9 +2,9 @@
 
 use crate::context::{Context, Done, Outcome};
 use crate::json::lenient_structs;
-use crate::kube::api::{Api, percent_encode};
-use crate::kube::services::{LOAD_BALANCERS, is_ours};
-use crate::kube::types::{EndpointSlice, Metadata, Object};
+use crate::kubernetes::api::{Api, percent_encode};
+use crate::kubernetes::services::{LOAD_BALANCERS, is_ours};
+use crate::kubernetes::types::{EndpointSlice, Metadata, Object};
 use quorate_proto::entrances::TRAEFIK;
 use quorate_proto::v1::{EntranceSurvey, IngressHost, Problem};
 use std::collections::BTreeSet;

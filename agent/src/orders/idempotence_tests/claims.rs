@@ -1,7 +1,7 @@
 //! Cases for the order that holds and releases volume claims.
 
 use super::harness::{Case, TestEnv, case};
-use crate::kube::claims::objects::{claim_path, volume_path};
+use crate::kubernetes::claims::objects::{claim_path, volume_path};
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{ChangeClaims, Claim, Hold};

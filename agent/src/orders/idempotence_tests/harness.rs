@@ -6,7 +6,7 @@ use crate::haproxy::Instance;
 use crate::host::fault_injection::{self, EffectLog};
 use crate::host::files;
 use crate::host::key_pair::first_certificate;
-use crate::kube::testing::FakeApi;
+use crate::kubernetes::testing::FakeApi;
 use crate::orders;
 use crate::orders::testing::{cluster_of, material_of, member, write_at};
 use crate::paths::Paths;

@@ -2,10 +2,10 @@
 
 use super::fake_machine::NO_SWAP;
 use super::harness::{Case, TestEnv, case};
-use crate::kube::kubeconfig::with_server;
-use crate::kube::objects::{kubeadm_config, nodes};
-use crate::kube::testing::kubeconfig_for;
 use crate::kubeadm::layout::SHARED_KEYS;
+use crate::kubernetes::kubeconfig::with_server;
+use crate::kubernetes::objects::{kubeadm_config, nodes};
+use crate::kubernetes::testing::kubeconfig_for;
 use crate::orders::testing::{binary_artifact, endpoint_at};
 use crate::testing::fixtures::member_at;
 use quorate_pki::Ca;

@@ -1,8 +1,8 @@
 //! Cases for orders that change Kubernetes objects from a control plane.
 
 use super::harness::{Case, TestEnv, case};
-use crate::kube::objects::{kube_proxy, nodes, serving_csrs};
-use crate::kube::types::Pod;
+use crate::kubernetes::objects::{kube_proxy, nodes, serving_csrs};
+use crate::kubernetes::types::Pod;
 use crate::orders::kubeadm::approve_csrs::tests::{NAMES, SUBJECT, request};
 use crate::orders::kubeadm::endpoint::tests::put_config_maps;
 use crate::orders::testing::{endpoint_at, kube_proxy_pod, member};
@@ -213,7 +213,7 @@ pub fn spread_dns() -> Case {
         let template = json!({"metadata": {"labels": labels}, "spec": {}});
         let spec =
             json!({"replicas": 0, "selector": {"matchLabels": labels}, "template": template});
-        let path = crate::kube::health::workload::Workload::coredns().path();
+        let path = crate::kubernetes::health::workload::Workload::coredns().path();
         env.api.put(
             &path,
             json!({"metadata": {"name": "coredns"}, "spec": spec}),

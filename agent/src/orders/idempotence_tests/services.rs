@@ -2,7 +2,7 @@
 
 use super::harness::{Case, case};
 use super::objects::is_control_plane;
-use crate::kube::services::TRAEFIK_DEPLOYMENT;
+use crate::kubernetes::services::TRAEFIK_DEPLOYMENT;
 use quorate_proto::entrances::{CHAIN_FILE, KEY_FILE, TRAEFIK_LAYOUT};
 use quorate_proto::v1::Distribution::Kubeadm;
 use quorate_proto::v1::order::Action;

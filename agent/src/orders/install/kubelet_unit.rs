@@ -3,8 +3,8 @@
 use crate::context::Context;
 use crate::host::files::{self, write_config};
 use crate::host::service;
-use crate::kube::local_api_server::is_in_cluster;
 use crate::kubeadm::kubelet;
+use crate::kubernetes::local_api_server::is_in_cluster;
 use crate::paths::Paths;
 use crate::state::markers;
 use quorate_proto::v1::{ArtifactRef, Problem};

@@ -3,9 +3,9 @@
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::{EtcdAccess, EtcdClient};
 use crate::host::{bundle, files, flags};
-use crate::kube::api::{Api, percent_encode};
-use crate::kube::types::{ConfigMap, Secret};
 use crate::kubeadm::{encryption, ownership, trust, wait};
+use crate::kubernetes::api::{Api, percent_encode};
+use crate::kubernetes::types::{ConfigMap, Secret};
 use quorate_proto::v1::{ClusterKey, Code, KeyStage, Problem, RotateKeys};
 use serde_json::json;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 use super::*;
 use crate::host::key_pair::Pair;
 use crate::host::{bundle, files};
-use crate::kube::kubeconfig::Kubeconfig;
 use crate::kubeadm::kubelet::{CURRENT, SERVING, install_client_pair};
 use crate::kubeadm::trust;
+use crate::kubernetes::kubeconfig::Kubeconfig;
 use crate::orders::certificates;
 use crate::orders::testing::{
     context_at, context_on, kubeconfig_with, material_of, store_pair, write_at,

@@ -24,13 +24,15 @@ pub use put_back::put_back;
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::host::logs::known_secrets;
-use crate::kube::api::Api;
-use crate::kube::health::addons::{Addon, Attempt, record_addons, recorded_addons, take_over};
-use crate::kube::health::quote_output;
-use crate::kube::health::workload::Workload;
-use crate::kube::kubectl::kubectl;
 use crate::kubeadm::address_pins::AddressPins;
 use crate::kubeadm::{crash_loop, ownership};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::addons::{
+    Addon, Attempt, record_addons, recorded_addons, take_over,
+};
+use crate::kubernetes::health::quote_output;
+use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::kubectl::kubectl;
 use crate::state::markers;
 use changed::{Changed, ChangedAddon};
 use helm::{Decision, Release, Revisions, migrations};

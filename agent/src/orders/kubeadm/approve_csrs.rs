@@ -5,10 +5,10 @@
 use crate::context::{Context, Done, Outcome};
 use crate::findings::warning;
 use crate::host::{files, key_pair};
-use crate::kube::api::Api;
-use crate::kube::objects::serving_csrs::{LIST, PATH, node, pending};
-use crate::kube::types::Csr;
 use crate::kubeadm::ownership;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::objects::serving_csrs::{LIST, PATH, node, pending};
+use crate::kubernetes::types::Csr;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_pki::inspect_request;

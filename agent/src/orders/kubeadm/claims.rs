@@ -18,8 +18,8 @@ mod webhooks;
 
 use super::problems::Problems;
 use crate::context::{Context, Done, Outcome};
-use crate::kube::api::Api;
 use crate::kubeadm::ownership;
+use crate::kubernetes::api::Api;
 use quorate_proto::v1::ChangeClaims;
 
 pub async fn run(context: &Context, action: &ChangeClaims) -> Done {

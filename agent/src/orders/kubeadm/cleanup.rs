@@ -13,12 +13,12 @@ use crate::containerd::sandboxes;
 use crate::context::Context;
 use crate::etcd::DISCARDED_DATA;
 use crate::host::files;
-use crate::kube::local_api_server::KEPT_MANIFEST;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::{
     BOOTSTRAP_KUBELET, ETCD_DATA, KUBECONFIGS, KUBELET_CONF, STATIC_PODS, SUPER_ADMIN,
 };
 use crate::kubeadm::{baseline, etcd_manifest, kubelet, pending_restarts, pki, root_kubeconfig};
+use crate::kubernetes::local_api_server::KEPT_MANIFEST;
 use crate::state::markers;
 use quorate_proto::v1::Problem;
 

@@ -9,7 +9,7 @@ pub mod restart_proxy;
 pub(crate) mod tests;
 
 use crate::context::malformed;
-use crate::kube::endpoint::{HostPort, format_host_port};
+use crate::kubernetes::endpoint::{HostPort, format_host_port};
 use quorate_proto::v1::{Endpoint, Problem};
 
 fn host_port(endpoint: Option<&Endpoint>) -> Result<Option<HostPort>, Problem> {

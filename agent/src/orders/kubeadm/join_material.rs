@@ -2,12 +2,12 @@
 
 use crate::context::{Context, Done, Outcome};
 use crate::host::{bundle, files, flags};
-use crate::kube::api::Api;
-use crate::kube::objects::cluster_info;
-use crate::kube::objects::tokens::TOKENS;
 use crate::kubeadm::bootstrap_token::{self, SECRETS, Token};
 use crate::kubeadm::wait::{self, until};
 use crate::kubeadm::{baseline, flag_files, ownership, pki};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::objects::cluster_info;
+use crate::kubernetes::objects::tokens::TOKENS;
 use crate::paths::Paths;
 use crate::state::{restored_keys, written_files};
 use quorate_pki::spki_pin_of_cert_pem;

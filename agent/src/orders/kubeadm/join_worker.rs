@@ -3,13 +3,13 @@
 use super::cleanup;
 use crate::context::{Context, Done, Outcome};
 use crate::host::{files, service};
-use crate::kube::kubelet_probe;
-use crate::kube::objects::nodes;
 use crate::kubeadm::command::kubeadm;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::kubelet::{self, kubelet_target};
 use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_SETTINGS};
 use crate::kubeadm::{baseline, crash_loop, ownership, security, wait};
+use crate::kubernetes::kubelet_probe;
+use crate::kubernetes::objects::nodes;
 use crate::net::http::{Call, Connection, Response};
 use crate::state::markers;
 use hyper::Method;
@@ -115,7 +115,7 @@ fn accepted(answer: &Response) -> Result<bool, Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::response;
+    use crate::kubernetes::testing::response;
     use crate::testing::context::{FakeArtifacts, context};
 
     #[tokio::test]

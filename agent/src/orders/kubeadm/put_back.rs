@@ -5,14 +5,14 @@ use super::nodes::recreate;
 use super::{addons, spread_dns, upload_config};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
-use crate::kube::api::{self, Api};
-use crate::kube::health::workload::Workload;
-use crate::kube::inventory::{self, ADMINS, BuiltIn, copies::Copies};
-use crate::kube::kubeconfig::Kubeconfig;
-use crate::kube::objects::nodes::NODES;
 use crate::kubeadm::command::capture_stdout;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::{ownership, wait};
+use crate::kubernetes::api::{self, Api};
+use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::inventory::{self, ADMINS, BuiltIn, copies::Copies};
+use crate::kubernetes::kubeconfig::Kubeconfig;
+use crate::kubernetes::objects::nodes::NODES;
 use crate::net::http::Target;
 use quorate_proto::kubeadm::documents::read;
 use quorate_proto::v1::{
@@ -163,7 +163,7 @@ async fn authorize_admins(context: &Context, api: &mut Api) -> Result<(), Proble
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::testing::FakeApi;
     use crate::orders::testing::context_at;
 
     #[tokio::test]

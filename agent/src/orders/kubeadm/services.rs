@@ -3,10 +3,10 @@
 use super::problems::Problems;
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::files;
-use crate::kube::api::{ATTEMPTS, Api, conflict, percent_encode};
-use crate::kube::services::{self, Balanced, MANAGED_BY};
-use crate::kube::types::Object;
 use crate::kubeadm::ownership;
+use crate::kubernetes::api::{ATTEMPTS, Api, conflict, percent_encode};
+use crate::kubernetes::services::{self, Balanced, MANAGED_BY};
+use crate::kubernetes::types::Object;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;

@@ -3,10 +3,10 @@
 use crate::cluster_dns::placement::{self, BUDGET, Step};
 use crate::cluster_dns::snapshot::{self, BUDGETS, CONFIG_MAPS, record_path};
 use crate::context::{Context, Done, Outcome};
-use crate::kube::api::Api;
-use crate::kube::health::workload::Workload;
-use crate::kube::types::Metadata;
 use crate::kubeadm::ownership;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::types::Metadata;
 use jiff::Timestamp;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};

@@ -3,14 +3,14 @@
 
 use super::control_plane::bootstrap;
 use crate::context::{Context, Done, Outcome};
-use crate::kube::api::Api;
-use crate::kube::health::workload::Workload;
-use crate::kube::objects::{kube_proxy, kubeadm_config};
-use crate::kube::types::ConfigMap;
 use crate::kubeadm::command::{capture_stdout, kubeadm, phase};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::documents::{self, Kind};
 use crate::kubeadm::ownership;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::objects::{kube_proxy, kubeadm_config};
+use crate::kubernetes::types::ConfigMap;
 use quorate_proto::kubeadm::documents::read;
 use quorate_proto::v1::{Code, Problem, UploadConfig};
 use serde_json::{Value, json};
@@ -172,7 +172,7 @@ fn running_version(config_map: &ConfigMap) -> Option<String> {
 mod tests {
     use super::*;
     use crate::host::tool::Output;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::testing::FakeApi;
     use crate::orders::testing::{context_at, with_programs};
 
     fn document(kind: Kind, body: &str) -> Vec<String> {

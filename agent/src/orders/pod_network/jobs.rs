@@ -1,7 +1,7 @@
 //! The objects of a trial. Each pod belongs to a Job, so that a drain may evict it, and Kubernetes deletes it if quorate never does.
 
 use crate::context::{Context, Done, Outcome};
-use crate::kube::api::{Api, percent_encode};
+use crate::kubernetes::api::{Api, percent_encode};
 use quorate_proto::v1::EndTrial;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Puts the trial's pod through admission, and chooses a namespace in which it takes no quota and meets no network policy.
 
 use super::jobs::{NAMESPACES, jobs_in, pods_in};
-use crate::kube::api::{Api, cached};
-use crate::kube::types::{ApiGroups, Object, Pod};
+use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::types::{ApiGroups, Object, Pod};
 use quorate_proto::check::{fatal, inconclusive, ok, untried};
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use serde_json::{Value, json};

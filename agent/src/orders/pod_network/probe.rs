@@ -1,7 +1,7 @@
 //! Uses the network from inside this node's trial pod, whose image has no program for that.
 
 use crate::context::{Context, Done, Outcome};
-use crate::kube::health::dns;
+use crate::kubernetes::health::dns;
 use crate::net::interfaces;
 use crate::orders::preflight::environment::packet_filter;
 use crate::paths::Paths;

@@ -5,10 +5,10 @@ use super::namespace;
 use crate::containerd::host_config;
 use crate::context::{Context, Done, Outcome};
 use crate::json::lenient_structs;
-use crate::kube::api::{Api, cached};
-use crate::kube::inventory::KUBELET_CLIENT;
-use crate::kube::objects::nodes::NODES;
-use crate::kube::types::{ConditionStatus, ConditionType, Metadata, Node, Pod};
+use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::inventory::KUBELET_CLIENT;
+use crate::kubernetes::objects::nodes::NODES;
+use crate::kubernetes::types::{ConditionStatus, ConditionType, Metadata, Node, Pod};
 use jiff::Timestamp;
 use quorate_proto::check::{fatal, inconclusive, ok, untried};
 use quorate_proto::v1::{

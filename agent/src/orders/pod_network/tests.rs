@@ -2,7 +2,7 @@
 
 use super::jobs::{self, jobs_in, pods_in};
 use super::start;
-use crate::kube::testing::FakeApi;
+use crate::kubernetes::testing::FakeApi;
 use crate::orders::testing::context_at;
 use quorate_proto::v1::{EndTrial, Severity, StartTrial};
 use serde_json::json;

@@ -2,11 +2,11 @@
 
 use crate::context::{Context, Distro};
 use crate::etcd::{EtcdAccess, EtcdClient};
-use crate::kube::api::{self, Api};
-use crate::kube::endpoint;
-use crate::kube::kubeconfig::Kubeconfig;
-use crate::kube::objects::nodes::node_path;
-use crate::kube::types::Object;
+use crate::kubernetes::api::{self, Api};
+use crate::kubernetes::endpoint;
+use crate::kubernetes::kubeconfig::Kubeconfig;
+use crate::kubernetes::objects::nodes::node_path;
+use crate::kubernetes::types::Object;
 use crate::paths::Paths;
 use quorate_pki::plain_https_client_config;
 use quorate_proto::v1::{Code, Problem};

@@ -3,7 +3,7 @@
 use super::client::{Credentials, KUBE_SYSTEM, ProbeClient, Requests};
 use super::verdict::{Attempt, RejectedCertificate};
 use crate::json::from_bytes;
-use crate::kube::types::Object;
+use crate::kubernetes::types::Object;
 use crate::net::http::{Call, Connection, Response, authority};
 use crate::net::tls_probe::probe;
 use quorate_pki::{Name, der_signed_by, inspect_der};

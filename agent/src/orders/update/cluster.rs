@@ -4,14 +4,14 @@
 use super::daemon_set::Replaced;
 use crate::context::{Context, Done, Outcome};
 use crate::host::logs::known_secrets;
-use crate::kube::api::Api;
-use crate::kube::health::workload::Workload;
-use crate::kube::objects::kube_proxy;
 use crate::kubeadm::bootstrap_token::Token;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::{ownership, wait};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::objects::kube_proxy;
 use crate::orders::install::packages::required;
 use crate::orders::kubeadm::addons::rollouts::{Failures, read_workloads};
 use crate::orders::kubeadm::upload_config;
@@ -107,7 +107,7 @@ async fn wait_for_rollout(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::testing::FakeApi;
     use serde_json::json;
 
     #[tokio::test]

@@ -10,7 +10,6 @@ use crate::containerd::{CONTROL_PLANE, containers};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::alarms;
 use crate::host::files;
-use crate::kube::objects::kubeadm_config::cert_sans;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::crash_loop::{API_SERVER, ETCD};
 use crate::kubeadm::documents::{self, Kind};
@@ -19,6 +18,7 @@ use crate::kubeadm::{
     baseline, etcd_data_guard, etcd_hash_check, etcd_manifest, etcd_probe, ownership, security,
     trust, wait,
 };
+use crate::kubernetes::objects::kubeadm_config::cert_sans;
 use crate::orders::certificates::serving;
 use crate::orders::install::update::{self as software, Scope};
 use crate::orders::kubeadm::control_plane::finish::controllers;

@@ -1,10 +1,10 @@
 //! Replaces a DaemonSet's pods while a node is down. Its controller counts that node against `maxUnavailable`, and so replaces none.
 
 use crate::context::Context;
-use crate::kube::api::{Api, cached};
-use crate::kube::objects::kube_proxy;
-use crate::kube::objects::nodes::NODES;
-use crate::kube::types::{Node, Pod, WorkloadObject};
+use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::objects::kube_proxy;
+use crate::kubernetes::objects::nodes::NODES;
+use crate::kubernetes::types::{Node, Pod, WorkloadObject};
 use quorate_proto::v1::Problem;
 use std::collections::BTreeSet;
 

@@ -1,9 +1,9 @@
 //! Adapts the static pod manifests that kubeadm generates to a running control plane, and compares them. Pure.
 
 use crate::json::array;
-use crate::kube::types::Pod;
 use crate::kubeadm::etcd_data_guard;
 use crate::kubeadm::etcd_manifest::{self, arguments_mut, parse, to_yaml};
+use crate::kubernetes::types::Pod;
 use crate::orders::kubeadm::control_plane::images::tag_version;
 use quorate_proto::releases::{Minor, Version};
 use quorate_proto::v1::Problem;

@@ -3,8 +3,8 @@
 use crate::context::Context;
 use crate::findings::{fatal, ok};
 use crate::host::files;
-use crate::kube::api::Api;
-use crate::kube::types::Object;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::types::Object;
 use quorate_proto::kubeadm::security::{
     self, ENFORCE_LABEL as LABEL, EXEMPT_NAMESPACE, PodSecurity,
 };

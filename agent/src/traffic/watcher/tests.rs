@@ -1,8 +1,8 @@
 use super::*;
 use crate::cluster_dns::snapshot::record_path;
-use crate::kube::health::dns;
-use crate::kube::testing::FakeApi;
-use crate::kube::types::{EndpointSlice, Pod};
+use crate::kubernetes::health::dns;
+use crate::kubernetes::testing::FakeApi;
+use crate::kubernetes::types::{EndpointSlice, Pod};
 use crate::traffic::testing::{closed_port, pod, silent_port, slice};
 use serde_json::json;
 use std::net::SocketAddr;

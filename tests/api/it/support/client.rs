@@ -1,7 +1,7 @@
 //! Reads and writes objects as JSON, through the agent's client.
 
 use anyhow::{Context, Result};
-use quorate_agent::kube::api::Api;
+use quorate_agent::kubernetes::api::Api;
 use quorate_agent::paths::Paths;
 use serde_json::Value;
 use std::cell::RefCell;

@@ -1,6 +1,6 @@
 //! The Kubernetes objects of a volume drill.
 
-use crate::kube::types::Node;
+use crate::kubernetes::types::Node;
 use serde_json::{Value, json};
 
 pub const NAMESPACE: &str = "quorate-drill";

@@ -7,12 +7,12 @@ use super::replaced_images::ReplacedImages;
 use super::rollouts::{self, WorkloadStatus};
 use super::{claims, objects};
 use crate::context::Context;
-use crate::kube::api::{Api, cached};
-use crate::kube::health::pod::{PodHealth, State};
-use crate::kube::health::workload::{
+use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::health::pod::{PodHealth, State};
+use crate::kubernetes::health::workload::{
     Controller, Rollout, Workload, explain, last_lines, read_pods,
 };
-use crate::kube::types::{Metadata, Object, Pod, RestartPolicy};
+use crate::kubernetes::types::{Metadata, Object, Pod, RestartPolicy};
 use jiff::Timestamp;
 use quorate_proto::mask::Secrets;
 use quorate_proto::v1::{Code, Problem};

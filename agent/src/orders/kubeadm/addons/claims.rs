@@ -2,9 +2,9 @@
 
 use super::objects;
 use crate::json::{Verbatim, lenient_structs};
-use crate::kube::api::{Api, cached};
-use crate::kube::claims::objects::{CLAIMS, CLASS_ANNOTATION, CLASSES, VOLUMES, is_default};
-use crate::kube::types::{
+use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::claims::objects::{CLAIMS, CLASS_ANNOTATION, CLASSES, VOLUMES, is_default};
+use crate::kubernetes::types::{
     Metadata, Object, PersistentVolume, Selector, StorageClass, VolumeClaimSpec,
 };
 use quorate_proto::v1::{Code, Problem};
@@ -134,7 +134,7 @@ impl Claim {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::claims::objects::DEFAULT_CLASS;
+    use crate::kubernetes::claims::objects::DEFAULT_CLASS;
     use serde_json::json;
 
     #[test]

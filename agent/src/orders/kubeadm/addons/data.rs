@@ -2,8 +2,8 @@
 
 use super::owners::{self, Owners};
 use super::{claims, objects};
-use crate::kube::api::{Api, cached, conflict};
-use crate::kube::types::{Metadata, Pod, WorkloadObject};
+use crate::kubernetes::api::{Api, cached, conflict};
+use crate::kubernetes::types::{Metadata, Pod, WorkloadObject};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

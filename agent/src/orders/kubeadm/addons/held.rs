@@ -3,12 +3,12 @@
 use super::rollouts::{PENDING_PODS, WorkloadStatus};
 use crate::context::Context;
 use crate::json::from_yaml;
-use crate::kube::api::{Api, cached};
-use crate::kube::claims::holds::{self, RELEASED_FROM};
-use crate::kube::claims::objects::{self, VOLUMES};
-use crate::kube::health::pod::{FailureKind, PodHealth, State};
-use crate::kube::health::workload::{Rollout, Workload};
-use crate::kube::types::{Metadata, PersistentVolume, Pod};
+use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::claims::holds::{self, RELEASED_FROM};
+use crate::kubernetes::claims::objects::{self, VOLUMES};
+use crate::kubernetes::health::pod::{FailureKind, PodHealth, State};
+use crate::kubernetes::health::workload::{Rollout, Workload};
+use crate::kubernetes::types::{Metadata, PersistentVolume, Pod};
 use quorate_proto::v1::{Code, Manifest, Problem};
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -2,8 +2,8 @@
 
 use super::hooks;
 use crate::json::{Verbatim, lenient_structs};
-use crate::kube::api::{Api, percent_encode};
-use crate::kube::inventory::{self, name_of};
+use crate::kubernetes::api::{Api, percent_encode};
+use crate::kubernetes::inventory::{self, name_of};
 use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -194,7 +194,7 @@ pub async fn deleted(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::testing::FakeApi;
 
     #[test]
     fn values_are_read_as_kubernetes_reads_them() {

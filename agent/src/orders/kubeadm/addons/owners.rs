@@ -1,8 +1,8 @@
 //! Follows owner references upward, as from a claim through a StatefulSet to the custom resource of an operator.
 
 use super::objects::Locator;
-use crate::kube::api::Api;
-use crate::kube::types::{Metadata, Object, OwnerReference};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::types::{Metadata, Object, OwnerReference};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

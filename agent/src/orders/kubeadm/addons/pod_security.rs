@@ -1,9 +1,9 @@
 //! Gives an add-on's namespaces its Pod Security level, and finds the workloads whose pods the level in effect refuses.
 
 use super::objects;
-use crate::kube::api::{Api, percent_encode};
-use crate::kube::health::workload::Workload;
-use crate::kube::types::{Metadata, Object};
+use crate::kubernetes::api::{Api, percent_encode};
+use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::types::{Metadata, Object};
 use quorate_proto::kubeadm::security::{ENFORCE_LABEL, namespace_levels};
 use quorate_proto::v1::{Code, Manifest, Problem};
 use serde_json::{Value, json};

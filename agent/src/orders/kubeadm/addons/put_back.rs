@@ -3,12 +3,12 @@
 use super::helm::{Decision, Release};
 use super::{held, objects, objects_in, parse, pinned, pod_security, roll_out};
 use crate::context::Context;
-use crate::kube::api::Api;
-use crate::kube::health::addons::recorded_addons;
-use crate::kube::health::workload::Workload;
-use crate::kube::inventory;
-use crate::kube::types::{Object, WorkloadObject};
 use crate::kubeadm::address_pins::AddressPins;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::addons::recorded_addons;
+use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::inventory;
+use crate::kubernetes::types::{Object, WorkloadObject};
 use quorate_proto::v1::{ApplyManifests, Manifest, Problem};
 use serde_json::json;
 

@@ -1,10 +1,10 @@
 //! Follows workloads while they roll out, and decides when a failing pod will not recover by itself.
 
-use crate::kube::api::{Api, cached};
-use crate::kube::health::blames_dependency;
-use crate::kube::health::pod::{FailureKind, PodFailure, PodHealth, State};
-use crate::kube::health::workload::{Rollout, Workload, explain, last_lines};
-use crate::kube::types::Pod;
+use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::health::blames_dependency;
+use crate::kubernetes::health::pod::{FailureKind, PodFailure, PodHealth, State};
+use crate::kubernetes::health::workload::{Rollout, Workload, explain, last_lines};
+use crate::kubernetes::types::Pod;
 use jiff::Timestamp;
 use quorate_proto::mask::Secrets;
 use quorate_proto::v1::Problem;
@@ -220,8 +220,8 @@ pub fn is_starting(pod: &PodHealth) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::health::fixtures::{crashing, pod, put_workload, running, waiting};
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::health::fixtures::{crashing, pod, put_workload, running, waiting};
+    use crate::kubernetes::testing::FakeApi;
     use serde_json::Value;
 
     fn read(container: Value) -> PodHealth {

@@ -3,10 +3,10 @@
 use super::waiter::{DNS_GRACE, excludes_coredns};
 use super::*;
 use crate::host::tool::Output;
-use crate::kube::health::dns;
-use crate::kube::health::fixtures::{crashing, put_workload, running, waiting};
-use crate::kube::health::workload::Controller;
-use crate::kube::testing::FakeApi;
+use crate::kubernetes::health::dns;
+use crate::kubernetes::health::fixtures::{crashing, put_workload, running, waiting};
+use crate::kubernetes::health::workload::Controller;
+use crate::kubernetes::testing::FakeApi;
 use crate::orders::testing::{context_at, recording_at, with_programs};
 use serde_json::json;
 use std::cell::RefCell;

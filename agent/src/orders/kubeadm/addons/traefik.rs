@@ -1,8 +1,8 @@
 //! Keeps the add-ons of `ingress: traefik` from overwriting a Traefik that someone else has installed.
 
-use crate::kube::api::Api;
-use crate::kube::services::is_ours;
-use crate::kube::types::Object;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::services::is_ours;
+use crate::kubernetes::types::Object;
 use quorate_proto::entrances::TRAEFIK_CRDS;
 use quorate_proto::v1::{Code, Manifest, Problem};
 

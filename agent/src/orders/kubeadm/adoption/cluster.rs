@@ -2,15 +2,15 @@
 
 use super::{ca_hash, node, others, read_yaml, refusal};
 use crate::json::from_yaml;
-use crate::kube::api::Api;
-use crate::kube::endpoint::format_host_port;
-use crate::kube::health::workload::Workload;
-use crate::kube::kubeconfig::read_server;
-use crate::kube::objects::{kube_proxy, kubeadm_config, nodes};
-use crate::kube::types::{ConfigMap, Node, Pod};
 use crate::kubeadm::control_plane_role::{CONTROL_PLANE, is_default_taint};
 use crate::kubeadm::documents::Kind;
 use crate::kubeadm::etcd_manifest::value as flag;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::endpoint::format_host_port;
+use crate::kubernetes::health::workload::Workload;
+use crate::kubernetes::kubeconfig::read_server;
+use crate::kubernetes::objects::{kube_proxy, kubeadm_config, nodes};
+use crate::kubernetes::types::{ConfigMap, Node, Pod};
 use crate::orders::kubeadm::nodes::labels;
 use crate::paths::Paths;
 use quorate_proto::v1::{DiscoveredCluster, NodeConfig, Problem};

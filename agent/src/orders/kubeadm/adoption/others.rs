@@ -1,10 +1,10 @@
 //! Finds the programs besides quorate that change a cluster. They are only named.
 
 use crate::host::files;
-use crate::kube::api::Api;
-use crate::kube::types::Object;
 use crate::kubeadm::duplicate_pods;
 use crate::kubeadm::layout::STATIC_PODS;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::types::Object;
 use crate::paths::Paths;
 use quorate_proto::v1::Problem;
 

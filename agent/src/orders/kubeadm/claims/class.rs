@@ -1,9 +1,9 @@
 //! Creates quorate's storage class, and ends its being a default.
 
 use crate::context::Context;
-use crate::kube::api::Api;
-use crate::kube::claims::objects::{self, CLASSES, DEFAULT_CLASS};
-use crate::kube::types::{Metadata, StorageClass};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::claims::objects::{self, CLASSES, DEFAULT_CLASS};
+use crate::kubernetes::types::{Metadata, StorageClass};
 use quorate_proto::v1::{Code, LocalClass, Problem};
 use quorate_proto::volumes::{CLASS, PROVISIONER};
 use serde_json::{Value, json};

@@ -4,10 +4,10 @@
 use super::users;
 use crate::context::Context;
 use crate::json::Verbatim;
-use crate::kube::api::{ATTEMPTS, Api, conflict};
-use crate::kube::claims::holds::{self, Flag, Record, is_placeholder};
-use crate::kube::claims::objects;
-use crate::kube::types::{PersistentVolume, VolumeClaim};
+use crate::kubernetes::api::{ATTEMPTS, Api, conflict};
+use crate::kubernetes::claims::holds::{self, Flag, Record, is_placeholder};
+use crate::kubernetes::claims::objects;
+use crate::kubernetes::types::{PersistentVolume, VolumeClaim};
 use crate::orders::kubeadm::problems::Problems;
 use quorate_proto::v1::{Claim, Code, Problem};
 use serde_json::{Value, json};
@@ -163,7 +163,7 @@ pub async fn delete_ended(api: &mut Api) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::testing::FakeApi;
     use hyper::Method;
 
     #[tokio::test]

@@ -1,9 +1,9 @@
 //! Builds the PersistentVolume of a directory on a node.
 
-use crate::kube::api::Api;
-use crate::kube::claims::objects::{NODE, PROVISIONED_BY};
-use crate::kube::objects::nodes::{HOSTNAME, node_path};
-use crate::kube::types::{Metadata, Object, ReclaimPolicy};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::claims::objects::{NODE, PROVISIONED_BY};
+use crate::kubernetes::objects::nodes::{HOSTNAME, node_path};
+use crate::kubernetes::types::{Metadata, Object, ReclaimPolicy};
 use quorate_proto::v1::Problem;
 use quorate_proto::volumes::PROVISIONER;
 use serde_json::{Value, json};

@@ -3,10 +3,10 @@
 
 use super::own_volume::OwnVolume;
 use crate::context::{Context, malformed};
-use crate::kube::api::{Api, conflict};
-use crate::kube::claims::holds;
-use crate::kube::claims::objects::{self, SELECTED_NODE, VOLUMES};
-use crate::kube::types::{
+use crate::kubernetes::api::{Api, conflict};
+use crate::kubernetes::claims::holds;
+use crate::kubernetes::claims::objects::{self, SELECTED_NODE, VOLUMES};
+use crate::kubernetes::types::{
     PersistentVolume, ReclaimPolicy, StorageClass, StoragePhase, VolumeClaim,
 };
 use crate::orders::kubeadm::problems::Problems;

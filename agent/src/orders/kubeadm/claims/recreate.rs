@@ -2,10 +2,12 @@
 
 use super::own_volume::OwnVolume;
 use crate::context::{Context, malformed};
-use crate::kube::api::Api;
-use crate::kube::claims::definition;
-use crate::kube::claims::objects::{self, VOLUMES};
-use crate::kube::types::{Metadata, PersistentVolume, ReclaimPolicy, StorageClass, VolumeClaim};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::claims::definition;
+use crate::kubernetes::claims::objects::{self, VOLUMES};
+use crate::kubernetes::types::{
+    Metadata, PersistentVolume, ReclaimPolicy, StorageClass, VolumeClaim,
+};
 use quorate_proto::v1::{Claim, Code, Problem};
 use quorate_proto::volumes::DirectoryPath;
 use serde_json::{Value, json};

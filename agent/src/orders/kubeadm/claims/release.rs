@@ -3,10 +3,10 @@
 use super::hold;
 use super::own_volume::OwnVolume;
 use crate::context::{Context, malformed};
-use crate::kube::api::{ATTEMPTS, Api, conflict};
-use crate::kube::claims::holds::{self, RELEASED_FROM, Record, is_placeholder};
-use crate::kube::claims::objects;
-use crate::kube::types::{PersistentVolume, StoragePhase, VolumeClaim};
+use crate::kubernetes::api::{ATTEMPTS, Api, conflict};
+use crate::kubernetes::claims::holds::{self, RELEASED_FROM, Record, is_placeholder};
+use crate::kubernetes::claims::objects;
+use crate::kubernetes::types::{PersistentVolume, StoragePhase, VolumeClaim};
 use crate::orders::kubeadm::problems::Problems;
 use quorate_proto::v1::{Claim, Problem};
 use serde_json::{Value, json};

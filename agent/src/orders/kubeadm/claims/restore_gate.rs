@@ -3,12 +3,12 @@
 use super::{hold, webhooks};
 use crate::context::Context;
 use crate::json::Verbatim;
-use crate::kube::api::Api;
-use crate::kube::claims::holds::{self, Flag};
-use crate::kube::claims::objects::{self, CLAIMS, VOLUMES};
-use crate::kube::types::{PersistentVolume, VolumeClaim};
 use crate::kubeadm::static_pod::Component;
 use crate::kubeadm::wait;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::claims::holds::{self, Flag};
+use crate::kubernetes::claims::objects::{self, CLAIMS, VOLUMES};
+use crate::kubernetes::types::{PersistentVolume, VolumeClaim};
 use quorate_proto::v1::{Problem, VolumeSource};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! Stops the pods of a held claim.
 
 use crate::context::Context;
-use crate::kube::api::Api;
-use crate::kube::claims::holds::{Record, is_placeholder};
-use crate::kube::claims::objects;
-use crate::kube::objects::pods::is_force_deleted;
-use crate::kube::types::{Metadata, Object, PersistentVolume, Pod};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::claims::holds::{Record, is_placeholder};
+use crate::kubernetes::claims::objects;
+use crate::kubernetes::objects::pods::is_force_deleted;
+use crate::kubernetes::types::{Metadata, Object, PersistentVolume, Pod};
 use quorate_proto::v1::{Code, Problem};
 use serde_json::json;
 use std::time::Duration;

@@ -4,8 +4,8 @@
 //! and ConfigMaps. No webhook is asked about that change, and the condition's name is all that is needed to undo it.
 
 use crate::json::array;
-use crate::kube::api::{Api, percent_encode};
-use crate::kube::types::Object;
+use crate::kubernetes::api::{Api, percent_encode};
+use crate::kubernetes::types::Object;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 

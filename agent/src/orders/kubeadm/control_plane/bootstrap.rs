@@ -4,16 +4,16 @@
 
 use crate::context::Context;
 use crate::host::files;
-use crate::kube::api::{self, Api};
-use crate::kube::kubeconfig::{Kubeconfig, with_server};
-use crate::kube::objects::{cluster_info, kube_proxy};
-use crate::kube::types::{ConfigMap, Pod, WorkloadObject};
 use crate::kubeadm::bootstrap_token::Token;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::SUPER_ADMIN;
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::wait;
+use crate::kubernetes::api::{self, Api};
+use crate::kubernetes::kubeconfig::{Kubeconfig, with_server};
+use crate::kubernetes::objects::{cluster_info, kube_proxy};
+use crate::kubernetes::types::{ConfigMap, Pod, WorkloadObject};
 use crate::net::http::authority;
 use crate::orders::kubeadm::spread_dns;
 use quorate_proto::kubeadm::{API_PORT, node_endpoint};

@@ -3,10 +3,10 @@
 use super::stop::{self, MANIFEST};
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::host::{files, service};
-use crate::kube::api::Api;
-use crate::kube::objects::kubeadm_config;
-use crate::kube::types::ConfigMap;
 use crate::kubeadm::{baseline, kubelet, ownership, wait};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::objects::kubeadm_config;
+use crate::kubernetes::types::ConfigMap;
 use crate::state::markers;
 use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;

@@ -8,15 +8,15 @@ use super::{bootstrap, images, kubelet_server, recover, stop};
 use crate::context::{Context, Done, Outcome};
 use crate::etcd::alarms;
 use crate::host::files;
-use crate::kube::api::Api;
-use crate::kube::local_api_server::is_rejoining;
-use crate::kube::objects::nodes;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::layout::{KUBELET_SETTINGS, STATIC_PODS};
 use crate::kubeadm::{
     baseline, control_plane_role, kubelet, ownership, root_kubeconfig, security, trust, wait,
 };
+use crate::kubernetes::api::Api;
+use crate::kubernetes::local_api_server::is_rejoining;
+use crate::kubernetes::objects::nodes;
 use crate::orders::kubeadm::claims::restore_gate;
 use crate::state::{markers, restored_keys};
 use quorate_proto::v1::{Code, FinishMember, Problem};

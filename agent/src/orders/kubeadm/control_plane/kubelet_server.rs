@@ -2,11 +2,11 @@
 
 use super::stop;
 use crate::host::{files, service};
-use crate::kube::endpoint::{is_local_proxy, kind};
-use crate::kube::kubeconfig::{current_server, split_url, with_endpoint};
-use crate::kube::local_api_server::intended_api_server;
 use crate::kubeadm::kubelet;
 use crate::kubeadm::layout::KUBELET_CONF;
+use crate::kubernetes::endpoint::{is_local_proxy, kind};
+use crate::kubernetes::kubeconfig::{current_server, split_url, with_endpoint};
+use crate::kubernetes::local_api_server::intended_api_server;
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, EndpointRefKind, Problem};
 use zeroize::Zeroizing;
@@ -85,7 +85,7 @@ fn set_kubelet_server(paths: &Paths, server: &str) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::{FakeApi, kubeconfig_for};
+    use crate::kubernetes::testing::{FakeApi, kubeconfig_for};
     use crate::orders::testing::write_file;
 
     #[tokio::test]

@@ -6,10 +6,10 @@
 use crate::containerd::containers;
 use crate::context::Context;
 use crate::host::flags;
-use crate::kube::api::{self, Api};
-use crate::kube::types::EndpointSlice;
 use crate::kubeadm::crash_loop::API_SERVER;
 use crate::kubeadm::wait::{self, START_TIMEOUT, until};
+use crate::kubernetes::api::{self, Api};
+use crate::kubernetes::types::EndpointSlice;
 use crate::net::http::{Call, Connection};
 use crate::net::{forward, tls_probe};
 use crate::orders::membership::before_stop::others_have_quorum;

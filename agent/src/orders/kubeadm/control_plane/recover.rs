@@ -11,13 +11,13 @@ use crate::etcd::recovery::{ensure_sole_member, validate_id};
 use crate::etcd::restore::{self, Member};
 use crate::etcd::{EtcdAccess, EtcdClient, alarms};
 use crate::host::files;
-use crate::kube::api::Api;
-use crate::kube::objects::nodes;
-use crate::kube::types::Node;
 use crate::kubeadm::command::phase;
 use crate::kubeadm::config::Config;
 use crate::kubeadm::etcd_manifest::{self, StartMode};
 use crate::kubeadm::{crash_loop, ownership, trust, wait};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::objects::nodes;
+use crate::kubernetes::types::Node;
 use crate::paths::Paths;
 use quorate_proto::v1::{Problem, RecoverMember};
 use serde::{Deserialize, Serialize};
@@ -250,7 +250,7 @@ fn record(paths: &Paths, recovery: &str, stage: Stage) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::testing::FakeApi;
     use crate::orders::testing::write_file;
     use crate::testing::temp_root::temp_paths;
     use serde_json::json;

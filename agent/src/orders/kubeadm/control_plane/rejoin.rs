@@ -3,8 +3,8 @@
 use super::stop;
 use crate::etcd::DISCARDED_DATA;
 use crate::host::files;
-use crate::kube::local_api_server::{KEPT_MANIFEST, is_rejoining};
 use crate::kubeadm::etcd_manifest;
+use crate::kubernetes::local_api_server::{KEPT_MANIFEST, is_rejoining};
 use crate::paths::Paths;
 use crate::state::markers;
 use quorate_proto::v1::{MemberAddress, Problem};

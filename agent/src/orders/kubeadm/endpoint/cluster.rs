@@ -2,13 +2,13 @@
 
 use super::{host_port, url};
 use crate::context::{Context, Done, Outcome};
-use crate::kube::api::Api;
-use crate::kube::endpoint::format_host_port;
-use crate::kube::objects::tokens::{self, TOKENS};
-use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config};
-use crate::kube::types::ConfigMap;
 use crate::kubeadm::ownership;
 use crate::kubeadm::wait::{ready_if, until};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::endpoint::format_host_port;
+use crate::kubernetes::objects::tokens::{self, TOKENS};
+use crate::kubernetes::objects::{cluster_info, kube_proxy, kubeadm_config};
+use crate::kubernetes::types::ConfigMap;
 use quorate_proto::v1::{Code, Problem, SetClusterEndpoint};
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! Decides which kubeconfigs of a node must use the endpoint, and computes their new content.
 
 use super::url;
-use crate::kube::endpoint::{HostPort, is_local_proxy, kind};
-use crate::kube::kubeconfig::{current_server, split_url, with_endpoint};
 use crate::kubeadm::layout::KUBELET_CONF;
+use crate::kubernetes::endpoint::{HostPort, is_local_proxy, kind};
+use crate::kubernetes::kubeconfig::{current_server, split_url, with_endpoint};
 use quorate_proto::v1::EndpointRefKind;
 
 /// Returns the new text of a kubeadm kubeconfig, or `None` if it is unchanged. `own` is the address of this node's API server, if any.
@@ -41,7 +41,7 @@ pub fn rewrite_user(text: &str, endpoint: &HostPort, from: Option<&HostPort>) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::kubeconfig_for;
+    use crate::kubernetes::testing::kubeconfig_for;
 
     #[test]
     fn only_kubeconfigs_that_follow_the_endpoint_are_updated() {

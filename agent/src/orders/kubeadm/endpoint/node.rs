@@ -5,11 +5,11 @@
 use super::{host_port, kubeconfigs as rules, required};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
-use crate::kube::endpoint::{HostPort, KUBECONFIGS, ROOT_KUBECONFIG};
-use crate::kube::kubeconfig::{Kubeconfig, not_updated};
-use crate::kube::local_api_server;
 use crate::kubeadm::layout::{BOOTSTRAP_KUBELET, KUBELET_CONF};
 use crate::kubeadm::{ownership, pending_restarts, root_kubeconfig};
+use crate::kubernetes::endpoint::{HostPort, KUBECONFIGS, ROOT_KUBECONFIG};
+use crate::kubernetes::kubeconfig::{Kubeconfig, not_updated};
+use crate::kubernetes::local_api_server;
 use quorate_proto::kubeadm::API_PORT;
 use quorate_proto::v1::{Problem, SetNodeEndpoint};
 use std::path::PathBuf;
@@ -81,7 +81,7 @@ fn plan(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::kubeconfig_for;
+    use crate::kubernetes::testing::kubeconfig_for;
     use crate::orders::testing::{context_on, member, write_file};
     use crate::testing::temp_root::{mode, temp_paths};
     use std::path::Path;

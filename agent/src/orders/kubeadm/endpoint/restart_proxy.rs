@@ -3,12 +3,12 @@
 
 use super::required;
 use crate::context::{Context, Done, Outcome};
-use crate::kube::api::{Api, cached};
-use crate::kube::endpoint::format_host_port;
-use crate::kube::objects::kube_proxy::{self, DAEMON_SET, PODS, endpoint_of};
-use crate::kube::types::{Pod, WorkloadObject};
 use crate::kubeadm::ownership;
 use crate::kubeadm::wait::{ready_if, until};
+use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::endpoint::format_host_port;
+use crate::kubernetes::objects::kube_proxy::{self, DAEMON_SET, PODS, endpoint_of};
+use crate::kubernetes::types::{Pod, WorkloadObject};
 use quorate_proto::v1::{Problem, RestartKubeProxy};
 use std::collections::BTreeSet;
 use std::time::Duration;

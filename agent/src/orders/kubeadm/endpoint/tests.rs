@@ -1,9 +1,9 @@
 //! Tests the endpoint orders against a fake API server.
 
 use super::*;
-use crate::kube::objects::tokens::TOKENS;
-use crate::kube::objects::{cluster_info, kube_proxy, kubeadm_config};
-use crate::kube::testing::FakeApi;
+use crate::kubernetes::objects::tokens::TOKENS;
+use crate::kubernetes::objects::{cluster_info, kube_proxy, kubeadm_config};
+use crate::kubernetes::testing::FakeApi;
 use crate::orders::testing::{api_in_cluster, endpoint_at, eventually, kube_proxy_pod};
 use crate::testing::context::on_control_plane;
 use base64::Engine;

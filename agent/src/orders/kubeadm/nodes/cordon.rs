@@ -1,10 +1,10 @@
 //! Cordons and uncordons a Node. An annotation records that quorate cordoned it, so that an administrator's cordon is kept.
 
 use crate::context::{Context, Done, Outcome};
-use crate::kube::api::Api;
-use crate::kube::objects::nodes;
-use crate::kube::types::Node;
 use crate::kubeadm::ownership;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::objects::nodes;
+use crate::kubernetes::types::Node;
 use quorate_proto::v1::{Problem, UncordonNode};
 use serde_json::{Value, json};
 

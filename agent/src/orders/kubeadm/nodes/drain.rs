@@ -3,14 +3,14 @@
 use super::cordon::{self, Change, Purpose};
 use super::{evicted, restart};
 use crate::context::{Context, Done, Outcome};
-use crate::kube::api::Api;
-use crate::kube::evictions;
-use crate::kube::kubectl::kubectl;
-use crate::kube::matching::covers;
-use crate::kube::objects::{self, nodes};
-use crate::kube::types::{Budget, Node, Pod};
 use crate::kubeadm::command::report_line;
 use crate::kubeadm::ownership;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::evictions;
+use crate::kubernetes::kubectl::kubectl;
+use crate::kubernetes::matching::covers;
+use crate::kubernetes::objects::{self, nodes};
+use crate::kubernetes::types::{Budget, Node, Pod};
 use quorate_proto::v1::{Code, DrainNode, Problem};
 use std::time::Duration;
 

@@ -3,10 +3,10 @@
 
 use super::cordon;
 use crate::context::Context;
-use crate::kube::api::Api;
-use crate::kube::evictions::{is_daemon, restarter, serves};
-use crate::kube::objects::nodes::{node_path, pods_path};
-use crate::kube::types::{ConfigMap, Metadata, Pod};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::evictions::{is_daemon, restarter, serves};
+use crate::kubernetes::objects::nodes::{node_path, pods_path};
+use crate::kubernetes::types::{ConfigMap, Metadata, Pod};
 use quorate_proto::v1::Problem;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -136,8 +136,8 @@ fn replicas<'a>(pods: &'a [Pod], owner: &str, node: &str) -> impl Iterator<Item 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::key_users::tests::pod;
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::key_users::tests::pod;
+    use crate::kubernetes::testing::FakeApi;
     use cordon::{Change, Purpose};
 
     #[tokio::test]

@@ -2,9 +2,9 @@
 //! and leaves alone those of a cloud controller manager.
 
 use crate::json::Verbatim;
-use crate::kube::objects::cloud;
-pub use crate::kube::objects::nodes::APPLIED;
-use crate::kube::types::{Node, Taint};
+use crate::kubernetes::objects::cloud;
+pub use crate::kubernetes::objects::nodes::APPLIED;
+use crate::kubernetes::types::{Node, Taint};
 use quorate_proto::v1::{self, NodeConfig};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};

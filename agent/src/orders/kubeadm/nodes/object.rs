@@ -2,10 +2,10 @@
 
 use super::labels;
 use crate::context::{Context, Done, Outcome, malformed};
-use crate::kube::api::Api;
-use crate::kube::objects::nodes;
-use crate::kube::types::Node;
 use crate::kubeadm::ownership;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::objects::nodes;
+use crate::kubernetes::types::Node;
 use crate::state::markers;
 use quorate_proto::v1::{Code, ConfigureNode, DeleteNode, NodeConfig, Problem};
 use serde_json::{Value, json};

@@ -2,10 +2,10 @@
 
 use crate::context::{Context, Done, Outcome};
 use crate::isolation::record;
-use crate::kube::api::{ATTEMPTS, Api, conflict};
-use crate::kube::objects::{nodes, pods};
-use crate::kube::types::{Node, Pod};
 use crate::kubeadm::ownership;
+use crate::kubernetes::api::{ATTEMPTS, Api, conflict};
+use crate::kubernetes::objects::{nodes, pods};
+use crate::kubernetes::types::{Node, Pod};
 use jiff::Timestamp;
 use quorate_proto::v1::{Code, Problem, TaintNode, UntaintNode};
 use std::time::{Duration, Instant};

@@ -3,14 +3,14 @@
 
 use super::labels;
 use crate::context::Context;
-use crate::kube::api::Api;
-use crate::kube::inventory::{missing_mark, missing_object};
-use crate::kube::objects::cloud::UNINITIALIZED;
-use crate::kube::objects::nodes::{HOSTNAME, NODES, node_path};
-use crate::kube::types::{Node, Taint};
 use crate::kubeadm::config::Config;
 use crate::kubeadm::control_plane_role::{self, CONTROL_PLANE};
 use crate::kubeadm::wait;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::inventory::{missing_mark, missing_object};
+use crate::kubernetes::objects::cloud::UNINITIALIZED;
+use crate::kubernetes::objects::nodes::{HOSTNAME, NODES, node_path};
+use crate::kubernetes::types::{Node, Taint};
 use quorate_proto::kubeadm::has_cloud_provider;
 use quorate_proto::v1::{MissingObject, NodeConfig, ObjectOwner, Problem};
 use serde_json::{Value, json};

@@ -7,12 +7,12 @@
 use super::cordon::{self, Change, Purpose};
 use super::evicted;
 use crate::context::{Context, Done, Outcome};
-use crate::kube::api::Api;
-use crate::kube::evictions::{is_daemon, restarter, serves};
-use crate::kube::key_users::{self, Spare, is_old};
-use crate::kube::objects::nodes::pods_path;
-use crate::kube::types::{ConditionStatus, ConditionType, Pod};
 use crate::kubeadm::ownership;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::evictions::{is_daemon, restarter, serves};
+use crate::kubernetes::key_users::{self, Spare, is_old};
+use crate::kubernetes::objects::nodes::pods_path;
+use crate::kubernetes::types::{ConditionStatus, ConditionType, Pod};
 use quorate_proto::v1::{Code, DrainNode, Problem, RestartPods};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

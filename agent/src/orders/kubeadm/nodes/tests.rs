@@ -2,8 +2,8 @@
 
 use super::{drain, object};
 use crate::context::Done;
-use crate::kube::objects::nodes;
-use crate::kube::testing::FakeApi;
+use crate::kubernetes::objects::nodes;
+use crate::kubernetes::testing::FakeApi;
 use crate::orders::testing::api_in_cluster;
 use crate::state::markers;
 use crate::testing::context::on_control_plane;

@@ -8,7 +8,7 @@ mod revisions;
 use super::{Abort, Worker};
 use crate::application::Application;
 use crate::application::vendor::{CHART, Version};
-use quorate_agent::kube::health::addons::{Addon, Attempt};
+use quorate_agent::kubernetes::health::addons::{Addon, Attempt};
 use quorate_agent::orders::kubeadm::addons::decide::{Decision, Facts};
 use quorate_model::helm::{
     Chart, Command, DeletePolicy, Failure, HookEvent, Hooks, JobPhase, Kind, Pods, Progress,

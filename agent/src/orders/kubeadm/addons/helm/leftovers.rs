@@ -1,8 +1,8 @@
 //! Removes what a failed attempt has left and would make the next one fail. Nothing that holds data is among it.
 
 use super::revisions::Content;
-use crate::kube::api::{Api, conflict};
-use crate::kube::types::Object;
+use crate::kubernetes::api::{Api, conflict};
+use crate::kubernetes::types::Object;
 use crate::orders::kubeadm::addons::jobs::{Job, Phase};
 use crate::orders::kubeadm::addons::objects::{self, Locator};
 use crate::orders::kubeadm::addons::{POLL, claims, data, hooks, owners};

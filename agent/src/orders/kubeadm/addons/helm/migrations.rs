@@ -2,9 +2,9 @@
 
 use super::revisions::Content;
 use crate::context::Context;
-use crate::kube::api::Api;
-use crate::kube::health::pod::{PodHealth, State};
-use crate::kube::health::workload::Workload;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::pod::{PodHealth, State};
+use crate::kubernetes::health::workload::Workload;
 use crate::orders::kubeadm::addons::jobs::{Job, Phase, Watch};
 use crate::orders::kubeadm::addons::{POLL, rollouts};
 use quorate_proto::v1::Problem;

@@ -2,8 +2,8 @@
 //! restored volume has another directory.
 
 use super::crds;
-use crate::kube::api::Api;
-use crate::kube::claims::objects::bytes;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::claims::objects::bytes;
 use crate::orders::kubeadm::addons::objects::{self, Locator};
 use crate::orders::kubeadm::addons::{claims, held};
 use quorate_proto::v1::Problem;

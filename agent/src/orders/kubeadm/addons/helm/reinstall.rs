@@ -4,9 +4,9 @@
 use super::crds;
 use super::leftovers::{self, Dependents};
 use super::revisions::Content;
-use crate::kube::api::Api;
-use crate::kube::health::pod::{PodHealth, State};
-use crate::kube::health::workload::Workload;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::health::pod::{PodHealth, State};
+use crate::kubernetes::health::workload::Workload;
 use crate::orders::kubeadm::addons::objects::{self, Locator};
 use crate::orders::kubeadm::addons::{claims, data, hooks, owners, rollouts};
 use quorate_proto::v1::Problem;

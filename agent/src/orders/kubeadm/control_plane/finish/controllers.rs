@@ -4,11 +4,11 @@
 use crate::context::Context;
 use crate::host::files;
 use crate::json::from_yaml;
-use crate::kube::api::Api;
-use crate::kube::types::{Object, Pod};
 use crate::kubeadm::static_pod::Component;
 use crate::kubeadm::user_settings::Documents;
 use crate::kubeadm::{crash_loop, wait};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::types::{Object, Pod};
 use crate::net::tls_probe;
 use quorate_proto::v1::{Code, Problem};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

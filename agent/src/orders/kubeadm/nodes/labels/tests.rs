@@ -1,7 +1,7 @@
 //! Tests a sequence of label and taint changes, each applied to the result of the one before.
 
 use super::*;
-use crate::kube::testing::merge;
+use crate::kubernetes::testing::merge;
 
 fn target(zone: &str, labels: &[(&str, &str)], taints: &[(&str, &str, &str)]) -> NodeConfig {
     NodeConfig {

@@ -1,7 +1,7 @@
 //! Tests the taint orders against a fake API server. Each is delivered twice, also after a kill between its effects.
 
 use super::*;
-use crate::kube::testing::{FakeApi, merge};
+use crate::kubernetes::testing::{FakeApi, merge};
 use crate::orders::testing::{api_in_cluster, eventually};
 use crate::state::markers;
 use crate::testing::context::on_control_plane;

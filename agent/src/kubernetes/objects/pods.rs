@@ -1,7 +1,7 @@
 //! Selects the pods to force-delete from an out-of-service node, and builds the requests for that. Pure.
 
-use crate::kube::matching::tolerates;
-use crate::kube::types::{ConditionType, Pod, Taint};
+use crate::kubernetes::matching::tolerates;
+use crate::kubernetes::types::{ConditionType, Pod, Taint};
 use serde_json::{Value, json};
 
 /// The condition that Kubernetes' pod garbage collector sets on the pods of an out-of-service node.

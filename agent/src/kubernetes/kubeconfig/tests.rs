@@ -1,7 +1,7 @@
 //! Tests reading and editing kubeconfigs, both generated and hand-written.
 
 use super::*;
-use crate::kube::testing::KUBECONFIG as FILE;
+use crate::kubernetes::testing::KUBECONFIG as FILE;
 
 #[test]
 fn reads_the_current_context() {

@@ -1,7 +1,7 @@
 //! Finds API server addresses in the settings of network plugins. quorate reports them and does not change them.
 
-use crate::kube::endpoint;
-use crate::kube::types::{ConfigMap, WorkloadObject};
+use crate::kubernetes::endpoint;
+use crate::kubernetes::types::{ConfigMap, WorkloadObject};
 use quorate_proto::v1::{EndpointRef, EndpointRefKind};
 use serde_json::Value;
 

@@ -1,7 +1,9 @@
 //! What claims, volumes and storage classes say, and where they are in the API. Pure.
 
-use crate::kube::api::percent_encode;
-use crate::kube::types::{Metadata, PersistentVolume, Pod, StorageClass, VolumeClaim, VolumeMode};
+use crate::kubernetes::api::percent_encode;
+use crate::kubernetes::types::{
+    Metadata, PersistentVolume, Pod, StorageClass, VolumeClaim, VolumeMode,
+};
 use quorate_proto::v1::VolumeSource;
 use quorate_proto::volumes::{DirectoryPath, PROVISIONER};
 

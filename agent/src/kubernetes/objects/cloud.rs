@@ -1,6 +1,6 @@
 //! Reads from a Node what a cloud controller manager has done with it.
 
-use crate::kube::types::Node;
+use crate::kubernetes::types::Node;
 use quorate_proto::v1::{Code, Problem};
 
 /// A kubelet with `--cloud-provider=external` registers with this taint, and the controller removes it.

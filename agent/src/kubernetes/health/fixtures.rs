@@ -1,7 +1,7 @@
 //! Objects for tests, in the form in which the API server returns them.
 
 use super::workload::Workload;
-use crate::kube::testing::FakeApi;
+use crate::kubernetes::testing::FakeApi;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 

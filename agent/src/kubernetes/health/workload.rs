@@ -3,8 +3,8 @@
 use super::pod::{FailureKind, PodFailure, PodHealth, State, failure_in_events};
 use super::quote_output;
 use crate::json::lenient_structs;
-use crate::kube::api::{Api, cached, percent_encode};
-use crate::kube::types::{ConditionType, Event, Operator, Pod, Selector, WorkloadObject};
+use crate::kubernetes::api::{Api, cached, percent_encode};
+use crate::kubernetes::types::{ConditionType, Event, Operator, Pod, Selector, WorkloadObject};
 use jiff::Timestamp;
 use quorate_proto::mask::{CUT, Secrets};
 use quorate_proto::v1::{Code, Problem};
@@ -386,7 +386,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_event_of_a_refused_daemon_set_is_quoted() {
-        let fake = crate::kube::testing::FakeApi::start().await;
+        let fake = crate::kubernetes::testing::FakeApi::start().await;
         let event = json!({"reason": "FailedCreate", "message": "violates PodSecurity"});
         fake.put(
             "/api/v1/namespaces/kube-system/events?fieldSelector=involvedObject.uid%3Du",

@@ -3,9 +3,9 @@
 use super::entries::Objects;
 use super::holds;
 use super::objects::{self, CLAIMS, CLASSES, NODE, VOLUMES};
-use crate::kube::api::{Api, cached, percent_encode};
-use crate::kube::objects::nodes::NODES;
-use crate::kube::types::{Object, PersistentVolume, StorageClass, VolumeClaim};
+use crate::kubernetes::api::{Api, cached, percent_encode};
+use crate::kubernetes::objects::nodes::NODES;
+use crate::kubernetes::types::{Object, PersistentVolume, StorageClass, VolumeClaim};
 use quorate_proto::v1::{Claim, ClaimListing, ClaimPhase, LocalClass, Problem, VolumeSource};
 use quorate_proto::volumes::{CLASS, MAX_CLAIMS, PROVISIONER};
 use std::collections::{BTreeMap, BTreeSet};

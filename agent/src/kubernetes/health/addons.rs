@@ -1,8 +1,8 @@
 //! What the cluster remembers of each add-on: its workloads and objects, and how its last change went.
 
 use super::workload::Workload;
-use crate::kube::api::Api;
-use crate::kube::types::ConfigMap;
+use crate::kubernetes::api::Api;
+use crate::kubernetes::types::ConfigMap;
 use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use super::definition;
 use super::holds::{Record, is_placeholder};
 use super::objects::{self, NODE};
-use crate::kube::types::{
+use crate::kubernetes::types::{
     PersistentVolume, ReclaimPolicy, StorageClass, StoragePhase, VolumeClaim,
 };
 use quorate_proto::v1::{Claim, ClaimPhase, Hold};

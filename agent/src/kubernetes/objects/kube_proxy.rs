@@ -1,8 +1,8 @@
 //! Reads and patches kube-proxy's ConfigMap and DaemonSet, and finds the endpoint that each of its pods was started with.
 
 use super::{required, unusable};
-use crate::kube::kubeconfig::{current_server, split_url, with_endpoint};
-use crate::kube::types::{ConfigMap, Pod};
+use crate::kubernetes::kubeconfig::{current_server, split_url, with_endpoint};
+use crate::kubernetes::types::{ConfigMap, Pod};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};

@@ -3,8 +3,8 @@
 
 use super::objects::{VOLUMES, volume_path};
 use crate::json::Verbatim;
-use crate::kube::api::{Api, conflict, percent_encode};
-use crate::kube::types::{ConfigMap, Metadata, PersistentVolume};
+use crate::kubernetes::api::{Api, conflict, percent_encode};
+use crate::kubernetes::types::{ConfigMap, Metadata, PersistentVolume};
 use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 

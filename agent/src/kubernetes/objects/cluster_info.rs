@@ -2,8 +2,8 @@
 
 use super::{required, unusable};
 use crate::json::array;
-use crate::kube::kubeconfig::{split_url, with_ca, with_server};
-use crate::kube::types::ConfigMap;
+use crate::kubernetes::kubeconfig::{split_url, with_ca, with_server};
+use crate::kubernetes::types::ConfigMap;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
 //! Finds the workloads that would not survive the loss of one node, and in the same list of pods the users of each volume claim.
 
-use crate::kube::api::{Api, cached};
-use crate::kube::claims::objects::ephemeral_claim;
-use crate::kube::types::{ClaimSource, Metadata, PersistentVolume};
+use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::claims::objects::ephemeral_claim;
+use crate::kubernetes::types::{ClaimSource, Metadata, PersistentVolume};
 use quorate_proto::v1::{ClaimUser, ClaimUsers, FragileWorkloads, Fragility, KubeNode, Problem};
 use quorate_proto::volumes::MAX_CLAIMS;
 use serde::Deserialize;

@@ -3,10 +3,10 @@
 use super::pod::FailureKind;
 use super::workload::{explain, read_pods};
 use crate::findings::fatal;
-use crate::kube::api::{Api, cached};
-use crate::kube::objects::cloud;
-use crate::kube::objects::nodes::{NODES, pods_path};
-use crate::kube::types::{ConditionStatus, ConditionType, Node, Pod};
+use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::objects::cloud;
+use crate::kubernetes::objects::nodes::{NODES, pods_path};
+use crate::kubernetes::types::{ConditionStatus, ConditionType, Node, Pod};
 use jiff::Timestamp;
 use quorate_proto::mask::Secrets;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem, Reason, Severity};
@@ -135,8 +135,8 @@ fn is_ordinary(pod: &Pod) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::health::fixtures::{ago, pod, waiting};
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::health::fixtures::{ago, pod, waiting};
+    use crate::kubernetes::testing::FakeApi;
     use serde_json::json;
 
     #[test]

@@ -1,7 +1,7 @@
 //! Finds the bootstrap tokens that sign cluster-info, and those that users can join nodes with.
 
 use super::cluster_info;
-use crate::kube::types::{ConfigMap, Secret};
+use crate::kubernetes::types::{ConfigMap, Secret};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;

@@ -1,6 +1,6 @@
 //! The state of one pod, from its object and its events. Pure.
 
-use crate::kube::types::{ConditionStatus, ConditionType, ContainerStatus, Event, Pod};
+use crate::kubernetes::types::{ConditionStatus, ConditionType, ContainerStatus, Event, Pod};
 use jiff::Timestamp;
 
 /// A container that has exited after this many restarts is in a crash loop. A normal start on a busy machine may need one or two.
@@ -239,7 +239,7 @@ fn age(time: Option<Timestamp>, now: Timestamp) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::health::fixtures::{ago, crashing, pod, running, waiting};
+    use crate::kubernetes::health::fixtures::{ago, crashing, pod, running, waiting};
     use serde_json::Value;
     use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! What is needed to create a deleted claim again, besides its name, class and size. It goes into restore points unencrypted. Pure.
 
-use crate::kube::types::VolumeClaim;
+use crate::kubernetes::types::VolumeClaim;
 use quorate_proto::v1::Claim;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -2,8 +2,8 @@
 
 use super::workload::Workload;
 use crate::host::kubelet_settings;
-use crate::kube::api::{Api, cached, percent_encode};
-use crate::kube::types::{EndpointSlice, Port, Service};
+use crate::kubernetes::api::{Api, cached, percent_encode};
+use crate::kubernetes::types::{EndpointSlice, Port, Service};
 use crate::paths::Paths;
 use quorate_proto::v1::{Code, Problem};
 use std::io::{self, ErrorKind};
@@ -182,7 +182,7 @@ fn question(name: &str, record_type: u8) -> io::Result<Vec<u8>> {
 
 /// Starts a loopback DNS server that returns this response code, and registers it as the cluster DNS.
 #[cfg(test)]
-pub async fn serve(api: &crate::kube::testing::FakeApi, code: u8) {
+pub async fn serve(api: &crate::kubernetes::testing::FakeApi, code: u8) {
     use serde_json::json;
     let socket = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
     let ports = json!([{"protocol": "UDP", "port": socket.local_addr().expect("address").port()}]);

@@ -1,6 +1,6 @@
 //! Reads the kubelets' requests for serving certificates.
 
-use crate::kube::types::{ConditionType, Csr};
+use crate::kubernetes::types::{ConditionType, Csr};
 
 pub const PATH: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 /// Lists only the requests for kubelet serving certificates.

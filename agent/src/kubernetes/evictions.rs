@@ -4,7 +4,7 @@ use super::api::{Api, cached};
 use super::objects::BUDGETS;
 use super::objects::nodes::pods_path;
 use crate::findings::{fatal, ok, warning};
-use crate::kube::types::{Budget, OwnerReference, Pod, RestartPolicy};
+use crate::kubernetes::types::{Budget, OwnerReference, Pod, RestartPolicy};
 use quorate_proto::v1::{CheckName, Code, Finding, Problem};
 use std::collections::BTreeSet;
 

@@ -4,9 +4,9 @@ use super::addons::recorded_addons;
 use super::dns::{self, Resolution};
 use super::pod::{PodHealth, State};
 use super::workload::{Controller, Rollout, Workload, explain, last_lines, read_pods};
-use crate::kube::api::{Api, cached};
-use crate::kube::objects::nodes::NODES;
-use crate::kube::types::Node;
+use crate::kubernetes::api::{Api, cached};
+use crate::kubernetes::objects::nodes::NODES;
+use crate::kubernetes::types::Node;
 use crate::paths::Paths;
 use quorate_proto::mask::Secrets;
 use quorate_proto::problem::LOG_WITHHELD;
@@ -249,9 +249,9 @@ fn finding(name: CheckName, (severity, problem): Verdict) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::health::addons::{Addon, record_addons};
-    use crate::kube::health::fixtures::{ago, crashing, pod, put_workload, running, waiting};
-    use crate::kube::testing::FakeApi;
+    use crate::kubernetes::health::addons::{Addon, record_addons};
+    use crate::kubernetes::health::fixtures::{ago, crashing, pod, put_workload, running, waiting};
+    use crate::kubernetes::testing::FakeApi;
     use jiff::Timestamp;
     use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use super::{required, unusable};
 use crate::json::array;
-use crate::kube::types::ConfigMap;
+use crate::kubernetes::types::ConfigMap;
 use quorate_pki::Name;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};

@@ -427,7 +427,7 @@ fn object_unless(expected: &[u16], path: &str, answer: Response) -> Result<Optio
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::testing::{FakeApi, response};
+    use crate::kubernetes::testing::{FakeApi, response};
     use serde_json::json;
 
     #[test]

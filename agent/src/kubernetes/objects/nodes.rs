@@ -2,8 +2,8 @@
 
 use super::pods;
 use crate::json::Verbatim;
-use crate::kube::api::Api;
-use crate::kube::types::{Lease, Node, Object, Pod, Taint};
+use crate::kubernetes::api::Api;
+use crate::kubernetes::types::{Lease, Node, Object, Pod, Taint};
 use jiff::Timestamp;
 use quorate_proto::v1::{NodeLife, Problem};
 use serde_json::{Value, json};
@@ -146,7 +146,7 @@ mod tests {
 
     #[tokio::test]
     async fn reads_heartbeats_readiness_and_pod_counts() {
-        let fake = crate::kube::testing::FakeApi::start().await;
+        let fake = crate::kubernetes::testing::FakeApi::start().await;
         let mut api = fake.client();
         let ready = json!({"type": "Ready", "status": "Unknown", "lastHeartbeatTime": "1970-01-01T00:00:01Z"});
         let node =
