@@ -1,9 +1,11 @@
 //! Dispatches each order to the module that executes it. The match is exhaustive over actions and distributions.
 //!
-//! [`kubeadm`] and [`etcd`] hold the orders that differ between the two distributions. The other modules serve both.
+//! [`kubeadm`] and [`etcd`] hold the orders that differ between the two distributions. The other modules serve both,
+//! or need only the API of Kubernetes.
 
 mod certificates;
 pub mod check;
+pub mod claims;
 mod collect;
 mod coordinator;
 pub mod drill;
@@ -16,16 +18,20 @@ mod keys;
 pub mod kubeadm;
 pub mod load_balancer;
 pub mod membership;
+mod nodes;
 mod owned_files;
 mod pod_network;
 pub mod power;
 pub mod preflight;
 pub mod probe;
+mod problems;
 mod reboot;
 mod recoverable;
 mod repair;
 mod reset;
+mod services;
 pub mod snapshot;
+mod spread_dns;
 pub mod storage;
 #[cfg(test)]
 mod testing;
@@ -37,7 +43,7 @@ use crate::haproxy;
 use crate::host::key_pair;
 use crate::instance::Instance;
 use certificates::{kubelet, renewal, serving, sign_client};
-use kubeadm::{adoption, control_plane, endpoint, nodes};
+use kubeadm::{adoption, control_plane, endpoint};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Code, Problem};
 
@@ -94,15 +100,15 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::ConfigureLocalProxy(order) => {
             load_balancer::run(context, haproxy::Instance::LocalProxy, order).await
         }
-        Action::UpdateServices(order) => Box::pin(kubeadm::services::update(context, order)).await,
+        Action::UpdateServices(order) => Box::pin(services::update(context, order)).await,
         Action::WriteCertificate(order) => {
-            Box::pin(kubeadm::services::write_certificate(context, order)).await
+            Box::pin(services::write_certificate(context, order)).await
         }
-        Action::FitTraefik(order) => Box::pin(kubeadm::services::fit_traefik(context, order)).await,
+        Action::FitTraefik(order) => Box::pin(services::fit_traefik(context, order)).await,
         Action::SurveyEntrances(_) => Box::pin(entrances::survey::run(context)).await,
         Action::TryEntrances(order) => Ok(entrances::visit::run(order).await),
         Action::ProbeVirtualIp(order) => probe::virtual_ip::run(order).await,
-        Action::SpreadDns(_) => kubeadm::spread_dns::run(context).await,
+        Action::SpreadDns(_) => spread_dns::run(context).await,
         Action::AddMember(order) => membership::add::run(context, order).await,
         Action::PromoteMember(order) => membership::promote::run(context, order).await,
         Action::RemoveMember(order) => membership::remove::run(context, order).await,
@@ -126,7 +132,7 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::CheckStorage(order) => storage::run(context, order).await,
         Action::TidyCeph(order) => storage::tidy::run(context, order).await,
         Action::ChangeDirectories(order) => volumes::change_directories(context, order).await,
-        Action::ChangeClaims(order) => Box::pin(kubeadm::claims::run(context, order)).await,
+        Action::ChangeClaims(order) => Box::pin(claims::run(context, order)).await,
         Action::CopyVolumes(order) => volumes::copy::run(context, order).await,
         Action::SendVolume(order) => Box::pin(volumes::transfer::send(context, order)).await,
         Action::ReceiveVolume(order) => Box::pin(volumes::transfer::receive(context, order)).await,
@@ -144,7 +150,7 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::InstallKeys(order) => Box::pin(keys::servers::run(context, order)).await,
         Action::PublishKeys(order) => keys::objects::run(context, order).await,
         Action::InstallKubeletCa(_) => keys::kubelet::run(context).await,
-        Action::RestartPods(order) => kubeadm::nodes::restart::run(context, order).await,
+        Action::RestartPods(order) => nodes::restart::run(context, order).await,
         Action::DiscardMember(order) => Box::pin(repair::discard_member::run(context, order)).await,
         Action::PatchNode(order) => install::packages::patch::run(context, order).await,
         Action::WriteFiles(order) => update::node_files::run(context, order),

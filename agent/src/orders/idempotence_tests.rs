@@ -101,7 +101,7 @@ tests! {
     request_kubelet_certificate: RequestKubeletCertificate => Test(super::certificates::kubelet::tests::expired_certificates_are_replaced_once),
     // The fake machine does not replace containers, so only the host tests interrupt the restarts.
     rotate_keys: CreateKeys | InstallKeys | PublishKeys | InstallKubeletCa => Test(super::keys::tests::every_stage_is_safe_to_repeat),
-    restart_pods: RestartPods => Test(super::kubeadm::nodes::restart::tests::a_controller_loses_one_ready_pod_at_a_time),
+    restart_pods: RestartPods => Test(super::nodes::restart::tests::a_controller_loses_one_ready_pod_at_a_time),
     discard_member: DiscardMember => Run(vec![repair::discard_member()]),
     patch_node: PatchNode => Run(vec![repair::patch_node()]),
     reboot: Reboot => Run(vec![update::reboot()]),

@@ -3,16 +3,11 @@
 pub mod addons;
 pub mod adoption;
 pub mod approve_csrs;
-pub mod claims;
 pub mod cleanup;
 pub mod control_plane;
 pub mod endpoint;
 pub mod join_material;
 pub mod join_worker;
-pub mod nodes;
-mod problems;
 pub mod put_back;
 pub mod reset;
-pub mod services;
-pub mod spread_dns;
 pub mod upload_config;

@@ -6,7 +6,7 @@
 
 use anyhow::{Context as _, Result};
 use quorate_agent::context::{Artifacts, Context, Outcome, Progress};
-use quorate_agent::orders::kubeadm::claims::restore_gate;
+use quorate_agent::orders::claims::restore_gate;
 use quorate_agent::orders::{self, kubeadm::addons};
 use quorate_agent::paths::Paths;
 use quorate_proto::v1::order::Action;

@@ -1,8 +1,7 @@
 //! Lists and creates the objects that have been deleted. An object that exists keeps its edits.
 
 use super::control_plane::bootstrap;
-use super::nodes::recreate;
-use super::{addons, spread_dns, upload_config};
+use super::{addons, upload_config};
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::kubeadm::command::capture_stdout;
@@ -14,6 +13,8 @@ use crate::kubernetes::inventory::{self, ADMINS, BuiltIn, copies::Copies};
 use crate::kubernetes::kubeconfig::Kubeconfig;
 use crate::kubernetes::objects::nodes::NODES;
 use crate::net::http::Target;
+use crate::orders::nodes::recreate;
+use crate::orders::spread_dns;
 use quorate_proto::kubeadm::documents::read;
 use quorate_proto::v1::{
     ApplyManifests, Code, Inventory, ListMissing, MissingObject, ObjectOwner, Problem, PutBack,

@@ -11,7 +11,7 @@ use crate::kubernetes::health::workload::Workload;
 use crate::kubernetes::kubeconfig::read_server;
 use crate::kubernetes::objects::{kube_proxy, kubeadm_config, nodes};
 use crate::kubernetes::types::{ConfigMap, Node, Pod};
-use crate::orders::kubeadm::nodes::labels;
+use crate::orders::nodes::labels;
 use crate::paths::Paths;
 use quorate_proto::v1::{DiscoveredCluster, NodeConfig, Problem};
 use serde_json::{Value, json};

@@ -15,7 +15,7 @@ use crate::kubernetes::kubeconfig::{Kubeconfig, with_server};
 use crate::kubernetes::objects::{cluster_info, kube_proxy};
 use crate::kubernetes::types::{ConfigMap, Pod, WorkloadObject};
 use crate::net::http::authority;
-use crate::orders::kubeadm::spread_dns;
+use crate::orders::spread_dns;
 use quorate_proto::kubeadm::{API_PORT, node_endpoint};
 use quorate_proto::releases;
 use quorate_proto::v1::Problem;

@@ -17,7 +17,7 @@ use crate::kubeadm::{
 use crate::kubernetes::api::Api;
 use crate::kubernetes::local_api_server::is_rejoining;
 use crate::kubernetes::objects::nodes;
-use crate::orders::kubeadm::claims::restore_gate;
+use crate::orders::claims::restore_gate;
 use crate::state::{markers, restored_keys};
 use quorate_proto::v1::{Code, FinishMember, Problem};
 use std::time::Duration;

@@ -7,7 +7,7 @@ use crate::kubernetes::api::{ATTEMPTS, Api, conflict};
 use crate::kubernetes::claims::holds::{self, RELEASED_FROM, Record, is_placeholder};
 use crate::kubernetes::claims::objects;
 use crate::kubernetes::types::{PersistentVolume, StoragePhase, VolumeClaim};
-use crate::orders::kubeadm::problems::Problems;
+use crate::orders::problems::Problems;
 use quorate_proto::v1::{Claim, Problem};
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -9,7 +9,7 @@ use crate::kubernetes::claims::objects::{self, SELECTED_NODE, VOLUMES};
 use crate::kubernetes::types::{
     PersistentVolume, ReclaimPolicy, StorageClass, StoragePhase, VolumeClaim,
 };
-use crate::orders::kubeadm::problems::Problems;
+use crate::orders::problems::Problems;
 use quorate_proto::v1::{Claim, Code, Problem};
 use quorate_proto::volumes::DirectoryPath;
 use serde_json::json;

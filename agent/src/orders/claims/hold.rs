@@ -8,7 +8,7 @@ use crate::kubernetes::api::{ATTEMPTS, Api, conflict};
 use crate::kubernetes::claims::holds::{self, Flag, Record, is_placeholder};
 use crate::kubernetes::claims::objects;
 use crate::kubernetes::types::{PersistentVolume, VolumeClaim};
-use crate::orders::kubeadm::problems::Problems;
+use crate::orders::problems::Problems;
 use quorate_proto::v1::{Claim, Code, Problem};
 use serde_json::{Value, json};
 
