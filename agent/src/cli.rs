@@ -2,13 +2,13 @@
 
 use crate::daemon;
 use crate::daemon::status::Status;
+use crate::helm;
 use crate::host::{files, key_pair};
 use crate::instance::Instance;
 use crate::isolation;
 use crate::kubeadm::etcd_data_guard;
 use crate::link::enroll::{self, Options};
 use crate::orders::install::prepare_host;
-use crate::orders::kubeadm::addons;
 use crate::orders::snapshot::import;
 use crate::paths::Paths;
 use crate::state::identity::not_enrolled;
@@ -93,7 +93,7 @@ enum Command {
     #[command(hide = true, name = guard::COMMAND)]
     GuardPods { folder: PathBuf },
     /// Adjust the manifest on standard input (used by Helm)
-    #[command(hide = true, name = addons::POST_RENDER)]
+    #[command(hide = true, name = helm::POST_RENDER)]
     PostRender { overrides: PathBuf },
     /// Show the node's identity, connection and running orders. Exits with code 4 if the agent is not connected.
     Status {
@@ -187,7 +187,7 @@ fn dispatch(command: Command, paths: Paths) -> Result<ExitCode, Problem> {
         Command::Execute { id } => in_runtime(daemon::execute(paths, &id))?,
         Command::CompletePairs => key_pair::complete_all(&paths)?,
         Command::GuardPods { folder } => in_runtime(guard::run(&paths, &folder))?,
-        Command::PostRender { overrides } => addons::post_render(&overrides)?,
+        Command::PostRender { overrides } => helm::post_render(&overrides)?,
         Command::Enroll { token, options } => {
             let token = read_token(token)?;
             in_runtime(enroll_node(&paths, &token, options))?;

@@ -5,6 +5,9 @@
 //! - [`cli`], [`daemon`]: the command line, and the service that wires everything together.
 //! - [`runner`]: admits orders and runs them, also across a restart of the agent.
 //! - [`orders`]: what each order does.
+//! - [`addons`]: applies the add-ons, and waits for them.
+//! - [`helm`]: brings a release to the wanted chart and values.
+//! - [`deployed`]: reads what a manifest or a chart has deployed.
 //! - [`observe`]: what the agent reports. It only reads.
 //! - [`traffic`]: takes traffic away from a lost machine.
 //! - [`cluster_dns`]: decides where the cluster DNS runs.
@@ -19,12 +22,14 @@
 //! - [`activity`], [`context`], [`findings`], [`paths`], `instance`, `json`: what all layers share.
 
 pub mod activity;
+pub mod addons;
 pub mod ceph;
 pub mod cli;
 pub mod cluster_dns;
 pub mod containerd;
 pub mod context;
 pub mod daemon;
+pub mod deployed;
 pub mod etcd;
 pub mod findings;
 #[cfg(test)]
@@ -33,6 +38,7 @@ mod fuzz;
 #[cfg(test)]
 mod fuzz_tests;
 pub mod haproxy;
+pub mod helm;
 pub mod host;
 pub mod instance;
 pub mod isolation;

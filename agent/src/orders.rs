@@ -34,14 +34,14 @@ pub mod snapshot;
 mod spread_dns;
 pub mod storage;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 mod update;
 mod volumes;
 
 use crate::context::{Context, Distro, Done, Outcome, malformed};
-use crate::haproxy;
 use crate::host::key_pair;
 use crate::instance::Instance;
+use crate::{addons, haproxy};
 use certificates::{kubelet, renewal, serving, sign_client};
 use kubeadm::{adoption, control_plane, endpoint};
 use quorate_proto::v1::order::Action;
@@ -195,10 +195,10 @@ async fn dispatch(context: &Context, action: &Action) -> Done {
         Action::JoinWorker(order) => kubeadm::join_worker::run(context, order).await,
         Action::ApplyManifests(order) => match &order.put_back {
             Some(wanted) => Box::pin(kubeadm::put_back::run(context, order, wanted)).await,
-            None => Box::pin(kubeadm::addons::run(context, order)).await,
+            None => Box::pin(addons::run(context, order)).await,
         },
-        Action::InterruptJobs(order) => kubeadm::addons::interrupt_jobs(context, order).await,
-        Action::PreviewCharts(order) => kubeadm::addons::preview(context, order).await,
+        Action::InterruptJobs(order) => addons::interrupt_jobs(context, order).await,
+        Action::PreviewCharts(order) => addons::preview(context, order).await,
         Action::ListMissing(order) => kubeadm::put_back::list(context, order).await,
         Action::UploadConfig(order) => kubeadm::upload_config::run(context, order).await,
         Action::SetEtcdServers(_) => control_plane::etcd_servers::run(context).await,

@@ -188,6 +188,26 @@ pub fn set_mode(path: &Path, mode: u32) -> Result<(), Problem> {
         .map_err(|error| io_problem("set the mode of", path, &error))
 }
 
+/// Replaces the file atomically, so a running kubelet keeps the binary that it started from.
+pub fn install_binary(from: &Path, to: &Path) -> Result<Metadata, Problem> {
+    let folder = to.parent().unwrap_or(Path::new("/"));
+    make_folder(folder, 0o755)?;
+    let write = || -> std::io::Result<Metadata> {
+        let mut source = File::open(from)?;
+        let mut file = tempfile::Builder::new()
+            .prefix(TEMP_PREFIX)
+            .tempfile_in(folder)?;
+        std::io::copy(&mut source, &mut file)?;
+        file.as_file()
+            .set_permissions(fs::Permissions::from_mode(0o755))?;
+        file.as_file().sync_all()?;
+        let file = file.persist(to).map_err(|error| error.error)?;
+        File::open(folder)?.sync_all()?;
+        file.metadata()
+    };
+    write().map_err(cannot("install the binary", to))
+}
+
 /// Creates the folder and its parents; an existing one keeps its mode.
 pub fn make_folder(folder: &Path, mode: u32) -> Result<(), Problem> {
     if folder.is_dir() {

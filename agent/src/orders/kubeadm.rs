@@ -1,6 +1,5 @@
 //! Orders for the control planes and workers of a kubeadm cluster.
 
-pub mod addons;
 pub mod adoption;
 pub mod approve_csrs;
 pub mod cleanup;

@@ -7,8 +7,8 @@
 use anyhow::{Context as _, Result};
 use quorate_agent::context::{Artifacts, Context, Outcome, Progress};
 use quorate_agent::orders::claims::restore_gate;
-use quorate_agent::orders::{self, kubeadm::addons};
 use quorate_agent::paths::Paths;
+use quorate_agent::{helm, orders};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{Activity, ArtifactRef, Order, Problem};
 use std::path::PathBuf;
@@ -39,8 +39,8 @@ async fn main() -> Result<()> {
     let mut arguments = std::env::args_os().skip(1);
     let mut argument = || arguments.next().context("usage: run-order ROOT ORDER");
     let first = argument()?;
-    if first == addons::POST_RENDER {
-        return Ok(addons::post_render(argument()?.as_ref())?);
+    if first == helm::POST_RENDER {
+        return Ok(helm::post_render(argument()?.as_ref())?);
     }
     let paths = Paths::under(first);
     let order: Order = serde_json::from_slice(&std::fs::read(argument()?)?)?;

@@ -4,8 +4,8 @@ pub mod vendor;
 mod ways_back;
 
 use crate::State;
+use quorate_agent::helm::decide::{self, Decision, Facts};
 use quorate_agent::kubernetes::health::addons::Addon;
-use quorate_agent::orders::kubeadm::addons::decide::{self, Decision, Facts};
 use quorate_model::helm::{Event, Kind, Pods, Release, Status};
 use quorate_proto::helm::Helm;
 use quorate_proto::v1::{Finding, Severity};

@@ -3,7 +3,7 @@
 
 pub mod volumes;
 
-use quorate_agent::orders::kubeadm::addons::decide::{self, Decision as HelmDecision};
+use quorate_agent::helm::decide::{self, Decision as HelmDecision};
 use quorate_planner::membership;
 use quorate_planner::model::{
     ActiveOperation, Advance, ChangeKind, Decision, DesiredState, Facts, Inputs, KeyPart, KeyStage,

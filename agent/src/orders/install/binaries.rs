@@ -14,7 +14,7 @@ use crate::paths::Paths;
 use crate::state::rollback::Rollback;
 use digests::{Digests, Origin};
 use quorate_proto::v1::{ArtifactRef, ClusterConfig, Code, Install, Problem};
-use std::fs::{File, Metadata, Permissions};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -85,7 +85,7 @@ pub async fn install(
         if !digests.is_installed(&target) {
             backups::back_up(context, &target)?;
         }
-        let metadata = copy(&cached, &target)?;
+        let metadata = files::install_binary(&cached, &target)?;
         digests.remember(&target, &metadata, &artifact.digest, Origin::Installed)?;
         context.say(format!("installed {}", target.display()));
     }
@@ -132,26 +132,6 @@ pub fn keep(
         }
     }
     Ok(())
-}
-
-/// Replaces the file atomically, so a running kubelet keeps the binary that it started from.
-pub fn copy(from: &Path, to: &Path) -> Result<Metadata, Problem> {
-    let folder = to.parent().unwrap_or(Path::new("/"));
-    files::make_folder(folder, 0o755)?;
-    let write = || -> io::Result<Metadata> {
-        let mut source = File::open(from)?;
-        let mut file = tempfile::Builder::new()
-            .prefix(TEMP_PREFIX)
-            .tempfile_in(folder)?;
-        io::copy(&mut source, &mut file)?;
-        file.as_file()
-            .set_permissions(Permissions::from_mode(0o755))?;
-        file.as_file().sync_all()?;
-        let file = file.persist(to).map_err(|error| error.error)?;
-        File::open(folder)?.sync_all()?;
-        file.metadata()
-    };
-    write().map_err(files::cannot("install the binary", to))
 }
 
 #[cfg(test)]
@@ -220,7 +200,7 @@ mod tests {
         assert_eq!(deliver(&paths, &artifact, "program").await, []);
         let placed = paths.at("/usr/local/bin/kubeadm");
         assert_eq!(mode(&placed), 0o755);
-        fs::set_permissions(&placed, Permissions::from_mode(0o644)).expect("mode");
+        fs::set_permissions(&placed, fs::Permissions::from_mode(0o644)).expect("mode");
         assert_eq!(deliver(&paths, &artifact, "program").await, first);
     }
 

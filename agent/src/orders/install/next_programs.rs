@@ -1,8 +1,8 @@
 //! Unpacks the kubeadm and the kubelet that an update has downloaded, without installing them. Only they know their images and flags.
 
+use super::Inventory;
 use super::packages::apt_progress::APT_CACHE;
 use super::packages::origin::Origin;
-use super::{Inventory, binaries};
 use crate::context::Context;
 use crate::host::files;
 use crate::host::tool;
@@ -25,7 +25,7 @@ impl NextPrograms {
         for name in [KUBEADM, KUBELET] {
             if let Some(binary) = inventory.changed_programs.iter().find(|it| it.name == name) {
                 let cached = context.artifacts.fetch(binary).await?;
-                binaries::copy(&cached, &next.file(name))?;
+                files::install_binary(&cached, &next.file(name))?;
             } else if let Some(deb) = package(context, inventory, name).await? {
                 files::make_folder(&next.0, 0o700)?;
                 let [deb, folder] = [&deb, &next.0].map(|it| it.display().to_string());

@@ -1,7 +1,8 @@
 //! Lists and creates the objects that have been deleted. An object that exists keeps its edits.
 
 use super::control_plane::bootstrap;
-use super::{addons, upload_config};
+use super::upload_config;
+use crate::addons;
 use crate::context::{Context, Done, Outcome};
 use crate::host::files;
 use crate::kubeadm::command::capture_stdout;

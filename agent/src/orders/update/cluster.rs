@@ -3,6 +3,7 @@
 
 use super::daemon_set::Replaced;
 use crate::context::{Context, Done, Outcome};
+use crate::deployed::rollouts::{Failures, read_workloads};
 use crate::host::logs::known_secrets;
 use crate::kubeadm::bootstrap_token::Token;
 use crate::kubeadm::command::phase;
@@ -13,7 +14,6 @@ use crate::kubernetes::api::Api;
 use crate::kubernetes::health::workload::Workload;
 use crate::kubernetes::objects::kube_proxy;
 use crate::orders::install::packages::required;
-use crate::orders::kubeadm::addons::rollouts::{Failures, read_workloads};
 use crate::orders::kubeadm::upload_config;
 use quorate_proto::releases::{Minor, PROXY_MODE_PINNED};
 use quorate_proto::v1::{Problem, UpdateCluster, UploadConfig};

@@ -1,15 +1,15 @@
 //! The orders for the application's release, on the model of Helm.
 //!
 //! The choice of the Helm command is the agent's own. The steps around it follow those of the same names in the agent's
-//! `orders/kubeadm/addons.rs` and `addons/helm.rs`, which need a real API server.
+//! `addons.rs` and `helm.rs`, which need a real API server.
 
 mod revisions;
 
 use super::{Abort, Worker};
 use crate::application::Application;
 use crate::application::vendor::{CHART, Version};
+use quorate_agent::helm::decide::{Decision, Facts};
 use quorate_agent::kubernetes::health::addons::{Addon, Attempt};
-use quorate_agent::orders::kubeadm::addons::decide::{Decision, Facts};
 use quorate_model::helm::{
     Chart, Command, DeletePolicy, Failure, HookEvent, Hooks, JobPhase, Kind, Pods, Progress,
     Request, Status,

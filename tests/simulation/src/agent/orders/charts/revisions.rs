@@ -1,6 +1,6 @@
 //! The revisions of the model's release, as the agent labels and reads them.
 
-use quorate_agent::orders::kubeadm::addons::decide;
+use quorate_agent::helm::decide;
 use quorate_model::helm::{Chart, Labels, Release, Revision, Status};
 
 const DIGEST_LABEL: &str = "digest";

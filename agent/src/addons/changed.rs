@@ -1,12 +1,12 @@
 //! What a changed add-on waits for beyond its own workloads: its Jobs, the workloads that operators create for it, and volumes.
 
-use super::helm::Revisions;
-use super::jobs::{Job, Outlook, Watch};
-use super::owners::{self, Owners};
 use super::replaced_images::ReplacedImages;
-use super::rollouts::{self, WorkloadStatus};
-use super::{claims, objects};
 use crate::context::Context;
+use crate::deployed::jobs::{Job, Outlook, Watch};
+use crate::deployed::owners::{self, Owners};
+use crate::deployed::rollouts::{self, WorkloadStatus};
+use crate::deployed::{claims, objects};
+use crate::helm::Revisions;
 use crate::kubernetes::api::{Api, cached};
 use crate::kubernetes::health::pod::{PodHealth, State};
 use crate::kubernetes::health::workload::{

@@ -1,6 +1,6 @@
 //! Gives an add-on's namespaces its Pod Security level, and finds the workloads whose pods the level in effect refuses.
 
-use super::objects;
+use crate::deployed::objects;
 use crate::kubernetes::api::{Api, percent_encode};
 use crate::kubernetes::health::workload::Workload;
 use crate::kubernetes::types::{Metadata, Object};

@@ -1,8 +1,9 @@
 //! Creates the deleted objects of add-ons again.
 
-use super::helm::{Decision, Release};
-use super::{held, objects, objects_in, parse, pinned, pod_security, roll_out};
+use super::{objects_in, parse, pinned, pod_security, roll_out};
 use crate::context::Context;
+use crate::deployed::{held, objects};
+use crate::helm::{Decision, Release};
 use crate::kubeadm::address_pins::AddressPins;
 use crate::kubernetes::api::Api;
 use crate::kubernetes::health::addons::recorded_addons;

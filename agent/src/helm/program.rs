@@ -9,7 +9,6 @@ use crate::host::tool::{Output, Tool};
 use crate::kubernetes::api::{Api, local_endpoint};
 use crate::kubernetes::health::{blames_dependency, quote_output};
 use crate::net::http::authority;
-use crate::orders::install::binaries;
 use quorate_proto::helm::Helm;
 use quorate_proto::v1::{ApplyManifests, ArtifactRef, Chart, Code, Problem};
 use serde_json::{Value, json};
@@ -160,7 +159,7 @@ async fn install(context: &Context, artifact: &ArtifactRef) -> Result<PathBuf, P
             files::remove(&context.paths.state().join(old))?;
         }
         files::remove(&origin_file)?;
-        binaries::copy(&context.artifacts.fetch(artifact).await?, &helm)?;
+        files::install_binary(&context.artifacts.fetch(artifact).await?, &helm)?;
         files::write_atomic(&origin_file, origin.as_bytes(), 0o644)?;
     }
     Ok(helm)

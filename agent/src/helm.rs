@@ -19,9 +19,9 @@ pub use decide::Decision;
 pub use program::POST_RENDER;
 pub use revisions::Revisions;
 
-use super::held::VOLUME_KIND;
-use super::{claims, data, hooks, objects, rollouts};
 use crate::context::{Context, malformed};
+use crate::deployed::held::VOLUME_KIND;
+use crate::deployed::{claims, data, hooks, objects, rollouts};
 use crate::host::files;
 use crate::host::tool::Output;
 use crate::kubeadm::address_pins::AddressPins;

@@ -5,11 +5,11 @@
 use super::Release;
 use crate::activity::{Meter, Task};
 use crate::context::Context;
+use crate::deployed::jobs::{Job, Outlook, Watch};
+use crate::deployed::{POLL, rollouts};
 use crate::host::tool::{Output, Tool};
 use crate::kubernetes::api::Api;
 use crate::kubernetes::health::workload::Workload;
-use crate::orders::kubeadm::addons::jobs::{Job, Outlook, Watch};
-use crate::orders::kubeadm::addons::{POLL, rollouts};
 use quorate_proto::v1::{Code, Problem};
 use std::time::{Duration, Instant};
 

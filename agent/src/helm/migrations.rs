@@ -2,11 +2,11 @@
 
 use super::revisions::Content;
 use crate::context::Context;
+use crate::deployed::jobs::{Job, Phase, Watch};
+use crate::deployed::{POLL, rollouts};
 use crate::kubernetes::api::Api;
 use crate::kubernetes::health::pod::{PodHealth, State};
 use crate::kubernetes::health::workload::Workload;
-use crate::orders::kubeadm::addons::jobs::{Job, Phase, Watch};
-use crate::orders::kubeadm::addons::{POLL, rollouts};
 use quorate_proto::v1::Problem;
 use std::time::{Duration, Instant};
 

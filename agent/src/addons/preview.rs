@@ -1,9 +1,9 @@
 //! Says what an upgrade of each chart would delete, and changes nothing.
 
-use super::data;
-use super::helm::Release;
-use super::objects::{self, Locator};
 use crate::context::{Context, Done, Outcome, malformed};
+use crate::deployed::data;
+use crate::deployed::objects::{self, Locator};
+use crate::helm::Release;
 use crate::kubeadm::ownership;
 use crate::kubernetes::api::Api;
 use crate::kubernetes::types::Object;

@@ -5,10 +5,10 @@
 use super::program::Program;
 use super::revisions::MAX_UNPACKED_BYTES;
 use crate::context::Context;
+use crate::deployed::{POLL, objects};
 use crate::json::{StringMap, array, lenient_structs};
 use crate::kubernetes::api::{Api, percent_encode};
 use crate::kubernetes::types::{ConditionType, Conditions};
-use crate::orders::kubeadm::addons::{POLL, objects};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;

@@ -3,9 +3,9 @@
 //! Each revision that quorate creates has two labels. The digest of the chart and values shows that a release is up to date. The
 //! revision's own number shows that quorate created it, because Helm copies labels to the revisions of other commands too.
 
+use crate::deployed::objects;
 use crate::kubernetes::api::{Api, conflict};
 use crate::kubernetes::types::{Object, Secret};
-use crate::orders::kubeadm::addons::objects;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use flate2::Compression;

@@ -1,11 +1,11 @@
 //! Removes what a failed attempt has left and would make the next one fail. Nothing that holds data is among it.
 
 use super::revisions::Content;
+use crate::deployed::jobs::{Job, Phase};
+use crate::deployed::objects::{self, Locator};
+use crate::deployed::{POLL, claims, data, hooks, owners};
 use crate::kubernetes::api::{Api, conflict};
 use crate::kubernetes::types::Object;
-use crate::orders::kubeadm::addons::jobs::{Job, Phase};
-use crate::orders::kubeadm::addons::objects::{self, Locator};
-use crate::orders::kubeadm::addons::{POLL, claims, data, hooks, owners};
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};

@@ -2,10 +2,10 @@
 //! restored volume has another directory.
 
 use super::crds;
+use crate::deployed::objects::{self, Locator};
+use crate::deployed::{claims, held};
 use crate::kubernetes::api::Api;
 use crate::kubernetes::claims::objects::bytes;
-use crate::orders::kubeadm::addons::objects::{self, Locator};
-use crate::orders::kubeadm::addons::{claims, held};
 use quorate_proto::v1::Problem;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -1,27 +1,20 @@
 //! Applies the add-ons, and waits until their workloads have rolled out and the cluster DNS resolves a Service.
 
 mod changed;
-mod claims;
-mod data;
-mod held;
-mod helm;
-mod hooks;
-mod jobs;
-mod objects;
-mod owners;
 mod pod_security;
 mod preview;
 mod put_back;
 mod replaced_images;
-pub mod rollouts;
 mod traefik;
 mod waiter;
 
-pub use helm::{POST_RENDER, decide, post_render};
 pub use preview::preview;
 pub use put_back::put_back;
 
 use crate::context::{Context, Done, Outcome};
+use crate::deployed::jobs::Job;
+use crate::deployed::{POLL, held, objects, rollouts};
+use crate::helm::{Decision, Release, Revisions, migrations};
 use crate::host::files;
 use crate::host::logs::known_secrets;
 use crate::kubeadm::address_pins::AddressPins;
@@ -35,14 +28,11 @@ use crate::kubernetes::health::workload::Workload;
 use crate::kubernetes::kubectl::kubectl;
 use crate::state::markers;
 use changed::{Changed, ChangedAddon};
-use helm::{Decision, Release, Revisions, migrations};
-use jobs::Job;
 use quorate_proto::v1::{ApplyManifests, Code, InterruptJobs, Manifest, Problem};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use waiter::AddonWaiter;
 
-const POLL: Duration = Duration::from_millis(500);
 /// Pause between attempts to apply a file.
 const RETRY: Duration = Duration::from_secs(3);
 /// Enough for a file of thousands of objects on a busy API server.

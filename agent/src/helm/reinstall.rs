@@ -4,11 +4,11 @@
 use super::crds;
 use super::leftovers::{self, Dependents};
 use super::revisions::Content;
+use crate::deployed::objects::{self, Locator};
+use crate::deployed::{claims, data, hooks, owners, rollouts};
 use crate::kubernetes::api::Api;
 use crate::kubernetes::health::pod::{PodHealth, State};
 use crate::kubernetes::health::workload::Workload;
-use crate::orders::kubeadm::addons::objects::{self, Locator};
-use crate::orders::kubeadm::addons::{claims, data, hooks, owners, rollouts};
 use quorate_proto::v1::Problem;
 use serde_json::{Map, Value};
 

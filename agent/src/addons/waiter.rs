@@ -1,11 +1,11 @@
 //! Says what applied add-ons still wait for: their workloads, a pod network and the cluster DNS.
 
 use super::changed::Changed;
-use super::held::HeldClaims;
 use super::pod_security;
-use super::rollouts::{self, Failures, WorkloadStatus};
 use crate::activity::{Meter, Task};
 use crate::context::Context;
+use crate::deployed::held::HeldClaims;
+use crate::deployed::rollouts::{self, Failures, WorkloadStatus};
 use crate::host::logs::known_secrets;
 use crate::kubernetes::api::{Api, cached};
 use crate::kubernetes::health::dns::{self, Resolution};
