@@ -316,6 +316,8 @@ fn log_to_stderr() {
     let filter: Targets = asked
         .and_then(|it| it.parse().ok())
         .unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
+    // kube logs the whole of a response that it cannot parse, and that may be a Secret.
+    let filter = filter.with_target("kube_client", LevelFilter::OFF);
     let log = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal());

@@ -91,10 +91,15 @@ pub fn from_yaml<T: From<Value>>(text: &str) -> T {
     T::from(serde_saphyr::from_str(text).unwrap_or_default())
 }
 
+/// The error quotes nothing of the text.
+pub fn parse_yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    serde_saphyr::from_str(text).map_err(|error| yaml_error(&error))
+}
+
 /// Serializes a value, and verifies that the text parses back to it.
 pub fn to_yaml(value: &Value) -> Result<String, String> {
     let text = serde_saphyr::to_string(value).map_err(|error| error.to_string())?;
-    match from_yaml::<Value>(&text) == *value {
+    match parse_yaml::<Value>(&text)? == *value {
         true => Ok(text),
         false => Err("its content changes when it is written as YAML".to_owned()),
     }

@@ -1,9 +1,12 @@
-//! A small client for the Kubernetes API server of this node, and the objects and kubeconfig files that the agent reads and changes.
+//! The calls to the Kubernetes API, and the objects and kubeconfig files that the agent reads and changes.
 
 pub mod api;
+pub mod calls;
 pub mod claims;
+pub mod client;
 pub mod endpoint;
 pub mod evictions;
+pub mod fields;
 pub mod health;
 pub mod inventory;
 pub mod key_users;
@@ -13,7 +16,9 @@ pub mod kubelet_probe;
 pub mod local_api_server;
 pub mod matching;
 pub mod objects;
+pub mod prelude;
 pub mod services;
+pub mod slim;
 #[cfg(test)]
 pub mod testing;
 pub mod types;

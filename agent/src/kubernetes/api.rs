@@ -1,16 +1,14 @@
 //! A client for this node's API server that authenticates with kubeadm's `admin.conf`.
 
-use super::kubeconfig::{self, Kubeconfig};
+use super::client::{self, CALL_TIMEOUT};
+pub use super::client::{admin_target as target, kubelet_target, local_endpoint};
 use super::types::Metadata;
-use crate::net::http::{Call, Connection, Response, Target};
+use crate::net::http::{Call, Response, Target};
 use crate::paths::Paths;
 use hyper::Method;
 use quorate_proto::v1::{Code, Problem};
 use serde_json::Value;
 use std::time::Duration;
-
-/// A healthy local API server responds within milliseconds, or within seconds while it starts.
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Objects per page of a list, the same as in kubectl.
 const PAGE_SIZE: usize = 500;
@@ -22,37 +20,17 @@ const FROM_CACHE: &str = "resourceVersion=0";
 
 /// Reuses its connection between calls, and reconnects when the connection is lost.
 pub struct Api {
-    target: Target,
-    connection: Option<Connection>,
-    timeout: Duration,
+    target: Option<Target>,
+    client: Result<kube::Client, Problem>,
 }
 
-/// The address of this node's API server. The controller manager always connects to it, regardless of the cluster endpoint.
-pub fn local_endpoint(paths: &Paths) -> Result<(String, u16), Problem> {
-    let file = paths.kubernetes("controller-manager.conf");
-    kubeconfig::read_server(&file)?.ok_or_else(|| {
-        Problem::new(Code::NoApiServer, "this node does not run kube-apiserver")
-            .at(file.display().to_string())
-            .because("the node is not a control plane, or has not been prepared yet")
-    })
-}
-
-/// The local API server, with the client certificate from `admin.conf`.
-pub fn target(paths: &Paths) -> Result<Target, Problem> {
-    let admin = Kubeconfig::read(&paths.kubernetes("admin.conf"))?;
-    let (host, port) = local_endpoint(paths)?;
-    let tls = admin.tls().map_err(|it| it.at("admin.conf"))?;
-    Ok(Target { host, port, tls })
-}
-
-/// The kubelet's API server and credentials.
-pub fn kubelet_target(paths: &Paths) -> Result<Target, Problem> {
-    let config = Kubeconfig::read(&paths.kubernetes("kubelet.conf"))?;
-    let (host, port) = config
-        .endpoint()
-        .ok_or_else(|| Problem::new(Code::Kubeconfig, "no server is set").at("kubelet.conf"))?;
-    let tls = config.tls().map_err(|problem| problem.at("kubelet.conf"))?;
-    Ok(Target { host, port, tls })
+impl From<&kube::Client> for Api {
+    fn from(client: &kube::Client) -> Self {
+        Api {
+            target: None,
+            client: Ok(client.clone()),
+        }
+    }
 }
 
 /// Makes a request read from the API server's cache, which may be stale. A read from etcd would wait for a quorum.
@@ -82,14 +60,24 @@ impl Api {
     /// Uses other credentials than the administrator's, such as the kubelet's.
     pub fn at(target: Target) -> Self {
         Api {
-            target,
-            connection: None,
-            timeout: CALL_TIMEOUT,
+            client: client::connect(target.clone(), CALL_TIMEOUT),
+            target: Some(target),
         }
     }
 
+    /// The same connection, for code that has moved to kube.
+    pub fn kube(&self) -> kube::Client {
+        self.client.clone().expect("a valid address")
+    }
+
     pub fn with_timeout(self, timeout: Duration) -> Self {
-        Api { timeout, ..self }
+        match self.target.clone() {
+            Some(target) => Api {
+                client: client::connect(target, timeout),
+                ..self
+            },
+            None => self,
+        }
     }
 
     /// Connects through a cluster endpoint instead of the local address.
@@ -102,31 +90,48 @@ impl Api {
         Ok(Api::at(target))
     }
 
-    /// On the heap, because the state of a TLS handshake would otherwise be part of every caller's future, and overflow an order's stack.
-    async fn call(&mut self, call: Call<'_>) -> Result<Response, Problem> {
-        Box::pin(self.call_on_any_connection(call)).await
+    async fn open(&self, call: Call<'_>) -> Result<http::Response<kube::client::Body>, Problem> {
+        let content_type = match call.method == Method::PATCH {
+            true => "application/merge-patch+json",
+            false => "application/json",
+        };
+        let request = http::Request::builder()
+            .method(call.method)
+            .uri(call.path)
+            .header("accept", call.accept)
+            .header("content-type", content_type);
+        let request = request
+            .body(call.body.unwrap_or_default().into())
+            .map_err(Problem::internal)?;
+        self.client
+            .clone()?
+            .send(request)
+            .await
+            .map_err(client::problem)
     }
 
-    async fn call_on_any_connection(&mut self, call: Call<'_>) -> Result<Response, Problem> {
-        #[cfg(test)]
-        if call.method != Method::GET {
-            crate::host::fault_injection::effect(format!("{} {}", call.method, call.path))?;
-        }
-        if let Some(connection) = self.connection.as_mut() {
-            match connection.call(call.clone(), self.timeout).await {
-                Err(problem) if problem.code == Code::ConnectionClosed => {}
-                Err(problem) => {
-                    self.connection = None;
-                    return Err(problem);
-                }
-                answered => return answered,
-            }
-        }
-        self.connection = None;
-        let mut fresh = Connection::open(&self.target, self.timeout).await?;
-        let answer = fresh.call(call, self.timeout).await?;
-        self.connection = Some(fresh);
-        Ok(answer)
+    async fn call(&self, call: Call<'_>) -> Result<Response, Problem> {
+        let (head, body) = Box::pin(self.open(call)).await?.into_parts();
+        let warnings = head.headers.get_all("warning").iter();
+        let warnings = warnings
+            .filter_map(|it| {
+                Some(
+                    it.to_str()
+                        .ok()?
+                        .split_once('"')?
+                        .1
+                        .strip_suffix('"')?
+                        .replace("\\\"", "\""),
+                )
+            })
+            .collect();
+        let body = body.collect_bytes().await.map_err(client::problem)?;
+        Ok(Response {
+            status: head.status.as_u16(),
+            body,
+            warnings,
+            retry_after: None,
+        })
     }
 
     /// Returns `None` if the object does not exist.
@@ -268,17 +273,17 @@ impl Api {
         version: &str,
         within: Duration,
     ) -> Result<(), Problem> {
-        let from = format!("watch=1&resourceVersion={}", percent_encode(version));
-        let connection = match self.connection {
-            Some(connection) => connection,
-            None => Box::pin(Connection::open(&self.target, self.timeout)).await?,
-        };
+        let from = format!("watch=true&resourceVersion={}", percent_encode(version));
         let path = with_parameter(list, &from);
-        match tokio::time::timeout(within, connection.beginning(Call::get(&path))).await {
-            Ok(Ok(answer)) if !answer.success() => object_unless(&[], list, answer).map(drop),
-            Ok(answer) => answer.map(drop),
-            Err(_) => Ok(()),
-        }
+        let first = async {
+            let mut answer = self.open(Call::get(&path)).await?;
+            if !answer.status().is_success() {
+                return Err(Problem::new(Code::ApiRefused, "the watch was refused").at(list));
+            }
+            http_body_util::BodyExt::frame(answer.body_mut()).await;
+            Ok(())
+        };
+        tokio::time::timeout(within, first).await.unwrap_or(Ok(()))
     }
 
     /// A plain-text resource, such as a pod's log. `None` if it cannot be read in time.
@@ -287,10 +292,10 @@ impl Api {
             accept: "*/*",
             ..Call::get(path)
         };
-        let mut connection = Box::pin(Connection::open(&self.target, within))
+        let answer = tokio::time::timeout(within, self.call(call))
             .await
+            .ok()?
             .ok()?;
-        let answer = connection.call(call, within).await.ok()?;
         answer
             .success()
             .then(|| String::from_utf8_lossy(&answer.body).into_owned())

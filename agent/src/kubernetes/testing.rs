@@ -14,6 +14,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
+use percent_encoding::percent_decode_str;
 use quorate_pki::Usage;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -50,6 +51,8 @@ pub type Hook = Box<dyn FnMut(&Method, &str, &mut BTreeMap<String, Value>) + Sen
 struct Hooks {
     before: Option<Hook>,
     after: Option<Hook>,
+    /// The status and the body with which a request for a path is answered, whatever is stored.
+    replies: BTreeMap<String, (u16, String)>,
 }
 
 pub struct FakeApi {
@@ -109,6 +112,17 @@ impl FakeApi {
         Api::new(&self.paths).expect("kubeconfigs")
     }
 
+    pub fn kube(&self) -> kube::Client {
+        super::client::admin(&self.paths).expect("kubeconfigs")
+    }
+
+    /// Answers each GET of this path with this status and body, whatever its query.
+    pub fn reply(&self, path: &str, status: u16, body: &str) {
+        let replies = &mut self.hooks.lock().expect("lock").replies;
+        replies.insert(path.to_owned(), (status, body.to_owned()));
+    }
+
+    /// Stores an object, or a whole list under its path and query.
     pub fn put(&self, path: &str, mut object: Value) {
         if object["metadata"].is_object() && object["metadata"]["resourceVersion"].is_null() {
             object["metadata"]["resourceVersion"] = json!("1");
@@ -147,23 +161,23 @@ async fn answer(
     hooks: Arc<Mutex<Hooks>>,
 ) -> Result<Response<Full<Bytes>>, hyper::Error> {
     let method = request.method().clone();
-    let path = request.uri().to_string();
-    // The fake has no cache, so cached reads are ordinary reads.
-    let path = path
-        .replace("&resourceVersion=0", "")
-        .replace("?resourceVersion=0", "");
-    // A test writes the pages of a list itself.
-    let path = path.replace("&limit=500", "").replace("?limit=500", "");
+    let path = canonical(&request.uri().to_string());
+    let bare = request.uri().path().to_owned();
     let body = request.into_body().collect().await?.to_bytes();
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
     let mut objects = objects.lock().expect("lock");
     let mut hooks = hooks.lock().expect("lock");
     let is_mutating = method != Method::GET;
+    if !is_mutating && let Some((status, body)) = hooks.replies.get(&bare) {
+        return Ok(reply(*status, body.clone()));
+    }
     if is_mutating && let Some(before) = &mut hooks.before {
         before(&method, &path, &mut objects);
     }
-    let whole = path.strip_suffix("/status").unwrap_or(&path);
-    let answered = collection(&method, &path, &body, &mut objects);
+    let stored = objects.keys().find(|it| canonical(it) == path).cloned();
+    let key = stored.as_deref().unwrap_or(&path);
+    let whole = key.strip_suffix("/status").unwrap_or(key);
+    let answered = collection(&method, key, &body, &mut objects);
     let (status, value) =
         answered.unwrap_or_else(|| match (method.clone(), objects.get_mut(whole)) {
             (_, None) => (404, json!({"message": "not found"})),
@@ -176,31 +190,119 @@ async fn answer(
             (Method::PATCH | Method::PUT, Some(object)) => change(object, &body),
             (Method::DELETE, Some(_)) => {
                 objects.remove(whole);
-                (200, json!({}))
+                (200, success())
             }
-            (_, Some(object)) => (200, object.clone()),
+            (_, Some(object)) => (200, named(whole, object)),
         });
     if is_mutating && let Some(after) = &mut hooks.after {
         after(&method, &path, &mut objects);
     }
-    let mut response = Response::new(Full::new(value.to_string().into()));
-    *response.status_mut() = hyper::StatusCode::from_u16(status).expect("status");
-    Ok(response)
+    let value = match status {
+        ..400 => value,
+        _ => {
+            json!({"kind": "Status", "status": "Failure", "code": status, "message": value["message"]})
+        }
+    };
+    Ok(reply(status, value.to_string()))
 }
 
-/// Handles requests on a collection: create, list the disruption budgets, and list or delete by label.
+fn reply(status: u16, body: String) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(body.into()));
+    *response.status_mut() = hyper::StatusCode::from_u16(status).expect("status");
+    response
+}
+
+fn success() -> Value {
+    json!({"kind": "Status", "status": "Success"})
+}
+
+/// The path with its parameters decoded and sorted. The fake has no cache, and a test writes the pages of a list itself.
+fn canonical(uri: &str) -> String {
+    let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
+    let is_ignored =
+        |it: &str| it.is_empty() || it == "resourceVersion=0" || it.starts_with("limit=");
+    let decode = |it: &str| {
+        percent_decode_str(&it.replace('+', " "))
+            .decode_utf8_lossy()
+            .into_owned()
+    };
+    let mut parameters = Vec::from_iter(query.split('&').filter(|it| !is_ignored(it)).map(decode));
+    parameters.sort();
+    match parameters.is_empty() {
+        true => path.to_owned(),
+        false => format!("{path}?{}", parameters.join("&")),
+    }
+}
+
+/// The parts of a path, of which those that it lacks are empty.
+#[derive(Default)]
+struct Address<'a> {
+    version: &'a str,
+    group: &'a str,
+    namespace: &'a str,
+    plural: &'a str,
+    name: &'a str,
+}
+
+impl<'a> Address<'a> {
+    /// Returns `None` for anything but an object or a collection.
+    fn of(path: &'a str) -> Option<Self> {
+        let parts = Vec::from_iter(path.split('/'));
+        let (group, version, rest) = match &parts[..] {
+            ["", "api", version, rest @ ..] => ("", *version, rest),
+            ["", "apis", group, version, rest @ ..] => (*group, *version, rest),
+            _ => return None,
+        };
+        let (namespace, plural, name) = match *rest {
+            [plural] => ("", plural, ""),
+            [plural, name] => ("", plural, name),
+            ["namespaces", namespace, plural] => (namespace, plural, ""),
+            ["namespaces", namespace, plural, name] => (namespace, plural, name),
+            _ => return None,
+        };
+        (!path.contains('?')).then_some(Address {
+            version,
+            group,
+            namespace,
+            plural,
+            name,
+        })
+    }
+
+    fn is_in(&self, list: &Address) -> bool {
+        (self.group, self.version, self.plural) == (list.group, list.version, list.plural)
+            && !self.name.is_empty()
+            && (list.namespace.is_empty() || list.namespace == self.namespace)
+    }
+}
+
+/// The object with the name and the namespace of its path, unless the test has given it others.
+fn named(path: &str, object: &Value) -> Value {
+    let mut object = object.clone();
+    let address = Address::of(path).filter(|it| !it.name.is_empty() && object.is_object());
+    let address = address.unwrap_or_default();
+    for (key, value) in [("name", address.name), ("namespace", address.namespace)] {
+        if !value.is_empty() && object["metadata"][key].is_null() {
+            object["metadata"][key] = json!(value);
+        }
+    }
+    object
+}
+
+/// Handles requests on a collection: create, evict, and list or delete by label and field.
 fn collection(
     method: &Method,
     path: &str,
     body: &Value,
     objects: &mut BTreeMap<String, Value>,
 ) -> Option<(u16, Value)> {
+    if *method == Method::POST && path.ends_with("/eviction") {
+        objects.insert(path.to_owned(), body.clone());
+        return Some((201, success()));
+    }
     if *method == Method::POST {
-        let path = match body["kind"] == "Eviction" {
-            true => path.to_owned(),
-            false => format!("{path}/{}", body["metadata"]["name"].as_str()?),
-        };
-        if body["kind"] != "Eviction" && objects.contains_key(&path) {
+        let path = format!("{path}/{}", body["metadata"]["name"].as_str()?);
+        if objects.contains_key(&path) {
             return Some((409, json!({"message": "already exists"})));
         }
         objects.insert(path, body.clone());
@@ -210,24 +312,40 @@ fn collection(
     if objects.contains_key(path) {
         return None;
     }
-    if *method == Method::GET && path.ends_with("/poddisruptionbudgets") {
-        let items = objects.iter().filter(|(name, _)| name.starts_with(path));
-        let items = Vec::from_iter(items.map(|(_, budget)| budget));
-        return Some((200, json!({"items": items})));
-    }
-    let (under, selector) = path.split_once("?labelSelector=")?;
-    let (label, value) = selector.split_once('=').unwrap_or((selector, ""));
+    let (under, query) = path.split_once('?').unwrap_or((path, ""));
+    let list = Address::of(under).filter(|it| it.name.is_empty() && !query.contains("watch="))?;
     let chosen = |path: &str, object: &Value| {
-        let found = object["metadata"]["labels"][label].as_str();
-        path.starts_with(under) && found.is_some_and(|it| value.is_empty() || it == value)
+        Address::of(path).is_some_and(|it| it.is_in(&list)) && selects(query, &named(path, object))
     };
     if *method == Method::DELETE {
         objects.retain(|path, object| !chosen(path, object));
-        return Some((200, json!({})));
+        return Some((200, success()));
     }
     let items = objects.iter().filter(|(path, object)| chosen(path, object));
-    let items: Vec<&Value> = items.map(|it| it.1).collect();
+    let items = Vec::from_iter(items.map(|(path, object)| named(path, object)));
     Some((200, json!({"metadata": {}, "items": items})))
+}
+
+/// Whether an object meets the selectors of a query. The fake knows `key`, `key=value` and `key!=value`.
+fn selects(query: &str, object: &Value) -> bool {
+    let mut parameters = query.split('&').filter_map(|it| it.split_once('='));
+    parameters.all(|(parameter, terms)| {
+        terms.split(',').all(|term| {
+            let (key, wanted) = term.split_once('=').unzip();
+            let key = key.unwrap_or(term);
+            let bare = key.trim_end_matches('!');
+            let found = match parameter {
+                "labelSelector" => object["metadata"]["labels"][bare].as_str(),
+                "fieldSelector" => bare
+                    .split('.')
+                    .fold(object, |it, field| &it[field])
+                    .as_str()
+                    .or(Some("")),
+                _ => return true,
+            };
+            wanted.map_or(found.is_some(), |_| (found == wanted) == (bare == key))
+        })
+    })
 }
 
 /// Whether the delete options or the patch name a different UID. The fake gives none to what is created.
@@ -269,6 +387,10 @@ pub fn merge(object: &mut Value, patch: &Value) {
             map.remove(key);
         }
     }
+}
+
+pub fn object<K: serde::de::DeserializeOwned>(json: Value) -> K {
+    serde_json::from_value(json).expect("an object of its kind")
 }
 
 pub fn response(status: u16, body: &'static str) -> http::Response {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::{Method, Request, header};
+use hyper::{HeaderMap, Method, Request, header};
 use hyper_util::rt::TokioIo;
 use quorate_proto::v1::{Code, Endpoint, Problem};
 use rustls::ClientConfig;
@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 /// The largest response that is read, enough for a table of tens of thousands of nodes.
-const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
+pub const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
 
 /// A server's address and TLS configuration. Its certificate is verified against `host`.
 #[derive(Clone)]
@@ -165,11 +165,7 @@ impl Connection {
             .body(Full::new(call.body.unwrap_or_default()))
             .map_err(|error| unreachable(location, error))?;
         let sent = self.sender.send_request(request).await;
-        sent.map_err(|error| match error.is_canceled() || error.is_closed() {
-            true => Problem::new(Code::ConnectionClosed, "the server closed the connection")
-                .at(location),
-            false => unreachable(location, error),
-        })
+        sent.map_err(|error| not_sent(location, &error))
     }
 
     async fn call_once(&mut self, call: Call<'_>, within: Duration) -> Result<Response, Problem> {
@@ -177,9 +173,7 @@ impl Connection {
         let work = async {
             let answer = self.send(call, &location).await?;
             let status = answer.status().as_u16();
-            let retry_after = answer.headers().get(header::RETRY_AFTER);
-            let retry_after = retry_after.and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
-            let retry_after = retry_after.map(|seconds| Duration::from_secs(seconds.max(1)));
+            let retry_after = retry_after(answer.headers());
             let warnings = answer.headers().get_all(header::WARNING).iter();
             let warnings = warnings
                 .filter_map(|it| {
@@ -196,11 +190,7 @@ impl Connection {
             let body = Limited::new(answer.into_body(), MAX_RESPONSE_BYTES)
                 .collect()
                 .await
-                .map_err(|error| match error.is::<LengthLimitError>() {
-                    true => Problem::new(Code::AnswerTooLarge, "the response is too large")
-                        .at(&location),
-                    false => unreachable(&location, error),
-                })?
+                .map_err(|error| not_read(&location, &*error))?
                 .to_bytes();
             Ok(Response {
                 status,
@@ -244,16 +234,44 @@ async fn with_timeout<T>(
     within: Duration,
     work: impl Future<Output = Result<T, Problem>>,
 ) -> Result<T, Problem> {
-    match timeout(within, work).await {
-        Ok(result) => result,
-        Err(_) => Err(unreachable(
-            location,
-            format!("timed out after {} ms", within.as_millis()),
-        )),
+    let result = timeout(within, work).await;
+    result.map_err(|_| timed_out(location, within))?
+}
+
+pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let seconds: u64 = headers
+        .get(header::RETRY_AFTER)?
+        .to_str()
+        .ok()?
+        .parse()
+        .ok()?;
+    Some(Duration::from_secs(seconds.max(1)))
+}
+
+pub fn timed_out(location: &str, after: Duration) -> Problem {
+    unreachable(
+        location,
+        format!("timed out after {} ms", after.as_millis()),
+    )
+}
+
+pub fn not_sent(location: &str, error: &hyper::Error) -> Problem {
+    match error.is_canceled() || error.is_closed() {
+        true => {
+            Problem::new(Code::ConnectionClosed, "the server closed the connection").at(location)
+        }
+        false => unreachable(location, error),
     }
 }
 
-fn unreachable(location: &str, cause: impl std::fmt::Display) -> Problem {
+pub fn not_read(location: &str, error: &(dyn std::error::Error + 'static)) -> Problem {
+    match error.is::<LengthLimitError>() {
+        true => Problem::new(Code::AnswerTooLarge, "the response is too large").at(location),
+        false => unreachable(location, error),
+    }
+}
+
+pub fn unreachable(location: &str, cause: impl std::fmt::Display) -> Problem {
     Problem::new(Code::NoAnswer, format!("no response: {cause}")).at(location)
 }
 

@@ -1,0 +1,230 @@
+//! The calls that [`kube::Api`] lacks. Each returns a [`Problem`] that names its object.
+
+use super::client::{problem, unless};
+use kube::Api;
+use kube::api::{
+    DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Request, Resource,
+};
+use quorate_proto::v1::{Code, Problem};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::fmt::Debug;
+
+/// Objects per page of a list, the same as in kubectl.
+const PAGE_SIZE: u32 = 500;
+/// The page limit for one list. It allows more than the 150,000 pods that a cluster supports.
+const MAX_PAGES: usize = 400;
+/// The kubelet and controllers also write to the objects that the agent changes. Each conflict costs one attempt.
+pub const ATTEMPTS: usize = 10;
+
+pub const NOT_FOUND: u16 = 404;
+pub const CONFLICT: u16 = 409;
+
+#[expect(async_fn_in_trait, reason = "its only implementation is Send")]
+pub trait ApiExt<K> {
+    /// Returns `None` if the object does not exist.
+    async fn find(&self, name: &str) -> Result<Option<K>, Problem>;
+
+    /// Reads from the API server's cache, which may be stale. A read from etcd would wait for a quorum.
+    async fn find_cached(&self, name: &str) -> Result<Option<K>, Problem>;
+
+    /// Reads only the metadata, because the object may be large or secret.
+    async fn exists(&self, name: &str) -> Result<bool, Problem>;
+
+    /// Reads a whole list, in pages. Any other answer is an error, also a 404.
+    async fn list_all(&self, params: &ListParams) -> Result<Vec<K>, Problem>;
+
+    /// Like [`ApiExt::list_all`], and keeps only what `keep` makes of each object, so that one page is in memory at a time.
+    async fn list_map<T>(
+        &self,
+        params: &ListParams,
+        keep: impl FnMut(K) -> Option<T>,
+    ) -> Result<Vec<T>, Problem>;
+
+    /// Like [`ApiExt::list_all`], for a custom resource. A kind that the API server does not know has no objects.
+    async fn list_if_served(&self, params: &ListParams) -> Result<Vec<K>, Problem>;
+
+    /// Reads a list from the API server's cache, which has no pages. A list that is too large for one response is read from etcd.
+    async fn list_cached(&self, params: &ListParams) -> Result<Vec<K>, Problem>;
+
+    /// Returns `None` if an object with that name already exists.
+    async fn create_if_absent(&self, object: &K) -> Result<Option<K>, Problem>
+    where
+        K: Serialize;
+
+    /// Applies a merge patch to an object that must exist. Returns `None` on a conflict.
+    async fn merge(&self, name: &str, patch: &Value) -> Result<Option<K>, Problem>;
+
+    /// Returns false on a conflict, and if the object is gone.
+    async fn merge_if_present(&self, name: &str, patch: &Value) -> Result<bool, Problem>;
+
+    /// Applies the merge patch that `change` returns, if any, and starts again after a conflict. Returns whether the object exists.
+    async fn update(
+        &self,
+        name: &str,
+        change: impl Fn(&K) -> Result<Option<Value>, Problem>,
+    ) -> Result<bool, Problem>;
+
+    /// What the API server would warn of if it applied this merge patch.
+    async fn dry_run_warnings(&self, name: &str, patch: &Value) -> Result<Vec<String>, Problem>;
+
+    /// Returns false if the object does not exist, or if a precondition fails.
+    async fn delete_if_present(&self, name: &str, params: &DeleteParams) -> Result<bool, Problem>;
+
+    /// The path of an object, for the location of a problem.
+    fn path(&self, name: &str) -> String;
+}
+
+impl<K: Resource + Clone + DeserializeOwned + Debug> ApiExt<K> for Api<K> {
+    async fn find(&self, name: &str) -> Result<Option<K>, Problem> {
+        unless(&[NOT_FOUND], self.get(name).await).map_err(at(self.path(name)))
+    }
+
+    async fn find_cached(&self, name: &str) -> Result<Option<K>, Problem> {
+        let read = self.get_with(name, &GetParams::any()).await;
+        unless(&[NOT_FOUND], read).map_err(at(self.path(name)))
+    }
+
+    async fn exists(&self, name: &str) -> Result<bool, Problem> {
+        let read = unless(&[NOT_FOUND], self.get_metadata(name).await);
+        Ok(read.map_err(at(self.path(name)))?.is_some())
+    }
+
+    async fn list_all(&self, params: &ListParams) -> Result<Vec<K>, Problem> {
+        self.list_map(params, Some).await
+    }
+
+    async fn list_map<T>(
+        &self,
+        params: &ListParams,
+        keep: impl FnMut(K) -> Option<T>,
+    ) -> Result<Vec<T>, Problem> {
+        let read = pages(self, params, keep).await;
+        read.map_err(problem).map_err(at(self.resource_url()))
+    }
+
+    async fn list_if_served(&self, params: &ListParams) -> Result<Vec<K>, Problem> {
+        let read = unless(&[NOT_FOUND], pages(self, params, Some).await);
+        Ok(read.map_err(at(self.resource_url()))?.unwrap_or_default())
+    }
+
+    async fn list_cached(&self, params: &ListParams) -> Result<Vec<K>, Problem> {
+        match self.list(&params.clone().at("0")).await.map_err(problem) {
+            Ok(list) => Ok(list.items),
+            Err(problem) if problem.code == Code::AnswerTooLarge => self.list_all(params).await,
+            Err(problem) => Err(at(self.resource_url())(problem)),
+        }
+    }
+
+    async fn create_if_absent(&self, object: &K) -> Result<Option<K>, Problem>
+    where
+        K: Serialize,
+    {
+        let created = self.create(&PostParams::default(), object).await;
+        unless(&[CONFLICT], created).map_err(at(self.resource_url()))
+    }
+
+    async fn merge(&self, name: &str, patch: &Value) -> Result<Option<K>, Problem> {
+        let params = PatchParams::default();
+        let merged = self.patch(name, &params, &Patch::Merge(patch)).await;
+        unless(&[CONFLICT], merged).map_err(at(self.path(name)))
+    }
+
+    async fn merge_if_present(&self, name: &str, patch: &Value) -> Result<bool, Problem> {
+        let params = PatchParams::default();
+        let merged = self.patch(name, &params, &Patch::Merge(patch)).await;
+        let merged = unless(&[NOT_FOUND, CONFLICT], merged);
+        Ok(merged.map_err(at(self.path(name)))?.is_some())
+    }
+
+    async fn update(
+        &self,
+        name: &str,
+        change: impl Fn(&K) -> Result<Option<Value>, Problem>,
+    ) -> Result<bool, Problem> {
+        for _ in 0..ATTEMPTS {
+            let Some(patch) = self.find(name).await?.map(|it| change(&it)) else {
+                return Ok(false);
+            };
+            match patch? {
+                Some(patch) if !self.merge_if_present(name, &patch).await? => {}
+                Some(_) | None => return Ok(true),
+            }
+        }
+        Err(conflict(&self.path(name)))
+    }
+
+    async fn dry_run_warnings(&self, name: &str, patch: &Value) -> Result<Vec<String>, Problem> {
+        let params = PatchParams::default().dry_run();
+        let request = Request::new(self.resource_url()).patch(name, &params, &Patch::Merge(patch));
+        let request = request.map_err(|error| problem(kube::Error::BuildRequest(error)))?;
+        let client = self.clone().into_client();
+        let sent = client.send(request.map(Into::into)).await;
+        let (head, body) = sent.map_err(problem)?.into_parts();
+        if !head.status.is_success() && head.status != NOT_FOUND {
+            let body = body.collect_bytes().await.map_err(problem)?;
+            let status: kube::core::Status = serde_json::from_slice(&body).unwrap_or_default();
+            let refusal = kube::Error::Api(status.with_code(head.status.as_u16()).boxed());
+            return Err(problem(refusal).at(self.path(name)));
+        }
+        let warnings = head.headers.get_all(http::header::WARNING).iter();
+        let text = |header: &http::HeaderValue| {
+            let quoted = header.to_str().ok()?.split_once('"')?.1;
+            Some(quoted.strip_suffix('"')?.replace("\\\"", "\""))
+        };
+        Ok(warnings.filter_map(text).collect())
+    }
+
+    async fn delete_if_present(&self, name: &str, params: &DeleteParams) -> Result<bool, Problem> {
+        let deleted = unless(&[NOT_FOUND, CONFLICT], self.delete(name, params).await);
+        Ok(deleted.map_err(at(self.path(name)))?.is_some())
+    }
+
+    fn path(&self, name: &str) -> String {
+        format!("{}/{name}", self.resource_url())
+    }
+}
+
+async fn pages<K: Clone + DeserializeOwned + Debug, T>(
+    api: &Api<K>,
+    params: &ListParams,
+    mut keep: impl FnMut(K) -> Option<T>,
+) -> kube::Result<Vec<T>> {
+    let mut params = params.clone().limit(params.limit.unwrap_or(PAGE_SIZE));
+    let mut kept = Vec::new();
+    for _ in 0..MAX_PAGES {
+        let page = api.list(&params).await?;
+        kept.extend(page.items.into_iter().filter_map(&mut keep));
+        params.continue_token = page.metadata.continue_.filter(|it| !it.is_empty());
+        if params.continue_token.is_none() {
+            return Ok(kept);
+        }
+    }
+    let what = format!("the list has more than {MAX_PAGES} pages");
+    let too_long = Problem::new(Code::AnswerTooLarge, what);
+    Err(kube::Error::Service(too_long.into()))
+}
+
+/// Gives a location to a problem that has none.
+fn at(path: impl Into<String>) -> impl FnOnce(Problem) -> Problem {
+    move |problem| match problem.r#where.is_empty() {
+        true => problem.at(path),
+        false => problem,
+    }
+}
+
+pub fn conflict(path: &str) -> Problem {
+    let what = "every attempt to update the object conflicted with another write";
+    Problem::new(Code::ApiRefused, what).at(path)
+}
+
+/// Selects every object.
+pub fn everything() -> ListParams {
+    ListParams::default()
+}
+
+/// Selects the pods that are bound to a node.
+pub fn on_node(node: &str) -> ListParams {
+    ListParams::default().fields(&format!("spec.nodeName={node}"))
+}
