@@ -352,7 +352,7 @@ fn parse(manifests: &[Manifest]) -> Result<Vec<&Manifest>, Problem> {
     let mut files = Vec::new();
     for manifest in manifests {
         let documents: Vec<Value> =
-            serde_saphyr::from_multiple(&manifest.yaml).map_err(|error| {
+            quorate_proto::yaml::from_multiple(&manifest.yaml).map_err(|error| {
                 Problem::new(Code::ManifestsRefused, crate::json::yaml_error(&error))
                     .at(&manifest.name)
             })?;

@@ -88,7 +88,7 @@ pub fn from_bytes<T: From<Value>>(bytes: &[u8]) -> T {
 
 /// Invalid YAML counts as an empty object.
 pub fn from_yaml<T: From<Value>>(text: &str) -> T {
-    T::from(serde_saphyr::from_str(text).unwrap_or_default())
+    T::from(quorate_proto::yaml::from_str(text).unwrap_or_default())
 }
 
 /// The error quotes nothing of the text.

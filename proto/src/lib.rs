@@ -7,7 +7,7 @@
 //!   [`limits`]: protocol limits; [`cidr`]: IP networks; [`debian`]: package versions and relations; [`ports`]: the ports of each role;
 //!   [`problem`]: user-facing errors; [`redacted`]: `Debug` output without secrets; [`token`]: the join token;
 //!   [`withheld`]: the parts of an order that are sent beside it; [`volumes`]: the names of the storage class and its directories;
-//!   [`entrances`]: the names that Services and charts use for the load balancers and the certificate.
+//!   [`entrances`]: the names that Services and charts use for the load balancers and the certificate; [`yaml`]: the parser of YAML.
 //! - [`environment`]: the umask of both programs, and the `PATH`, locale and proxy of all that they start.
 //! - [`releases`]: what quorate knows about the releases of Kubernetes, etcd and containerd.
 
@@ -65,6 +65,7 @@ pub mod sync;
 pub mod token;
 pub mod volumes;
 pub mod withheld;
+pub mod yaml;
 
 /// The compiled descriptor of [`v1`], for tests that walk every method.
 pub const DESCRIPTOR: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptor.bin"));

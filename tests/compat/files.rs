@@ -134,13 +134,13 @@ fn contexts_are_read() -> Result<()> {
     each(|release| {
         for (file, user) in [("context.yaml", "root"), ("alice.yaml", "alice")] {
             let text = fs::read_to_string(release.path("coordinator/etc/quorate").join(file))?;
-            let new: ContextFile = serde_saphyr::from_str(&text)?;
+            let new: ContextFile = quorate_proto::yaml::from_str(&text)?;
             ensure!(new.user() == user);
             let new = json!({
                 "name": new.name, "server": new.server,
                 "ca_pem": new.ca_pem, "cert_pem": new.cert_pem, "key_pem": *new.key_pem,
             });
-            contains(&serde_saphyr::from_str(&text)?, &new)?;
+            contains(&quorate_proto::yaml::from_str(&text)?, &new)?;
         }
         Ok(())
     })

@@ -30,7 +30,8 @@ pub fn read(yaml: &str) -> Vec<Value> {
             duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
         };
         let document: Value =
-            serde_saphyr::from_str_with_options(&format!("{text}\n"), options).unwrap_or_default();
+            quorate_proto::yaml::from_str_with_options(&format!("{text}\n"), options)
+                .unwrap_or_default();
         document["items"]
             .as_array()
             .cloned()

@@ -59,7 +59,7 @@ proptest! {
     #[test]
     fn fuzz_etcd_manifest(text in prop_oneof![
         fuzz::damaged_text(&[SAMPLE]),
-        mutated(serde_saphyr::from_str(SAMPLE).expect("YAML")).prop_map(|it| it.to_string()),
+        mutated(quorate_proto::yaml::from_str(SAMPLE).expect("YAML")).prop_map(|it| it.to_string()),
     ]) {
         if let Ok(forced) = etcd_manifest::with_start_mode(&text, StartMode::Forced) {
             prop_assert!(etcd_manifest::is_forced(&forced));

@@ -36,6 +36,7 @@ fn own_name(chart: &Chart) -> Option<String> {
         let in_chart = path.trim_start_matches("./").split_once('/');
         in_chart.is_some_and(|(_, file)| file == "Chart.yaml")
     })?;
-    let metadata: Value = serde_saphyr::from_str(&std::io::read_to_string(metadata).ok()?).ok()?;
+    let metadata: Value =
+        quorate_proto::yaml::from_str(&std::io::read_to_string(metadata).ok()?).ok()?;
     metadata["name"].as_str().map(str::to_owned)
 }

@@ -27,7 +27,7 @@ pub fn in_manifest(yaml: &str, is_candidate: impl Fn(&str) -> bool, edit: Edit) 
     let changed = |text: &str| {
         // Kubernetes reads a file mode such as 0644 as octal.
         let options = serde_saphyr::options! { legacy_octal_numbers: true };
-        let mut document: Value = serde_saphyr::from_str_with_options(text, options).ok()?;
+        let mut document: Value = quorate_proto::yaml::from_str_with_options(text, options).ok()?;
         let objects = match document.get_mut("items").and_then(Value::as_array_mut) {
             Some(items) => items.as_mut_slice(),
             None => std::slice::from_mut(&mut document),

@@ -154,7 +154,7 @@ mod tests {
     }
 
     fn parsed(yaml: &str) -> Value {
-        serde_saphyr::from_str(yaml).unwrap()
+        quorate_proto::yaml::from_str(yaml).unwrap()
     }
 
     #[test]

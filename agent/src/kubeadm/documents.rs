@@ -99,7 +99,7 @@ mod tests {
             json!({"kind": "A", "odd": "0x1f: yes"}),
             json!({"kind": "B"}),
         ];
-        let back: Vec<Value> = serde_saphyr::from_multiple(&render(&documents)).unwrap();
+        let back: Vec<Value> = quorate_proto::yaml::from_multiple(&render(&documents)).unwrap();
         assert_eq!(back, documents);
     }
 }

@@ -139,7 +139,7 @@ mod tests {
         let text = files::read_text(&file).unwrap();
         assert!(has_data_guard(&text));
         assert!(!restore(&paths).unwrap(), "once");
-        let read = |text: &str| -> Value { serde_saphyr::from_str(text).unwrap() };
+        let read = |text: &str| -> Value { quorate_proto::yaml::from_str(text).unwrap() };
         let mut expected = read(etcd_manifest::SAMPLE);
         let patch = patch("/var/lib/etcd");
         expected["spec"]["volumes"] = patch["spec"]["volumes"].clone();
@@ -163,7 +163,7 @@ mod tests {
     fn kept(document: &str) -> (Value, bool) {
         let (root, context) = temp_context();
         let config = prepare(&context, &kubeadm_config(document)).unwrap();
-        let documents: Vec<Value> = serde_saphyr::from_multiple(&config.for_init()).unwrap();
+        let documents: Vec<Value> = quorate_proto::yaml::from_multiple(&config.for_init()).unwrap();
         let folder = documents[0]["patches"]["directory"].clone();
         let patch = folder
             .as_str()

@@ -130,7 +130,7 @@ pub fn image(manifest: &str) -> Result<String, Problem> {
 }
 
 pub fn parse(manifest: &str) -> Result<Value, Problem> {
-    let pod: Value = serde_saphyr::from_str(manifest)
+    let pod: Value = quorate_proto::yaml::from_str(manifest)
         .map_err(|error| malformed(&crate::json::yaml_error(&error)))?;
     match pod["kind"] == "Pod" {
         true => Ok(pod),

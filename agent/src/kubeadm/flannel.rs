@@ -104,7 +104,7 @@ mod tests {
         for yaml in [yaml.replace('\n', "\r\n"), yaml] {
             let changed = in_manifest(&yaml);
             assert_eq!(changed.matches("# flanneld reads it").count(), 2);
-            let documents: Vec<Value> = serde_saphyr::from_multiple(&changed).unwrap();
+            let documents: Vec<Value> = quorate_proto::yaml::from_multiple(&changed).unwrap();
             let pod = &documents[1]["spec"]["template"]["spec"];
             assert_eq!(
                 pod["containers"][0]["env"],
@@ -134,7 +134,7 @@ mod tests {
             (daemon_set(""), true),
             (in_manifest(&daemon_set("")), false),
         ] {
-            let object: Value = serde_saphyr::from_str(&yaml).unwrap();
+            let object: Value = quorate_proto::yaml::from_str(&yaml).unwrap();
             assert_eq!(runs_without_variable(&[object.into()]), expected);
         }
     }
@@ -143,7 +143,7 @@ mod tests {
     async fn a_release_has_the_variable_until_the_user_chooses() {
         let fake = FakeApi::start().await;
         let mut api = fake.client();
-        let mut object: Value = serde_saphyr::from_str(&daemon_set("")).unwrap();
+        let mut object: Value = quorate_proto::yaml::from_str(&daemon_set("")).unwrap();
         let workloads = Vec::from_iter(Workload::from_object(&object));
         for (flag, expected) in [
             ("--ip-masq", json!([variable()])),

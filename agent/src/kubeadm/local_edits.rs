@@ -217,7 +217,9 @@ fn parse(name: &str, text: &str) -> Result<Value, Problem> {
         let flags = flags.trim_matches(['"', '\'']).split_whitespace();
         return Ok(json!({"command": Value::from_iter(flags), "variables": others}));
     }
-    let value = serde_saphyr::from_str(text).ok().filter(Value::is_object);
+    let value = quorate_proto::yaml::from_str(text)
+        .ok()
+        .filter(Value::is_object);
     value.ok_or_else(|| {
         Problem::new(Code::Manifest, format!("{name} is not valid YAML"))
             .because("it was edited by hand")

@@ -117,7 +117,7 @@ fn checksum(kubeconfig: &[u8]) -> String {
 /// The manifest with the annotation set, or `None` if it is already set.
 fn annotated(manifest: &str, checksum: &str) -> Result<Option<String>, String> {
     let mut pod: Value =
-        serde_saphyr::from_str(manifest).map_err(|error| crate::json::yaml_error(&error))?;
+        quorate_proto::yaml::from_str(manifest).map_err(|error| crate::json::yaml_error(&error))?;
     if pod["kind"] != "Pod" || !pod["metadata"].is_object() {
         return Err("it is not a Pod".to_owned());
     }
@@ -158,9 +158,9 @@ status: {}
     #[test]
     fn the_annotation_is_all_that_changes() {
         let text = annotated(MANIFEST, "abc").unwrap().unwrap();
-        let mut expected: Value = serde_saphyr::from_str(MANIFEST).unwrap();
+        let mut expected: Value = quorate_proto::yaml::from_str(MANIFEST).unwrap();
         expected["metadata"]["annotations"] = json!({ANNOTATION: "abc"});
-        let pod: Value = serde_saphyr::from_str(&text).unwrap();
+        let pod: Value = quorate_proto::yaml::from_str(&text).unwrap();
         assert_eq!(pod, expected);
         assert_eq!(annotated(&text, "abc"), Ok(None));
         assert!(annotated(&text, "def").unwrap().is_some());

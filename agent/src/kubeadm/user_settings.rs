@@ -17,7 +17,7 @@ impl Documents {
     pub fn of(cluster: &ClusterConfig) -> Result<Self, Problem> {
         let mut documents = Vec::new();
         for text in &cluster.kubeadm_documents {
-            let parsed: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|error| {
+            let parsed: Vec<Value> = quorate_proto::yaml::from_multiple(text).map_err(|error| {
                 Problem::new(
                     Code::KubeadmDocuments,
                     format!(
@@ -121,7 +121,7 @@ mod tests {
             ("{disable-admission-plugins: AlwaysPullImages}", false),
         ] {
             let document =
-                serde_saphyr::from_str(&format!("apiServer: {{extraArgs: {arguments}}}"));
+                quorate_proto::yaml::from_str(&format!("apiServer: {{extraArgs: {arguments}}}"));
             assert_eq!(Documents(vec![document.unwrap()]).always_pull(), expected);
         }
     }

@@ -230,7 +230,7 @@ fn other_clusters(text: &str) -> Result<Vec<(String, String)>, String> {
 
 fn parse_file<Users: DeserializeOwned + Default>(text: &str) -> Result<File<Users>, String> {
     // The parser's error is dropped because it may quote a line that holds a private key.
-    serde_saphyr::from_str(text).map_err(|_| "not a kubeconfig".to_owned())
+    quorate_proto::yaml::from_str(text).map_err(|_| "not a kubeconfig".to_owned())
 }
 
 fn parse_server_line(line: &str) -> Option<&str> {

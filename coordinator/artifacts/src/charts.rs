@@ -16,7 +16,7 @@ pub struct Metadata {
 /// `None` if the file is not a chart archive.
 pub fn inspect(path: &Path) -> Option<Metadata> {
     let metadata = charts::file(File::open(path).ok()?, |it| it == "Chart.yaml")?;
-    serde_saphyr::from_slice(&metadata).ok()
+    quorate_proto::yaml::from_str(str::from_utf8(&metadata).ok()?).ok()
 }
 
 /// A URL is found by its digest, and a chart by its name and version. Of several, the newest one wins.

@@ -26,7 +26,7 @@ pub struct PathField {
 /// The paths in a cluster file. Invalid YAML has none, and the coordinator reports the syntax error.
 pub fn path_fields(text: &str) -> Vec<PathField> {
     let text = quorate_spec::file::without_empty_documents(text);
-    let value: Value = serde_saphyr::from_str(text).unwrap_or_default();
+    let value: Value = quorate_proto::yaml::from_str(text).unwrap_or_default();
     let mut found = Vec::new();
     let mut add = |field: String, path: &Value| {
         let path = path.as_str().map(str::to_owned);

@@ -63,7 +63,7 @@ fn read(path: &Path) -> Result<ContextFile, Problem> {
     })?;
     let text = Zeroizing::new(text);
     // Report only the location, because the parser's message could quote the private key.
-    serde_saphyr::from_str(&text).map_err(|error| {
+    quorate_proto::yaml::from_str(&text).map_err(|error| {
         let line = error.location().map(|at| format!(", line {}", at.line()));
         Problem::new(Code::ContextUnreadable, "invalid context file")
             .at(format!("{}{}", path.display(), line.unwrap_or_default()))

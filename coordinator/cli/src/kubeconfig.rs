@@ -51,7 +51,7 @@ fn parse(text: &str) -> Result<Value, Problem> {
         return Ok(Value::Object(Map::new()));
     }
     // The parser's message could quote private keys.
-    serde_saphyr::from_str(text).map_err(|_| unreadable("the file is not valid YAML"))
+    quorate_proto::yaml::from_str(text).map_err(|_| unreadable("the file is not valid YAML"))
 }
 
 fn unreadable(what: &str) -> Problem {
@@ -279,11 +279,11 @@ contexts:
             new.cluster = name.clone();
             new.user = name.clone();
             new.server = name;
-            let own: Value = serde_saphyr::from_str(&text(&new)).expect("YAML");
+            let own: Value = quorate_proto::yaml::from_str(&text(&new)).expect("YAML");
             proptest::prop_assert_eq!(&own["clusters"][0]["cluster"]["server"], &json!(new.server));
             proptest::prop_assert_eq!(own["clusters"].as_array().map(Vec::len), Some(1));
             if let Ok(merged) = parse(&old).and_then(|old| merge(old, &new, true)) {
-                let read: Value = serde_saphyr::from_str(&to_yaml(&merged)).expect("YAML");
+                let read: Value = quorate_proto::yaml::from_str(&to_yaml(&merged)).expect("YAML");
                 proptest::prop_assert_eq!(read, merged);
             }
         }

@@ -35,7 +35,9 @@ pub fn review(streams: &Streams, text: &str, folder: &Path, label: &str) -> Outc
     for PathField { field, path } in &sensitive(text, folder) {
         let content = files::read_text(&folder.join(path), MAX_FILE_BYTES).unwrap_or_default();
         // Only an admin sets `files`, and may want to give the nodes a context.
-        if !field.starts_with("files[") && serde_saphyr::from_str::<ContextFile>(&content).is_ok() {
+        if !field.starts_with("files[")
+            && quorate_proto::yaml::from_str::<ContextFile>(&content).is_ok()
+        {
             let problem = Problem::new(
                 Code::FileInvalid,
                 format!("{path} is a quorate context, which holds a user's private key"),

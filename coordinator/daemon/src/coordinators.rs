@@ -275,7 +275,7 @@ mod tests {
             });
             store.commit(change.unwrap()).await.unwrap();
         }
-        let config: Config = serde_saphyr::from_str(
+        let config: Config = quorate_proto::yaml::from_str(
             "advertise: 10.0.0.2:7443\nlisten: 0.0.0.0:7443\nstate_dir: /var/lib/quorate\n",
         )
         .unwrap();

@@ -65,7 +65,7 @@ impl TestEnv {
 
     async fn start(folder: tempfile::TempDir, context: &Path) -> Self {
         let context = std::fs::read_to_string(context).unwrap();
-        let context: ContextFile = serde_saphyr::from_str(&context).unwrap();
+        let context: ContextFile = quorate_proto::yaml::from_str(&context).unwrap();
         TestEnv {
             daemon: start_daemon(folder.path()).await,
             folder,

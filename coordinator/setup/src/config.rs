@@ -90,7 +90,7 @@ impl Config {
         if text.len() > MAX_CONFIG_BYTES {
             return Err(wrong("it is too long"));
         }
-        let config: Config = serde_saphyr::from_str(text).map_err(|error| {
+        let config: Config = quorate_proto::yaml::from_str(text).map_err(|error| {
             wrong(&error.render_with_formatter(&serde_saphyr::UserMessageFormatter))
         })?;
         for address in config.addresses()? {

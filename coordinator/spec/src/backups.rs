@@ -217,7 +217,7 @@ mod tests {
     use age::secrecy::ExposeSecret;
 
     fn resolved(fields: &str) -> Result<Backups, FieldError> {
-        let section = serde_saphyr::from_str(&format!("{{{fields}}}")).expect(fields);
+        let section = quorate_proto::yaml::from_str(&format!("{{{fields}}}")).expect(fields);
         let attachments = BTreeMap::from([("key".to_owned(), "hunter2\r\n".to_owned())]);
         resolve(Some(&section), &attachments).map(Option::unwrap)
     }
@@ -272,7 +272,8 @@ mod tests {
 
     #[test]
     fn a_key_of_digits_stays_as_written() {
-        let s3 = serde_saphyr::from_str("{accessKeyID: 007, secretAccessKey: 1e10}").unwrap();
+        let s3 =
+            quorate_proto::yaml::from_str("{accessKeyID: 007, secretAccessKey: 1e10}").unwrap();
         let Ok(Location::Bucket(bucket)) = location("s3://b", Some(&s3), &BTreeMap::new()) else {
             panic!("no bucket")
         };

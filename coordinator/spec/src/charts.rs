@@ -21,7 +21,7 @@ pub fn documents(text: &str) -> Result<Vec<Value>, serde_saphyr::Error> {
         legacy_octal_numbers: true,
         non_finite_float_policy: NonFiniteFloatPolicy::AsString,
     };
-    let mut documents: Vec<Value> = serde_saphyr::from_multiple_with_options(text, options)?;
+    let mut documents: Vec<Value> = quorate_proto::yaml::from_multiple_with_options(text, options)?;
     documents.retain(|it| !it.is_null());
     Ok(documents)
 }

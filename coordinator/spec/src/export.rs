@@ -218,7 +218,7 @@ fn edit_nodes(block: &str, parsed: &ClusterFile, spec: &Spec) -> String {
 /// Loses the comments and the order of the fields.
 fn rewrite(text: &str, parsed: &ClusterFile, spec: &Spec) -> Option<String> {
     let mut fields: serde_json::Map<String, Value> =
-        serde_saphyr::from_str(file::without_empty_documents(text)).ok()?;
+        quorate_proto::yaml::from_str(file::without_empty_documents(text)).ok()?;
     fields.extend(
         changed_fields(parsed, spec)
             .into_iter()

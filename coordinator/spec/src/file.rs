@@ -497,7 +497,7 @@ pub struct Apt {
 
 /// Parses the text; the error names line and column.
 pub fn parse(text: &str) -> Result<ClusterFile, String> {
-    serde_saphyr::from_str(without_empty_documents(text)).map_err(|error| {
+    quorate_proto::yaml::from_str(without_empty_documents(text)).map_err(|error| {
         // The parser's message quotes values and the surrounding lines, which may be the content of a file.
         let mentions = |words: [&str; 2]| words.iter().all(|it| text.contains(it));
         let message = error.without_snippet().render_with_formatter(&UserMessageFormatter);

@@ -125,7 +125,7 @@ pub fn read(text: &str) -> Result<Input, Problem> {
         )
         .next("correct the file; common causes are tabs, a repeated key and an unquoted `{{`")
     };
-    let mut documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(invalid)?;
+    let mut documents: Vec<Value> = quorate_proto::yaml::from_multiple(text).map_err(invalid)?;
     documents.retain(|it| !it.is_null());
     let mentions = inventory::mentions(text).map_err(invalid)?;
     Ok(Input {

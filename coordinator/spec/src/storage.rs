@@ -94,7 +94,8 @@ mod tests {
     use super::*;
 
     fn resolved(text: &str, kubernetes: bool) -> Result<Option<Storage>, String> {
-        let section: file::Storage = serde_saphyr::from_str(text).map_err(|it| it.to_string())?;
+        let section: file::Storage =
+            quorate_proto::yaml::from_str(text).map_err(|it| it.to_string())?;
         resolve(&section, kubernetes).map_err(|(field, _)| field.to_owned())
     }
 

@@ -127,7 +127,8 @@ mod tests {
     use super::*;
 
     fn resolved(yaml: &str) -> Result<Option<LocalVolumes>, String> {
-        let section: file::Storage = serde_saphyr::from_str(yaml).map_err(|it| it.to_string())?;
+        let section: file::Storage =
+            quorate_proto::yaml::from_str(yaml).map_err(|it| it.to_string())?;
         local(&section, true).map_err(|(field, what)| format!("{field}: {what}"))
     }
 

@@ -56,7 +56,8 @@ mod tests {
     /// A file must mean the same in every release of quorate, whichever release of the parser it has.
     #[test]
     fn the_parser_reads_what_users_have_written() {
-        use serde_saphyr::{from_str, from_str_with_options, options};
+        use quorate_proto::yaml::{from_str, from_str_with_options};
+        use serde_saphyr::options;
         use std::collections::BTreeMap;
 
         for text in ["names: # all commented out", "names: ~"] {
@@ -92,7 +93,7 @@ mod tests {
         ] {
             let text = to_yaml(&value);
             let back: Value =
-                serde_saphyr::from_str(&text).unwrap_or_else(|e| panic!("{e}\n{text}"));
+                quorate_proto::yaml::from_str(&text).unwrap_or_else(|e| panic!("{e}\n{text}"));
             assert_eq!(back, value, "{text}");
             assert!(
                 !text.chars().any(|c| c != '\n' && needs_escape(c)),

@@ -63,7 +63,7 @@ pub fn parse(texts: &[String]) -> Result<Vec<(Kind, Value)>, Problem> {
 /// Returns the documents in one text without checking their kinds.
 pub fn read(text: &str) -> Result<Vec<Value>, Problem> {
     let mut documents: Vec<Value> =
-        serde_saphyr::from_multiple(text).map_err(|error| refused(format!("not YAML: {error}")))?;
+        crate::yaml::from_multiple(text).map_err(|error| refused(format!("not YAML: {error}")))?;
     documents.retain(|document| !document.is_null());
     Ok(documents)
 }

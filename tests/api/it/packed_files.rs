@@ -38,7 +38,8 @@ fn files_in(archive: &Path) -> Result<BTreeSet<String>> {
 #[test]
 fn helm_packs_the_same_files_as_quorate() -> Result<()> {
     let programs = programs::fetch()?;
-    let Cases { prelude, cases } = serde_saphyr::from_str(include_str!("../packed_files.yaml"))?;
+    let Cases { prelude, cases } =
+        quorate_proto::yaml::from_str(include_str!("../packed_files.yaml"))?;
     for Case {
         name,
         script,

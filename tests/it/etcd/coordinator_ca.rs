@@ -51,7 +51,7 @@ pub fn the_coordinators_ca_is_rotated_without_enrolling_again() -> Result<()> {
 
     // Let the old context trust the new CA, so that it is the coordinator that refuses.
     let mut context: quorate_setup::context_file::ContextFile =
-        serde_saphyr::from_str(&n1.read_text(OLD_CONTEXT)?)?;
+        quorate_proto::yaml::from_str(&n1.read_text(OLD_CONTEXT)?)?;
     context.ca_pem = new;
     n1.write(OLD_CONTEXT, context.to_file_text().as_bytes(), 0o600)?;
     let refused = old_context()?;

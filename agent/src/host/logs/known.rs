@@ -28,7 +28,7 @@ fn of_addons(addons: &[Manifest]) -> Secrets {
             || charts().any(|chart| chart.namespace == value)
     };
     for text in charts().flat_map(|chart| &chart.values) {
-        let document: Value = serde_saphyr::from_str(text).unwrap_or_default();
+        let document: Value = quorate_proto::yaml::from_str(text).unwrap_or_default();
         for (key, value) in lines("", &document) {
             // Most short values are no secrets.
             if value.len() < DISTINCT_BYTES || is_shown(value) {

@@ -39,7 +39,7 @@ fn with_documents(texts: &[&str]) -> Result<Config, Problem> {
 }
 
 fn parsed(text: &str) -> Vec<Value> {
-    serde_saphyr::from_multiple(text).unwrap()
+    quorate_proto::yaml::from_multiple(text).unwrap()
 }
 
 #[test]

@@ -72,7 +72,7 @@ pub fn signer_ids(object: &ConfigMap) -> Vec<String> {
 }
 
 fn servers(text: &str) -> Vec<String> {
-    let value: Value = serde_saphyr::from_str(text).unwrap_or_default();
+    let value: Value = quorate_proto::yaml::from_str(text).unwrap_or_default();
     let clusters = array(&value["clusters"]).iter();
     clusters
         .filter_map(|it| it["cluster"]["server"].as_str())

@@ -34,7 +34,7 @@ pub fn server_patch(object: &ConfigMap, wanted: &str) -> Result<Option<Value>, P
 /// A patch that sets the mode to iptables, if it is left to kube-proxy's default.
 pub fn mode_patch(object: &ConfigMap) -> Option<Value> {
     let text = object.data.get(SETTINGS)?;
-    let settings: Value = serde_saphyr::from_str(text).ok()?;
+    let settings: Value = quorate_proto::yaml::from_str(text).ok()?;
     if settings["mode"].as_str().is_some_and(|it| !it.is_empty()) {
         return None;
     }
@@ -43,7 +43,7 @@ pub fn mode_patch(object: &ConfigMap) -> Option<Value> {
     let mut wanted = settings.as_object()?.clone();
     wanted.insert("mode".to_owned(), json!("iptables"));
     // Replacing the line keeps an administrator's comments, but works only for YAML in block style.
-    if serde_saphyr::from_str::<Value>(&changed).ok() != Some(json!(wanted)) {
+    if quorate_proto::yaml::from_str::<Value>(&changed).ok() != Some(json!(wanted)) {
         changed = json!(wanted).to_string();
     }
     Some(data_patch(object, SETTINGS, &changed))
@@ -57,7 +57,7 @@ pub fn settings_patch(
     [before, after]: [&Value; 2],
 ) -> Result<Option<Value>, Problem> {
     let settings = |object| {
-        let parsed = serde_saphyr::from_str(required(object, PATH, SETTINGS)?).ok();
+        let parsed = quorate_proto::yaml::from_str(required(object, PATH, SETTINGS)?).ok();
         parsed
             .filter(Value::is_object)
             .ok_or_else(|| unusable(PATH, format!("{SETTINGS} is not valid YAML")))
@@ -169,7 +169,10 @@ mod tests {
             .unwrap();
         let text = patch["data"][SETTINGS].as_str().unwrap();
         let expected = json!({"mode": "ipvs", "ipvs": {"scheduler": "", "strictARP": true}, "featureGates": {"Own": true}, "iptables": {"syncPeriod": "47s"}});
-        assert_eq!(serde_saphyr::from_str::<Value>(text).unwrap(), expected);
+        assert_eq!(
+            quorate_proto::yaml::from_str::<Value>(text).unwrap(),
+            expected
+        );
         assert_eq!(
             settings_patch(&map(expected), &generated, [&before, &after]),
             Ok(None)

@@ -104,7 +104,7 @@ pub fn cert_sans(configuration: &Value) -> Vec<String> {
 
 fn parse(object: &ConfigMap) -> Result<Value, Problem> {
     let text = required(object, PATH, KEY)?;
-    serde_saphyr::from_str(text)
+    quorate_proto::yaml::from_str(text)
         .ok()
         .filter(Value::is_object)
         .ok_or_else(|| unusable(PATH, format!("its {KEY} is not YAML")))

@@ -88,7 +88,8 @@ pub fn lost_at_reboot(paths: &Paths) -> Option<Problem> {
 fn refuses_swap(paths: &Paths) -> bool {
     let read = |path| files::read_text(&paths.at(path));
     let config = read(KUBELET_CONFIG).ok();
-    let Some(config) = config.and_then(|text| serde_saphyr::from_str::<Value>(&text).ok()) else {
+    let Some(config) = config.and_then(|text| quorate_proto::yaml::from_str::<Value>(&text).ok())
+    else {
         return false;
     };
     let from_unit = std::env::var("KUBELET_EXTRA_ARGS");

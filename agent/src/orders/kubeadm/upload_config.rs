@@ -164,7 +164,7 @@ fn merged(all: &[(Kind, Value)], kind: Kind) -> Value {
 
 fn running_version(config_map: &ConfigMap) -> Option<String> {
     let text = config_map.data.get("ClusterConfiguration")?;
-    let configuration: Value = serde_saphyr::from_str(text).ok()?;
+    let configuration: Value = quorate_proto::yaml::from_str(text).ok()?;
     Some(configuration["kubernetesVersion"].as_str()?.to_owned())
 }
 

@@ -42,7 +42,7 @@ pub async fn kubelet(
         Err(problem) => return Ok(unchecked(OF_KUBELET, KUBELET, problem.what)),
     };
     let text = |name: &str| generated.get(name).map_or("", String::as_str);
-    let settings: Value = serde_saphyr::from_str(text("config.yaml")).unwrap_or_default();
+    let settings: Value = quorate_proto::yaml::from_str(text("config.yaml")).unwrap_or_default();
     let mut own = Vec::from_iter(gates(&settings["featureGates"]));
     own.extend(variable(text("kubeadm-flags.env"), "KUBELET_KUBEADM_ARGS=").unwrap_or_default());
     let mut sources = vec![(

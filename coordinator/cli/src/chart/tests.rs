@@ -30,7 +30,7 @@ struct Cases {
 fn cases() -> Cases {
     let folders = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
     let mut texts = folders.filter_map(|folder| fs::read_to_string(folder.join(CASES)).ok());
-    serde_saphyr::from_str(&texts.next().unwrap()).unwrap()
+    quorate_proto::yaml::from_str(&texts.next().unwrap()).unwrap()
 }
 
 /// A directory with the chart `app`, in which the script has run.

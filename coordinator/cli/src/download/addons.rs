@@ -4,6 +4,7 @@ use super::cache::{self, failed};
 use super::registry::Registries;
 use crate::attachments;
 use quorate_proto::v1::{PlanRequest, Problem};
+use quorate_proto::yaml;
 use quorate_spec::addons::{Location, Source};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -79,17 +80,17 @@ async fn from_repository(
     let index_url = format!("{url}/index.yaml");
     let index = cache.document(&index_url).await?;
     // The default limits are too low for a large repository.
-    let index: Index =
-        serde_saphyr::from_slice_with_options(&index, serde_saphyr::options! { budget: None })
-            .map_err(|error| {
-                failed(
-                    &index_url,
-                    format!(
-                        "it is not the index of a chart repository: {}",
-                        error.without_snippet()
-                    ),
-                )
-            })?;
+    let unlimited = serde_saphyr::options! { budget: None };
+    let index: Index = yaml::from_str_with_options(&String::from_utf8_lossy(&index), unlimited)
+        .map_err(|error| {
+            failed(
+                &index_url,
+                format!(
+                    "it is not the index of a chart repository: {}",
+                    error.without_snippet()
+                ),
+            )
+        })?;
     let entries = index.entries.get(name).map_or(&[][..], Vec::as_slice);
     let entry = entries
         .iter()

@@ -34,7 +34,8 @@ async fn a_new_user_has_their_role_until_they_are_revoked() {
     let cli = Harness::new().await;
     let create = "user create bob --role viewer -o @bob.yaml";
     cli.run(0, create).await;
-    let context: ContextFile = serde_saphyr::from_slice(&cli.read("bob.yaml")).unwrap();
+    let context: ContextFile =
+        quorate_proto::yaml::from_str(str::from_utf8(&cli.read("bob.yaml")).unwrap()).unwrap();
     assert_eq!(context.user(), "bob");
     cli.run(0, "--context @bob.yaml node list").await;
     let denied = cli.run(1, "--context @bob.yaml token create").await;
@@ -62,7 +63,8 @@ async fn a_new_user_has_their_role_until_they_are_revoked() {
 async fn writes_a_standalone_kubeconfig() {
     let cli = Harness::formed(kubeadm_file(0, "")).await;
     assert_eq!(cli.run(0, "kubeconfig c --ttl 1h -f @out").await.out, "");
-    let config: Value = serde_saphyr::from_slice(&cli.read("out")).unwrap();
+    let config: Value =
+        quorate_proto::yaml::from_str(str::from_utf8(&cli.read("out")).unwrap()).unwrap();
     assert_eq!(
         config["clusters"][0]["cluster"]["server"],
         "https://10.0.0.1:6443"

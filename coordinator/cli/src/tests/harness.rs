@@ -188,7 +188,7 @@ impl Harness {
     pub async fn document(&self, code: u8, line: &str) -> Value {
         let json = self.run(code, &format!("{line} -o json")).await.json();
         let yaml = self.run(code, &format!("{line} -o yaml")).await.out;
-        assert_eq!(serde_saphyr::from_str::<Value>(&yaml).unwrap(), json);
+        assert_eq!(quorate_proto::yaml::from_str::<Value>(&yaml).unwrap(), json);
         json
     }
 

@@ -168,7 +168,7 @@ impl Field {
             Kind::Yaml => {
                 // Helm reads a file mode such as 0644 as octal.
                 let options = serde_saphyr::options! { legacy_octal_numbers: true };
-                serde_saphyr::from_str_with_options(&typed, options)
+                quorate_proto::yaml::from_str_with_options(&typed, options)
                     .map_err(|_| "is not valid YAML")?
             }
         };

@@ -104,5 +104,5 @@ pub async fn leave(
 
 fn is_ours(context: &Path) -> bool {
     let text = zeroize::Zeroizing::new(files::read_text(context).unwrap_or_default());
-    serde_saphyr::from_str::<ContextFile>(&text).is_ok_and(|it| it.name == CONTEXT)
+    quorate_proto::yaml::from_str::<ContextFile>(&text).is_ok_and(|it| it.name == CONTEXT)
 }

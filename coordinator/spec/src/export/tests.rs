@@ -68,7 +68,7 @@ fn changes_are_written_into_the_text_and_its_comments_stay() {
 
 #[test]
 fn other_styles_of_the_file_give_the_same_desired_state() {
-    let json = serde_saphyr::from_str::<Value>(FILE).unwrap();
+    let json = quorate_proto::yaml::from_str::<Value>(FILE).unwrap();
     let flow = format!(
         "name: prod\ndistribution: kubeadm\nversion: v1.33.4\nnodes: {}",
         json["nodes"]

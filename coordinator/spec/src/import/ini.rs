@@ -70,6 +70,6 @@ pub fn parse(text: &str) -> Result<(Value, Vec<Mention>), Problem> {
 fn value(text: &str) -> Value {
     let literal = Some(text).filter(|it| it.starts_with(['[', '{', '"', '\'']));
     literal
-        .and_then(|it| serde_saphyr::from_str(it).ok())
+        .and_then(|it| quorate_proto::yaml::from_str(it).ok())
         .unwrap_or_else(|| json!(text))
 }

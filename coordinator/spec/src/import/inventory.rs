@@ -50,7 +50,7 @@ impl Groups {
 /// The keys of each map named `hosts`, with the key above it. A JSON value would sort them.
 pub fn mentions(yaml: &str) -> Result<Vec<Mention>, serde_saphyr::Error> {
     let mut found = Vec::new();
-    for document in serde_saphyr::from_multiple::<Tree>(yaml)? {
+    for document in quorate_proto::yaml::from_multiple::<Tree>(yaml)? {
         document.collect("", &mut found);
     }
     Ok(found)

@@ -15,7 +15,10 @@ fn imported_together(texts: &[&str]) -> (Value, Imported) {
         "{imported:#?}"
     );
     crate::file::parse(&imported.text).unwrap();
-    (serde_saphyr::from_str(&imported.text).unwrap(), imported)
+    (
+        quorate_proto::yaml::from_str(&imported.text).unwrap(),
+        imported,
+    )
 }
 
 fn assert_is_valid(imported: &Imported) {

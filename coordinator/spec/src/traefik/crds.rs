@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 pub static DOCUMENTS: LazyLock<String> = LazyLock::new(|| {
-    let kinds: BTreeMap<String, Shape> =
-        serde_saphyr::from_str(include_str!("kinds.yaml")).expect("the built-in file is valid");
+    let kinds: BTreeMap<String, Shape> = quorate_proto::yaml::from_str(include_str!("kinds.yaml"))
+        .expect("the built-in file is valid");
     let definitions = kinds.iter().map(|(kind, spec)| definition(kind, spec));
     // kubectl before 1.33 reads a file that begins with a brace as JSON, and fails at the first separator.
     String::from_iter(definitions.map(|it| format!("---\n{it}\n")))

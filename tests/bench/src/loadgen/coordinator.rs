@@ -72,7 +72,7 @@ impl Coordinator {
     pub fn access(&self) -> Result<TlsMaterial> {
         let path = self.folder.join("etc/context.yaml");
         let text = Zeroizing::new(std::fs::read_to_string(path)?);
-        Ok(serde_saphyr::from_str::<ContextFile>(&text)?.material())
+        Ok(quorate_proto::yaml::from_str::<ContextFile>(&text)?.material())
     }
 
     pub fn usage(&self) -> Result<Usage> {

@@ -62,7 +62,7 @@ pub fn thirteen_months_off(cluster: &Production) -> Result<()> {
 
 fn age_coordinator(host: &Host) -> Result<()> {
     const CONTEXT: &str = "/etc/quorate/context.yaml";
-    let mut context: ContextFile = serde_saphyr::from_str(&host.read_text(CONTEXT)?)?;
+    let mut context: ContextFile = quorate_proto::yaml::from_str(&host.read_text(CONTEXT)?)?;
     context.cert_pem = aged(&context.cert_pem, host)?;
     host.write(CONTEXT, context.to_file_text().as_bytes(), 0o600)?;
 

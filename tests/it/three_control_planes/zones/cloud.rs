@@ -104,7 +104,7 @@ fn serve(fleet: &mut Fleet, request: &str, user_data: &str) -> Result<()> {
                 host.install_folder(&fleet.lab.debs(&["etcd-client"])?)?;
             }
             // A container has no cloud-init.
-            let config: serde_json::Value = serde_saphyr::from_str(user_data)?;
+            let config: serde_json::Value = quorate_proto::yaml::from_str(user_data)?;
             let line = config["runcmd"][0][2].as_str().context("no command")?;
             host.write("/root/user-data", line, 0o600)?;
             host.ok(["systemd-run", "--unit=user-data", "sh", "/root/user-data"])?;

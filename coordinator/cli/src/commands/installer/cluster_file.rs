@@ -25,7 +25,7 @@ const BUILD_FIELDS: [(&str, &str); 2] = [("", "registries"), ("/install", "apt")
 pub fn read(path: &Path, name: &str) -> Result<Value, Problem> {
     let mut text =
         file::without_empty_documents(&files::read_text(path, MAX_FILE_BYTES)?).to_owned();
-    let written = serde_saphyr::from_str::<Map<String, Value>>(&text);
+    let written = quorate_proto::yaml::from_str::<Map<String, Value>>(&text);
     let mut written = Value::Object(
         written.map_err(|error| invalid(path, "", error.without_snippet().to_string()))?,
     );

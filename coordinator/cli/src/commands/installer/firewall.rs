@@ -27,7 +27,7 @@ pub fn print(
 /// The first machine gets the rules that it needs once others have joined it.
 fn highly_available(release: &ApplicationRelease) -> Outcome<Spec> {
     let text = file::without_empty_documents(&release.cluster_file);
-    let mut file: Value = serde_saphyr::from_str(text).map_err(|error| {
+    let mut file: Value = quorate_proto::yaml::from_str(text).map_err(|error| {
         Problem::new(
             Code::FileSyntax,
             "cannot read the application's cluster file",

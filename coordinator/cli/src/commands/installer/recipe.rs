@@ -91,8 +91,8 @@ pub fn invalid(path: &Path, field: &str, what: impl Into<String>) -> Problem {
 impl Recipe {
     pub fn read(path: &Path) -> Result<Self, Problem> {
         let text = files::read_text(path, MAX_FILE_BYTES)?;
-        let recipe: Recipe =
-            serde_saphyr::from_str(file::without_empty_documents(&text)).map_err(|error| {
+        let recipe: Recipe = quorate_proto::yaml::from_str(file::without_empty_documents(&text))
+            .map_err(|error| {
                 invalid(
                     path,
                     "",

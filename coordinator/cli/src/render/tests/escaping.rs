@@ -100,6 +100,6 @@ proptest::proptest! {
         }
         let yaml = yaml::to_yaml(&document);
         assert_safe(&yaml);
-        proptest::prop_assert_eq!(serde_saphyr::from_str::<Value>(&yaml).expect("YAML"), document);
+        proptest::prop_assert_eq!(quorate_proto::yaml::from_str::<Value>(&yaml).expect("YAML"), document);
     }
 }

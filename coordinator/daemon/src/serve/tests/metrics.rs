@@ -154,7 +154,7 @@ fn assert_the_manual_dashboard_and_alerts_match(answer: &str) {
         .flat_map(|it| it["targets"].as_array().unwrap());
     let queries: Vec<&str> = targets.map(|it| it["expr"].as_str().unwrap()).collect();
     assert!(queries.len() >= panels.len());
-    let alerts: serde_json::Value = serde_saphyr::from_str(ALERTS).unwrap();
+    let alerts: serde_json::Value = quorate_proto::yaml::from_str(ALERTS).unwrap();
     let rules = alerts["groups"][0]["rules"].as_array().unwrap();
     let rules = rules.iter().map(|it| it["expr"].as_str().unwrap());
     for query in queries.into_iter().chain(rules) {

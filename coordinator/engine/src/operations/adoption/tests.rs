@@ -121,7 +121,7 @@ fn the_file_has_what_was_chosen_and_no_defaults() {
         "networking": {"serviceSubnet": "10.32.0.0/16", "dnsDomain": "cluster.local"},
     });
     let Proposal { plan, record } = propose(&found(settings, &[member("n1", 1)]), false).unwrap();
-    let file: Value = serde_saphyr::from_str(&plan.file).unwrap();
+    let file: Value = quorate_proto::yaml::from_str(&plan.file).unwrap();
     assert_eq!(file["certificateNames"], json!(["api.example"]));
     assert_eq!(
         file["kubernetes"]["config"],
