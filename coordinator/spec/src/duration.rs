@@ -1,6 +1,7 @@
-//! Durations in the cluster file, such as `30s`, `5m`, `6h` or `1d`.
+//! Durations in the cluster file, such as `30s`, `5m`, `1h30m` or `1d`.
 
 use super::FieldError;
+use quorate_text::units::{parse_duration, seconds};
 use std::ops::RangeInclusive;
 
 pub const MINUTE: u32 = 60;
@@ -14,24 +15,7 @@ pub fn seconds_in(
     range: RangeInclusive<u32>,
     expected: &str,
 ) -> Result<u32, FieldError> {
-    let seconds = seconds(text).filter(|it| range.contains(it));
-    seconds.ok_or_else(|| (field, format!("{text:?} is not a duration {expected}")))
-}
-
-/// Parses one whole number with a unit.
-fn seconds(text: &str) -> Option<u32> {
-    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let unit = match unit {
-        "s" => 1,
-        "m" => MINUTE,
-        "h" => HOUR,
-        "d" => DAY,
-        _ => return None,
-    };
-    let plain = number.bytes().all(|byte| byte.is_ascii_digit());
-    number
-        .parse::<u32>()
-        .ok()
-        .filter(|_| plain)?
-        .checked_mul(unit)
+    let parsed = parse_duration(text).ok().map(seconds);
+    let allowed = parsed.filter(|it| range.contains(it));
+    allowed.ok_or_else(|| (field, format!("{text:?} is not a duration {expected}")))
 }
