@@ -10,6 +10,7 @@ use quorate_proto::v1::{
 use quorate_spec::addons::secrets_path;
 use quorate_spec::file::Addon;
 use quorate_spec::{APPLICATION, INSTALLER, charts};
+use quorate_text::input;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -208,7 +209,7 @@ impl Deployment {
         let archive = BASE64.decode(packed.archive.as_bytes()).unwrap_or_default();
         let schema =
             charts::file(&archive[..], |path| path == "values.schema.json").unwrap_or_default();
-        let schema = String::from_utf8_lossy(&schema).into_owned();
+        let schema = input::decode_lossy(&schema);
         // Helm validates a chart with the defaults of its subcharts.
         let mut all = charts::values(&packed);
         let own = all

@@ -13,6 +13,7 @@ use super::file::{self, ClusterFile, Mode, Role, is_blank};
 use super::resolve::{Examined, default_host, examine};
 use super::{Spec, SpecNode};
 use quorate_proto::v1::{Endpoint, NodeConfig, Problem};
+use quorate_text::input;
 use rebuild::rebuild;
 pub use rebuild::without;
 use serde_json::{Value, json};
@@ -149,7 +150,8 @@ fn describes(written: &file::Node, node: &NodeConfig) -> bool {
 }
 
 fn edit(text: &str, parsed: &ClusterFile, spec: &Spec) -> String {
-    let mut text = text.trim_start_matches('\u{feff}').trim_end().to_owned() + "\n";
+    // The stored file may begin with a byte order mark.
+    let mut text = input::decode_lossy(text.as_bytes()).trim_end().to_owned() + "\n";
     for (key, value) in changed_fields(parsed, spec) {
         let nodes = block(&text, "nodes").unwrap_or_default();
         let range = block(&text, key).unwrap_or(nodes.start..nodes.start);

@@ -106,7 +106,6 @@ pub fn convert(inputs: Vec<Input>) -> Result<Imported, Problem> {
 }
 
 pub fn read(text: &str) -> Result<Input, Problem> {
-    let text = text.trim_start_matches('\u{feff}');
     if ini::is_inventory(text) {
         let (document, mentions) = ini::parse(text)?;
         return Ok(Input {

@@ -12,7 +12,7 @@ pub fn decode(bytes: &[u8]) -> Option<String> {
     (!has_errors).then(|| text.into_owned())
 }
 
-/// Like [`decode`], for a file of which only some ASCII matters.
+/// Like [`decode`], but replaces the bytes that are invalid.
 pub fn decode_lossy(bytes: &[u8]) -> String {
     UTF_8.decode(bytes).0.into_owned()
 }

@@ -2,6 +2,7 @@
 
 use super::pattern::{Malformed, Pattern};
 use quorate_proto::v1::{Code, Problem};
+use quorate_text::input;
 use std::path::{Path, PathBuf};
 
 pub const FILE: &str = ".helmignore";
@@ -46,8 +47,7 @@ impl Rules {
                 Problem::new(Code::FileUnreadable, what)
             })?;
         }
-        let text = String::from_utf8_lossy(&bytes);
-        let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+        let text = input::decode_lossy(&bytes);
         let mut rules = Vec::new();
         for (line, written) in (1..).zip(text.lines().map(str::trim)) {
             if written.is_empty() || written.starts_with('#') {

@@ -30,7 +30,7 @@ pub struct Schema {
 
 impl Schema {
     pub fn parse(text: &str) -> Result<Self, String> {
-        let text = Some(text.trim_start_matches('\u{feff}').trim_end())
+        let text = Some(text.trim_end())
             .filter(|text| !text.is_empty())
             .unwrap_or("{}");
         let root = serde_json::from_str(text)

@@ -4,6 +4,7 @@ use crate::bundle;
 use data_encoding::BASE64;
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use quorate_proto::v1::Chart;
+use quorate_text::input;
 use std::io::{self, Read};
 
 type Change<'a> = &'a mut dyn FnMut(&str) -> String;
@@ -25,8 +26,7 @@ fn archive(old: &[u8], is_chosen: fn(&str) -> bool, change: Change<'_>) -> io::R
         entry.read_to_end(&mut content)?;
         let path = entry.path()?.display().to_string();
         if is_chosen(&path) {
-            content = change(String::from_utf8_lossy(&content).trim_start_matches('\u{feff}'))
-                .into_bytes();
+            content = change(&input::decode_lossy(&content)).into_bytes();
         } else if path.ends_with(".tgz") && path.rsplit('/').nth(1) == Some("charts") {
             content = archive(&content, is_chosen, change)?;
         }
