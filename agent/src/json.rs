@@ -93,7 +93,7 @@ pub fn from_yaml<T: From<Value>>(text: &str) -> T {
 
 /// The error quotes nothing of the text.
 pub fn parse_yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    serde_saphyr::from_str(text).map_err(|error| yaml_error(&error))
+    quorate_proto::yaml::from_str(text).map_err(|error| yaml_error(&error))
 }
 
 /// Serializes a value, and verifies that the text parses back to it.
