@@ -34,9 +34,10 @@ pub struct Client {
 
 impl Client {
     pub fn new(paths: &Paths) -> Result<Self> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
         Ok(Client {
-            api: RefCell::new(Api::new(paths)?),
-            runtime: Builder::new_current_thread().enable_all().build()?,
+            api: RefCell::new(runtime.block_on(async { Api::new(paths) })?),
+            runtime,
         })
     }
 
