@@ -2,7 +2,8 @@
 //!
 //! - [`v1`]: messages and services of quorate, generated from `quorate/v1/*.proto`.
 //! - [`etcd`]: the part of etcd's API that quorate calls.
-//! - [`action`]: properties of orders; [`check`]: findings; [`cure`]: their repairs; [`codec`]: message encoding;
+//! - [`action`]: properties of orders; [`check`]: findings; [`part`]: what they are about;
+//!   [`cure`]: their repairs; [`codec`]: message encoding;
 //!   [`kubeadm`]: rules for the user's kubeadm documents;
 //!   [`limits`]: protocol limits; [`cidr`]: IP networks; [`debian`]: package versions and relations; [`ports`]: the ports of each role;
 //!   [`problem`]: user-facing errors; [`redacted`]: `Debug` output without secrets; [`token`]: the join token;
@@ -16,7 +17,7 @@ pub mod v1 {
     tonic::include_proto!("quorate.v1");
 
     // The values of the fields that hold a name as text.
-    pub use crate::check_name::{CheckName, RepairKind};
+    pub use crate::check_name::{CheckName, RepairKind, RepairTarget};
     pub use crate::code::{Class, Code};
     pub use crate::reason::Reason;
     pub use crate::state::*;
@@ -52,6 +53,7 @@ mod messages;
 pub mod moves;
 mod node;
 mod outcome;
+pub mod part;
 pub mod ports;
 pub mod problem;
 mod reason;

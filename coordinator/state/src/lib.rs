@@ -5,7 +5,6 @@ pub mod adoption;
 pub mod artifacts;
 pub mod backups;
 pub mod cache;
-pub mod cures;
 pub mod desired;
 pub mod disclosure;
 pub mod errors;

@@ -16,7 +16,7 @@ use crate::observe::View;
 use crate::observe::endpoint::servers_behind_target;
 use crate::shared::Shared;
 use quorate_spec::kubelet_names;
-use quorate_state::{ClusterRecord, OrderRecord, cures, desired, load_balancer};
+use quorate_state::{ClusterRecord, OrderRecord, desired, load_balancer};
 
 use quorate_planner::controllers::virtual_ip;
 use quorate_planner::model::{
@@ -361,7 +361,7 @@ impl<'a> OrderBuilder<'a> {
                 // Only a kubelet's renewal has a signer. It also runs beside other operations, and needs no findings.
                 let (cure, checks) = match signer {
                     Some(_) => (RepairKind::RenewKubeletCertificates, Vec::new()),
-                    None => (cures::wire(part?.cure), part?.nodes.get(node)?.clone()),
+                    None => (part?.cure.kind(), part?.nodes.get(node)?.clone()),
                 };
                 Action::Repair(Repair {
                     cure: cure.to_string(),

@@ -14,7 +14,7 @@ use crate::observe::View;
 use quorate_planner::model::{ActiveOperation, Decision, NodeName, Repair};
 use quorate_proto::v1::Problem;
 use quorate_proto::v1::order::Action;
-use quorate_state::{ClusterRecord, OrderRecord, cures};
+use quorate_state::{ClusterRecord, OrderRecord};
 
 #[tonic::async_trait]
 impl Operation for Repair {
@@ -61,7 +61,7 @@ impl Operation for Repair {
             return Some(ActiveOperation::Repair(updated));
         }
         let part = updated.parts.first_mut()?;
-        let is_ours = matches!(&order.order.action, Some(Action::Repair(it)) if it.cure.parse() == Ok(cures::wire(part.cure)));
+        let is_ours = matches!(&order.order.action, Some(Action::Repair(it)) if it.cure.parse() == Ok(part.cure.kind()));
         is_ours.then(|| part.cured.insert(NodeName(order.subject.clone())))?;
         Some(ActiveOperation::Repair(updated))
     }

@@ -9,6 +9,7 @@ use crate::model::{
 use crate::progress::Progress;
 use crate::rollout::{self, Backend, Batch, NodeState, Rollout};
 use crate::safety::{self, outage::Outage};
+use quorate_proto::v1::RepairKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Operation for Repair {
@@ -95,7 +96,7 @@ impl Rollout for RepairPart {
     }
 
     fn is_broken(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
-        self.cure == NodeCure::RestoreStaticPods
+        self.cure.kind() == RepairKind::RestoreStaticPods
             && health::serves(cx.facts, cx.desired, node) == Some(false)
     }
 
@@ -109,11 +110,16 @@ impl Rollout for RepairPart {
     }
 
     fn etcd_restarts(&self, _: Inputs<'_>, node: &DesiredNode) -> BTreeSet<NodeName> {
-        BTreeSet::from_iter(self.cure.interrupts_etcd().then(|| node.name.clone()))
+        BTreeSet::from_iter(
+            self.cure
+                .kind()
+                .interrupts_etcd()
+                .then(|| node.name.clone()),
+        )
     }
 
     fn act(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
-        let needs_signer = self.cure == NodeCure::RenewKubeletCertificates;
+        let needs_signer = self.cure.kind() == RepairKind::RenewKubeletCertificates;
         let signer = signer(cx, node).filter(|_| needs_signer);
         if needs_signer && signer.is_none() {
             return Some(Decision::wait([WaitReason::NoCaSource]));
@@ -141,7 +147,7 @@ impl Rollout for RepairPart {
         };
         batch
             .iter()
-            .filter(|_| self.cure.interrupts_server())
+            .filter(|_| self.cure.kind().interrupts_server())
             .filter_map(blocker)
             .collect()
     }
@@ -157,7 +163,7 @@ fn has_clients(cx: Inputs<'_>, cure: NodeCure) -> bool {
     if let NodeCure::Defragment { full } = cure {
         return !full && !cx.facts.is_etcd_full();
     }
-    cure.interrupts_server()
+    cure.kind().interrupts_server()
 }
 
 /// A control plane that can sign the node's certificate. It needs only its CA, and may not serve until the kubelets run again.

@@ -1,6 +1,6 @@
 //! Links each failure to its cause, and puts the causes first (pure).
 
-use quorate_planner::health::conditions::Part;
+use quorate_proto::part::Part;
 use quorate_proto::v1::{Category, CheckLine, CheckName, Code, Reason, Severity};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,49 +14,13 @@ const BY_CODE: &[(Part, &[Code])] = &[
     (Part::Known, &[Code::Untried, Code::EndpointUnknown]),
 ];
 
-#[rustfmt::skip]
-const BY_NAME: &[(Part, &[CheckName])] = {
-    use CheckName::*;
-    &[
-        (Part::Address, &[NodeAddress]),
-        (Part::Agent, &[Agent]),
-        (Part::Host, &[Swap, Certificate]),
-        (Part::Kubelet, &[Kubelet]),
-        (Part::Manifests, &[StaticPods]),
-        (Part::EtcdData, &[EtcdAlarms]),
-        (Part::EtcdProcess, &[EtcdContainer]),
-        (Part::EtcdMember, &[EtcdMember]),
-        (Part::Quorum, &[EtcdQuorum]),
-        (Part::ApiServer, &[ApiServer]),
-        (Part::Balancer, &[LoadBalancer, VirtualIP]),
-        (Part::Backends, &[Backends, LocalProxy]),
-        (Part::Node, &[NodeReady, DeadNodes]),
-        (Part::Pressure, &[NodePressure]),
-        (Part::DiskSpace, &[DiskSpace, Images]),
-        (Part::Controller, &[ControllerManager, Scheduler, Writes]),
-        (Part::Kernel, &[KernelModule, FileContent]),
-        (Part::NetworkPlugin, &[CNIInterfaces]),
-        (Part::Scheduling, &[CloudProvider]),
-        (Part::PodStart, &[PodStart]),
-        (Part::Logs, &[PodLogs]),
-        (Part::Workload, &[Addons]),
-        (Part::PodNetwork, &[PodNetwork]),
-        (Part::ServiceProxy, &[KubeProxy]),
-        (Part::Dns, &[DNS]),
-        (Part::PodCalls, &[PodServices, PodDNS]),
-        (Part::Settled, &[Join]),
-    ]
-};
-
 fn part(line: &CheckLine) -> Part {
     let by_code = BY_CODE
         .iter()
         .find(|row| line.has_code(row.1))
         .map(|row| row.0);
-    let by_name = line
-        .check()
-        .and_then(|check| BY_NAME.iter().find(|row| row.1.contains(&check)));
-    let part = by_code.or(by_name.map(|row| row.0)).unwrap_or(Part::Other);
+    let part = by_code.or(line.check().map(CheckName::part));
+    let part = part.unwrap_or(Part::Independent);
     let lacks_plugin = line.reason() == Some(Reason::NetworkPluginMissing);
     match line
         .finding
@@ -222,12 +186,5 @@ mod tests {
         .map(|(check, code)| line(Category::Node, "w1", fatal(check, Problem::new(code, ""))));
         link(&mut lines);
         assert!(lines.iter().all(|line| line.caused_by.is_empty()));
-    }
-
-    #[test]
-    fn a_part_needs_only_earlier_ones() {
-        for (part, _) in BY_NAME {
-            assert!(part.needs().iter().all(|needed| needed < part), "{part:?}");
-        }
     }
 }

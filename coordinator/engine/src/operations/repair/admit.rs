@@ -12,7 +12,7 @@ use quorate_proto::v1::{
     ApplyResponse, CheckLine, Problem, RenewClusterCertificatesRequest, RepairEndpointRequest,
     RepairKind, RepairRequest, RepairResponse,
 };
-use quorate_state::{COORDINATOR, ClusterRecord, OperationKind, cures};
+use quorate_state::{COORDINATOR, ClusterRecord, OperationKind};
 use quorate_store::{Revision, Transaction};
 use quorate_system::instruments::INSTRUMENTS;
 
@@ -31,17 +31,14 @@ pub async fn begin(
     let Some((cure, node)) = first.keys().next().cloned() else {
         return Ok(RepairResponse::default());
     };
-    let is_on_node = |cure: RepairKind| {
-        cure == RepairKind::RestoreObjects || cures::on_node(cure, false).is_some()
-    };
-    let belongs = |(other, on): &&(RepairKind, String)| match is_on_node(cure) {
-        true => is_on_node(*other),
-        false => *other == cure && (cure != RepairKind::RebuildMember || *on == node),
+    let belongs = |(other, on): &&(RepairKind, String)| match cure.is_operation() {
+        false => !other.is_operation(),
+        true => *other == cure && (cure != RepairKind::RebuildMember || *on == node),
     };
     let later = first.keys().find(|it| !belongs(it)).cloned();
     let remaining = later.map(|it| first.split_off(&it)).unwrap_or_default();
 
-    let started = if is_on_node(cure) {
+    let started = if !cure.is_operation() {
         deleted.limit_to(&first);
         start(
             admission,

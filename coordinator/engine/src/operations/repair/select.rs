@@ -1,12 +1,11 @@
 //! Chooses the repairs for the findings that a request names, and puts them in order (pure).
 
 use crate::operations::refusals::not_a_node;
-use quorate_planner::model::{DesiredState, Facts, Member, NodeName, Repair, RepairPart};
+use quorate_planner::model::{DesiredState, Facts, Member, NodeCure, NodeName, Repair, RepairPart};
 use quorate_proto::v1::{
     Category, CheckLine, CheckName, Code, Finding, MaintenanceAction, MaintenanceRequest,
-    PlannedCure, Problem, RepairKind, RepairRequest, Severity,
+    PlannedCure, Problem, RepairKind, RepairRequest, RepairTarget, Severity,
 };
-use quorate_state::cures;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The names of the findings, by cure and node. The node is empty for a finding about the cluster.
@@ -126,31 +125,19 @@ fn names(name: &str, finding: &Finding) -> bool {
         .any(|it| it.eq_ignore_ascii_case(name))
 }
 
-/// A node names its own cures, so its roles in the cluster file decide which it may get.
+/// Whether the node may get the repair. `node` is empty for the cluster.
 pub fn suits(cure: RepairKind, node: &str, desired: &DesiredState) -> bool {
+    let target = cure.properties().target;
     let Some(node) = desired.node(&NodeName(node.to_owned())) else {
-        return matches!(
-            cure,
-            RepairKind::RenewCertificates | RepairKind::RepairEndpoint | RepairKind::RestoreObjects
-        );
+        return [RepairTarget::Cluster, RepairTarget::ServerOrCluster].contains(&target);
     };
-    match cure {
-        RepairKind::RestoreFiles | RepairKind::StartServices => true,
-        RepairKind::PrepareHost
-        | RepairKind::RenewKubeletCertificates
-        | RepairKind::RestartKubelet
-        | RepairKind::ResetContainerd
-        | RepairKind::RepairResolver
-        | RepairKind::RestartDns
-        | RepairKind::Reboot => desired.has_kubernetes() && node.runs_workloads(),
-        RepairKind::DisarmAlarms | RepairKind::Defragment | RepairKind::RebuildMember => {
-            node.holds_etcd()
-        }
-        RepairKind::RestoreStaticPods | RepairKind::GuardEtcd => {
-            desired.has_kubernetes() && node.control_plane
-        }
-        RepairKind::RenewCertificates => node.is_server(),
-        RepairKind::RepairEndpoint | RepairKind::RestoreObjects => false,
+    match target {
+        RepairTarget::AnyNode => true,
+        RepairTarget::Kubelet => desired.has_kubernetes() && node.runs_workloads(),
+        RepairTarget::EtcdMember => node.holds_etcd(),
+        RepairTarget::ControlPlane => desired.has_kubernetes() && node.control_plane,
+        RepairTarget::ServerOrCluster => node.is_server(),
+        RepairTarget::Cluster => false,
     }
 }
 
@@ -184,13 +171,11 @@ pub fn repair(cures: &Cures, facts: &Facts, desired: &DesiredState) -> Repair {
     );
     all.sort_by_key(|(cure, node, _)| (*cure, leads(node)));
     let mut parts = Vec::<RepairPart>::new();
-    for (cure, node, checks) in all {
-        let Some(cure) = cures::on_node(cure, facts.is_etcd_full()) else {
-            continue;
-        };
+    for (kind, node, checks) in all.into_iter().filter(|(kind, ..)| kind.is_order()) {
+        let cure = NodeCure::new(kind, facts.is_etcd_full());
         match parts
             .last_mut()
-            .filter(|it| it.cure == cure && !cure.interrupts_server())
+            .filter(|it| it.cure == cure && !kind.interrupts_server())
         {
             Some(part) => drop(part.nodes.insert(node, checks.clone())),
             None => parts.push(RepairPart {

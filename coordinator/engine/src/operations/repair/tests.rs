@@ -298,3 +298,16 @@ async fn a_kube_proxy_that_no_agent_has_seen_returns_only_by_name() {
         assert_eq!(plan.cures.len(), checks.len());
     }
 }
+
+#[test]
+fn a_stored_repair_keeps_its_form() {
+    for (kind, stored) in [
+        (RepairKind::Defragment, r#"{"Defragment":{"full":true}}"#),
+        (RepairKind::GuardEtcd, r#""GuardEtcd""#),
+    ] {
+        let stored = format!(r#"{{"cure":{stored},"nodes":{{}},"cured":[]}}"#);
+        let part: quorate_planner::model::RepairPart = serde_json::from_str(&stored).unwrap();
+        assert_eq!(part.cure.kind(), kind);
+        assert_eq!(serde_json::to_string(&part).unwrap(), stored);
+    }
+}

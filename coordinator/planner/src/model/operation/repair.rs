@@ -1,6 +1,7 @@
 //! The state of a repair.
 
 use crate::model::NodeName;
+use quorate_proto::v1::RepairKind;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,8 +27,7 @@ pub struct PutBack {
 impl Repair {
     /// Objects return after the repairs that the API needs, and before a kubelet restarts and registers a bare Node.
     pub fn due_put_back(&self) -> Option<&PutBack> {
-        let follows =
-            |part: &RepairPart| matches!(part.cure, NodeCure::RestartKubelet | NodeCure::GuardEtcd);
+        let follows = |part: &RepairPart| part.cure.kind() > RepairKind::RestoreObjects;
         self.put_back
             .as_ref()
             .filter(|_| self.parts.iter().all(follows))
@@ -43,32 +43,27 @@ pub struct RepairPart {
     pub cured: BTreeSet<NodeName>,
 }
 
-/// The repairs that take one order on each node.
+/// A repair that takes one order on each node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeCure {
-    RestoreFiles,
-    PrepareHost,
-    RenewKubeletCertificates,
-    StartServices,
-    DisarmAlarms,
     /// While the database is `full`, etcd takes no writes, so there are no clients to spare.
-    Defragment {
-        full: bool,
-    },
-    RestoreStaticPods,
-    RestartKubelet,
-    GuardEtcd,
-    ResetContainerd,
-    RepairResolver,
-    RestartDns,
+    Defragment { full: bool },
+    #[serde(untagged)]
+    Plain(RepairKind),
 }
 
 impl NodeCure {
-    pub fn interrupts_etcd(self) -> bool {
-        matches!(self, NodeCure::Defragment { .. } | NodeCure::GuardEtcd)
+    pub fn new(kind: RepairKind, is_etcd_full: bool) -> Self {
+        match kind {
+            RepairKind::Defragment => Self::Defragment { full: is_etcd_full },
+            kind => Self::Plain(kind),
+        }
     }
 
-    pub fn interrupts_server(self) -> bool {
-        self.interrupts_etcd() || self == NodeCure::RestoreStaticPods
+    pub fn kind(self) -> RepairKind {
+        match self {
+            Self::Defragment { .. } => RepairKind::Defragment,
+            Self::Plain(kind) => kind,
+        }
     }
 }
