@@ -26,7 +26,7 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "ConfigureLoadBalancer.scope",
     "ConfigureLoadBalancer.stats_addresses",
     "ConfigureLoadBalancer.virtual_ip",
-    "Finding.cure",
+    "Finding.repair",
     "Finding.reason",
     "Frontend.service",
     "Frontend.source_ranges",

@@ -3,7 +3,7 @@
 //! - [`v1`]: messages and services of quorate, generated from `quorate/v1/*.proto`.
 //! - [`etcd`]: the part of etcd's API that quorate calls.
 //! - [`action`]: properties of orders; [`check`]: findings; [`part`]: what they are about;
-//!   [`cure`]: their repairs; [`codec`]: message encoding;
+//!   [`repair`]: their repairs; [`codec`]: message encoding;
 //!   [`kubeadm`]: rules for the user's kubeadm documents;
 //!   [`limits`]: protocol limits; [`cidr`]: IP networks; [`debian`]: package versions and relations; [`ports`]: the ports of each role;
 //!   [`problem`]: user-facing errors; [`redacted`]: `Debug` output without secrets; [`token`]: the join token;
@@ -37,7 +37,6 @@ pub mod cidr;
 mod code;
 pub mod codec;
 pub mod coordinators;
-pub mod cure;
 pub mod debian;
 pub mod entrances;
 pub mod environment;
@@ -61,6 +60,7 @@ pub mod redacted;
 #[cfg(test)]
 mod reference;
 pub mod releases;
+pub mod repair;
 mod state;
 mod state_fields;
 pub mod sync;

@@ -78,6 +78,7 @@ fn the_protocol_keeps_its_json_names_and_numbers() -> Result<()> {
             ("CARRIER_KIND", "ENDPOINT_REF_KIND"),
             (".EndpointCarrier", ".EndpointRefStatus"),
             (".CreateAuthority", ".CreateCa"),
+            (".PlannedCure", ".PlannedRepair"),
             (".HandOver", ".TransferLeadership"),
         ];
         let rename = |line| {

@@ -5,9 +5,9 @@ use super::hashes::{self, Comparison};
 use super::quota::local_quota;
 use super::{EtcdAccess, EtcdClient};
 use crate::context::Context;
-use quorate_proto::cure::NO_MEMBER;
 use quorate_proto::etcd::alarm_request::AlarmAction;
 use quorate_proto::etcd::{AlarmMember, AlarmType};
+use quorate_proto::repair::NO_MEMBER;
 use quorate_proto::v1::{Code, Problem};
 use std::time::Duration;
 

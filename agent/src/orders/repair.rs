@@ -23,7 +23,7 @@ pub async fn run(context: &Context, order: &Repair) -> Done {
         let name = check.of(subject);
         order.checks.iter().any(|it| it == name.as_ref())
     };
-    match order.cure.parse() {
+    match order.kind.parse() {
         Ok(RepairKind::DisarmAlarms) => alarms::disarm_stale(context).await,
         Ok(RepairKind::Defragment) => defragment::run(context).await,
         Ok(RepairKind::RenewKubeletCertificates) => kubelet::renew(context).await,
@@ -52,7 +52,7 @@ pub async fn run(context: &Context, order: &Repair) -> Done {
         )
         | Err(_) => Err(malformed(format!(
             "this agent does not know the repair {:?}",
-            order.cure
+            order.kind
         ))),
     }?;
     Ok(Outcome::done())

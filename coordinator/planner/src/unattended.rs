@@ -23,7 +23,7 @@ const AFTER_FAILURE_MS: u64 = 60 * MINUTE_MS;
 /// Each node whose renewal fails holds back the others for this long, so that an operator can keep the fault from spreading.
 const FAILED_RENEWAL_MS: u64 = 24 * 60 * MINUTE_MS;
 /// The pauses before the second and the third attempt of a repair. After that, it waits until its symptom has gone.
-const CURE_PAUSES_MS: [u64; 2] = [5 * MINUTE_MS, 60 * MINUTE_MS];
+const REPAIR_PAUSES_MS: [u64; 2] = [5 * MINUTE_MS, 60 * MINUTE_MS];
 
 /// The kinds of unattended work, in order of precedence. The names are values of the JSON output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum_macros::Display)]
@@ -177,7 +177,7 @@ impl<'a> Case<'a> {
             Work::NodeUpdate => self.start(agenda, |node| self.may_update(node)),
             Work::KubeletRenewal if self.is_busy(agenda) => self.renew_kubelet_beside(agenda),
             Work::KubeletRenewal | Work::Defragmentation => {
-                self.start(agenda, |node| self.may_cure(node))
+                self.start(agenda, |node| self.may_repair(node))
             }
             Work::Patch => self.patch(agenda),
         }
@@ -336,7 +336,7 @@ impl<'a> Case<'a> {
             let name = node.name.clone();
             let is_leaving = matches!(&desired.operation, Some(ActiveOperation::Removal(removal)) if removal.node == name && removal.is_irreversible() && !removal.rebuilds_member());
             let is_taken = is_leaving || facts.busy(&name);
-            match unless(is_taken.then_some(Hold::Busy)).and_then(|()| self.may_cure(node)) {
+            match unless(is_taken.then_some(Hold::Busy)).and_then(|()| self.may_repair(node)) {
                 Ok(()) => {
                     let signer = signer(self.cx, node);
                     agenda.steps.push(Step::Repair { node: name, signer });
@@ -367,7 +367,7 @@ impl<'a> Case<'a> {
     }
 
     /// A repair that had to wait would hold up the operator's own work.
-    fn may_cure(self, node: &DesiredNode) -> Result<(), Hold> {
+    fn may_repair(self, node: &DesiredNode) -> Result<(), Hold> {
         let cx = self.cx;
         let name = &node.name;
         if let Some((last, earlier)) = self
@@ -376,7 +376,7 @@ impl<'a> Case<'a> {
             .get(name)
             .and_then(|attempts| attempts.split_last())
         {
-            let pause_ms = CURE_PAUSES_MS
+            let pause_ms = REPAIR_PAUSES_MS
                 .get(earlier.len())
                 .ok_or_else(|| Hold::GivenUp(name.clone()))?;
             self.back_off(*last, *pause_ms)?;

@@ -28,7 +28,7 @@ pub struct Instruments {
     handshakes: Gauge,
     refused: Family<ReasonLabel, Counter>,
     calls: Gauge,
-    cures: Family<[(&'static str, &'static str); 2], Counter>,
+    repairs: Family<[(&'static str, &'static str); 2], Counter>,
 }
 
 /// Decrements a gauge when dropped.
@@ -70,7 +70,7 @@ impl Instruments {
             handshakes: Gauge::default(),
             refused,
             calls: Gauge::default(),
-            cures: Family::default(),
+            repairs: Family::default(),
         }
     }
 
@@ -117,7 +117,7 @@ impl Instruments {
         registry.register(
             "quorate_cures",
             "Repairs that were started, once for each node",
-            self.cures.clone(),
+            self.repairs.clone(),
         );
     }
 
@@ -164,10 +164,10 @@ impl Instruments {
         self.refused.get_or_create(&[("reason", why)]).inc();
     }
 
-    pub fn cure_started(&self, cure: &'static str, automatic: bool) {
+    pub fn repair_started(&self, repair: &'static str, automatic: bool) {
         let trigger = if automatic { "automatic" } else { "manual" };
-        self.cures
-            .get_or_create(&[("cure", cure), ("trigger", trigger)])
+        self.repairs
+            .get_or_create(&[("cure", repair), ("trigger", trigger)])
             .inc();
     }
 }

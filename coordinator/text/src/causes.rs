@@ -19,7 +19,7 @@ pub struct Cause {
     /// Its `where` names the nodes that have it.
     pub problem: Problem,
     /// The name of the finding, if it has a repair.
-    pub curable: Option<String>,
+    pub repairable: Option<String>,
     pub check: String,
     /// Each as `NODES: what`.
     pub consequences: Vec<String>,
@@ -47,7 +47,7 @@ pub fn ranked(lines: &[CheckLine]) -> (Vec<Cause>, bool) {
     let mut failing =
         Vec::from_iter(failing.filter_map(|line| Some((line, line.finding.as_ref()?))));
     // A repair needs its button.
-    failing.retain(|(line, finding)| line.caused_by.is_empty() || finding.cure().is_some());
+    failing.retain(|(line, finding)| line.caused_by.is_empty() || finding.repair().is_some());
     failing.sort_by_key(|(line, _)| line.holds());
     let mut groups = Vec::<(&Finding, Vec<&str>)>::new();
     let mut more = false;
@@ -58,7 +58,7 @@ pub fn ranked(lines: &[CheckLine]) -> (Vec<Cause>, bool) {
         match groups.iter().position(|it| same(it.0)) {
             Some(at) => {
                 // All members report an alarm, but its repair is on one of them.
-                if finding.cure().is_some() && groups[at].0.cure().is_none() {
+                if finding.repair().is_some() && groups[at].0.repair().is_none() {
                     groups[at].0 = finding;
                 }
                 groups[at].1.push(&line.node);
@@ -92,7 +92,7 @@ pub fn ranked(lines: &[CheckLine]) -> (Vec<Cause>, bool) {
             consequences: own.take(MAX_CAUSES).collect(),
             fatal: finding.severity() == Severity::Fatal,
             problem,
-            curable: finding.cure().map(|_| finding.name.clone()),
+            repairable: finding.repair().map(|_| finding.name.clone()),
         }
     };
     (groups.into_iter().map(cause).collect(), more)

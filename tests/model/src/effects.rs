@@ -5,8 +5,8 @@ use crate::kubernetes::{Api, Component, StaticPod, cluster_names, host_port};
 use crate::node::{EtcdConfig, Start};
 use crate::volumes::{ClaimEffect, DiskEffect};
 use crate::{Execution, Model, Node, Randomness};
-use quorate_proto::cure::KUBELET_CERTIFICATE;
 use quorate_proto::kubeadm::node_endpoint;
+use quorate_proto::repair::KUBELET_CERTIFICATE;
 use quorate_proto::v1::*;
 
 /// The content of every key and token, so that a test can search for leaks.
@@ -417,7 +417,7 @@ impl<X> Model<X> {
                         && order.nodes.iter().all(|target| target.name != object.of)
                 });
             }
-            Effect::MendFindings(order) => node.wear.findings.retain(|it| it.cure != order.cure),
+            Effect::MendFindings(order) => node.wear.findings.retain(|it| it.repair != order.kind),
             Effect::Defragment => (node.wear.fragmented, node.wear.full) = (false, false),
             Effect::RequestKubeletCertificate => run.result.csr_pem = "simulated".to_owned(),
             Effect::RenewKubeletCertificate => {
@@ -433,7 +433,7 @@ impl<X> Model<X> {
                 (node.etcd.data, node.etcd.config, node.etcd.disabled) = (None, None, false);
                 node.wear
                     .findings
-                    .retain(|it| it.cure() != Some(RepairKind::RebuildMember));
+                    .retain(|it| it.repair() != Some(RepairKind::RebuildMember));
             }
             Effect::Patch(order) => node.markers.set_patch(node.wear.patch(order, node.boots)),
             Effect::RegisterNode => api.register(node),

@@ -3,7 +3,7 @@
 use crate::kubernetes::StaticPod;
 use crate::node::Data;
 use crate::{Model, Node};
-use quorate_proto::cure::NOSPACE;
+use quorate_proto::repair::NOSPACE;
 use quorate_proto::v1::*;
 
 impl<X> Model<X> {

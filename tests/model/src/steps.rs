@@ -229,7 +229,7 @@ pub(crate) fn of<'a>(order: &'a Order, action: &'a Action) -> Vec<Step<'a>> {
         Action::Reboot(it) => steps![Work(10, 10_000), Reboot(&it.boot_id)],
 
         // Repairs and patches
-        Action::Repair(it) => match it.cure.parse() {
+        Action::Repair(it) => match it.kind.parse() {
             Ok(RepairKind::Defragment) => steps![Await(EtcdServes), Work(100, 5_000), Defragment],
             Ok(RepairKind::RenewKubeletCertificates) => steps![RequireClaim, Work(10, 200), RenewKubeletCertificate, Work(100, 2_000)],
             Ok(RepairKind::GuardEtcd) => steps![

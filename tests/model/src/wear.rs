@@ -20,9 +20,9 @@ pub struct Wear {
 }
 
 impl Wear {
-    pub fn add_finding(&mut self, name: CheckName, cure: RepairKind) {
+    pub fn add_finding(&mut self, name: CheckName, repair: RepairKind) {
         self.findings
-            .push(warning(name, Problem::new(Code::FileDrift, "simulated")).with_repair(cure));
+            .push(warning(name, Problem::new(Code::FileDrift, "simulated")).with_repair(repair));
     }
 
     pub fn needs_repair(&self) -> bool {

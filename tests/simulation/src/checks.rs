@@ -209,7 +209,7 @@ impl Checks {
         if matches!(
             action,
             Action::UpdateControlPlane(_) | Action::InstallKeys(_)
-        ) || matches!(action, Action::Repair(repair) if repair.cure.parse() == Ok(quorate_proto::v1::RepairKind::Defragment))
+        ) || matches!(action, Action::Repair(repair) if repair.kind.parse() == Ok(quorate_proto::v1::RepairKind::Defragment))
         {
             self.updates
                 .retain(|(at, id), _| *at != by || on_record.contains(id));

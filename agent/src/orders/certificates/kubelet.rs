@@ -10,7 +10,7 @@ use crate::kubeadm::{ownership, wait};
 use crate::net::tls_probe::unix;
 use crate::paths::Paths;
 use quorate_pki::{CertificateInfo, KeyRequest, pair_matches};
-use quorate_proto::cure::{self, KUBELET_CERTIFICATE};
+use quorate_proto::repair::{self, KUBELET_CERTIFICATE};
 use quorate_proto::v1::{Code, Problem};
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -66,7 +66,7 @@ fn replace_files(context: &Context) -> Result<(), Problem> {
     // The kubelet creates its serving certificate if neither file exists.
     let serving = Pair::new(context.paths.kubelet("pki"), "kubelet");
     if first_certificate(&serving.read()?.0)
-        .is_some_and(|it| cure::is_self_signed_by_kubelet(&it.issuer) && is_overdue(&it))
+        .is_some_and(|it| repair::is_self_signed_by_kubelet(&it.issuer) && is_overdue(&it))
     {
         context.say("renewing the kubelet's self-signed serving certificate");
         files::remove(&serving.key())?;
@@ -81,7 +81,7 @@ fn needs_client_certificate(paths: &Paths) -> bool {
 }
 
 fn is_overdue(certificate: &CertificateInfo) -> bool {
-    cure::is_overdue(
+    repair::is_overdue(
         unix(certificate.issued),
         unix(certificate.not_after),
         unix(SystemTime::now()),

@@ -9,7 +9,7 @@ use crate::host::{files, logs};
 use crate::kubeadm::{crash_loop, etcd_data_guard, etcd_hash_check, etcd_manifest};
 use crate::kubernetes::health::quote;
 use crate::paths::Paths;
-use quorate_proto::cure::{CORRUPT, NO_MEMBER};
+use quorate_proto::repair::{CORRUPT, NO_MEMBER};
 use quorate_proto::v1::{CheckName, Code, EtcdView, Finding, Problem, RepairKind, Severity};
 
 /// A healthy member applies committed entries within milliseconds.
@@ -319,7 +319,7 @@ mod tests {
             (Comparison::Unknown, None),
         ] {
             let alarm = fatal(CheckName::EtcdAlarms, Problem::new(Code::EtcdAlarm, ""));
-            assert_eq!(with_comparison(alarm, 1, comparison).cure(), expected);
+            assert_eq!(with_comparison(alarm, 1, comparison).repair(), expected);
         }
     }
 

@@ -81,7 +81,7 @@ mod tests {
             let resolver = NodeResolver::of(&paths, "kubelet");
             let found = resolver
                 .and_then(|it| missing_file(&paths, &it))
-                .map(|it| it.cure());
+                .map(|it| it.repair());
             assert_eq!(found, expected, "{setting} {of_host}");
         }
     }

@@ -5,9 +5,9 @@ use quorate_proto::v1::Distribution::{Etcd, Kubeadm};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{DiscardMember, PatchNode, Repair, RepairKind};
 
-fn repair(cure: RepairKind, check: &str, setup: fn(&TestEnv<'_>)) -> Case {
+fn repair(repair: RepairKind, check: &str, setup: fn(&TestEnv<'_>)) -> Case {
     let order = Repair {
-        cure: cure.to_string(),
+        kind: repair.to_string(),
         checks: vec![check.to_owned()],
     };
     case(Kubeadm, Action::Repair(order), setup)

@@ -8,7 +8,7 @@ use crate::kubeadm::layout::KUBELET_CONF;
 use crate::kubeadm::{ownership, pending_restarts, trust, wait};
 use crate::orders::certificates;
 use quorate_pki::signed_by;
-use quorate_proto::cure::KUBELET_CAS;
+use quorate_proto::repair::KUBELET_CAS;
 use quorate_proto::v1::Problem;
 use zeroize::Zeroizing;
 

@@ -14,7 +14,7 @@ use crate::testing::fixtures::DAY;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use quorate_pki::{Ca, Leaf, Usage, pair_matches, signed_by};
-use quorate_proto::cure::{KUBELET_CAS, KUBELET_CERTIFICATE};
+use quorate_proto::repair::{KUBELET_CAS, KUBELET_CERTIFICATE};
 use quorate_proto::v1::{KeyStage, NodeConfig};
 use std::sync::Arc;
 use std::time::SystemTime;

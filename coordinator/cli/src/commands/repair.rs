@@ -19,7 +19,7 @@ pub async fn run(session: &Session<'_>, args: RepairArgs) -> Outcome<Exit> {
         ..RepairRequest::default()
     };
     if let Some(node) = args.rebuild_member {
-        // An older coordinator ignores the field, and must not cure everything instead.
+        // An older coordinator ignores the field, and must not repair everything instead.
         (request.checks, request.nodes) =
             (vec![CheckName::EtcdMember.to_string()], vec![node.clone()]);
         request.rebuild_member = node;
@@ -33,12 +33,12 @@ pub async fn run(session: &Session<'_>, args: RepairArgs) -> Outcome<Exit> {
         }
     };
     change.present_plan(&plan, &plan.refusals)?;
-    if plan.cures.is_empty() {
-        return Ok(Exit::of_health(plan.uncured.is_empty()));
+    if plan.repairs.is_empty() {
+        return Ok(Exit::of_health(plan.unrepaired.is_empty()));
     }
     change.confirm(&format!("Repair {}?", clean(&plan.cluster)))?;
-    request.confirmed = plan.cures;
-    // Some cures are operations of their own, so a plan may take several.
+    request.confirmed = plan.repairs;
+    // Some repairs are operations of their own, so a plan may take several.
     loop {
         let started = match api.long(Client::repair, request.clone()).await {
             Err(failure) if change.wait_if_busy(&failure.problems).await? => continue,

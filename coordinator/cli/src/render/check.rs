@@ -69,7 +69,7 @@ pub fn failures(lines: &[CheckLine], limit: usize, style: &Style) -> String {
             if let Some(finding) = effect
                 .finding
                 .as_mut()
-                .filter(|finding| finding.cure.is_empty() && !style.wide)
+                .filter(|finding| finding.repair.is_empty() && !style.wide)
                 && let Some(problem) = &mut finding.problem
             {
                 problem.next.clear();

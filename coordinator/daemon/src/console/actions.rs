@@ -114,7 +114,7 @@ async fn describe(session: &Session, call: Call) -> Result<Plan, PageError> {
         Call::Repair(request) => {
             let it = answer(api.plan_repair(request)).await?;
             Plan {
-                nothing_to_do: it.cures.is_empty(),
+                nothing_to_do: it.repairs.is_empty(),
                 ..plan!(it, { cluster, stages, warnings, refusals })
             }
         }

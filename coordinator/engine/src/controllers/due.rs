@@ -8,12 +8,12 @@ use quorate_planner::model::{DesiredNode, Formation, NodeName, StepKind, Time};
 use quorate_planner::operations::{endpoint_rotation, update};
 use quorate_planner::round::Round;
 use quorate_planner::unattended::Work;
-use quorate_proto::cure::NOSPACE;
+use quorate_proto::repair::NOSPACE;
 use quorate_proto::v1::RepairKind;
 use quorate_state::records::UpkeepRecord;
 use std::collections::BTreeMap;
 
-const CURES: [RepairKind; 2] = [RepairKind::RenewKubeletCertificates, RepairKind::Defragment];
+const REPAIRS: [RepairKind; 2] = [RepairKind::RenewKubeletCertificates, RepairKind::Defragment];
 
 /// The nodes on which work is due, each with the times of the earlier attempts.
 type Nodes = BTreeMap<NodeName, Vec<Time>>;
@@ -34,7 +34,7 @@ pub fn work(shared: &Shared, view: &View, round: &Round) -> BTreeMap<Work, Nodes
     if is_bootstrapped {
         due.insert(
             Work::KubeletRenewal,
-            to_cure(view, RepairKind::RenewKubeletCertificates),
+            to_repair(view, RepairKind::RenewKubeletCertificates),
         );
     }
     if view.operation.is_none() {
@@ -58,7 +58,10 @@ pub fn work(shared: &Shared, view: &View, round: &Round) -> BTreeMap<Work, Nodes
             due.insert(Work::Reboot, untried(round.dead.to_reboot()));
         }
         if is_bootstrapped {
-            due.insert(Work::Defragmentation, to_cure(view, RepairKind::Defragment));
+            due.insert(
+                Work::Defragmentation,
+                to_repair(view, RepairKind::Defragment),
+            );
             due.insert(Work::Patch, to_patch(view));
         }
     }
@@ -133,20 +136,20 @@ fn to_patch(view: &View) -> Nodes {
     }
 }
 
-fn to_cure(view: &View, cure: RepairKind) -> Nodes {
+fn to_repair(view: &View, repair: RepairKind) -> Nodes {
     let is_due = |node: &&DesiredNode| {
         view.record.spec.maintenance.auto_repair
-            && has_symptom(view, &node.name, cure) == Some(true)
+            && has_symptom(view, &node.name, repair) == Some(true)
             && view
                 .facts
                 .node(&node.name)
                 .is_marked(|markers| markers.finished || markers.worker)
-            && repair::admit::suits(cure, &node.name.0, &view.desired)
+            && repair::admit::suits(repair, &node.name.0, &view.desired)
     };
     let with_attempts = |node: &DesiredNode| {
-        let cures = view.record.upkeep.attempts.get(&node.name.0);
-        let times = cures
-            .and_then(|cures| cures.get(&cure.to_string()))
+        let repairs = view.record.upkeep.attempts.get(&node.name.0);
+        let times = repairs
+            .and_then(|repairs| repairs.get(&repair.to_string()))
             .into_iter()
             .flatten();
         (node.name.clone(), times.copied().map(Time).collect())
@@ -160,12 +163,12 @@ fn to_cure(view: &View, cure: RepairKind) -> Nodes {
 }
 
 /// The record without the attempts whose symptom or node has gone.
-pub fn without_cured(view: &View) -> UpkeepRecord {
+pub fn without_repaired(view: &View) -> UpkeepRecord {
     let mut upkeep = view.record.upkeep.clone();
     upkeep.attempts.retain(|node, attempts| {
-        for cure in CURES {
-            if has_symptom(view, &NodeName(node.clone()), cure) == Some(false) {
-                attempts.remove(&cure.to_string());
+        for repair in REPAIRS {
+            if has_symptom(view, &NodeName(node.clone()), repair) == Some(false) {
+                attempts.remove(&repair.to_string());
             }
         }
         !attempts.is_empty() && view.record.spec.node(node).is_some()
@@ -174,10 +177,10 @@ pub fn without_cured(view: &View) -> UpkeepRecord {
 }
 
 /// `None` if the node's report does not tell.
-fn has_symptom(view: &View, node: &NodeName, cure: RepairKind) -> Option<bool> {
+fn has_symptom(view: &View, node: &NodeName, repair: RepairKind) -> Option<bool> {
     view.facts.node(node).markers.known()?;
     let report = view.agents.get(&node.0)?.report.as_ref()?;
-    if cure == RepairKind::Defragment {
+    if repair == RepairKind::Defragment {
         let etcd = report
             .etcd
             .as_ref()

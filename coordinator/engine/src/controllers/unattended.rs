@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Work that was due this recently keeps its turn: an agent that reconnects hides it for a moment.
 const FORGET_AFTER_MS: u64 = 60_000;
 
-/// Cures and patches are missing, because their attempts are in the cluster's record.
+/// Repairs and patches are missing, because their attempts are in the cluster's record.
 const OPERATIONS: [(OperationKind, Work); 6] = [
     (OperationKind::NodeReboot, Work::Reboot),
     (OperationKind::NodeRemove, Work::Purge),
@@ -71,17 +71,17 @@ impl Unattended {
             }
             dispatch::start(cx, view, &Vec::from_iter(&agenda.steps)).await?;
             if let Some(step) = step_of(StepKind::Repair) {
-                let cure = RepairKind::RenewKubeletCertificates;
+                let repair = RepairKind::RenewKubeletCertificates;
                 let node = &step.subject().0;
                 let mut record = ClusterRecord::clone(&view.record);
-                count_attempt(&mut record, cure, node, view.now);
-                let detail = format!("{}: {cure} on {node}", record.name);
+                count_attempt(&mut record, repair, node, view.now);
+                let detail = format!("{}: {repair} on {node}", record.name);
                 cx.commit(view.update(&record).audit(COORDINATOR, "cure", detail))
                     .await?;
             }
             return Ok(true);
         }
-        let upkeep = (!view.is_busy()).then(|| due::without_cured(view));
+        let upkeep = (!view.is_busy()).then(|| due::without_repaired(view));
         let Some(upkeep) = upkeep.filter(|upkeep| *upkeep != view.record.upkeep) else {
             return Ok(false);
         };
@@ -133,10 +133,11 @@ impl Unattended {
             Work::Snapshot | Work::Backup | Work::CephCleanup => return Ok(()),
             Work::Purge => return self.purge(admission, view, nodes).await,
             Work::KubeletRenewal => {
-                return cure(admission, view, RepairKind::RenewKubeletCertificates, nodes).await;
+                return start_repair(admission, view, RepairKind::RenewKubeletCertificates, nodes)
+                    .await;
             }
             Work::Defragmentation => {
-                return cure(admission, view, RepairKind::Defragment, nodes).await;
+                return start_repair(admission, view, RepairKind::Defragment, nodes).await;
             }
             Work::EndpointRepair => {
                 let rotation = endpoint_rotation::admit::repair_rotation(&view.record);
@@ -207,25 +208,25 @@ impl Unattended {
     }
 }
 
-fn count_attempt(record: &mut ClusterRecord, cure: RepairKind, node: &str, now: Time) {
+fn count_attempt(record: &mut ClusterRecord, repair: RepairKind, node: &str, now: Time) {
     let attempts = record.upkeep.attempts.entry(node.to_owned()).or_default();
-    attempts.entry(cure.to_string()).or_default().push(now.0);
+    attempts.entry(repair.to_string()).or_default().push(now.0);
 }
 
-async fn cure(
+async fn start_repair(
     admission: &Admission<'_>,
     view: &View,
-    cure: RepairKind,
+    repair: RepairKind,
     nodes: BTreeSet<NodeName>,
 ) -> Result<(), Problem> {
     let mut record = ClusterRecord::clone(&view.record);
-    let mut cures = repair::admit::Cures::new();
+    let mut repairs = repair::admit::Repairs::new();
     for NodeName(node) in nodes {
-        count_attempt(&mut record, cure, &node, view.now);
-        cures.insert((cure, node), Vec::new());
+        count_attempt(&mut record, repair, &node, view.now);
+        repairs.insert((repair, node), Vec::new());
     }
     let seen = (&view.facts, &*view.desired);
-    repair::admit::start(admission, record, view.stored, &cures, seen, None)
+    repair::admit::start(admission, record, view.stored, &repairs, seen, None)
         .await
         .map(drop)
 }

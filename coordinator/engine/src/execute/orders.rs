@@ -359,12 +359,12 @@ impl<'a> OrderBuilder<'a> {
                 }
                 let part = repair.and_then(|repair| repair.parts.first());
                 // Only a kubelet's renewal has a signer. It also runs beside other operations, and needs no findings.
-                let (cure, checks) = match signer {
+                let (repair, checks) = match signer {
                     Some(_) => (RepairKind::RenewKubeletCertificates, Vec::new()),
-                    None => (part?.cure.kind(), part?.nodes.get(node)?.clone()),
+                    None => (part?.repair.kind(), part?.nodes.get(node)?.clone()),
                 };
                 Action::Repair(Repair {
-                    cure: cure.to_string(),
+                    kind: repair.to_string(),
                     checks,
                 })
             }

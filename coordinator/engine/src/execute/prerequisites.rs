@@ -14,7 +14,7 @@ use crate::shared::inbox::{Fetched, LoopEvent, Prerequisites};
 use prost::Message;
 use quorate_planner::health;
 use quorate_planner::model::{DesiredNode, KeyRotation, NodeName, RunningStep, Step};
-use quorate_proto::cure::{KUBELET_CAS, KUBELET_CERTIFICATE};
+use quorate_proto::repair::{KUBELET_CAS, KUBELET_CERTIFICATE};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::{
     ExportJoinMaterial, Finding, JoinMaterial, Order, OrderDone, Problem,

@@ -113,7 +113,7 @@ fn health(views: &[(&str, &EtcdView)], id: u64) -> Observed<MemberHealth> {
             alarms: view
                 .alarms
                 .iter()
-                .filter(|a| [id, quorate_proto::cure::NO_MEMBER].contains(&a.member_id))
+                .filter(|a| [id, quorate_proto::repair::NO_MEMBER].contains(&a.member_id))
                 .map(|a| a.kind.clone())
                 .collect(),
         }),

@@ -64,7 +64,7 @@ pub fn check(object: &MissingObject) -> (CheckName, RepairKind, &str) {
 /// `None` without objects. They belong to one check.
 pub fn finding(objects: &[&MissingObject]) -> Option<Finding> {
     let first = objects.first()?;
-    let (name, cure, _) = check(first);
+    let (name, repair, _) = check(first);
     let mut names = Vec::from_iter(
         objects
             .iter()
@@ -96,7 +96,7 @@ pub fn finding(objects: &[&MissingObject]) -> Option<Finding> {
     )
     .because("it was deleted, or the API server has not accepted it")
     .next(format!("quorate repair {name}{otherwise}; to do without an object, list it in ignorePreflightErrors, as in {}", exemption(first)));
-    Some(Finding::new(name, Severity::Fatal, Some(problem)).with_repair(cure))
+    Some(Finding::new(name, Severity::Fatal, Some(problem)).with_repair(repair))
 }
 
 /// Replaces the findings that report only the symptoms.

@@ -61,8 +61,8 @@ impl Operation for Repair {
             return Some(ActiveOperation::Repair(updated));
         }
         let part = updated.parts.first_mut()?;
-        let is_ours = matches!(&order.order.action, Some(Action::Repair(it)) if it.cure.parse() == Ok(part.cure.kind()));
-        is_ours.then(|| part.cured.insert(NodeName(order.subject.clone())))?;
+        let is_ours = matches!(&order.order.action, Some(Action::Repair(it)) if it.kind.parse() == Ok(part.repair.kind()));
+        is_ours.then(|| part.repaired.insert(NodeName(order.subject.clone())))?;
         Some(ActiveOperation::Repair(updated))
     }
 }

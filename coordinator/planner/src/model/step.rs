@@ -188,7 +188,7 @@ pub enum Step {
     InstallPatches {
         node: NodeName,
     },
-    /// Runs the repair's current cure.
+    /// Runs the repair's current repair.
     Repair {
         node: NodeName,
         /// The control plane that signs the kubelet's new certificate, if the repair needs one.

@@ -3,7 +3,7 @@
 use super::{Operation, Planned};
 use crate::health::{self, reachable};
 use crate::model::{
-    Advance, ChangeKind, Decision, DesiredNode, Inputs, NodeCure, NodeName, Repair, RepairPart,
+    Advance, ChangeKind, Decision, DesiredNode, Inputs, NodeName, NodeRepair, Repair, RepairPart,
     Step, StepKind, WaitReason,
 };
 use crate::progress::Progress;
@@ -74,7 +74,7 @@ impl Rollout for RepairPart {
 
     fn state(&self, cx: Inputs<'_>, node: &DesiredNode) -> NodeState {
         let name = node.name.clone();
-        if self.cured.contains(&name) {
+        if self.repaired.contains(&name) {
             NodeState::Done
         } else if cx.facts.is_running(StepKind::Repair, &name) {
             NodeState::Blocked(WaitReason::StepRunning(name))
@@ -92,16 +92,18 @@ impl Rollout for RepairPart {
     }
 
     fn outage(&self, cx: Inputs<'_>, _: &DesiredNode) -> Option<Outage> {
-        has_clients(cx, self.cure).then_some(Outage::Update)
+        has_clients(cx, self.repair).then_some(Outage::Update)
     }
 
     fn is_broken(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
-        self.cure.kind() == RepairKind::RestoreStaticPods
+        self.repair.kind() == RepairKind::RestoreStaticPods
             && health::serves(cx.facts, cx.desired, node) == Some(false)
     }
 
     fn leaves_balancers(&self, cx: Inputs<'_>, node: &DesiredNode) -> bool {
-        has_clients(cx, self.cure) && node.control_plane && cx.desired.control_planes().count() > 1
+        has_clients(cx, self.repair)
+            && node.control_plane
+            && cx.desired.control_planes().count() > 1
     }
 
     /// No pod of a workload stops.
@@ -111,7 +113,7 @@ impl Rollout for RepairPart {
 
     fn etcd_restarts(&self, _: Inputs<'_>, node: &DesiredNode) -> BTreeSet<NodeName> {
         BTreeSet::from_iter(
-            self.cure
+            self.repair
                 .kind()
                 .interrupts_etcd()
                 .then(|| node.name.clone()),
@@ -119,7 +121,7 @@ impl Rollout for RepairPart {
     }
 
     fn act(&self, cx: Inputs<'_>, node: &DesiredNode) -> Option<Decision> {
-        let needs_signer = self.cure.kind() == RepairKind::RenewKubeletCertificates;
+        let needs_signer = self.repair.kind() == RepairKind::RenewKubeletCertificates;
         let signer = signer(cx, node).filter(|_| needs_signer);
         if needs_signer && signer.is_none() {
             return Some(Decision::wait([WaitReason::NoCaSource]));
@@ -140,14 +142,14 @@ impl Rollout for RepairPart {
                     name: node.name.0.clone(),
                 });
             }
-            let is_down = has_clients(cx, self.cure)
+            let is_down = has_clients(cx, self.repair)
                 && cx.desired.runs_static_pods(node)
                 && health::serves(cx.facts, cx.desired, node) != Some(true);
             is_down.then(|| WaitReason::ApiNotReady(node.name.clone()))
         };
         batch
             .iter()
-            .filter(|_| self.cure.kind().interrupts_server())
+            .filter(|_| self.repair.kind().interrupts_server())
             .filter_map(blocker)
             .collect()
     }
@@ -159,11 +161,11 @@ impl Rollout for RepairPart {
 }
 
 /// Whether clients have to be sent elsewhere first. No member serves them while etcd is full, which it may become during the repair.
-fn has_clients(cx: Inputs<'_>, cure: NodeCure) -> bool {
-    if let NodeCure::Defragment { full } = cure {
+fn has_clients(cx: Inputs<'_>, repair: NodeRepair) -> bool {
+    if let NodeRepair::Defragment { full } = repair {
         return !full && !cx.facts.is_etcd_full();
     }
-    cure.kind().interrupts_server()
+    repair.kind().interrupts_server()
 }
 
 /// A control plane that can sign the node's certificate. It needs only its CA, and may not serve until the kubelets run again.

@@ -166,16 +166,16 @@ pub fn combine(
     });
     let worse = BTreeSet::from_iter(reported.iter().map(keyed));
     // `repair` needs every repair.
-    let has_cure = |line: &CheckLine| {
+    let has_repair = |line: &CheckLine| {
         line.finding
             .as_ref()
-            .is_some_and(|finding| !finding.cure.is_empty())
+            .is_some_and(|finding| !finding.repair.is_empty())
     };
     let mut lines = reported;
     lines.extend(
         checked
             .lines()
-            .filter(|line| has_cure(line) || !worse.contains(&keyed(line)))
+            .filter(|line| has_repair(line) || !worse.contains(&keyed(line)))
             .cloned(),
     );
 

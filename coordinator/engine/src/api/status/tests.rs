@@ -114,7 +114,7 @@ async fn a_failed_check_degrades_until_a_repetition_passes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_node_object_degrades_and_has_a_cure() {
+async fn a_deleted_node_object_degrades_and_has_a_repair() {
     let (world, _, engine) = unformed(&THREE);
     converge(&engine, kubeadm_file(2, "")).await;
     world.state().kubernetes.nodes.remove("n3");
@@ -130,7 +130,7 @@ async fn a_deleted_node_object_degrades_and_has_a_cure() {
         ("n3/NodeReady", &reported.conditions[0])
     );
     assert_eq!(
-        first.finding.unwrap().cure(),
+        first.finding.unwrap().repair(),
         Some(RepairKind::RestartKubelet)
     );
 }

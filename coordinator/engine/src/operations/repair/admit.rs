@@ -1,6 +1,6 @@
-//! Starts the first operation of a repair. Four cures are operations that also exist by themselves.
+//! Starts the first operation of a repair. Four repairs are operations that also exist by themselves.
 
-pub use super::select::{Cures, suits};
+pub use super::select::{Repairs, suits};
 
 use super::deleted::Deleted;
 use super::select;
@@ -28,17 +28,17 @@ pub async fn begin(
     let entry = admission.idle(&request.cluster)?;
     let seen = Observation::of(admission.shared, &entry.value)?;
     let (mut first, _) = select::select(lines, request, &seen.desired)?;
-    let Some((cure, node)) = first.keys().next().cloned() else {
+    let Some((repair, node)) = first.keys().next().cloned() else {
         return Ok(RepairResponse::default());
     };
-    let belongs = |(other, on): &&(RepairKind, String)| match cure.is_operation() {
+    let belongs = |(other, on): &&(RepairKind, String)| match repair.is_operation() {
         false => !other.is_operation(),
-        true => *other == cure && (cure != RepairKind::RebuildMember || *on == node),
+        true => *other == repair && (repair != RepairKind::RebuildMember || *on == node),
     };
     let later = first.keys().find(|it| !belongs(it)).cloned();
     let remaining = later.map(|it| first.split_off(&it)).unwrap_or_default();
 
-    let started = if !cure.is_operation() {
+    let started = if !repair.is_operation() {
         deleted.limit_to(&first);
         start(
             admission,
@@ -50,7 +50,7 @@ pub async fn begin(
         )
         .await?
     } else {
-        let started = start_operation(admission, &request.cluster, cure, &first).await?;
+        let started = start_operation(admission, &request.cluster, repair, &first).await?;
         count(admission, &first);
         started
     };
@@ -60,55 +60,57 @@ pub async fn begin(
     })
 }
 
-/// Starts cures that each take one order, and audits them in the same transaction.
+/// Starts repairs that each take one order, and audits them in the same transaction.
 pub async fn start(
     admission: &Admission<'_>,
     record: ClusterRecord,
     expected: Revision,
-    cures: &Cures,
+    repairs: &Repairs,
     (facts, desired): (&Facts, &DesiredState),
     put_back: Option<PutBack>,
 ) -> Result<ApplyResponse, Problem> {
-    let audit = cures.keys().fold(Transaction::new(), |all, (cure, node)| {
-        let node = if node.is_empty() { &record.name } else { node };
-        all.audit(
-            admission.caller,
-            "cure",
-            format!("{}: {cure} on {node}", record.name),
-        )
-    });
+    let audit = repairs
+        .keys()
+        .fold(Transaction::new(), |all, (repair, node)| {
+            let node = if node.is_empty() { &record.name } else { node };
+            all.audit(
+                admission.caller,
+                "cure",
+                format!("{}: {repair} on {node}", record.name),
+            )
+        });
     let record = record.with(ActiveOperation::Repair(Repair {
         put_back,
-        ..select::repair(cures, facts, desired)
+        ..select::repair(repairs, facts, desired)
     }));
     let started = admission
         .begin(OperationKind::Repair, record, Some(expected), audit)
         .await?;
-    count(admission, cures);
+    count(admission, repairs);
     Ok(started)
 }
 
 async fn start_operation(
     admission: &Admission<'_>,
     cluster: &str,
-    cure: RepairKind,
-    cures: &Cures,
+    repair: RepairKind,
+    repairs: &Repairs,
 ) -> Result<ApplyResponse, Problem> {
     let nodes = Vec::from_iter(
-        cures
+        repairs
             .keys()
             .map(|it| it.1.clone())
             .filter(|it| !it.is_empty()),
     );
     let cluster = cluster.to_owned();
     match nodes.first() {
-        Some(node) if cure == RepairKind::RebuildMember => {
+        Some(node) if repair == RepairKind::RebuildMember => {
             removal::admit::rebuild(admission, node).await
         }
-        Some(_) if cure == RepairKind::Reboot => {
+        Some(_) if repair == RepairKind::Reboot => {
             maintenance::admit::begin(admission, &select::reboot(nodes)).await
         }
-        _ if cure == RepairKind::RenewCertificates => {
+        _ if repair == RepairKind::RenewCertificates => {
             let request = RenewClusterCertificatesRequest { cluster, nodes };
             renewal::admit::begin(admission, &request).await
         }
@@ -116,8 +118,8 @@ async fn start_operation(
     }
 }
 
-fn count(admission: &Admission<'_>, cures: &Cures) {
-    for (cure, _) in cures.keys() {
-        INSTRUMENTS.cure_started(cure.into(), admission.caller == COORDINATOR);
+fn count(admission: &Admission<'_>, repairs: &Repairs) {
+    for (repair, _) in repairs.keys() {
+        INSTRUMENTS.repair_started(repair.into(), admission.caller == COORDINATOR);
     }
 }

@@ -1,6 +1,6 @@
 //! Asks a control plane which objects have been deleted, for a repair or an apply. Its last report may be a minute old.
 
-use super::select::{self, Cures};
+use super::select::{self, Repairs};
 use crate::execute::query;
 use crate::observe::{Observation, components, missing};
 use crate::operations::plan;
@@ -103,8 +103,8 @@ impl Deleted {
             .retain(|object| !object.unseen || is_listed(named, missing::check(object).0));
         let mut lines = lines.to_vec();
         for finding in lines.iter_mut().filter_map(|line| line.finding.as_mut()) {
-            if finding.cure() == Some(RepairKind::RestoreObjects) {
-                finding.cure.clear();
+            if finding.repair() == Some(RepairKind::RestoreObjects) {
+                finding.repair.clear();
             }
         }
         missing::overlay(spec, &self.objects, &mut lines);
@@ -112,11 +112,11 @@ impl Deleted {
     }
 
     /// Keeps the objects whose findings have been chosen.
-    pub fn limit_to(&mut self, cures: &Cures) {
+    pub fn limit_to(&mut self, repairs: &Repairs) {
         self.objects.retain(|object| {
-            let (name, cure, node) = missing::check(object);
-            cures
-                .get(&(cure, node.to_owned()))
+            let (name, repair, node) = missing::check(object);
+            repairs
+                .get(&(repair, node.to_owned()))
                 .is_some_and(|checks| checks.contains(&name.to_string()))
         });
     }
@@ -155,13 +155,13 @@ impl Deleted {
     /// The repair with which an apply begins. A kubelet registers its storage drivers with its new Node only when it restarts.
     pub fn before_apply(&self, seen: &Observation) -> Option<Repair> {
         let checks = self.objects.iter().map(missing::check);
-        let cures: Cures = checks
-            .map(|(name, cure, node)| ((cure, node.to_owned()), vec![name.to_string()]))
+        let repairs: Repairs = checks
+            .map(|(name, repair, node)| ((repair, node.to_owned()), vec![name.to_string()]))
             .collect();
         Some(Repair {
             put_back: Some(self.put_back()?),
             before_apply: true,
-            ..select::repair(&cures, &seen.facts, &seen.desired)
+            ..select::repair(&repairs, &seen.facts, &seen.desired)
         })
     }
 }

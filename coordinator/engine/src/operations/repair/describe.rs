@@ -1,7 +1,7 @@
 //! The plan of a repair.
 
 use super::deleted::Deleted;
-use super::select::{self, Cures};
+use super::select::{self, Repairs};
 use crate::observe::Observation;
 use crate::operations::admission::Admission;
 use crate::operations::{plan, removal};
@@ -18,18 +18,20 @@ pub async fn plan(
     let record = admission.idle(&request.cluster)?.value;
     let seen = Observation::of(admission.shared, &record)?;
     let mut deleted = Deleted::find(admission.shared, &record, &record.spec).await?;
-    let (cures, uncured) = select::select(
+    let (repairs, unrepaired) = select::select(
         &deleted.overlay(&record.spec, lines, &request.checks),
         request,
         &seen.desired,
     )?;
-    deleted.limit_to(&cures);
-    let interrupts = |(cure, _): &(RepairKind, String)| cure.interrupts_etcd();
+    deleted.limit_to(&repairs);
+    let interrupts = |(repair, _): &(RepairKind, String)| repair.interrupts_etcd();
     let is_felt =
-        seen.facts.voters() < 3 && !seen.facts.is_etcd_full() && cures.keys().any(interrupts);
-    let rebuilt = cures.keys().filter(|it| it.0 == RepairKind::RebuildMember);
+        seen.facts.voters() < 3 && !seen.facts.is_etcd_full() && repairs.keys().any(interrupts);
+    let rebuilt = repairs
+        .keys()
+        .filter(|it| it.0 == RepairKind::RebuildMember);
     Ok(PlanRepairResponse {
-        stages: stages(&cures, &deleted, &seen, &record.name),
+        stages: stages(&repairs, &deleted, &seen, &record.name),
         warnings: Vec::from_iter(
             is_felt
                 .then(|| {
@@ -44,36 +46,47 @@ pub async fn plan(
             .collect(),
         cluster: record.name,
         revision: record.revision,
-        cures: select::planned(cures),
-        uncured,
+        repairs: select::planned(repairs),
+        unrepaired,
     })
 }
 
-fn stages(cures: &Cures, deleted: &Deleted, seen: &Observation, cluster: &str) -> Vec<PlanStage> {
-    let step = |cure: RepairKind, node: &str, checks: &[String]| {
+fn stages(
+    repairs: &Repairs,
+    deleted: &Deleted,
+    seen: &Observation,
+    cluster: &str,
+) -> Vec<PlanStage> {
+    let step = |repair: RepairKind, node: &str, checks: &[String]| {
         let node = if node.is_empty() { cluster } else { node };
         plan::step(
             node,
-            cure.into(),
-            format!("{} ({})", cure.properties().description, checks.join(", ")),
+            repair.into(),
+            format!(
+                "{} ({})",
+                repair.properties().description,
+                checks.join(", ")
+            ),
         )
     };
-    let on_nodes = select::repair(cures, &seen.facts, &seen.desired)
+    let on_nodes = select::repair(repairs, &seen.facts, &seen.desired)
         .parts
         .into_iter()
         .map(|part| {
-            let cure = part.cure.kind();
+            let repair = part.repair.kind();
             (
-                cure,
+                repair,
                 part.nodes
                     .iter()
-                    .map(|(node, checks)| step(cure, &node.0, checks))
+                    .map(|(node, checks)| step(repair, &node.0, checks))
                     .collect(),
             )
         });
-    let operations = cures.iter().filter(|((cure, _), _)| cure.is_operation());
+    let operations = repairs
+        .iter()
+        .filter(|((repair, _), _)| repair.is_operation());
     let operations =
-        operations.map(|((cure, node), checks)| (*cure, vec![step(*cure, node, checks)]));
+        operations.map(|((repair, node), checks)| (*repair, vec![step(*repair, node, checks)]));
     let mut all = Vec::from_iter(on_nodes.chain(operations));
     all.extend(
         deleted

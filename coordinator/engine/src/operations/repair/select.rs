@@ -1,22 +1,24 @@
 //! Chooses the repairs for the findings that a request names, and puts them in order (pure).
 
 use crate::operations::refusals::not_a_node;
-use quorate_planner::model::{DesiredState, Facts, Member, NodeCure, NodeName, Repair, RepairPart};
+use quorate_planner::model::{
+    DesiredState, Facts, Member, NodeName, NodeRepair, Repair, RepairPart,
+};
 use quorate_proto::v1::{
     Category, CheckLine, CheckName, Code, Finding, MaintenanceAction, MaintenanceRequest,
-    PlannedCure, Problem, RepairKind, RepairRequest, RepairTarget, Severity,
+    PlannedRepair, Problem, RepairKind, RepairRequest, RepairTarget, Severity,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The names of the findings, by cure and node. The node is empty for a finding about the cluster.
-pub type Cures = BTreeMap<(RepairKind, String), Vec<String>>;
+/// The names of the findings, by repair and node. The node is empty for a finding about the cluster.
+pub type Repairs = BTreeMap<(RepairKind, String), Vec<String>>;
 
 /// Returns the repairs, and the failed checks that have none.
 pub fn select(
     lines: &[CheckLine],
     request: &RepairRequest,
     desired: &DesiredState,
-) -> Result<(Cures, Vec<CheckLine>), Problem> {
+) -> Result<(Repairs, Vec<CheckLine>), Problem> {
     validate(request, desired)?;
     if !request.rebuild_member.is_empty() {
         return Ok((
@@ -24,8 +26,8 @@ pub fn select(
             Vec::new(),
         ));
     }
-    let mut cures = Cures::new();
-    let mut uncured = Vec::new();
+    let mut repairs = Repairs::new();
+    let mut unrepaired = Vec::new();
     for (line, finding) in lines
         .iter()
         .filter_map(|it| Some((it, it.finding.as_ref()?)))
@@ -41,26 +43,26 @@ pub fn select(
         if !is_wanted || !(request.nodes.is_empty() || request.nodes.iter().any(|it| it == node)) {
             continue;
         }
-        match finding.cure().filter(|it| suits(*it, node, desired)) {
-            Some(cure) => cures
-                .entry((cure, node.to_owned()))
+        match finding.repair().filter(|it| suits(*it, node, desired)) {
+            Some(repair) => repairs
+                .entry((repair, node.to_owned()))
                 .or_default()
                 .push(finding.name.clone()),
-            None if is_failing => uncured.push(line.clone()),
+            None if is_failing => unrepaired.push(line.clone()),
             None => {}
         }
     }
     if !request.confirmed.is_empty() {
-        cures.retain(|(cure, node), checks| {
+        repairs.retain(|(repair, node), checks| {
             let confirmed = request
                 .confirmed
                 .iter()
-                .find(|it| it.cure.parse() == Ok(*cure) && it.node == *node);
+                .find(|it| it.kind.parse() == Ok(*repair) && it.node == *node);
             checks.retain(|check| confirmed.is_some_and(|it| it.checks.contains(check)));
             !checks.is_empty()
         });
     }
-    let cured = |((_, node), checks): (&(RepairKind, String), &Vec<String>)| {
+    let repaired = |((_, node), checks): (&(RepairKind, String), &Vec<String>)| {
         let place = if node.is_empty() {
             &request.cluster
         } else {
@@ -68,20 +70,20 @@ pub fn select(
         };
         Vec::from_iter(checks.iter().map(|check| format!("{place}/{check}")))
     };
-    let causes = BTreeSet::from_iter(cures.iter().flat_map(cured));
-    uncured.retain(|line| !causes.contains(&line.caused_by));
-    Ok((cures, uncured))
+    let causes = BTreeSet::from_iter(repairs.iter().flat_map(repaired));
+    unrepaired.retain(|line| !causes.contains(&line.caused_by));
+    Ok((repairs, unrepaired))
 }
 
 /// The operator may know of damage that no check recognizes. The removal's own checks protect the quorum.
-fn rebuild(lines: &[CheckLine], node: &str, desired: &DesiredState) -> Result<Cures, Problem> {
+fn rebuild(lines: &[CheckLine], node: &str, desired: &DesiredState) -> Result<Repairs, Problem> {
     let refused = |what: String| Problem::new(Code::RefusedRepair, what).at(node);
     if !suits(RepairKind::RebuildMember, node, desired) {
         return Err(
             refused(format!("{node} has no etcd member")).next("list the members: quorate status")
         );
     }
-    let shows_damage = |finding: &Finding| finding.cure() == Some(RepairKind::RebuildMember);
+    let shows_damage = |finding: &Finding| finding.repair() == Some(RepairKind::RebuildMember);
     let damaged = lines
         .iter()
         .filter(|line| line.finding.as_ref().is_some_and(shows_damage));
@@ -126,8 +128,8 @@ fn names(name: &str, finding: &Finding) -> bool {
 }
 
 /// Whether the node may get the repair. `node` is empty for the cluster.
-pub fn suits(cure: RepairKind, node: &str, desired: &DesiredState) -> bool {
-    let target = cure.properties().target;
+pub fn suits(repair: RepairKind, node: &str, desired: &DesiredState) -> bool {
+    let target = repair.properties().target;
     let Some(node) = desired.node(&NodeName(node.to_owned())) else {
         return [RepairTarget::Cluster, RepairTarget::ServerOrCluster].contains(&target);
     };
@@ -149,39 +151,39 @@ pub fn reboot(nodes: Vec<String>) -> MaintenanceRequest {
     }
 }
 
-pub fn planned(cures: Cures) -> Vec<PlannedCure> {
-    let planned = |((cure, node), checks): ((RepairKind, String), _)| PlannedCure {
-        cure: cure.to_string(),
+pub fn planned(repairs: Repairs) -> Vec<PlannedRepair> {
+    let planned = |((repair, node), checks): ((RepairKind, String), _)| PlannedRepair {
+        kind: repair.to_string(),
         node,
         checks,
     };
-    cures.into_iter().map(planned).collect()
+    repairs.into_iter().map(planned).collect()
 }
 
 /// The state that runs these repairs. etcd's leader goes last, so that its leadership moves only once.
-pub fn repair(cures: &Cures, facts: &Facts, desired: &DesiredState) -> Repair {
+pub fn repair(repairs: &Repairs, facts: &Facts, desired: &DesiredState) -> Repair {
     let leads = |node: &NodeName| {
         let member = desired.node(node).and_then(|it| facts.member(&it.peer_url));
         member.is_some_and(Member::leads)
     };
     let mut all = Vec::from_iter(
-        cures
+        repairs
             .iter()
-            .map(|((cure, node), checks)| (*cure, NodeName(node.clone()), checks)),
+            .map(|((repair, node), checks)| (*repair, NodeName(node.clone()), checks)),
     );
-    all.sort_by_key(|(cure, node, _)| (*cure, leads(node)));
+    all.sort_by_key(|(repair, node, _)| (*repair, leads(node)));
     let mut parts = Vec::<RepairPart>::new();
     for (kind, node, checks) in all.into_iter().filter(|(kind, ..)| kind.is_order()) {
-        let cure = NodeCure::new(kind, facts.is_etcd_full());
+        let repair = NodeRepair::new(kind, facts.is_etcd_full());
         match parts
             .last_mut()
-            .filter(|it| it.cure == cure && !kind.interrupts_server())
+            .filter(|it| it.repair == repair && !kind.interrupts_server())
         {
             Some(part) => drop(part.nodes.insert(node, checks.clone())),
             None => parts.push(RepairPart {
-                cure,
+                repair,
                 nodes: [(node, checks.clone())].into(),
-                cured: BTreeSet::new(),
+                repaired: BTreeSet::new(),
             }),
         }
     }

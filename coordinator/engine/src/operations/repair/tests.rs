@@ -22,21 +22,21 @@ fn request(checks: &[&str]) -> RepairRequest {
     }
 }
 
-async fn repair(engine: &Engine, request: RepairRequest) -> Vec<PlannedCure> {
+async fn repair(engine: &Engine, request: RepairRequest) -> Vec<PlannedRepair> {
     let started = engine.repair(WHO, request).await.expect("admitted");
     done(engine, &started.operation).await;
     started.remaining
 }
 
-fn confirming(confirmed: Vec<PlannedCure>) -> RepairRequest {
+fn confirming(confirmed: Vec<PlannedRepair>) -> RepairRequest {
     RepairRequest {
         confirmed,
         ..request(&[])
     }
 }
 
-fn add_finding(world: &World, name: &str, check: CheckName, cure: RepairKind) {
-    edit_node(world, name, |node| node.wear.add_finding(check, cure));
+fn add_finding(world: &World, name: &str, check: CheckName, repair: RepairKind) {
+    edit_node(world, name, |node| node.wear.add_finding(check, repair));
 }
 
 fn leader(world: &World) -> String {
@@ -74,7 +74,7 @@ async fn members_are_defragmented_by_themselves_out_of_service_and_the_leader_la
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_etcd_is_cured_even_while_a_member_is_down() {
+async fn a_full_etcd_is_repaired_even_while_a_member_is_down() {
     let (world, _, _engine) = cluster("").await;
     power_off(&world, &["n3"]).await;
     edit_node(&world, "n2", |it| it.wear.fragmented = true);
@@ -89,7 +89,7 @@ async fn a_full_etcd_is_cured_even_while_a_member_is_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cure_that_fails_is_started_three_times() {
+async fn a_repair_that_fails_is_started_three_times() {
     let (world, _, engine) = cluster("").await;
     edit_node(&world, "n4", |it| {
         (it.wear.kubelet_expired, it.refuses) = (true, Some("repair"))
@@ -119,7 +119,7 @@ async fn a_cure_that_fails_is_started_three_times() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_auto_repair_only_the_named_and_confirmed_cures_run() {
+async fn without_auto_repair_only_the_named_and_confirmed_repairs_run() {
     let (world, _, engine) = cluster("maintenance: {autoRepair: false}").await;
     edit_node(&world, "n1", |it| it.wear.fragmented = true);
     add_finding(&world, "n4", CheckName::Swap, RepairKind::PrepareHost);
@@ -136,12 +136,12 @@ async fn without_auto_repair_only_the_named_and_confirmed_cures_run() {
     let plan = async |checks| accepted(engine.plan_repair(WHO, request(checks))).await;
     let all = plan(&[]).await;
     assert_eq!(
-        Vec::from_iter(all.cures.iter().map(|it| &it.cure)),
+        Vec::from_iter(all.repairs.iter().map(|it| &it.kind)),
         ["prepare-host", "defragment"]
     );
-    assert!(all.uncured.iter().any(|it| it.node == "n4"));
+    assert!(all.unrepaired.iter().any(|it| it.node == "n4"));
     assert_eq!(plan(&["Swapp"]).await.refusals[0].code, Code::InvalidName);
-    let confirmed = plan(&["swap"]).await.cures;
+    let confirmed = plan(&["swap"]).await.repairs;
     add_finding(&world, "n2", CheckName::Swap, RepairKind::PrepareHost);
     repair(&engine, confirming(confirmed)).await;
     assert_eq!(recipients(&world, "repair"), ["n4"]);
@@ -295,7 +295,7 @@ async fn a_kube_proxy_that_no_agent_has_seen_returns_only_by_name() {
     sleep_secs(30).await;
     for checks in [&[][..], &["KubeProxy"][..]] {
         let plan = engine.plan_repair(WHO, request(checks)).await.unwrap();
-        assert_eq!(plan.cures.len(), checks.len());
+        assert_eq!(plan.repairs.len(), checks.len());
     }
 }
 
@@ -307,7 +307,7 @@ fn a_stored_repair_keeps_its_form() {
     ] {
         let stored = format!(r#"{{"cure":{stored},"nodes":{{}},"cured":[]}}"#);
         let part: quorate_planner::model::RepairPart = serde_json::from_str(&stored).unwrap();
-        assert_eq!(part.cure.kind(), kind);
+        assert_eq!(part.repair.kind(), kind);
         assert_eq!(serde_json::to_string(&part).unwrap(), stored);
     }
 }

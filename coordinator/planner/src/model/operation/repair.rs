@@ -27,32 +27,34 @@ pub struct PutBack {
 impl Repair {
     /// Objects return after the repairs that the API needs, and before a kubelet restarts and registers a bare Node.
     pub fn due_put_back(&self) -> Option<&PutBack> {
-        let follows = |part: &RepairPart| part.cure.kind() > RepairKind::RestoreObjects;
+        let follows = |part: &RepairPart| part.repair.kind() > RepairKind::RestoreObjects;
         self.put_back
             .as_ref()
             .filter(|_| self.parts.iter().all(follows))
     }
 }
 
-/// One cure. If it interrupts a server, each node has a part of its own.
+/// One repair. If it interrupts a server, each node has a part of its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairPart {
-    pub cure: NodeCure,
+    #[serde(rename = "cure")]
+    pub repair: NodeRepair,
     /// Each with the names of its findings.
     pub nodes: BTreeMap<NodeName, Vec<String>>,
-    pub cured: BTreeSet<NodeName>,
+    #[serde(rename = "cured")]
+    pub repaired: BTreeSet<NodeName>,
 }
 
 /// A repair that takes one order on each node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum NodeCure {
+pub enum NodeRepair {
     /// While the database is `full`, etcd takes no writes, so there are no clients to spare.
     Defragment { full: bool },
     #[serde(untagged)]
     Plain(RepairKind),
 }
 
-impl NodeCure {
+impl NodeRepair {
     pub fn new(kind: RepairKind, is_etcd_full: bool) -> Self {
         match kind {
             RepairKind::Defragment => Self::Defragment { full: is_etcd_full },

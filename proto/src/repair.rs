@@ -19,17 +19,17 @@ const OVERDUE_DIVISOR: i64 = 11;
 
 impl Finding {
     /// Adds the repair, and names its command as the next step unless the finding has one.
-    pub fn with_repair(mut self, cure: RepairKind) -> Self {
+    pub fn with_repair(mut self, repair: RepairKind) -> Self {
         if let Some(problem) = self.problem.as_mut().filter(|it| it.next.is_empty()) {
             problem.next = format!("quorate repair {}", self.name);
         }
-        self.cure = cure.to_string();
+        self.repair = repair.to_string();
         self
     }
 
     /// `None` also for the repair of a newer release.
-    pub fn cure(&self) -> Option<RepairKind> {
-        self.cure.parse().ok()
+    pub fn repair(&self) -> Option<RepairKind> {
+        self.repair.parse().ok()
     }
 }
 
