@@ -1,10 +1,10 @@
 //! The calls that [`kube::Api`] lacks. Each returns a [`Problem`] that names its object.
 
 use super::client::{problem, unless};
-use kube::Api;
 use kube::api::{
     DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, Request, Resource,
 };
+use kube::{Api, Client};
 use quorate_proto::v1::{Code, Problem};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -204,6 +204,31 @@ async fn pages<K: Clone + DeserializeOwned + Debug, T>(
     let what = format!("the list has more than {MAX_PAGES} pages");
     let too_long = Problem::new(Code::AnswerTooLarge, what);
     Err(kube::Error::Service(too_long.into()))
+}
+
+/// Reads what has this path, such as one that was stored. Returns `None` if nothing has.
+pub async fn read_path<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+) -> Result<Option<T>, Problem> {
+    let read = client.request(get(path, "application/json")?).await;
+    unless(&[NOT_FOUND], read).map_err(at(path))
+}
+
+/// Reads only the metadata of an object. The path may also be that of an API group.
+pub async fn path_exists(client: &Client, path: &str) -> Result<bool, Problem> {
+    let accept = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
+    let read = client
+        .request::<serde::de::IgnoredAny>(get(path, accept)?)
+        .await;
+    Ok(unless(&[NOT_FOUND], read).map_err(at(path))?.is_some())
+}
+
+/// A GET for which [`kube::Api`] has no method.
+pub fn get(path: &str, accept: &str) -> Result<http::Request<Vec<u8>>, Problem> {
+    let request = http::Request::get(path).header(http::header::ACCEPT, accept);
+    let request = request.body(Vec::new());
+    request.map_err(|error| problem(kube::Error::HttpError(error)).at(path))
 }
 
 /// Gives a location to a problem that has none.

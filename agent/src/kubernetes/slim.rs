@@ -69,9 +69,36 @@ impl<K: Resource, Spec, Status> Resource for Slim<K, Spec, Status> {
     }
 }
 
-/// An element of a list that a merge patch writes back whole. It is read as a `T`, and serialized with every field that it came with.
+/// An object, or a part of one, with a list that a merge patch writes back whole. It is read as a `T`, and serialized with every field that it came with.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Verbatim<T>(T, Value);
+
+impl<T> Verbatim<T> {
+    pub fn json(&self) -> &Value {
+        &self.1
+    }
+}
+
+impl<K: k8s_openapi::Resource> k8s_openapi::Resource for Verbatim<K> {
+    const API_VERSION: &'static str = K::API_VERSION;
+    const GROUP: &'static str = K::GROUP;
+    const KIND: &'static str = K::KIND;
+    const VERSION: &'static str = K::VERSION;
+    const URL_PATH_SEGMENT: &'static str = K::URL_PATH_SEGMENT;
+    type Scope = K::Scope;
+}
+
+impl<K: k8s_openapi::Metadata> k8s_openapi::Metadata for Verbatim<K> {
+    type Ty = K::Ty;
+
+    fn metadata(&self) -> &K::Ty {
+        self.0.metadata()
+    }
+
+    fn metadata_mut(&mut self) -> &mut K::Ty {
+        self.0.metadata_mut()
+    }
+}
 
 impl<'de, T: DeserializeOwned> Deserialize<'de> for Verbatim<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
