@@ -1,7 +1,7 @@
 //! The findings of checks.
 
 pub use crate::check_name::FindingName;
-use crate::v1::{CheckLine, CheckName, Code, Finding, Problem, Reason, Severity};
+use crate::v1::{Category, CheckLine, CheckName, Code, Finding, Problem, Reason, Severity};
 
 /// Warnings that a condition is false. Any other warning is advice.
 const FALSE: [Code; 4] = [
@@ -18,6 +18,20 @@ const UNKNOWN: [Code; 3] = [
 ];
 
 impl CheckLine {
+    /// `node` is the cluster's name for a line about the cluster.
+    pub fn new(category: Category, node: &str, finding: Finding) -> Self {
+        CheckLine {
+            category: category.to_string(),
+            node: node.to_owned(),
+            finding: Some(finding),
+            caused_by: String::new(),
+        }
+    }
+
+    pub fn is_of_node(&self) -> bool {
+        self.category.parse() == Ok(Category::Node)
+    }
+
     pub fn reason(&self) -> Option<Reason> {
         self.finding.as_ref()?.reason()
     }
@@ -46,27 +60,11 @@ impl CheckLine {
     }
 
     pub fn has_code(&self, codes: &[Code]) -> bool {
-        self.problem()
-            .is_some_and(|problem| codes.iter().any(|code| problem.code == *code))
+        self.problem().is_some_and(|it| it.is_one_of(codes))
     }
 
-    /// Whether the condition is true, or `None` if that is unknown.
     pub fn truth(&self) -> Option<bool> {
-        match self.severity() {
-            Severity::Ok | Severity::Ignored => Some(true),
-            Severity::Warning => (!self.has_code(&UNKNOWN)).then(|| !self.has_code(&FALSE)),
-            Severity::Fatal => Some(self.is_about_application()),
-            Severity::Unspecified => None,
-        }
-    }
-
-    /// A frontend often exists before the application behind it, which is no fault of the cluster.
-    fn is_about_application(&self) -> bool {
-        let frontend = self
-            .finding
-            .as_ref()
-            .and_then(|finding| finding.subject(CheckName::Backends));
-        frontend.is_some_and(|name| name != "api")
+        self.finding.as_ref()?.truth()
     }
 
     pub fn holds(&self) -> bool {
@@ -80,6 +78,19 @@ impl CheckLine {
 }
 
 impl Finding {
+    /// Whether the condition is true, or `None` if that is unknown.
+    pub fn truth(&self) -> Option<bool> {
+        let has = |codes: &[Code]| self.problem.as_ref().is_some_and(|it| it.is_one_of(codes));
+        let frontend = self.subject(CheckName::Backends);
+        match self.severity() {
+            Severity::Ok | Severity::Ignored => Some(true),
+            Severity::Warning => (!has(&UNKNOWN)).then(|| !has(&FALSE)),
+            // A frontend often exists before the application behind it, which is no fault of the cluster.
+            Severity::Fatal => Some(frontend.is_some_and(|name| name != "api")),
+            Severity::Unspecified => None,
+        }
+    }
+
     pub fn with_reason(mut self, reason: impl Into<Option<Reason>>) -> Self {
         self.reason = reason
             .into()
@@ -110,6 +121,10 @@ impl Finding {
 }
 
 impl Problem {
+    pub fn is_one_of(&self, codes: &[Code]) -> bool {
+        codes.iter().any(|code| self.code == *code)
+    }
+
     pub fn warning(self, name: impl Into<FindingName>) -> Finding {
         warning(name, self)
     }
@@ -125,6 +140,10 @@ impl Problem {
             false => warning(name, self),
         }
     }
+}
+
+pub fn passed(name: CheckName) -> Finding {
+    Finding::new(name, Severity::Ok, None)
 }
 
 /// A passed check. It includes what was observed, so that the user can verify it.

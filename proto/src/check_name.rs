@@ -177,6 +177,12 @@ pub enum CheckName {
 }
 
 impl CheckName {
+    /// Whether the cluster can have several findings of this name, which differ in their `where`.
+    #[rustfmt::skip]
+    pub const fn is_told_apart_by_place(self) -> bool {
+        matches!(self, Self::Certificates | Self::DeadNodes | Self::Endpoint | Self::LoadBalancer | Self::Orphans | Self::VirtualIP)
+    }
+
     /// What a finding of this kind is about, unless its code or its subject says more.
     #[rustfmt::skip]
     pub const fn part(self) -> Part {

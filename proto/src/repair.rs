@@ -21,7 +21,7 @@ impl Finding {
     /// Adds the repair, and names its command as the next step unless the finding has one.
     pub fn with_repair(mut self, repair: RepairKind) -> Self {
         if let Some(problem) = self.problem.as_mut().filter(|it| it.next.is_empty()) {
-            problem.next = format!("quorate repair {}", self.name);
+            problem.next = command(&self.name);
         }
         self.repair = repair.to_string();
         self
@@ -31,6 +31,11 @@ impl Finding {
     pub fn repair(&self) -> Option<RepairKind> {
         self.repair.parse().ok()
     }
+}
+
+/// The next step of a finding with a repair, as the command line words it.
+pub fn command(finding: &str) -> String {
+    format!("quorate repair {finding}")
 }
 
 impl EtcdView {

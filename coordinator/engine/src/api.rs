@@ -6,7 +6,9 @@ pub mod certificates;
 mod check;
 mod cluster_file;
 pub mod coordinators;
+mod diagnosis;
 mod endpoint;
+pub mod entrances;
 mod jobs;
 pub mod preparation;
 mod restore_points;
@@ -33,7 +35,6 @@ use quorate_state::{
 };
 use quorate_store::{Kind, Store};
 use status::cache::StatusCache;
-pub use status::entrances;
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -102,7 +103,7 @@ impl Engine {
         let shared = Arc::new(shared);
         for record in shared.clusters()? {
             cluster::start(&shared, &record.name);
-            check::live::resume(&shared, &record);
+            controllers::rechecks::resume(&shared, &record, diagnosis::current);
         }
         shared.spawn(router::run(Arc::clone(&shared), events));
         let statuses = StatusCache::default();

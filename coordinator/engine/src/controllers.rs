@@ -5,5 +5,6 @@ pub mod bookkeeping;
 mod due;
 pub mod entrances;
 pub mod joins;
+pub mod rechecks;
 pub mod snapshots;
 pub mod unattended;

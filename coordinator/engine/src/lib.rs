@@ -11,6 +11,7 @@
 //! - [`api`]: the calls that operators make, such as `status`, `check` and `cancel`.
 //! - `reconcile`: the loop, its scheduling, the progress deadline and failed operations.
 //! - `controllers`: work that starts without a request, such as certificate renewal and scheduled snapshots.
+//! - `probes`: asks the nodes what their reports do not show.
 //! - `operations`: one module for each operation, behind one trait.
 //! - `execute`: turns steps into orders, sends them and records their results.
 //! - [`observe`]: turns reports into the planner's facts.
@@ -30,6 +31,7 @@ mod fuzz;
 pub mod observe;
 mod operations;
 pub mod pagination;
+mod probes;
 mod reconcile;
 pub mod shared;
 

@@ -2,6 +2,7 @@
 //! incoming wire types to planner types.
 
 pub mod availability;
+pub mod balancers;
 pub mod certificates;
 pub mod claims;
 pub mod components;

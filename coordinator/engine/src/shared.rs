@@ -1,6 +1,5 @@
 //! The handle that the clusters' loops and the operators' requests share: the store, the agents, the clock and the caches.
 
-pub mod checked;
 pub mod inbox;
 pub mod machines;
 mod per_cluster;
@@ -13,6 +12,7 @@ use crate::events::status::StatusEvents;
 use inbox::LoopEvent;
 use per_cluster::PerCluster;
 use quorate_access::auth::{JoinRecord, NodeRecord, Placement};
+use quorate_planner::diagnosis::Checked;
 use quorate_planner::model::{
     Capability, CoordinatorQuorum, DesiredState, Facts, Inputs, SteadyClock, StorageCheck, Time,
 };
@@ -80,7 +80,7 @@ pub struct Shared {
     node_placements: Mutex<NodeIndex>,
     pub cache: ClusterCache,
     /// The failed checks, by the cluster's ID.
-    pub checked: PerCluster<checked::Checked>,
+    pub checked: PerCluster<Checked>,
     pub timers: PerCluster<Timers>,
     /// The last answer to a storage check.
     pub storage: PerCluster<StorageCheck>,

@@ -2,7 +2,6 @@
 //! step on behalf of another.
 
 pub mod balancers;
-pub mod conditions;
 pub mod reachable;
 pub mod sans;
 pub mod volumes;
@@ -34,6 +33,12 @@ pub fn is_usable(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> b
 pub fn forwards(facts: &Facts, node: &DesiredNode) -> bool {
     let balancer = facts.node(&node.name).balancer.known();
     balancer.is_some_and(|it| it.running && !it.up.is_empty())
+}
+
+/// Whether the node has joined and needs a node-local proxy, which is not known to run.
+pub fn lacks_proxy(facts: &Facts, desired: &DesiredState, node: &DesiredNode) -> bool {
+    let runs = facts.node(&node.name).proxy().is_some_and(|it| it.running);
+    desired.node_local && !runs && node.runs_workloads() && joined(facts, node)
 }
 
 /// A control plane that can run API calls. One that is being removed is the last resort.

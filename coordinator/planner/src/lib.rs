@@ -11,6 +11,7 @@
 //!
 //! | layer           | responsibility                                                                   |
 //! |-----------------|----------------------------------------------------------------------------------|
+//! | [`diagnosis`]   | turns facts into the findings that `status`, `check` and the console show        |
 //! | [`predict`]     | runs rounds on predicted facts, which yields the output of `quorate plan`        |
 //! | [`unattended`]  | chooses the work that starts without a request, and says why it waits            |
 //! | [`round`]       | combines the operation, the controllers and the membership change into one round |
@@ -38,6 +39,7 @@ pub mod application;
 pub mod backups;
 pub mod controllers;
 pub mod coordinators;
+pub mod diagnosis;
 pub mod etcd_servers;
 pub mod health;
 pub mod history;

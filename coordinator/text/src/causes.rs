@@ -8,12 +8,6 @@ const MAX_PLACES: usize = 4;
 /// A cause can quote a log, whose end matters most.
 const MAX_CAUSE_CHARACTERS: usize = 400;
 
-/// How an entry of a cluster's `waiting_on` starts if it repeats the failing check with this name. Command lines of all releases leave such an
-/// entry out, so these words are part of the protocol.
-pub fn awaited(check: &str) -> String {
-    format!("{check} to recover")
-}
-
 pub struct Cause {
     pub fatal: bool,
     /// Its `where` names the nodes that have it.

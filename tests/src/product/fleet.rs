@@ -385,7 +385,8 @@ impl Fleet {
             if status["health"] == health {
                 return Ok(Some(status));
             }
-            bail!("it is {}: {}", status["health"], status["waiting_on"]);
+            let (failing, waits) = (&status["conditions"], &status["waiting_on"]);
+            bail!("it is {}: {failing} {waits}", status["health"]);
         })
     }
 }

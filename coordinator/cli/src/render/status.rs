@@ -14,7 +14,6 @@ use quorate_proto::v1::{
 };
 use quorate_spec::address::host_port;
 use quorate_state::backups::ShowsProgress;
-use quorate_text::causes::awaited;
 use quorate_text::units::{bytes, ms, rfc3339};
 use quorate_text::{Cell, Style, Table, Tone, clean, json, one_line};
 
@@ -146,15 +145,10 @@ fn heading(status: &ClusterStatus, etcd: &EtcdStatus, style: &Style) -> String {
     for note in &status.version_notes {
         out.push_str(&format!("  differs: {}\n", one_line(note)));
     }
-    // `waiting_on` repeats the components that are down.
-    let names = status.conditions.iter().flat_map(|line| &line.finding);
-    let shown = Vec::from_iter(names.map(|finding| awaited(&finding.name)));
-    let mut reasons = status.waiting_on.clone();
-    reasons.retain(|reason| !shown.iter().any(|start| reason.starts_with(start)));
-    for reason in reasons.iter().take(waits) {
+    for reason in status.waiting_on.iter().take(waits) {
         out.push_str(&format!("  waiting for: {}\n", one_line(reason)));
     }
-    let more = reasons.len().saturating_sub(waits);
+    let more = status.waiting_on.len().saturating_sub(waits);
     if more > 0 {
         out.push_str(&format!(
             "  ... and {more} more (use -o wide to list all)\n"

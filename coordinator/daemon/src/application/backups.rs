@@ -71,7 +71,8 @@ impl Application {
         let cluster = state.cluster.as_ref()?;
         let settings = cluster.spec.backups.as_ref()?;
         let location = &settings.location;
-        let (status, problem) = self.engine.backup_health(cluster)?;
+        let (status, diagnosis) = self.engine.assess(cluster).ok()?;
+        let status = status.backups?;
         let of_claims = self
             .volumes(state)
             .into_iter()
@@ -81,7 +82,8 @@ impl Application {
         let mut problems = Vec::from_iter(status.problem.clone().into_iter().chain(of_claims));
         problems.dedup_by(|a, b| a.what == b.what);
         if problems.is_empty() && status.data_unix_ms != 0 {
-            problems.extend(problem);
+            let findings = diagnosis.of_kind(quorate_proto::v1::CheckName::Backups);
+            problems.extend(findings.filter_map(|it| it.problem.clone()));
         }
         let schedule = cluster.spec.volume_schedule();
         let mut shown = ApplicationBackups {

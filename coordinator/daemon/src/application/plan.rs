@@ -214,7 +214,8 @@ impl Application {
                 format!("bring that machine back, or: quorate node remove {name} --dead"),
             ));
         }
-        let is_ready = self.health(state).0 == ApplicationState::Ready;
+        let charts = self.own_status(state).addons;
+        let is_ready = super::status::health(state, &charts) == ApplicationState::Ready;
         if is_ready {
             state.change.ready_without = down;
         }

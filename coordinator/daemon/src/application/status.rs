@@ -5,7 +5,6 @@ use super::failures::{self, is_admin};
 use super::record::State;
 use super::{Application, activity, describe, https};
 use quorate_engine::api::entrances;
-use quorate_engine::observe::components;
 use quorate_installer::deployment::Deployment;
 use quorate_planner::application::{ChangeStep, Outcome, State as ChangeState};
 use quorate_proto::coordinators::NODE_SUFFIX;
@@ -39,13 +38,13 @@ impl Application {
                 text.to_owned()
             }
         };
-        let ((health, workloads), (control_planes, free)) =
-            (self.health(&state), self.machines(&state));
+        let own = self.own_status(&state);
+        let health = health(&state, &own.addons);
+        let (control_planes, free) = self.machines(&state);
         let link_problem = lock(&self.link_problem)
             .clone()
             .filter(|_| installed.is_some());
-        let volume_problems = self.volume_problems(&state);
-        let has_problem = link_problem.is_some() || !volume_problems.is_empty();
+        let has_problem = link_problem.is_some() || !own.volume_problems.is_empty();
         let health = match health == ApplicationState::Ready && has_problem {
             true => ApplicationState::Degraded,
             false => health,
@@ -72,7 +71,7 @@ impl Application {
         Ok(ApplicationStatus {
             kept_data: self.kept_data(&state)?,
             fragile: match highly_available {
-                true => self.fragile(&state),
+                true => own.fragile_workloads,
                 false => Vec::new(),
             },
             backups: self.backups(&state, who),
@@ -90,7 +89,7 @@ impl Application {
                 .map(|(record, old)| services::link(record, &old.release.link))
                 .unwrap_or_default(),
             link_problem,
-            volume_problems,
+            volume_problems: own.volume_problems,
             https: record.and_then(entrances::https),
             drafted_https: (state.draft.https.as_ref())
                 .map(|site| https::describe(site, record.and_then(entrances::https).as_ref())),
@@ -118,7 +117,7 @@ impl Application {
             busy: change.progress.step().is_some(),
             stopping: matches!(change.progress.state(), ChangeState::Stopping(_)),
             failure: failures::of_last_change(&state, who),
-            workloads,
+            workloads: own.addons,
             highly_available,
             machines: [control_planes, free].concat(),
         })
@@ -192,29 +191,6 @@ impl Application {
         }))
     }
 
-    /// The state of the application, and the finding of each chart.
-    pub(super) fn health(&self, state: &State) -> (ApplicationState, Vec<Finding>) {
-        let Some((cluster, applied)) = state.cluster.as_ref().zip(state.applied.as_ref()) else {
-            return (ApplicationState::NotInstalled, Vec::new());
-        };
-        let shared = &self.engine.shared;
-        let mut findings = components::addons(cluster, &shared.agents_of(cluster), shared.now());
-        findings.retain(|finding| applied.chart(&finding.name).is_some());
-        let has = |severity: Severity| {
-            findings
-                .iter()
-                .any(|finding| finding.severity() == severity)
-        };
-        let health = if state.is_half_done || has(Severity::Fatal) || has(Severity::Warning) {
-            ApplicationState::Degraded
-        } else if findings.is_empty() || has(Severity::Unspecified) {
-            ApplicationState::Unknown
-        } else {
-            ApplicationState::Ready
-        };
-        (health, findings)
-    }
-
     /// The nodes whose agents are not connected.
     pub(super) fn down(&self, cluster: Option<&ClusterRecord>) -> Vec<String> {
         let agents = &self.engine.shared.agents;
@@ -247,5 +223,19 @@ impl Application {
         });
         free.sort();
         (members.map(|node| node.config.name.clone()).collect(), free)
+    }
+}
+
+/// The state of the application according to the finding of each chart.
+pub(super) fn health(state: &State, charts: &[Finding]) -> ApplicationState {
+    let has = |severity: Severity| charts.iter().any(|it| it.severity() == severity);
+    if state.cluster.is_none() || state.applied.is_none() {
+        ApplicationState::NotInstalled
+    } else if state.is_half_done || has(Severity::Fatal) || has(Severity::Warning) {
+        ApplicationState::Degraded
+    } else if charts.is_empty() || has(Severity::Unspecified) {
+        ApplicationState::Unknown
+    } else {
+        ApplicationState::Ready
     }
 }

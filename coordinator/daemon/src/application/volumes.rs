@@ -4,7 +4,7 @@ use super::Application;
 use super::record::State;
 use quorate_engine::observe::claims::namespace;
 use quorate_engine::observe::storage::weakness;
-use quorate_proto::v1::{Problem, VolumeLine, VolumeState};
+use quorate_proto::v1::{ClusterStatus, Problem, VolumeLine, VolumeState};
 use quorate_proto::volumes::is_fatal;
 use quorate_text::names::named;
 
@@ -22,20 +22,21 @@ impl Application {
         lines
     }
 
-    /// The volumes that are full, or whose data is missing. Their pods may be ready all the same.
-    pub(super) fn volume_problems(&self, state: &State) -> Vec<Problem> {
-        let problems = self.volumes(state).into_iter().flat_map(|it| it.problems);
-        problems.filter(is_fatal).collect()
-    }
-
-    /// The application's workloads that would not survive the loss of a node. A cluster of one node lists none.
-    pub(super) fn fragile(&self, state: &State) -> Vec<Problem> {
-        let clusters = self.engine.summaries().into_iter();
-        let own = clusters.filter(|cluster| state.is_cluster(&cluster.name));
+    /// The cluster's status, in which the add-ons, the volumes' problems and the fragile workloads are only the application's. Of the
+    /// volumes it has those that are full or missing, whose pods may be ready all the same.
+    pub(super) fn own_status(&self, state: &State) -> ClusterStatus {
+        let assessed = state.cluster.as_ref().map(|it| self.engine.assess(it));
+        let Some(Ok((mut status, _))) = assessed else {
+            return ClusterStatus::default();
+        };
         let namespaces = state.namespaces();
-        own.flat_map(|cluster| cluster.fragile_workloads)
-            .filter_map(|problem| within(problem, &namespaces))
-            .collect()
+        let is_chart = |name: &str| state.applied.iter().any(|it| it.chart(name).is_some());
+        let is_own = |claim: &str| namespaces.iter().any(|own| own == namespace(claim));
+        status.addons.retain(|addon| is_chart(&addon.name));
+        (status.volume_problems).retain(|it| is_fatal(it) && is_own(&it.r#where));
+        let fragile = status.fragile_workloads.into_iter();
+        status.fragile_workloads = fragile.filter_map(|it| within(it, &namespaces)).collect();
+        status
     }
 
     /// What will depend on one machine even among three.
@@ -50,7 +51,7 @@ impl Application {
             let node = line.node;
             format!("the data of {claim} stays on {node}, so {users} survives the loss of that machine only if it replicates the data itself")
         });
-        let fragile = self.fragile(state).into_iter();
+        let fragile = self.own_status(state).fragile_workloads.into_iter();
         let fragile = fragile.map(|problem| format!("not highly available: {}", problem.what));
         pinned.chain(fragile).collect()
     }

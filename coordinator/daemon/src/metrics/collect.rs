@@ -8,7 +8,7 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 use quorate_engine::api::entrances;
 use quorate_proto::v1::CoordinatorState;
-use quorate_proto::v1::{CertificateInfo, Problem};
+use quorate_proto::v1::{CertificateInfo, CheckName, Problem};
 use quorate_setup::VERSION;
 use quorate_state::node_index::NodePlacements;
 use quorate_system::instruments::INSTRUMENTS;
@@ -57,7 +57,11 @@ pub fn collect(parts: Option<&Components>) -> Result<Registry, Problem> {
     );
     nodes(parts, &mut registry)?;
     let [tolerances, healthy, causes] = [(); 3].map(|()| Family::<Labels, Gauge>::default());
-    for status in parts.engine.summaries() {
+    let [times, warnings] = [(); 2].map(|()| Family::<Labels, Gauge>::default());
+    for cluster in parts.engine.shared.cached_clusters() {
+        let Ok((status, diagnosis)) = parts.engine.assess(&cluster.record) else {
+            continue;
+        };
         let labels = vec![("cluster", status.name.clone())];
         let tolerates = status
             .availability
@@ -67,16 +71,15 @@ pub fn collect(parts: Option<&Components>) -> Result<Registry, Problem> {
         healthy
             .get_or_create(&labels)
             .set(i64::from(status.is_as_desired()));
-        let roots = status
-            .conditions
-            .iter()
-            .filter(|line| line.caused_by.is_empty());
-        for check in roots.filter_map(|line| line.check()) {
-            let labels = vec![
-                ("cluster", status.name.clone()),
-                ("check", check.to_string()),
-            ];
-            causes.get_or_create(&labels).inc();
+        for root in diagnosis.conditions().filter(|it| it.caused_by.is_none()) {
+            let check = [("check", root.id.kind.to_string())];
+            causes.get_or_create(&[&labels[..], &check].concat()).inc();
+        }
+        if let Some(backups) = &status.backups {
+            let is_failing = diagnosis.of_kind(CheckName::Backups).any(|it| !it.passes());
+            let seconds = backups.data_unix_ms / 1_000;
+            times.get_or_create(&labels).set(seconds);
+            warnings.get_or_create(&labels).set(i64::from(is_failing));
         }
     }
     registry.register(
@@ -94,18 +97,6 @@ pub fn collect(parts: Option<&Components>) -> Result<Registry, Problem> {
         "Machines that may fail before etcd, the API, the endpoint or DNS goes down; 0 if that is unknown",
         tolerances,
     );
-    let [times, warnings] = [(); 2].map(|()| Family::<Labels, Gauge>::default());
-    for cluster in parts.engine.shared.cached_clusters() {
-        let Some((status, problem)) = parts.engine.backup_health(&cluster.record) else {
-            continue;
-        };
-        let labels = vec![("cluster", cluster.record.name.clone())];
-        let is_failing = i64::from(problem.is_some());
-        times
-            .get_or_create(&labels)
-            .set(status.data_unix_ms / 1_000);
-        warnings.get_or_create(&labels).set(is_failing);
-    }
     registry.register(
         "quorate_backup_timestamp_seconds",
         "Time of the oldest data that a restore would bring, in seconds since 1970; 0 if none is known",

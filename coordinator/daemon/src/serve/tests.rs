@@ -3,6 +3,7 @@
 mod access;
 mod ca_rotation;
 mod console;
+mod diagnosis;
 mod logs;
 mod metrics;
 mod nodes;

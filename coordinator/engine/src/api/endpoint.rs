@@ -138,7 +138,7 @@ impl Classifier {
     }
 }
 
-fn references(
+pub fn references(
     record: &ClusterRecord,
     desired: &DesiredState,
     facts: &Facts,

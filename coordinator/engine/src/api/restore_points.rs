@@ -2,7 +2,6 @@
 
 use super::Engine;
 use super::backups::{Known, lacking_keys};
-use crate::observe::claims::Claims;
 use crate::shared::Shared;
 use quorate_planner::history::age::lacks_a_claim;
 use quorate_planner::model::{Claim, Time};
@@ -40,16 +39,6 @@ impl Engine {
             site: known.identity.site.clone(),
             origin: known.identity.origin.clone().unwrap_or_default(),
         })
-    }
-
-    /// The status of a cluster's backups, and why `check` does not pass them. `None` if it has no `backups`.
-    pub fn backup_health(&self, record: &ClusterRecord) -> Option<(BackupStatus, Option<Problem>)> {
-        record.spec.backups.as_ref()?;
-        let seen = Claims::of(&self.shared, record).ok();
-        let claims = seen.as_ref().map(|it| it.seen.facts.volumes.claims());
-        let status = status(&self.shared, record, claims.unwrap_or_default())?;
-        let problem = finding(record, &status, self.shared.now_ms()).problem;
-        Some((status, problem))
     }
 }
 

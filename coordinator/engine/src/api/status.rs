@@ -1,45 +1,37 @@
-//! `quorate status`, built from the same facts that the planner decides on.
+//! `quorate status`: the diagnosis of a cluster, beside tables of the facts that the planner decides on.
 
 pub mod cache;
-mod causes;
-pub mod conditions;
-mod dead_nodes;
-pub mod entrances;
 mod nodes;
-mod orphans;
 #[cfg(test)]
 mod tests;
 
-use super::Engine;
-use super::volumes::{lines::Volumes, problems};
+use super::diagnosis::Gathered;
+use super::{Engine, entrances};
 use crate::agents::{AgentState, AgentStates};
-use crate::controllers::{joins, unattended};
+use crate::controllers::unattended;
 use crate::observe::certificates::summary;
-use crate::observe::{availability, components, facts_from, pace, storage, versions};
+use crate::observe::{availability, storage, versions};
 use crate::operations;
 use crate::pagination;
 use crate::shared::Shared;
 use cache::CachedStatus;
 use quorate_access::auth::NodeRecord;
-use quorate_state::{ClusterRecord, unknown_cluster};
-use quorate_store::{Key, Kind, Prefix};
-
+use quorate_planner::diagnosis::Diagnosis;
 use quorate_planner::model::{
-    DesiredState, Facts, Formation, Inputs, Member, MemberList, MembershipDecision, Observed, Time,
-    VirtualIpState, WaitReason,
+    DesiredState, Facts, Member, MemberList, MembershipDecision, Observed, WaitReason,
 };
 use quorate_planner::operations::renewal;
-use quorate_planner::safety::availability::faults::{self, Fault};
-use quorate_planner::safety::availability::layout::{self, Host};
-use quorate_planner::safety::quorum;
-use quorate_planner::{round, safety};
+use quorate_planner::safety::{self, quorum};
 use quorate_proto::v1::*;
+use quorate_state::{ClusterRecord, desired, disclosure, unknown_cluster};
+use quorate_store::{Key, Kind, Prefix};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// How many certificates are shown, soonest expiry first. `quorate certificates` lists all of them.
 const MAX_CERTIFICATES: usize = 20;
-const MAX_CONDITIONS: usize = 100;
+/// The most findings in each list of a status.
+const MAX_LISTED: usize = 100;
 
 impl Engine {
     /// A page token names the cluster to continue with, and how many of its nodes earlier pages have returned.
@@ -87,11 +79,9 @@ impl Engine {
         Ok(answer)
     }
 
-    /// The status of each cluster that can be read, without its nodes, for the metrics.
-    pub fn summaries(&self) -> Vec<ClusterStatus> {
-        let summary = |name: String| Some(self.cached_or_build(&name).ok()??.0.clone());
-        let names = names(&self.shared, "").unwrap_or_default();
-        names.into_iter().filter_map(summary).collect()
+    /// The status of one cluster as of now, and its diagnosis.
+    pub fn assess(&self, record: &ClusterRecord) -> Result<(ClusterStatus, Diagnosis), Problem> {
+        assess(&self.shared, record, &desired::desired_state(record))
     }
 
     fn cached_or_build(&self, cluster: &str) -> Result<Option<Arc<CachedStatus>>, Problem> {
@@ -145,140 +135,86 @@ pub fn cluster_status(
     Ok(assess(shared, record, desired)?.0)
 }
 
-/// Returns the cluster's status, and the conditions that the reports show, including those that are true.
-pub fn assess(
+fn assess(
     shared: &Shared,
     record: &ClusterRecord,
     desired: &DesiredState,
-) -> Result<(ClusterStatus, Vec<CheckLine>), Problem> {
-    let now = shared.now();
-    let mut agents = shared.agents_of(record);
-    pace::disconnect_silent(&mut agents, desired, now);
-    let mut facts = facts_from(shared, record, desired, &agents, now)?;
-    let operation = record.operation.as_ref().map(|id| shared.operation(id));
-    let operation = operation.transpose()?.flatten();
-    facts.failures = operation.map(|it| it.failures).unwrap_or_default().into();
-    let round = round::next(&facts, desired, now);
-    let etcd = etcd(&facts, &agents);
-    let mut down = match record.active.shutdown() {
-        Some(_) => Vec::new(),
-        None => components::down(&components::lines(record, &agents, now)),
-    };
-    let stage = stage(record, &etcd);
-    let outage = outage(&etcd);
-    // A cluster that is forming or stopped is not expected to run its virtual IP and its proxies.
-    let faults = match stage.or(outage).is_none() {
-        true => faults::faults(&facts, desired),
-        false => Vec::new(),
-    };
-    down.extend(
-        faults
-            .iter()
-            .map(|it| availability::fault_reason(it, desired)),
-    );
-    let around = availability::surroundings(shared, &record.spec, desired, &agents);
-    let mut survives = availability::live(&facts, desired, &around);
+) -> Result<(ClusterStatus, Diagnosis), Problem> {
+    let seen = Gathered::of(shared, record, desired)?;
+    let diagnosis = seen.diagnose(&shared.checked.get(&record.id).unwrap_or_default())?;
+    Ok((describe(&seen, &diagnosis), diagnosis))
+}
+
+fn describe(seen: &Gathered<'_>, diagnosis: &Diagnosis) -> ClusterStatus {
+    let (shared, record, desired) = (seen.shared, seen.record, seen.desired);
+    let (facts, agents, now) = (&seen.facts, &seen.agents, seen.now);
+    let shutdown = record.active.shutdown();
+    let mut survives = availability::live(facts, desired, &seen.around);
     if desired.control_planes().count() == 1
-        && quorate_state::disclosure::has_application(&shared.store, &record.name)
+        && disclosure::has_application(&shared.store, &record.name)
     {
         availability::advise_customer(&mut survives);
     }
-    let no_endpoint = faults.contains(&Fault::NoHolder)
-        && layout::host(desired, &around.resolved) == Host::VirtualIp;
-    let outage = outage.or(no_endpoint.then_some(Health::Unavailable));
-    let mut nodes = nodes::node_statuses(record, &facts, &round, &agents, now);
-    nodes::note_proxies(&mut nodes, &faults);
-    let holders = faults::balancers_in(&facts, desired, Some(VirtualIpState::Holder));
-    let mut load_balancers = load_balancers(record, &agents, now);
-    for balancer in &mut load_balancers {
-        balancer.holds_virtual_ip = holders.iter().any(|it| it.0 == balancer.node);
-    }
-    let stored = storage::view(&record.spec, &agents, now);
-    let reported = conditions::Reported {
-        record,
-        desired,
-        facts: &facts,
-        round: &round,
-        agents: &agents,
-        faults: &faults,
-        now,
-    };
-    let mut reported = reported.conditions(&etcd, &load_balancers);
-    let cx = Inputs::new(&facts, desired, now);
-    let mut volume_problems = problems::all(&Volumes::new(shared, record, cx, &agents));
-    volume_problems.truncate(MAX_CONDITIONS);
-    let findings = volume_problems.iter().cloned().map(problems::finding);
-    let mut of_entrances = entrances::findings(record, &facts, &agents, now);
-    of_entrances.truncate(MAX_CONDITIONS);
-    let warnings = of_entrances
-        .iter()
-        .filter(|it| it.severity() == Severity::Warning);
-    let entrance_problems = warnings.filter_map(|it| it.problem.clone()).collect();
-    let findings = findings.chain(of_entrances);
-    reported.extend(findings.map(|it| components::line(Category::Cluster, &record.name, it)));
-    let checked = shared.checked.get(&record.id).unwrap_or_default();
-    let mut failing = conditions::combine(record, reported.clone(), &checked);
-    let health = stage.or(outage).unwrap_or(conditions::health(&failing));
-    failing.retain(|line| stage.is_none() && !line.holds());
-    failing.truncate(MAX_CONDITIONS);
-    let status = ClusterStatus {
-        conditions: failing,
-        volume_problems,
-        entrance_problems,
-        published_ports: entrances::published_ports(record, desired),
-        https: entrances::https(record),
-        external_balancer: record.has_external_balancer(),
-        ceph: storage::ceph(&record.spec, stored),
-        fragile_workloads: storage::fragile_workloads(stored, desired),
+    ClusterStatus {
         id: record.id.clone(),
-        fenced_nodes: dead_nodes::fenced(record, now),
         name: record.name.clone(),
         distribution: record.spec.cluster.distribution,
         version: record.spec.cluster.version.clone(),
         endpoint: record.spec.cluster.endpoint.clone(),
-        health: health.to_string(),
-        nodes,
-        etcd: Some(etcd),
-        load_balancers,
-        availability: Some(survives),
+        nodes: nodes::node_statuses(seen, diagnosis),
+        etcd: Some(etcd(facts, agents)),
+        load_balancers: seen.balancers.clone(),
         virtual_ip: desired.virtual_ip.clone().unwrap_or_default(),
-        certificates: certificates(shared, &agents),
+        published_ports: entrances::published_ports(record, desired),
+        https: entrances::https(record),
+        external_balancer: record.has_external_balancer(),
+        ceph: storage::ceph(&record.spec, storage::view(&record.spec, agents, now)),
+        availability: Some(survives),
+        certificates: certificates(shared, agents),
+        own_certificates: Some(summary(agents, now)),
         operation: record.operation.clone().unwrap_or_default(),
-        membership: membership_line(
-            &facts,
-            &round.membership,
-            record.active.shutdown().is_some(),
-        ),
-        waiting_on: [
-            waiting_on(&facts, desired, &round, now),
-            down,
-            operations::key_rotation::describe::waits(record),
-        ]
-        .concat(),
-        version_notes: versions::notes(record, &agents),
+        membership: membership_line(facts, &seen.round.membership, shutdown.is_some()),
+        waiting_on: waiting_on(seen),
+        version_notes: versions::notes(record, agents),
         postponed: unattended::describe(shared, &record.name),
-        addons: components::addons(record, &agents, now),
-        backups: super::restore_points::status(shared, record, facts.volumes.claims()),
+        backups: seen.backups.clone(),
         rehearsal: record.is_rehearsal(),
-        joins: joins::describe(shared, record, desired, &facts)?,
-        orphans: orphans::describe(record, &facts, desired, now),
-        shutdown_unix: record
-            .active
-            .shutdown()
-            .map_or(0, |shutdown| shutdown.since.unix()),
-        own_certificates: Some(summary(&agents, now)),
+        shutdown_unix: shutdown.map_or(0, |shutdown| shutdown.since.unix()),
+        ..findings(diagnosis, &record.name)
+    }
+}
+
+/// The fields that are views of the diagnosis.
+fn findings(diagnosis: &Diagnosis, cluster: &str) -> ClusterStatus {
+    let problems = |kinds: &[CheckName], severities: &[Severity]| {
+        let all = kinds.iter().flat_map(|kind| diagnosis.of_kind(*kind));
+        let listed = all.filter(|it| severities.contains(&it.severity));
+        Vec::from_iter(listed.filter_map(|it| it.problem.clone()).take(MAX_LISTED))
     };
-    Ok((status, reported))
+    let warnings = |kinds: &[CheckName]| problems(kinds, &[Severity::Warning]);
+    let conditions = diagnosis.conditions().take(MAX_LISTED);
+    let addons = diagnosis.of_kind(CheckName::AddonHealth).map(|it| Finding {
+        name: it.id.object.clone(),
+        ..it.to_wire()
+    });
+    ClusterStatus {
+        health: diagnosis.health.to_string(),
+        conditions: conditions.map(|it| it.to_line(cluster)).collect(),
+        addons: addons.collect(),
+        volume_problems: problems(&[CheckName::Volumes], &[Severity::Fatal, Severity::Warning]),
+        entrance_problems: warnings(&[CheckName::LoadBalancerService, CheckName::HTTPS]),
+        orphans: warnings(&[CheckName::Orphans]),
+        joins: warnings(&[CheckName::JoinRequest]),
+        fragile_workloads: warnings(&[CheckName::FragileWorkloads]),
+        fenced_nodes: warnings(&[CheckName::Fenced]),
+        ..ClusterStatus::default()
+    }
 }
 
 /// Lists what the membership change, the active operation and the dead node policy wait for, and the pending retries. Expired certificates
 /// come first, because they can block all of these.
-fn waiting_on(
-    facts: &Facts,
-    desired: &DesiredState,
-    round: &round::Round,
-    now: Time,
-) -> Vec<String> {
+fn waiting_on(seen: &Gathered<'_>) -> Vec<String> {
+    let (facts, desired, round, now) = (&seen.facts, seen.desired, &seen.round, seen.now);
     let ended = renewal::expired(facts, desired).into_iter();
     let ended: Vec<WaitReason> = ended.map(WaitReason::CertificatesExpired).collect();
     let operation = desired.operation.as_ref().map(operations::of);
@@ -294,6 +230,7 @@ fn waiting_on(
         .chain(&round.dead.waits)
         .chain(&retries)
         .map(ToString::to_string)
+        .chain(operations::key_rotation::describe::waits(seen.record))
         .collect();
     // A blocked removal reports the same reason as its membership change.
     let mut seen = BTreeSet::new();
@@ -323,21 +260,6 @@ fn membership_line(facts: &Facts, membership: &MembershipDecision, in_shutdown: 
         | MembershipDecision::Complete(_)
         | MembershipDecision::Abandon(_)
         | MembershipDecision::Release(_) => "under way".into(),
-    }
-}
-
-/// The health of a cluster that is not expected to work, such as one that is forming or stopped.
-fn stage(record: &ClusterRecord, etcd: &EtcdStatus) -> Option<Health> {
-    let is_first = record.operation.is_some() && record.formation == Formation::New;
-    let is_forming = record.bootstrap_node.is_none() || (is_first && etcd.voters == 0);
-    let of_operation = operations::current(record).and_then(|operation| operation.health(record));
-    of_operation.or(is_forming.then_some(Health::Forming))
-}
-
-fn outage(etcd: &EtcdStatus) -> Option<Health> {
-    match etcd.known {
-        true => (etcd.failure_tolerance < 0).then_some(Health::Unavailable),
-        false => Some(Health::Unknown),
     }
 }
 
@@ -388,37 +310,6 @@ fn etcd_row(member: &Member, newest: u64, agents: &AgentStates) -> EtcdRow {
         }
     }
     row
-}
-
-fn load_balancers(
-    record: &ClusterRecord,
-    agents: &AgentStates,
-    now: Time,
-) -> Vec<LoadBalancerStatus> {
-    record
-        .spec
-        .balancers()
-        .map(|node| {
-            let agent = agents.get(&node.config.name);
-            let fresh = agent.filter(|agent| pace::is_reporting(agent, now));
-            let view = fresh.and_then(|a| a.report.as_ref()?.load_balancer.clone());
-            let detail = match (&view, fresh) {
-                (Some(view), _) if view.running || view.problem.is_some() => {
-                    view.problem.clone().unwrap_or_default().what
-                }
-                (Some(_), _) | (None, Some(_)) => "not configured yet".into(),
-                (None, None) => "its agent is not reporting".into(),
-            };
-            let view = view.unwrap_or_default();
-            LoadBalancerStatus {
-                node: node.config.name.clone(),
-                running: view.running,
-                backends: view.backends,
-                detail,
-                holds_virtual_ip: false,
-            }
-        })
-        .collect()
 }
 
 /// The agents' certificates, soonest expiry first. They renew automatically, so one that expires soon means that its agent is offline.

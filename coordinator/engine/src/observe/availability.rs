@@ -3,8 +3,8 @@
 use super::storage;
 use crate::agents::AgentStates;
 use crate::shared::Shared;
+use quorate_planner::health::lacks_proxy;
 use quorate_planner::model::{Address, Balancing, DesiredState, Facts};
-use quorate_planner::safety::availability::faults::{self, Fault};
 use quorate_planner::safety::availability::layout::{
     self, Group, Host, Layout, Part, Surroundings,
 };
@@ -49,10 +49,7 @@ pub fn planned(desired: &DesiredState, around: &Surroundings) -> Availability {
 
 /// What the cluster survives now.
 pub fn live(facts: &Facts, desired: &DesiredState, around: &Surroundings) -> Availability {
-    let faults = faults::faults(facts, desired);
-    let proxy_down = faults
-        .iter()
-        .any(|it| matches!(it, Fault::LocalProxiesDown(_)));
+    let proxy_down = (desired.nodes.iter()).any(|it| lacks_proxy(facts, desired, it));
     describe(
         &layout::live(facts, desired, around),
         &layout::planned(desired, around),
@@ -67,26 +64,6 @@ pub fn advise_customer(availability: &mut Availability) {
     for problem in &mut availability.single_points_of_failure {
         problem.next = "add two machines in the console, which then sets up high availability: quorate console".to_owned();
     }
-}
-
-/// Completes the phrase "waits for".
-pub fn fault_reason(fault: &Fault, desired: &DesiredState) -> String {
-    let address = desired.virtual_ip.as_deref().unwrap_or_default();
-    let reason = match fault {
-        Fault::NoHolder => {
-            format!("a load balancer to take the virtual IP {address}: none holds it")
-        }
-        Fault::HolderUnknown => {
-            format!("a load balancer to take the virtual IP {address}: none that reports holds it")
-        }
-        Fault::SeveralHolders(nodes) => format!(
-            "one load balancer to hold the virtual IP {address}: {} hold it, so VRRP may not pass between them",
-            list(nodes)
-        ),
-        Fault::KeepalivedDown(nodes) => format!("keepalived to run on {}", list(nodes)),
-        Fault::LocalProxiesDown(nodes) => format!("the node-local proxy to run on {}", list(nodes)),
-    };
-    format!("{reason} (see quorate check)")
 }
 
 /// `proxied` says that every node reaches the API servers without the endpoint.

@@ -7,20 +7,11 @@ use crate::agents::AgentStates;
 use quorate_planner::model::Time;
 use quorate_proto::mask::Secrets;
 use quorate_proto::v1::{
-    Category, CheckLine, CheckName, Finding, Inventory, Manifest, MissingObject, Problem, Severity,
+    Category, CheckLine, CheckName, Finding, Inventory, KubeNode, Manifest, MissingObject,
 };
 use quorate_state::ClusterRecord;
 use quorate_state::disclosure::mask_finding;
-use quorate_text::causes::awaited;
-
-pub fn line(category: Category, node: &str, finding: Finding) -> CheckLine {
-    CheckLine {
-        category: category.to_string(),
-        node: node.to_owned(),
-        finding: Some(finding),
-        caused_by: String::new(),
-    }
-}
+use std::collections::BTreeMap;
 
 /// Empty if the agents are older and do not report components.
 pub fn lines(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<CheckLine> {
@@ -28,7 +19,7 @@ pub fn lines(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<Che
     let mut of_nodes = Vec::new();
     for (agent, view) in recent_views(&record.spec, agents, now) {
         let own = view.own_components.iter();
-        of_nodes.extend(own.map(|it| line(Category::Node, &agent.name, it.clone())));
+        of_nodes.extend(own.map(|it| CheckLine::new(Category::Node, &agent.name, it.clone())));
         // The best view counts: a control plane that has just joined cannot reach DNS yet, and a recovery is seen by one of them first.
         for finding in &view.cluster_components {
             match of_cluster.iter_mut().find(|it| it.name == finding.name) {
@@ -45,13 +36,13 @@ pub fn lines(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<Che
         if finding.name == CheckName::Addons {
             mask_finding(&secrets, &mut finding);
         }
-        line(Category::Cluster, &record.name, finding)
+        CheckLine::new(Category::Cluster, &record.name, finding)
     });
     let mut lines = Vec::from_iter(of_cluster.chain(of_nodes));
     for (node, agent) in agents.iter().filter(|(_, agent)| agent.connected) {
         let view = agent.kube();
         if let Some(view) = view.filter(|view| !view.stale_pod_subnet.is_empty()) {
-            lines.push(line(
+            lines.push(CheckLine::new(
                 Category::Node,
                 node,
                 missing::stale_subnet(node, &view.stale_pod_subnet),
@@ -88,6 +79,18 @@ pub fn node_findings<'a>(
     first.map_or(&[], |(_, view)| &view.node_findings)
 }
 
+/// The newest list of Node objects that any control plane reported.
+pub fn node_objects<'a>(
+    record: &ClusterRecord,
+    agents: &'a AgentStates,
+    now: Time,
+) -> Option<BTreeMap<&'a String, &'a KubeNode>> {
+    let (_, newest) = recent_views(&record.spec, agents, now)
+        .filter(|(_, kube)| kube.nodes_known)
+        .max_by_key(|(agent, _)| agent.reported_ms)?;
+    Some(newest.nodes.iter().map(|node| (&node.name, node)).collect())
+}
+
 /// The best view of each add-on of the cluster file.
 pub fn addons(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<Finding> {
     let deleted = deleted(record, agents, now);
@@ -104,33 +107,4 @@ pub fn addons(record: &ClusterRecord, agents: &AgentStates, now: Time) -> Vec<Fi
         finding
     };
     record.spec.manifests.iter().map(addon).collect()
-}
-
-/// One line for each component that is down, with the reason. It completes the phrase "waits for".
-pub fn down(lines: &[CheckLine]) -> Vec<String> {
-    let reason = |(name, problem): (&str, Problem)| {
-        let mut text = format!("{}: {}", awaited(name), problem.what);
-        if !problem.r#where.is_empty() {
-            text += &format!(" on {}", problem.r#where);
-        }
-        // The end of a log has the reason. `check` shows more of it.
-        let cause: Vec<&str> = problem.cause.lines().map(str::trim).collect();
-        if !cause.is_empty() {
-            text += &format!(" ({})", cause[cause.len().saturating_sub(2)..].join("; "));
-        }
-        text
-    };
-    troubles(lines).map(reason).collect()
-}
-
-/// The name of each component that is down, and what is wrong with it.
-pub fn troubles(lines: &[CheckLine]) -> impl Iterator<Item = (&str, Problem)> {
-    let findings = lines.iter().flat_map(|line| &line.finding);
-    let fatal = findings.filter(|finding| finding.severity() == Severity::Fatal);
-    fatal.map(|finding| {
-        (
-            finding.name.as_str(),
-            finding.problem.clone().unwrap_or_default(),
-        )
-    })
 }

@@ -117,12 +117,7 @@ pub fn overlay(spec: &Spec, missing: &[MissingObject], lines: &mut Vec<CheckLine
         lines.retain(|line| {
             line.node != node || line.finding.as_ref().is_none_or(|other| other.name != name)
         });
-        lines.push(CheckLine {
-            category: category.to_string(),
-            node: node.to_owned(),
-            finding: finding(&objects),
-            ..CheckLine::default()
-        });
+        lines.extend(finding(&objects).map(|it| CheckLine::new(category, node, it)));
     }
 }
 

@@ -15,7 +15,7 @@ const ORDER_DURATION: Duration = Duration::from_millis(300);
 
 impl World {
     /// The finding of a node that is checked as a voter.
-    pub const VOTER: &str = "Voter";
+    pub const VOTER: &str = "Role-voter";
     /// The last line in the log of a crashing container.
     pub const LAST_LINE: &str = "Error: unknown flag";
 

@@ -1,6 +1,5 @@
 //! What the loss of a machine or a zone would take down. No decision depends on it; `plan` and `status` report it.
 
-pub mod faults;
 pub mod layout;
 #[cfg(test)]
 mod tests;

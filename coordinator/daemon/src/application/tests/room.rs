@@ -18,6 +18,20 @@ async fn a_full_volume_degrades_the_application_and_the_kept_data_can_be_pruned(
     assert_contains(&problem.what, "default/db-0 is full");
     assert_contains(&problem.next, "earlier data of default/db-0");
     assert_contains(&problem.next, "quorate volume prune --cluster c");
+    // The cluster's status and its check have the same finding.
+    let status = engine
+        .status(WHO, Default::default())
+        .await
+        .unwrap()
+        .clusters
+        .remove(0);
+    assert_eq!(
+        (&*status.health, &status.volume_problems[0]),
+        ("degraded", &problem)
+    );
+    assert_eq!(status.addons, site.app.show(WHO).unwrap().workloads);
+    let lines = engine.check(WHO, Default::default()).await.unwrap().lines;
+    assert!(lines.iter().any(|line| line.problem() == Some(&problem)));
 
     let list = async || engine.list_volumes(WHO, Default::default()).await.unwrap();
     let prune = async |kept| {

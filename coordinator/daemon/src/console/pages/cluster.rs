@@ -111,7 +111,17 @@ pub async fn checks(session: Session, Path(cluster): Path<String>) -> Shown {
     };
     let lines = answer(session.api().check(request)).await?.lines;
     let passing = lines.iter().filter(|line| line.passes()).count();
-    let (causes, more) = causes::ranked(&lines);
+    let (mut causes, more) = causes::ranked(&lines);
+    for cause in &mut causes {
+        // The button takes the place of the command.
+        let command = cause
+            .repairable
+            .as_deref()
+            .map(quorate_proto::repair::command);
+        if command.as_ref() == Some(&cause.problem.next) {
+            cause.problem.next.clear();
+        }
+    }
     let page = Checks {
         cluster,
         passing,

@@ -46,7 +46,7 @@ const WRITES: [&str; 21] = [
 const FORM: &str = "cluster=a&node=n1&to=10.0.0.9&version=3.5.1&operation=x&roles=etcd&zone=&count=1&directory=/data";
 
 #[derive(Clone)]
-struct Tab {
+pub struct Tab {
     client: Client,
     origin: String,
     link: String,
@@ -73,7 +73,7 @@ impl Tab {
         }
     }
 
-    async fn signed_in(env: &TestEnv, user: &TlsMaterial) -> Self {
+    pub async fn signed_in(env: &TestEnv, user: &TlsMaterial) -> Self {
         let mut tab = Tab::new(env, user).await;
         let response = tab.post("/sign-in", &tab.link).send().await.unwrap();
         let cookie = response.headers()["set-cookie"].to_str().unwrap();
@@ -91,7 +91,7 @@ impl Tab {
             .header("cookie", &self.cookie)
     }
 
-    async fn get(&self, path: &str) -> (u16, String) {
+    pub async fn get(&self, path: &str) -> (u16, String) {
         let response = self.request(Method::GET, path).send().await.unwrap();
         let policy = &response.headers()["content-security-policy"];
         assert!(policy.as_bytes().starts_with(b"default-src 'none'"));

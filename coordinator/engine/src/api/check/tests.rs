@@ -1,12 +1,10 @@
 //! Tests which nodes are checked as voters, whether or not their join has finished.
 
-use super::live::{stands, voters};
 use crate::agents::{AgentState, AgentStates};
-use crate::observe::components::line;
+use crate::probes::nodes::voters;
 use crate::testing::World;
 use crate::tests::{apply, check_lines, edit_node, file, sleep_ms, sleep_secs, unformed};
-use quorate_proto::check::{fatal, ok, untried};
-use quorate_proto::v1::{Category, CheckName, EtcdMember, EtcdView, Problem};
+use quorate_proto::v1::{EtcdMember, EtcdView};
 
 fn member(url: &str, learner: bool) -> EtcdMember {
     EtcdMember {
@@ -89,26 +87,4 @@ async fn a_voter_with_an_unfinished_join_is_checked_as_a_voter() {
     });
     let nodes: Vec<String> = as_voters.map(|line| line.node).collect();
     assert_eq!(nodes, ["n1", "n2"]);
-}
-
-#[test]
-fn a_failure_stands_until_its_check_is_tried_on_its_node() {
-    use CheckName::{PodNetwork, PodStart};
-    let failed = |node| line(Category::Node, node, fatal(PodNetwork, Problem::default()));
-    let skipped =
-        |check, node, cause: &str| line(Category::Node, node, untried(check, node, cause));
-    let passed = || line(Category::Cluster, "c", ok(PodNetwork, ""));
-    let unpulled = untried(PodStart, "w1", "").with_reason(quorate_proto::v1::Reason::ImagePull);
-    for (trial, expected) in [
-        (vec![], true),
-        (vec![passed(), skipped(PodStart, "w1", "down")], true),
-        (vec![failed("w2"), skipped(PodNetwork, "w1", "older")], true),
-        (vec![passed(), skipped(PodStart, "w2", "down")], false),
-        (vec![passed(), line(Category::Node, "w1", unpulled)], false),
-        (vec![failed("w2")], false),
-        (vec![failed("w1")], false),
-    ] {
-        assert_eq!(stands(&failed("w1"), &trial, &[]), expected, "{trial:?}");
-        assert!(!stands(&failed("w1"), &trial, &["podnetwork".into()]));
-    }
 }

@@ -1,27 +1,25 @@
 //! The status of each node.
 
-use super::dead_nodes;
-use crate::agents::{AgentState, AgentStates};
-use crate::observe::pace::recent_views;
+use crate::agents::AgentState;
+use crate::api::diagnosis::Gathered;
+use crate::observe::components;
+use quorate_planner::controllers::dead::{Dead, NodeLiveness};
+use quorate_planner::diagnosis::{Diagnosis, has_frozen_pods, since};
 use quorate_planner::model::{Facts, NodeName, Phase, Time};
-use quorate_planner::round;
-use quorate_planner::safety::availability::faults::Fault;
-use quorate_proto::v1::{ClusterNodeStatus, KubeNode};
-use quorate_state::ClusterRecord;
+use quorate_proto::v1::{CheckName, ClusterNodeStatus, Severity};
 use quorate_state::node_index::roles;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// Kubernetes takes up to 50 s to notice that a kubelet is gone. Until then, the Ready condition of a silent node may be stale.
 const NODE_MONITOR_GRACE_MS: u64 = 60_000;
 
-pub fn node_statuses(
-    record: &ClusterRecord,
-    facts: &Facts,
-    round: &round::Round,
-    agents: &AgentStates,
-    now: Time,
-) -> Vec<ClusterNodeStatus> {
-    let kube = kube_nodes(record, agents, now);
+pub fn node_statuses(seen: &Gathered<'_>, diagnosis: &Diagnosis) -> Vec<ClusterNodeStatus> {
+    let (record, now) = (seen.record, seen.now);
+    let (facts, round, agents) = (&seen.facts, &seen.round, &seen.agents);
+    let kube = components::node_objects(record, agents, now);
+    let proxies = diagnosis.of_kind(CheckName::LocalProxy);
+    let down = proxies.filter(|it| it.severity == Severity::Fatal);
+    let without_proxy = BTreeSet::from_iter(down.flat_map(|it| &it.id.node));
     record
         .spec
         .nodes
@@ -34,7 +32,7 @@ pub fn node_statuses(
             let may_be_stale =
                 silent.is_some() && now.since(Time(last_seen_ms)) < NODE_MONITOR_GRACE_MS;
             let progress = round.progress.get(&name);
-            let state = dead_nodes::detail(&round.dead, facts, agents.get(&name.0), &name);
+            let state = liveness(&round.dead, facts, agents.get(&name.0), &name);
             let object = kube.as_ref().and_then(|all| all.get(&node.config.name));
             let component = if record.spec.has_kubernetes() && !node.config.etcd {
                 "kubelet"
@@ -46,7 +44,19 @@ pub fn node_statuses(
             let joined = progress.is_some_and(|p| p.phase == Phase::Ready);
             let is_expected = joined && record.spec.has_kubelet(&node.config);
             let is_missing = is_expected && kube.is_some() && object.is_none();
-
+            let mut detail = match (progress, object) {
+                _ if state.is_some() => state.unwrap_or_default(),
+                (Some(p), _) if !p.detail.is_empty() => p.detail.clone(),
+                (_, Some(object)) if !object.ready => {
+                    format!("Node is not Ready: {}", object.reason)
+                }
+                _ if is_missing => "its Node object does not exist".to_owned(),
+                _ => String::new(),
+            };
+            if without_proxy.contains(&name) {
+                let separator = if detail.is_empty() { "" } else { "; " };
+                detail = format!("its node-local proxy is down{separator}{detail}");
+            }
             ClusterNodeStatus {
                 name: name.0.clone(),
                 roles: roles(&node.config),
@@ -59,15 +69,7 @@ pub fn node_statuses(
                 version: version.unwrap_or_default(),
                 ready: object.map_or(joined && !is_missing, |o| o.ready && !may_be_stale),
                 ready_unknown: is_expected && kube.is_none(),
-                detail: match (progress, object) {
-                    _ if state.is_some() => state.unwrap_or_default(),
-                    (Some(p), _) if !p.detail.is_empty() => p.detail.clone(),
-                    (_, Some(object)) if !object.ready => {
-                        format!("Node is not Ready: {}", object.reason)
-                    }
-                    _ if is_missing => "its Node object does not exist".to_owned(),
-                    _ => String::new(),
-                },
+                detail,
                 cordoned: object.is_some_and(|it| it.unschedulable),
                 last_seen_unix_ms: i64::try_from(last_seen_ms).unwrap_or(i64::MAX),
             }
@@ -75,28 +77,32 @@ pub fn node_statuses(
         .collect()
 }
 
-/// Marks each node whose proxy is down, because the cluster's own line names only the first few.
-pub fn note_proxies(nodes: &mut [ClusterNodeStatus], faults: &[Fault]) {
-    for fault in faults {
-        let Fault::LocalProxiesDown(down) = fault else {
-            continue;
-        };
-        let down: BTreeSet<&String> = down.iter().map(|it| &it.0).collect();
-        for node in nodes.iter_mut().filter(|it| down.contains(&it.name)) {
-            let separator = if node.detail.is_empty() { "" } else { "; " };
-            node.detail = format!("its node-local proxy is down{separator}{}", node.detail);
+/// Describes a node that is silent or dead, or that has fenced itself.
+fn liveness(
+    dead: &Dead,
+    facts: &Facts,
+    agent: Option<&AgentState>,
+    node: &NodeName,
+) -> Option<String> {
+    let Some((_, state)) = dead.states.iter().find(|(name, _)| name == node) else {
+        let connected = agent.filter(|it| it.connected);
+        let stopped = has_frozen_pods(connected?.report.as_ref()?);
+        return stopped.then(|| "has frozen pods because it was isolated".to_owned());
+    };
+    let silent = facts.node(node).liveness.silent_since.known();
+    let silent = since(silent.copied().flatten());
+    Some(match state {
+        NodeLiveness::Silent => format!("its agent is silent{silent}"),
+        NodeLiveness::Dead => format!("dead: agent, kubelet and etcd are silent{silent}"),
+        NodeLiveness::OutOfService if silent.is_empty() && facts.node(node).connected => {
+            "has returned, but is still out of service".to_owned()
         }
-    }
-}
-
-/// The newest list of Node objects that any control plane reported.
-pub fn kube_nodes<'a>(
-    record: &ClusterRecord,
-    agents: &'a AgentStates,
-    now: Time,
-) -> Option<BTreeMap<&'a String, &'a KubeNode>> {
-    let (_, newest) = recent_views(&record.spec, agents, now)
-        .filter(|(_, kube)| kube.nodes_known)
-        .max_by_key(|(agent, _)| agent.reported_ms)?;
-    Some(newest.nodes.iter().map(|node| (&node.name, node)).collect())
+        NodeLiveness::OutOfService => {
+            let out = facts.out_of_service.get(node).map(|it| it.since);
+            format!(
+                "dead: tainted out of service so that its pods move{}",
+                since(out)
+            )
+        }
+    })
 }

@@ -57,8 +57,9 @@ async fn a_cluster_is_degraded_while_a_component_is_down() {
         sleep_secs(20).await;
         let reported = status(&engine).await;
         assert_eq!(reported.health, expected.map_or("healthy", |_| "degraded"));
-        let reason = expected.map(|name| format!("{name} to recover: it crashes (bad flag)"));
-        assert_eq!(reported.waiting_on, Vec::from_iter(reason));
+        let conditions = reported.conditions.iter().flat_map(|it| it.finding.clone());
+        let failure = expected.map(|name| finding(name, down));
+        assert_eq!(Vec::from_iter(conditions), Vec::from_iter(failure));
 
         let checked = check_lines(&engine).await;
         let findings = checked.into_iter().filter_map(|it| it.finding);
@@ -89,7 +90,10 @@ async fn a_single_point_of_failure_is_named_but_does_not_degrade() {
         (availability.tolerates, availability.other_machines),
         (0, 2)
     );
-    assert_eq!(engine.summaries()[0].availability, plan.availability);
+    let (assessed, _) = engine
+        .assess(&engine.shared.clusters().unwrap()[0])
+        .unwrap();
+    assert_eq!(assessed.availability, plan.availability);
 }
 
 #[tokio::test(start_paused = true)]

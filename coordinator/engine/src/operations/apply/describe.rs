@@ -49,10 +49,9 @@ pub async fn plan(
     let lines = components::lines(record, &agents, now);
     let pending_settings = pending_settings::of(record, facts, &lines);
     warnings.extend(pending_settings.iter().map(|it| it.message.clone()));
-    let troubles = components::troubles(&lines);
-    warnings.extend(
-        troubles.map(|(_, problem)| format!("the cluster is not healthy: {}", problem.what)),
-    );
+    let down = lines.iter().filter(|it| it.severity() == Severity::Fatal);
+    let down = down.filter_map(|it| it.problem());
+    warnings.extend(down.map(|it| format!("the cluster is not healthy: {}", it.what)));
     let new_platform = |node: &SpecNode| {
         let name = &node.config.name;
         let known = desired.node(&NodeName(name.clone()))?;

@@ -3,7 +3,7 @@
 use super::{resolve, viewers};
 use crate::execute::orders::OrderBuilder;
 use crate::execute::query;
-use crate::observe::{StoredView, View, components};
+use crate::observe::{StoredView, View};
 use crate::operations::admission::Admission;
 use crate::operations::refusals::combine_for_file;
 use quorate_planner::model::StepKind;
@@ -68,7 +68,7 @@ pub async fn preflight(
         if shared.cluster_of(name).is_none() {
             let action = OrderBuilder::new(shared, &view).preflight(node, "");
             let result = query::ask(shared, &view.record, name, seconds, action).await?;
-            let line = |finding| components::line(Category::Node, name, finding);
+            let line = |finding| CheckLine::new(Category::Node, name, finding);
             lines.extend(result.findings.into_iter().map(line));
         }
     }

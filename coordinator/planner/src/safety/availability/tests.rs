@@ -1,10 +1,11 @@
 //! Tests what plans and live clusters survive.
 
-use super::faults::{Fault, faults};
 use super::layout::{Host, Part, Surroundings, live, planned};
 use super::{Assessment, Weakness, assess};
+use crate::diagnosis::{Checked, Evidence, diagnose};
 use crate::model::*;
 use crate::testing::*;
+use quorate_proto::v1::{CheckName, Health};
 use std::collections::{BTreeMap, BTreeSet};
 
 const VIRTUAL_IP: &str = "10.0.0.100";
@@ -177,24 +178,57 @@ fn a_zone_with_most_voters_is_a_single_point_of_failure() {
     );
 }
 
+/// Whether the cluster is unavailable, and the code and the node of each failure of the virtual IP or of a proxy.
+fn faults(facts: &Facts, desired: &DesiredState) -> Vec<String> {
+    let diagnosis = diagnose(&Evidence {
+        cx: Inputs::new(facts, desired, NOW),
+        round: &crate::round::next(facts, desired, NOW),
+        cluster: "c",
+        ignored: &[],
+        stage: None,
+        is_endpoint_virtual: true,
+        reports: BTreeMap::new(),
+        node_objects: None,
+        seen_on_nodes: &[],
+        balancers: &[],
+        references: Vec::new(),
+        https: None,
+        verdicts: Vec::new(),
+        checked: &Checked::default(),
+    });
+    let outage = Some(diagnosis.health).filter(|it| *it == Health::Unavailable);
+    let mut faults = Vec::from_iter(outage.map(|it| it.to_string()));
+    for finding in diagnosis.conditions() {
+        if [CheckName::VirtualIP, CheckName::LocalProxy].contains(&finding.id.kind) {
+            let node = finding
+                .id
+                .node
+                .as_ref()
+                .map_or(&finding.id.object, |it| &it.0);
+            faults.push(format!("{} {node}", finding.problem.as_ref().unwrap().code));
+        }
+    }
+    faults
+}
+
 #[test]
 fn faults_of_the_virtual_ip_and_the_proxies() {
-    let cases: [(Edit, Fault); 5] = [
+    let cases: [(Edit, &[&str]); 5] = [
         (
             |f, _| keepalived(f, "n4", VirtualIpState::Standby),
-            Fault::NoHolder,
+            &["unavailable", "virtual-ip-unheld "],
         ),
         (
             |f, _| node_mut(f, "n4").balancer = Observed::Unknown,
-            Fault::HolderUnknown,
+            &["virtual-ip-unheld "],
         ),
         (
             |f, _| keepalived(f, "n5", VirtualIpState::Holder),
-            Fault::SeveralHolders(vec![name("n4"), name("n5")]),
+            &["virtual-ip-split "],
         ),
         (
             |f, _| keepalived(f, "n5", VirtualIpState::Off),
-            Fault::KeepalivedDown(vec![name("n5")]),
+            &["keepalived-failed n5"],
         ),
         (
             |f, d| {
@@ -207,12 +241,12 @@ fn faults_of_the_virtual_ip_and_the_proxies() {
                     node_mut(f, node).local_proxy = Observed::Known(proxy);
                 }
             },
-            Fault::LocalProxiesDown(vec![name("n2"), name("n3")]),
+            &["load-balancer-down n2", "load-balancer-down n3"],
         ),
     ];
-    for (edit, fault) in cases {
+    for (edit, expected) in cases {
         let (mut facts, mut desired) = cluster();
         edit(&mut facts, &mut desired);
-        assert_eq!(faults(&facts, &desired), [fault]);
+        assert_eq!(faults(&facts, &desired), expected);
     }
 }

@@ -3,12 +3,12 @@
 mod blame;
 
 use crate::execute::query;
-use crate::observe::{Observation, components};
+use crate::observe::Observation;
 use crate::shared::Shared;
 use blame::Answers;
 use quorate_planner::health::{api_control_plane, api_member_where};
 use quorate_planner::model::{Capability, NodeName};
-use quorate_proto::check::{fatal, untried, warning};
+use quorate_proto::check::{untried, warning};
 use quorate_proto::v1::order::Action;
 use quorate_proto::v1::*;
 use quorate_state::ClusterRecord;
@@ -53,48 +53,8 @@ pub async fn check(shared: Arc<Shared>, record: ClusterRecord) -> Vec<CheckLine>
         .collect()
 }
 
-/// Stands for the trial in the check of a viewer, who changes nothing.
-pub fn not_for_viewers(record: &ClusterRecord) -> Option<CheckLine> {
-    let problem = Problem::new(Code::Untried, "no trial pods were started")
-        .because("a viewer may not create pods")
-        .next("ask an administrator to run quorate check");
-    let finding = Finding::new(CheckName::PodStart, Severity::Ignored, Some(problem));
-    record.spec.has_kubernetes().then(|| line(record, finding))
-}
-
 fn is_about_network(finding: &Finding) -> bool {
     finding.name == CheckName::PodNetwork || finding.name == CheckName::PodServices
-}
-
-/// Programs written for 0.3.0 look for each fault of the network under the cluster's `PodNetwork`, so that fails as a consequence.
-pub fn sum_up(cluster: &str, lines: &mut Vec<CheckLine>) {
-    let is_sum =
-        |line: &CheckLine| line.node == cluster && line.check() == Some(CheckName::PodNetwork);
-    let faults = lines.iter().filter(|line| {
-        line.severity() == Severity::Fatal
-            && line.finding.as_ref().is_some_and(is_about_network)
-            && !is_sum(line)
-    });
-    let sums = Vec::from_iter(faults.map(|fault| {
-        let problem = Problem {
-            what: "some connections of pods fail".to_owned(),
-            ..fault.problem().cloned().unwrap_or_default()
-        };
-        CheckLine {
-            caused_by: if fault.caused_by.is_empty() {
-                fault.key()
-            } else {
-                fault.caused_by.clone()
-            },
-            ..components::line(
-                Category::Cluster,
-                cluster,
-                fatal(CheckName::PodNetwork, problem),
-            )
-        }
-    }));
-    lines.retain(|line| sums.is_empty() || !is_sum(line) || line.severity() != Severity::Ok);
-    lines.extend(sums);
 }
 
 fn line(record: &ClusterRecord, mut finding: Finding) -> CheckLine {
@@ -109,8 +69,8 @@ fn line(record: &ClusterRecord, mut finding: Finding) -> CheckLine {
         .as_ref()
         .map(|problem| problem.r#where.clone());
     match place.filter(|place| record.spec.node(place).is_some()) {
-        Some(node) => components::line(Category::Node, &node, finding),
-        None => components::line(Category::Cluster, &record.name, finding),
+        Some(node) => CheckLine::new(Category::Node, &node, finding),
+        None => CheckLine::new(Category::Cluster, &record.name, finding),
     }
 }
 
@@ -277,28 +237,6 @@ impl Trial {
 mod tests {
     use super::*;
     use crate::tests::{apply_and_wait, check_problems, edit_node, kubeadm_file, unformed};
-
-    #[test]
-    fn an_unreachable_service_fails_the_clusters_pod_network_as_in_0_3_0() {
-        let fault = fatal(
-            CheckName::PodServices,
-            Problem::new(Code::ServicesUnreachable, ""),
-        );
-        let passed = Finding::new(CheckName::PodNetwork, Severity::Ok, None);
-        let mut lines = vec![
-            components::line(Category::Node, "n2", fault),
-            components::line(Category::Cluster, "c", passed),
-        ];
-        sum_up("c", &mut lines);
-        let [_, sum] = &lines[..] else {
-            panic!("{lines:?}")
-        };
-        assert_eq!(
-            [sum.key(), sum.caused_by.clone()],
-            ["c/PodNetwork", "n2/PodServices"]
-        );
-        assert!(sum.has_code(&[Code::ServicesUnreachable]));
-    }
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_does_not_probe_is_unknown_and_its_peers_pass() {

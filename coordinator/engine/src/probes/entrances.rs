@@ -10,9 +10,8 @@ mod list;
 mod verdict;
 
 use crate::agents::{AgentState, AgentStates};
-use crate::api::Engine;
 use crate::execute::query;
-use crate::observe::{components, pace};
+use crate::observe::pace;
 use crate::shared::Shared;
 use list::{Entrance, Target};
 use quorate_planner::model::{Capability, Publishing};
@@ -29,15 +28,12 @@ use verdict::{Inside, Seen};
 const SECONDS: u32 = 20;
 const NODE_PORTS_TRIED: usize = 3;
 
-impl Engine {
-    /// Why the link of a vendor's application does not answer, or cannot be tried.
-    pub async fn try_link(&self, record: &ClusterRecord, link: &str) -> Option<Problem> {
-        let visitor = Visitor::new(&self.shared, record);
-        let entrances = list::of_link(record, link)?;
-        let mut findings = visitor.judge(vec![entrances], None).await;
-        let failure = findings.pop().filter(|it| it.severity() != Severity::Ok);
-        failure?.problem
-    }
+pub async fn try_link(shared: &Arc<Shared>, record: &ClusterRecord, link: &str) -> Option<Problem> {
+    let visitor = Visitor::new(shared, record);
+    let entrances = list::of_link(record, link)?;
+    let mut findings = visitor.judge(vec![entrances], None).await;
+    let failure = findings.pop().filter(|it| it.severity() != Severity::Ok);
+    failure?.problem
 }
 
 pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord) -> Vec<CheckLine> {
@@ -57,7 +53,7 @@ pub async fn check(shared: &Arc<Shared>, record: &ClusterRecord) -> Vec<CheckLin
         if finding.severity() != Severity::Ok && is_ignored {
             finding.set_severity(Severity::Ignored);
         }
-        components::line(Category::Cluster, &record.name, finding)
+        CheckLine::new(Category::Cluster, &record.name, finding)
     };
     findings.into_iter().map(line).collect()
 }

@@ -1,7 +1,7 @@
 //! Stores the failed checks, so that a coordinator that restarts or takes over does not call the cluster healthy.
 
 use crate::shared::Shared;
-use crate::shared::checked::Checked;
+use quorate_planner::diagnosis::Checked;
 use quorate_proto::v1::CheckLine;
 use quorate_store::{Key, Transaction};
 use std::time::Duration;

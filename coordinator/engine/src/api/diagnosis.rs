@@ -1,0 +1,167 @@
+//! Gathers the evidence for the planner's diagnosis of a cluster.
+
+use super::volumes::{lines::Volumes, problems};
+use super::{endpoint, entrances, restore_points};
+use crate::agents::AgentStates;
+use crate::controllers::joins;
+use crate::execute::snapshots;
+use crate::observe::{
+    availability, balancers, components, facts_from, isolation, pace, storage, versions,
+};
+use crate::operations;
+use crate::shared::Shared;
+use quorate_planner::diagnosis::{Checked, Diagnosis, Evidence, diagnose};
+use quorate_planner::model::{DesiredState, Facts, Formation, Inputs, Time};
+use quorate_planner::round::{self, Round};
+use quorate_planner::safety::availability::layout::{self, Host, Surroundings};
+use quorate_proto::check::passed;
+use quorate_proto::v1::*;
+use quorate_spec::{apt, defaults};
+use quorate_state::ClusterRecord;
+
+/// How long a notice says that a node has fenced itself.
+const FENCED_MS: u64 = 24 * 3_600_000;
+/// The most problems of volumes that become findings. The fatal ones come first.
+const MAX_OF_VOLUMES: usize = 100;
+
+/// One look at a cluster.
+pub struct Gathered<'a> {
+    pub shared: &'a Shared,
+    pub record: &'a ClusterRecord,
+    pub desired: &'a DesiredState,
+    pub now: Time,
+    pub agents: AgentStates,
+    pub facts: Facts,
+    pub round: Round,
+    pub around: Surroundings,
+    pub balancers: Vec<LoadBalancerStatus>,
+    pub backups: Option<BackupStatus>,
+}
+
+/// The diagnosis from the reports, and from the failures that probes have left.
+pub fn current(
+    shared: &Shared,
+    record: &ClusterRecord,
+    desired: &DesiredState,
+) -> Result<Diagnosis, Problem> {
+    let checked = shared.checked.get(&record.id).unwrap_or_default();
+    Gathered::of(shared, record, desired)?.diagnose(&checked)
+}
+
+impl<'a> Gathered<'a> {
+    pub fn of(
+        shared: &'a Shared,
+        record: &'a ClusterRecord,
+        desired: &'a DesiredState,
+    ) -> Result<Self, Problem> {
+        let now = shared.now();
+        let mut agents = shared.agents_of(record);
+        pace::disconnect_silent(&mut agents, desired, now);
+        let mut facts = facts_from(shared, record, desired, &agents, now)?;
+        let operation = record.operation.as_ref().map(|id| shared.operation(id));
+        let operation = operation.transpose()?.flatten();
+        facts.failures = operation.map(|it| it.failures).unwrap_or_default().into();
+        Ok(Gathered {
+            round: round::next(&facts, desired, now),
+            around: availability::surroundings(shared, &record.spec, desired, &agents),
+            balancers: balancers::statuses(record, &facts, &agents, now),
+            backups: restore_points::status(shared, record, facts.volumes.claims()),
+            shared,
+            record,
+            desired,
+            now,
+            agents,
+            facts,
+        })
+    }
+
+    pub fn inputs(&self) -> Inputs<'_> {
+        Inputs::new(&self.facts, self.desired, self.now)
+    }
+
+    pub fn diagnose(&self, checked: &Checked) -> Result<Diagnosis, Problem> {
+        let (record, agents) = (self.record, &self.agents);
+        let connected = agents.iter().filter(|(_, agent)| agent.connected);
+        let reports = connected.filter_map(|(name, it)| Some((name, it.report.as_deref()?)));
+        let of_cluster = self.verdicts().into_iter().chain(self.notices()?);
+        let mut verdicts = components::lines(record, agents, self.now);
+        verdicts.extend(of_cluster.map(|it| CheckLine::new(Category::Cluster, &record.name, it)));
+        Ok(diagnose(&Evidence {
+            cx: self.inputs(),
+            round: &self.round,
+            cluster: &record.name,
+            ignored: &record.spec.cluster.ignore_preflight_errors,
+            stage: self.stage(),
+            is_endpoint_virtual: layout::host(self.desired, &self.around.resolved)
+                == Host::VirtualIp,
+            reports: reports.collect(),
+            node_objects: components::node_objects(record, agents, self.now),
+            seen_on_nodes: components::node_findings(record, agents, self.now),
+            balancers: &self.balancers,
+            references: endpoint::references(record, self.desired, &self.facts, agents),
+            https: entrances::https(record),
+            verdicts,
+            checked,
+        }))
+    }
+
+    fn stage(&self) -> Option<Health> {
+        let record = self.record;
+        let is_first = record.operation.is_some() && record.formation == Formation::New;
+        let is_forming = record.bootstrap_node.is_none() || (is_first && self.facts.voters() == 0);
+        let of_operation = operations::current(record).and_then(|it| it.health(record));
+        of_operation.or(is_forming.then_some(Health::Forming))
+    }
+
+    /// Asks the modules that own the volumes, the backups, the cluster file and the store.
+    fn verdicts(&self) -> Vec<Finding> {
+        let (shared, record, now) = (self.shared, self.record, self.now);
+        let spec = &record.spec;
+        let named = |name: CheckName| {
+            move |(severity, problem)| Finding::new(name, severity, Some(problem))
+        };
+        let volumes = problems::all(&Volumes::new(shared, record, self.inputs(), &self.agents));
+        let volumes = volumes.into_iter().take(MAX_OF_VOLUMES);
+        let mut all = Vec::from_iter(volumes.map(problems::finding));
+        all.extend(versions::support_ended(spec, now).map(|problem| {
+            named(CheckName::ReleaseSupport)(match spec.ignores(CheckName::ReleaseSupport) {
+                true => (Severity::Ignored, problem),
+                false => (Severity::Warning, problem),
+            })
+        }));
+        all.extend(defaults::finding(spec));
+        let overdue = snapshots::overdue(shared, record);
+        all.push(overdue.map_or(passed(CheckName::Snapshots), named(CheckName::Snapshots)));
+        all.extend((self.backups.iter()).map(|it| restore_points::finding(record, it, now.0)));
+        all.extend(apt::key_expiry(spec.apt.as_ref(), now.0 / 1_000).map(named(CheckName::AptKey)));
+        all.extend(shared.store.notices().into_iter().map(|notice| {
+            let problem = Problem::new(Code::StoreNotice, notice).at("the coordinator's state");
+            problem.warning(CheckName::Store)
+        }));
+        all
+    }
+
+    fn notices(&self) -> Result<Vec<Finding>, Problem> {
+        let (record, agents, now) = (self.record, &self.agents, self.now);
+        let mut all = components::addons(record, agents, now);
+        for addon in &mut all {
+            addon.name = format!("{}-{}", CheckName::AddonHealth, addon.name);
+        }
+        for problem in joins::describe(self.shared, record, self.desired, &self.facts)? {
+            let name = CheckName::JoinRequest.of(&problem.r#where);
+            all.push(problem.warning(name));
+        }
+        let stored = storage::view(&record.spec, agents, now);
+        for problem in storage::fragile_workloads(stored, self.desired) {
+            let name = CheckName::FragileWorkloads.of(&problem.code);
+            all.push(problem.warning(name));
+        }
+        for (node, last) in &record.isolation.last {
+            if now.since(Time(last.ended_unix_ms.unsigned_abs())) < FENCED_MS {
+                let problem = Problem::new(Code::NodeIsolated, isolation::describe(node, last));
+                all.push(problem.at(node).warning(CheckName::Fenced.of(node)));
+            }
+        }
+        Ok(all)
+    }
+}
