@@ -13,7 +13,7 @@ pub use put_back::put_back;
 
 use crate::context::{Context, Done, Outcome};
 use crate::deployed::jobs::Job;
-use crate::deployed::{POLL, held, objects, rollouts};
+use crate::deployed::{POLL, held, objects};
 use crate::helm::{Decision, Release, Revisions, migrations};
 use crate::host::files;
 use crate::host::logs::known_secrets;
@@ -73,7 +73,7 @@ pub async fn run(context: &Context, action: &ApplyManifests) -> Done {
 pub async fn interrupt_jobs(context: &Context, action: &InterruptJobs) -> Done {
     ownership::require(context)?;
     let mut api = Api::new(&context.paths)?;
-    let records = recorded_addons(&mut api).await?.unwrap_or_default();
+    let records = recorded_addons(&api.kube()).await?.unwrap_or_default();
     let named = action
         .releases
         .iter()
@@ -122,9 +122,9 @@ async fn await_earlier_attempts(
 /// Applies one stage after the other. A stage ends with an add-on that is waited for.
 async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Problem> {
     let mut api = Api::new(&context.paths)?;
-    take_over(&mut api, &context.node()?.name).await?;
-    let earlier = recorded_addons(&mut api).await?.unwrap_or_default();
-    traefik::ensure_only_one(&mut api, &action.manifests).await?;
+    take_over(&api.kube(), &context.node()?.name).await?;
+    let earlier = recorded_addons(&api.kube()).await?.unwrap_or_default();
+    traefik::ensure_only_one(&api.kube(), &action.manifests).await?;
     Box::pin(await_earlier_attempts(context, &mut api, action, &earlier)).await?;
     // An add-on keeps its record until its stage begins.
     let record = |manifest: &Manifest| {
@@ -138,7 +138,7 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
     let pins = AddressPins::read(&mut api, context).await?;
     let manifests = pinned(&action.manifests, pins);
     let mut done = 0;
-    pod_security::label_namespaces(&mut api, &manifests, true).await?;
+    pod_security::label_namespaces(&api.kube(), &manifests, true).await?;
     let mut workloads = Vec::new();
     let mut changed = Vec::new();
     let is_restore = context.restored_snapshot().is_some();
@@ -177,7 +177,7 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
                 pins.in_release(&mut api, &all).await?;
             }
             if !manifest.pod_security.is_empty() {
-                pod_security::wake(&mut api, &record.workloads, &manifest.pod_security).await?;
+                pod_security::wake(&api.kube(), &record.workloads, &manifest.pod_security).await?;
             }
             record.applied = true;
             // An unchanged add-on that is unwell, as with a machine down, must not keep a later one from being corrected.
@@ -187,14 +187,14 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
             record.has_values |= manifest.chart.iter().any(|chart| !chart.values.is_empty());
             contents.push((all, version));
         }
-        record_addons(&mut api, &records).await?;
+        record_addons(&api.kube(), &records).await?;
         let is_last = done == records.len();
         let awaited = changed.iter().cloned();
         let awaited = match is_last {
             true => awaited.collect(),
             false => awaited.map(ChangedAddon::without_operators).collect(),
         };
-        let stage = Box::pin(held::without_managed_volumes(&mut api, stage)).await?;
+        let stage = Box::pin(held::without_managed_volumes(&api.kube(), stage)).await?;
         let files = parse(&stage)?;
         workloads = Box::pin(roll_out(
             context, action, &files, workloads, awaited, is_last,
@@ -211,12 +211,12 @@ async fn install(context: &Context, action: &ApplyManifests) -> Result<(), Probl
             record.objects.retain(|name, _| names.contains(name));
             record
                 .objects
-                .extend(objects::present(&mut api, all).await?);
+                .extend(objects::present(&api.kube(), all).await?);
         }
         for record in records.iter_mut().filter(|_| done == manifests.len()) {
             record.last_good.clone_from(&record.rolled_out);
         }
-        record_addons(&mut api, &records).await?;
+        record_addons(&api.kube(), &records).await?;
     }
     Ok(())
 }
@@ -245,7 +245,7 @@ async fn change_release(
         }
     };
     record.namespace = Some(release.revisions.namespace.to_owned());
-    record_addons(api, records).await?;
+    record_addons(&api.kube(), records).await?;
     release.change(api, decision).await
 }
 
@@ -303,8 +303,7 @@ async fn roll_out(
     let changed = Changed::new(context, changed, timeout)?;
     let mut wait = AddonWaiter::new(context, action.nodes as usize, addons, changed, timeout)?;
     let mut deferred = apply(context, files).await?;
-    let seen = rollouts::read_workloads(&mut wait.api, &wait.workloads).await?;
-    rollouts::replace_failing(&mut wait.api, &seen).await?;
+    wait.replace_failing().await?;
     let mut said = String::new();
     loop {
         let began = Instant::now();
@@ -341,7 +340,7 @@ async fn roll_out(
             tokio::time::sleep(RETRY).await;
             deferred = apply(context, rest).await?;
             if deferred.is_none() {
-                wait.rolled_out = None;
+                wait.start_over();
             }
         }
     }

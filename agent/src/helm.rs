@@ -145,7 +145,7 @@ impl<'a> Release<'a> {
         let content = self.revisions.newest_content(api).await?;
         migrations::await_end(self.context, api, &content, self.timeout(), is_unproven).await?;
         // Two orders that have waited for the same hook would start Helm at the same time.
-        ensure_not_taken_over(api, &self.context.node()?.name).await?;
+        ensure_not_taken_over(&api.kube(), &self.context.node()?.name).await?;
         leftovers::delete_hooks(api, &content).await
     }
 
@@ -155,8 +155,8 @@ impl<'a> Release<'a> {
         let history = self.revisions.list(api).await?;
         if self.chart.keep_data {
             let installed = self.installed_objects(api).await?;
-            let holders = data::holders(api, &installed).await?;
-            data::keep(api, holders).await?;
+            let holders = data::holders(&api.kube(), &installed).await?;
+            data::keep(&api.kube(), holders).await?;
         }
         if let Decision::RollBack { to, failed } = decision {
             return self.roll_back(api, &program, to, failed).await;
@@ -287,7 +287,11 @@ impl<'a> Release<'a> {
             .await?
             .unwrap_or_default();
         let is_definition = |object: &&Value| object["kind"] == crds::KIND;
-        data::keep(api, undone.objects.iter().filter(is_definition).collect()).await?;
+        data::keep(
+            &api.kube(),
+            undone.objects.iter().filter(is_definition).collect(),
+        )
+        .await?;
         let target = self.revisions.content(api, to).await?.unwrap_or_default();
         let mut overrides = one_way::grown_claims(api, &target.objects).await?;
         overrides.extend(one_way::changed_crds(api, &target.objects).await?);
@@ -354,11 +358,13 @@ impl<'a> Release<'a> {
         command: Command,
     ) -> Result<Vec<Override>, Problem> {
         let finishes_rollback = command == Command::UpgradeWithoutHooks;
-        let is_near = |claim: &claims::Claim| claim.metadata.namespace == self.revisions.namespace;
+        let is_near = |claim: &k8s_openapi::api::core::v1::PersistentVolumeClaim| {
+            claim.metadata.namespace.as_deref() == Some(self.revisions.namespace)
+        };
         let last = self.revisions.newest_content(api).await?;
         let has_volume = last.objects.iter().any(|it| it["kind"] == VOLUME_KIND);
         let needs_a_look = finishes_rollback || has_volume || !last.hooks.is_empty();
-        if !needs_a_look && !claims::all(api).await?.iter().any(is_near) {
+        if !needs_a_look && !claims::all(&api.kube()).await?.iter().any(is_near) {
             return Ok(Vec::new());
         }
         let next = self.dry_run(program, command).await?;
@@ -471,7 +477,7 @@ impl<'a> Release<'a> {
 
 async fn is_ready(api: &mut Api, content: &Content) -> Result<bool, Problem> {
     let workloads = Workload::all_of(&content.objects);
-    let seen = rollouts::read_workloads(api, &workloads).await?;
+    let seen = rollouts::read_workloads(&api.kube(), &workloads).await?;
     Ok(seen.len() == workloads.len() && seen.iter().all(|(_, rollout)| rollout.is_complete()))
 }
 

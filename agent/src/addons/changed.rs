@@ -7,13 +7,14 @@ use crate::deployed::owners::{self, Owners};
 use crate::deployed::rollouts::{self, WorkloadStatus};
 use crate::deployed::{claims, objects};
 use crate::helm::Revisions;
-use crate::kubernetes::api::{Api, cached};
 use crate::kubernetes::health::pod::{PodHealth, State};
 use crate::kubernetes::health::workload::{
     Controller, Rollout, Workload, explain, last_lines, read_pods,
 };
-use crate::kubernetes::types::{Metadata, Object, Pod, RestartPolicy};
+use crate::kubernetes::prelude::*;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{DynamicObject, ObjectMeta, PartialObjectMeta};
 use quorate_proto::mask::Secrets;
 use quorate_proto::v1::{Code, Problem};
 use serde_json::Value;
@@ -72,14 +73,11 @@ impl ChangedAddon {
         self
     }
 
-    fn has_touched(&self, workload: &Metadata) -> bool {
-        let of_spec = workload
-            .managed_fields
-            .iter()
-            .filter(|entry| entry.subresource.is_empty());
-        let mut times = of_spec
-            .map(|entry| entry.time)
-            .chain([workload.creation_timestamp]);
+    fn has_touched(&self, workload: &ObjectMeta) -> bool {
+        let entries = items(&workload.managed_fields).iter();
+        let of_spec = entries.filter(|entry| text(&entry.subresource).is_empty());
+        let created = workload.creation_timestamp.timestamp();
+        let mut times = of_spec.map(|entry| entry.time.timestamp()).chain([created]);
         times.any(|time| time >= self.changed_at)
     }
 
@@ -121,7 +119,7 @@ impl<'a> Changed<'a> {
     }
 
     /// The workloads that the custom resources own and that were not known yet.
-    pub async fn new_workloads(&mut self, api: &mut Api) -> Result<Vec<Workload>, Problem> {
+    pub async fn new_workloads(&mut self, client: &Client) -> Result<Vec<Workload>, Problem> {
         let mut found = Vec::new();
         if self.addons.iter().all(|addon| addon.custom.is_empty()) {
             return Ok(found);
@@ -131,17 +129,18 @@ impl<'a> Changed<'a> {
             Controller::DaemonSet,
             Controller::StatefulSet,
         ] {
-            let path = format!("/apis/apps/v1/{}", kind.resource());
-            for Object { metadata } in api.list::<Object>(&cached(&path)).await? {
-                let owners = self.owners.of(api, &metadata).await?;
+            let api =
+                Api::<PartialObjectMeta<DynamicObject>>::all_with(client.clone(), &kind.resource());
+            for PartialObjectMeta { metadata, .. } in api.list_cached(&everything()).await? {
+                let owners = self.owners.of(client, &metadata).await?;
                 let mut addons = self.addons.iter_mut();
                 let owner = addons.find(|addon| {
                     !addon.custom.is_disjoint(&owners) && addon.has_touched(&metadata)
                 });
                 let workload = Workload {
                     kind,
-                    namespace: metadata.namespace,
-                    name: metadata.name,
+                    namespace: metadata.namespace.unwrap_or_default(),
+                    name: metadata.name.unwrap_or_default(),
                 };
                 if let Some(addon) = owner.filter(|addon| !addon.workloads.contains(&workload)) {
                     addon.workloads.push(workload.clone());
@@ -155,35 +154,45 @@ impl<'a> Changed<'a> {
     /// The first pod that is not ready among those that an operator has created itself for the custom resources.
     pub async fn unready_operator_pod(
         &mut self,
-        api: &mut Api,
+        client: &Client,
         secrets: &Secrets,
     ) -> Result<Option<Problem>, Problem> {
         if self.addons.iter().all(|addon| addon.custom.is_empty()) {
             return Ok(None);
         }
-        let is_operators = |pod: &Pod| {
-            let mut owners = pod.metadata.owner_references.iter();
+        let is_operators = |pod: &Slim<Pod>| {
+            let mut owners = pod.owner_references().iter();
             owners.any(|owner| owners::is_custom_group(&owner.api_version))
         };
-        let mut pods: Vec<Pod> = api.list(&cached("/api/v1/pods")).await?;
-        pods.retain(|pod| is_operators(pod) && pod.spec.restart_policy == RestartPolicy::Always);
-        for pod in pods {
-            let owners = self.owners.of(api, &pod.metadata).await?;
+        let all = Api::<Slim<Pod>>::all(client.clone())
+            .list_cached(&everything())
+            .await?;
+        for pod in all.into_iter().filter(is_operators) {
+            let owners = self.owners.of(client, &pod.metadata).await?;
             // An operator may stop the old pod long before it creates the new one.
-            let deleted = pod.metadata.deletion_timestamp.as_ref();
-            let deleted = deleted.and_then(|time| time.parse().ok());
-            let touched = pod.metadata.creation_timestamp.max(deleted);
+            let deleted = pod.metadata.deletion_timestamp.timestamp();
+            let touched = pod.metadata.creation_timestamp.timestamp().max(deleted);
             let is_of_change = |addon: &ChangedAddon| {
                 !addon.custom.is_disjoint(&owners) && touched >= addon.changed_at
             };
             if !self.addons.iter().any(is_of_change) {
                 continue;
             }
-            if pod.metadata.is_terminating() {
-                let what = format!("pod {} is stopping", pod.metadata.qualified_name());
+            let near = Api::<Pod>::namespaced(client.clone(), pod.namespace_name());
+            let runs_once =
+                |pod: &Pod| matches!(text(&pod.spec().restart_policy), "Never" | "OnFailure");
+            let Some(pod) = near
+                .find_cached(pod.name())
+                .await?
+                .filter(|it| !runs_once(it))
+            else {
+                continue;
+            };
+            if pod.is_terminating() {
+                let what = format!("pod {} is stopping", pod.qualified_name());
                 return Ok(Some(Problem::new(Code::RolloutIncomplete, what)));
             }
-            let health = read_pods(api, &[pod]).await?.pop();
+            let health = read_pods(client, &[pod]).await?.pop();
             let Some(pod) = health.filter(|pod| pod.state != State::Ready) else {
                 continue;
             };
@@ -192,7 +201,7 @@ impl<'a> Changed<'a> {
                 Some(failure) => explain(
                     &pod,
                     failure,
-                    &last_lines(api, &pod, failure).await,
+                    &last_lines(client, &pod, failure).await,
                     secrets,
                 ),
                 None => Problem::new(Code::RolloutIncomplete, what),
@@ -204,7 +213,7 @@ impl<'a> Changed<'a> {
     /// Restarts the first workload that runs an image which its tag no longer names, and says so.
     pub async fn restart_outdated(
         &mut self,
-        api: &mut Api,
+        client: &Client,
         seen: &WorkloadStatus,
         lost: &[&str],
     ) -> Result<Option<Problem>, Problem> {
@@ -213,7 +222,7 @@ impl<'a> Changed<'a> {
             if addons.any(|addon| addon.workloads.contains(workload))
                 && self
                     .images
-                    .restart_if_outdated(api, workload, rollout, lost)
+                    .restart_if_outdated(client, workload, rollout, lost)
                     .await?
             {
                 let what = format!("{workload} is being restarted");
@@ -232,7 +241,7 @@ impl<'a> Changed<'a> {
     }
 
     /// The first Job that has not ended. If one has failed or is stuck, its revision fails too, because the Job may not be kept.
-    pub async fn pending_job(&mut self, api: &mut Api) -> Result<Option<Problem>, Problem> {
+    pub async fn pending_job(&mut self, client: &Client) -> Result<Option<Problem>, Problem> {
         let mut pending = None;
         for addon in &mut self.addons {
             addon.has_pending_job = false;
@@ -252,7 +261,7 @@ impl<'a> Changed<'a> {
                     release: &addon.release,
                     namespace: &addon.namespace,
                 };
-                revisions.mark_newest_failed(api).await?;
+                revisions.mark_newest_failed(&mut client.into()).await?;
                 return Err(self.watch.known_failure(job));
             }
         }
@@ -269,7 +278,7 @@ impl<'a> Changed<'a> {
     /// Once the others are ready, it restarts the crashing pods, for which the kubelet would wait up to five minutes.
     pub async fn excuse(
         &mut self,
-        api: &mut Api,
+        client: &Client,
         seen: &WorkloadStatus,
         lost: &[&str],
     ) -> Result<Vec<Workload>, Problem> {
@@ -293,7 +302,7 @@ impl<'a> Changed<'a> {
             } else if self.excused.contains(workload) && !self.restarted.contains(workload) {
                 self.restarted.push(workload.clone());
                 excused.push(workload.clone());
-                rollouts::replace_failing(api, std::slice::from_ref(status)).await?;
+                rollouts::replace_failing(client, std::slice::from_ref(status)).await?;
             }
         }
         Ok(excused)
@@ -302,7 +311,7 @@ impl<'a> Changed<'a> {
     /// Fails if a pod waits for a claim that nothing can serve. A node that is missing or a pod that starts may still bring storage.
     pub async fn ensure_storage(
         &mut self,
-        api: &mut Api,
+        client: &Client,
         seen: &WorkloadStatus,
         nodes_missing: bool,
     ) -> Result<(), Problem> {
@@ -320,11 +329,10 @@ impl<'a> Changed<'a> {
         if waiting.is_empty() || nodes_missing || all().any(rollouts::is_starting) {
             return Ok(());
         }
-        let unservable = claims::unservable(api).await?;
+        let unservable = claims::unservable(client).await?;
         let Some(claim) = unservable.iter().find(|claim| {
             let mounts = |pod: &&PodHealth| {
-                pod.namespace == claim.metadata.namespace
-                    && pod.claims.contains(&claim.metadata.name)
+                pod.namespace == claim.namespace_name() && pod.claims.contains(&claim.name_any())
             };
             waiting.iter().any(mounts)
         }) else {
@@ -334,7 +342,7 @@ impl<'a> Changed<'a> {
         self.unservable_since = Some(since);
         match since.elapsed() < STORAGE_GRACE {
             true => Ok(()),
-            false => Err(claim.unservable_problem()),
+            false => Err(claims::unservable_problem(claim)),
         }
     }
 }

@@ -5,8 +5,7 @@ use crate::deployed::data;
 use crate::deployed::objects::{self, Locator};
 use crate::helm::Release;
 use crate::kubeadm::ownership;
-use crate::kubernetes::api::Api;
-use crate::kubernetes::types::Object;
+use crate::kubernetes::prelude::*;
 use quorate_proto::v1::{Chart, ChartPreview, DroppedObject, PreviewCharts, Problem};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -15,23 +14,23 @@ pub async fn preview(context: &Context, action: &PreviewCharts) -> Done {
     ownership::require(context)?;
     let addons = action.addons.as_ref();
     let addons = addons.ok_or_else(|| malformed("the order has no add-ons"))?;
-    let mut api = Api::new(&context.paths)?;
+    let client = client::admin(&context.paths)?;
     let mut previews = Vec::new();
     for manifest in &addons.manifests {
         let Some(chart) = &manifest.chart else {
             continue;
         };
         let release = Release::new(context, addons, &manifest.name, chart);
-        let installed = release.installed_objects(&mut api).await?;
+        let installed = release.installed_objects(&mut (&client).into()).await?;
         if installed.is_empty() {
             continue;
         }
-        let next = Box::pin(release.next_objects(&mut api, &installed)).await?;
+        let next = Box::pin(release.next_objects(&mut (&client).into(), &installed)).await?;
         previews.push(ChartPreview {
             release: manifest.name.clone(),
             rendered: next.is_some(),
             dropped: match next {
-                Some(next) => dropped(&mut api, chart, installed, &next).await?,
+                Some(next) => dropped(&client, chart, installed, &next).await?,
                 None => Vec::new(),
             },
         });
@@ -41,28 +40,28 @@ pub async fn preview(context: &Context, action: &PreviewCharts) -> Done {
 
 /// The `installed` objects that still exist and that `next` lacks.
 async fn dropped(
-    api: &mut Api,
+    client: &Client,
     chart: &Chart,
     mut installed: Vec<Value>,
     next: &[Value],
 ) -> Result<Vec<DroppedObject>, Problem> {
     let mut seen = BTreeSet::from_iter(next.iter().map(objects::names));
     installed.retain(|object| seen.insert(objects::names(object)));
-    let holders = data::holders(api, &installed).await?;
+    let holders = data::holders(client, &installed).await?;
     let mut locator = Locator::default();
     let mut dropped = Vec::new();
     for object in &installed {
-        let Some(place) = locator.locate(api, object).await? else {
+        let Some(place) = locator.locate(client, object).await? else {
             continue;
         };
-        let Some(live) = api.get::<Object>(&place.path).await? else {
+        let Some(live) = place.find().await? else {
             continue;
         };
         let holds_data = holders.contains(&object);
         dropped.push(DroppedObject {
             name: place.name,
             holds_data,
-            kept: data::is_kept(&live.metadata) || (holds_data && chart.keep_data),
+            kept: data::is_kept(&live) || (holds_data && chart.keep_data),
         });
     }
     Ok(dropped)

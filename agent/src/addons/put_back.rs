@@ -5,11 +5,11 @@ use crate::context::Context;
 use crate::deployed::{held, objects};
 use crate::helm::{Decision, Release};
 use crate::kubeadm::address_pins::AddressPins;
-use crate::kubernetes::api::Api;
 use crate::kubernetes::health::addons::recorded_addons;
 use crate::kubernetes::health::workload::Workload;
 use crate::kubernetes::inventory;
-use crate::kubernetes::types::{Object, WorkloadObject};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{Namespace, ServiceAccount};
 use quorate_proto::v1::{ApplyManifests, Manifest, Problem};
 use serde_json::json;
 
@@ -19,8 +19,8 @@ pub async fn put_back(
     action: &ApplyManifests,
     names: &[String],
 ) -> Result<(), Problem> {
-    let mut api = Api::new(&context.paths)?;
-    let mut records = recorded_addons(&mut api).await?.unwrap_or_default();
+    let client = client::admin(&context.paths)?;
+    let mut records = recorded_addons(&client).await?.unwrap_or_default();
     let mut workloads = vec![Workload::kube_proxy(), Workload::coredns()];
     workloads.extend(records.iter().flat_map(|record| record.workloads.clone()));
     let mut lost = Vec::from_iter(
@@ -29,12 +29,9 @@ pub async fn put_back(
             .filter_map(|name| name.strip_prefix("Namespace "))
             .map(str::to_owned),
     );
+    let namespaces = Api::<Namespace>::all(client.clone());
     for workload in &workloads {
-        if names.contains(&workload.to_string())
-            && !api
-                .exists(&format!("/api/v1/namespaces/{}", workload.namespace))
-                .await?
-        {
+        if names.contains(&workload.to_string()) && !namespaces.exists(&workload.namespace).await? {
             lost.push(workload.namespace.clone());
         }
     }
@@ -44,9 +41,9 @@ pub async fn put_back(
             .any(|name| names.contains(name))
     });
     if !records.is_empty() {
-        pod_security::label_namespaces(&mut api, &action.manifests, false).await?;
+        pod_security::label_namespaces(&client, &action.manifests, false).await?;
     }
-    let pins = AddressPins::read(&mut api, context).await?;
+    let pins = AddressPins::read(&mut (&client).into(), context).await?;
     let mut files = Vec::new();
     for manifest in pinned(&action.manifests, pins) {
         let mut names_of_records = records.iter().map(|record| &record.name);
@@ -57,30 +54,30 @@ pub async fn put_back(
         let mut is_new = false;
         if let Some(chart) = &manifest.chart {
             let release = Release::new(context, action, &manifest.name, chart);
-            is_new = release.newest(&mut api).await? == 0;
+            is_new = release.newest(&mut (&client).into()).await? == 0;
             if is_new {
-                Box::pin(release.change(&mut api, Decision::Install)).await?;
+                Box::pin(release.change(&mut (&client).into(), Decision::Install)).await?;
             }
         }
-        let all = objects_in(context, &mut api, action, &manifest, pins).await?;
+        let all = objects_in(context, &mut (&client).into(), action, &manifest, pins).await?;
         if is_new {
-            pins.in_release(&mut api, &all).await?;
+            pins.in_release(&mut (&client).into(), &all).await?;
         }
         let lost = if manifest.chart.is_some() {
             &[][..]
         } else {
             &lost[..]
         };
-        let yaml = objects::deleted(&mut api, all, names, lost).await?;
+        let yaml = objects::deleted(&client, all, names, lost).await?;
         files.push(Manifest { yaml, ..manifest });
     }
-    let files = held::without_managed_volumes(&mut api, &files).await?;
+    let files = held::without_managed_volumes(&client, &files).await?;
     let (new, old): (Vec<_>, Vec<_>) = workloads
         .into_iter()
         .partition(|workload| names.contains(&workload.to_string()));
     roll_out(context, action, &parse(&files)?, new, Vec::new(), false).await?;
     for workload in &old {
-        renew_tokens(context, &mut api, workload, names).await?;
+        renew_tokens(context, &client, workload, names).await?;
     }
     Ok(())
 }
@@ -88,26 +85,23 @@ pub async fn put_back(
 /// Rolls a workload whose ServiceAccount was put back. Its pods have tokens of the deleted one, which the API server refuses.
 async fn renew_tokens(
     context: &Context,
-    api: &mut Api,
+    client: &Client,
     workload: &Workload,
     names: &[String],
 ) -> Result<(), Problem> {
-    let path = workload.path();
+    let api = workload.api(client);
     let namespace = &workload.namespace;
-    let object: WorkloadObject = api.get_or_empty(&path).await?;
-    let name = object.spec.template.spec.service_account_name;
+    let Some(object) = api.find(&workload.name).await? else {
+        return Ok(());
+    };
+    let name = &object.data["spec"]["template"]["spec"]["serviceAccountName"];
+    let name = name.as_str().unwrap_or_default();
     if names.contains(&format!("ServiceAccount {namespace}/{name}")) {
-        let account: Object = api
-            .get_or_empty(&format!(
-                "/api/v1/namespaces/{namespace}/serviceaccounts/{name}"
-            ))
-            .await?;
-        let annotations = json!({"quorate.dev/service-account": account.metadata.uid});
-        api.merge(
-            &path,
-            &json!({"spec": {"template": {"metadata": {"annotations": annotations}}}}),
-        )
-        .await?;
+        let accounts = Api::<ServiceAccount>::namespaced(client.clone(), namespace);
+        let uid = accounts.find(name).await?.and_then(|it| it.metadata.uid);
+        let annotations = json!({"quorate.dev/service-account": uid.unwrap_or_default()});
+        let patch = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
+        api.merge(&workload.name, &patch).await?;
         context.say(format!(
             "replacing the pods of {workload}, whose tokens are no longer valid"
         ));

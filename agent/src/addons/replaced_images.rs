@@ -6,10 +6,10 @@ use crate::containerd::cri::Cri;
 use crate::containerd::images::{self, ImageDigests};
 use crate::context::Context;
 use crate::host::files;
-use crate::kubernetes::api::{Api, cached, percent_encode};
 use crate::kubernetes::health::pod::State;
 use crate::kubernetes::health::workload::{Rollout, Workload};
-use crate::kubernetes::types::Pod;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::v1::Problem;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -51,7 +51,7 @@ impl<'a> ReplacedImages<'a> {
     /// Returns whether it has begun a restart. `lost` has the nodes that no longer report.
     pub async fn restart_if_outdated(
         &mut self,
-        api: &mut Api,
+        client: &Client,
         workload: &Workload,
         rollout: &Rollout,
         lost: &[&str],
@@ -60,16 +60,13 @@ impl<'a> ReplacedImages<'a> {
         if self.warned.contains(workload) || (is_restarted && !rollout.is_complete()) {
             return Ok(false);
         }
-        let namespace = percent_encode(&workload.namespace);
-        let selector = percent_encode(&rollout.selector);
-        let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}");
         let mut replaced = BTreeMap::new();
         let mut pods = Vec::new();
-        for pod in api.list::<Pod>(&cached(&path)).await? {
+        for pod in workload.pod_objects(client, rollout).await? {
             let health = rollout
                 .pods
                 .iter()
-                .find(|health| health.uid == pod.metadata.uid);
+                .find(|health| health.uid == text(&pod.metadata.uid));
             if let Some(health) = health.filter(|health| !lost.contains(&health.node.as_str())) {
                 let own = self.replaced_in(&pod).await;
                 pods.push(Seen {
@@ -96,7 +93,7 @@ impl<'a> ReplacedImages<'a> {
         let digest = files::sha256(json!(replaced).to_string().as_bytes()).unwrap_or_default();
         let template = json!({"metadata": {"annotations": {RESTARTED_FOR: digest}}});
         let patch = json!({"spec": {"template": template}});
-        api.merge(&workload.path(), &patch).await?;
+        workload.api(client).merge(&workload.name, &patch).await?;
         self.context.say(format!(
             "restarting {workload}, because {tag} now names another image"
         ));
@@ -107,8 +104,12 @@ impl<'a> ReplacedImages<'a> {
     /// The tags whose containers run another image, each with the ID of the image that it names now.
     async fn replaced_in(&mut self, pod: &Pod) -> BTreeMap<String, String> {
         let mut replaced = BTreeMap::new();
-        let containers = || pod.spec.init_containers.iter().chain(&pod.spec.containers);
-        for status in pod.status.containers() {
+        let containers = || {
+            items(&pod.spec().init_containers)
+                .iter()
+                .chain(&pod.spec().containers)
+        };
+        for status in pod.container_statuses() {
             let container = containers().find(|container| container.name == status.name);
             let Some(tag) = container.and_then(|container| container.image.as_ref()) else {
                 continue;

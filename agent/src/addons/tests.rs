@@ -1,12 +1,12 @@
 //! Tests applying add-ons against a fake API server and a fake kubectl.
 
-use super::waiter::{DNS_GRACE, excludes_coredns};
+use super::waiter::{DNS_GRACE, Phase, excludes_coredns};
 use super::*;
 use crate::host::tool::Output;
 use crate::kubernetes::health::dns;
 use crate::kubernetes::health::fixtures::{crashing, put_workload, running, waiting};
 use crate::kubernetes::health::workload::Controller;
-use crate::kubernetes::testing::FakeApi;
+use crate::kubernetes::testing::{FakeApi, object};
 use crate::orders::testing::{context_at, recording_at, with_programs};
 use serde_json::json;
 use std::cell::RefCell;
@@ -132,8 +132,8 @@ async fn dns_fails_permanently_after_the_grace_period() {
     let api = FakeApi::start().await;
     let context = context_at(&api.paths);
     dns::serve(&api, 2).await;
-    let log = "/api/v1/namespaces/kube-system/pods/coredns-0/log?container=coredns&previous=false&tailLines=100&limitBytes=262144";
-    api.put(log, json!("Still waiting on: kubernetes"));
+    let log = "/api/v1/namespaces/kube-system/pods/coredns-0/log";
+    api.reply(log, 200, "Still waiting on: kubernetes");
     let mut unready = running(60);
     unready["ready"] = json!(false);
     let creating = || waiting("ContainerCreating");
@@ -148,7 +148,8 @@ async fn dns_fails_permanently_after_the_grace_period() {
         put_workload(&api, &Workload::kube_proxy(), &[proxy]);
         let changed = Changed::new(&context, Vec::new(), Duration::ZERO).unwrap();
         let mut wait = AddonWaiter::new(&context, 0, Vec::new(), changed, Duration::MAX).unwrap();
-        wait.dns_failing_since = Instant::now().checked_sub(failing_for);
+        let since = Instant::now().checked_sub(failing_for);
+        wait.phase = since.map(|since| (Phase::DnsFailing, since));
         let result = wait.poll(false).await;
         if let Some(cause) = cause {
             assert_permanent(&result.unwrap_err(), cause);
@@ -163,9 +164,9 @@ async fn a_crashing_coredns_fails_the_order_with_its_log() {
     let api = FakeApi::start().await;
     put_workload(&api, &Workload::coredns(), &[crashing(2)]);
     let pod = "/api/v1/namespaces/kube-system/pods/coredns-0";
-    api.put(pod, json!({}));
-    let log = format!("{pod}/log?container=main&previous=false&tailLines=100&limitBytes=262144");
-    api.put(&log, json!("[FATAL] plugin/loop: Loop detected"));
+    api.put(pod, json!({"metadata": {"uid": "coredns-0"}}));
+    let log = format!("{pod}/log");
+    api.reply(&log, 200, "[FATAL] plugin/loop: Loop detected");
     let problem = installed(&api, &["kind: A"], &[], 50).await.0.unwrap_err();
     assert_permanent(&problem, "plugin/loop");
     assert!(
@@ -205,7 +206,7 @@ fn only_a_lasting_taint_means_that_no_node_can_run_coredns() {
         ("dedicated", true),
     ] {
         let node = json!({"spec": {"taints": [{"key": key, "effect": "NoSchedule"}]}});
-        assert_eq!(excludes_coredns(&node.into()), expected, "{key}");
+        assert_eq!(excludes_coredns(&object(node)), expected, "{key}");
     }
 }
 

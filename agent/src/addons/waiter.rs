@@ -1,4 +1,6 @@
 //! Says what applied add-ons still wait for: their workloads, a pod network and the cluster DNS.
+//!
+//! Each poll finds the [`Phase`] that the cluster is in. Some phases end the wait once they have lasted for their grace period.
 
 use super::changed::Changed;
 use super::pod_security;
@@ -7,15 +9,14 @@ use crate::context::Context;
 use crate::deployed::held::HeldClaims;
 use crate::deployed::rollouts::{self, Failures, WorkloadStatus};
 use crate::host::logs::known_secrets;
-use crate::kubernetes::api::{Api, cached};
 use crate::kubernetes::health::dns::{self, Resolution};
 use crate::kubernetes::health::findings::{lacks_network, no_network};
 use crate::kubernetes::health::pod::{PodHealth, State};
 use crate::kubernetes::health::quote_output;
 use crate::kubernetes::health::workload::{self, Controller, Workload};
 use crate::kubernetes::objects::cloud;
-use crate::kubernetes::objects::nodes::NODES;
-use crate::kubernetes::types::{ConditionStatus, Node, Pod};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use quorate_proto::mask::Secrets;
 use quorate_proto::problem::WARNING;
 use quorate_proto::v1::Problem;
@@ -29,27 +30,63 @@ const ROUTING_GRACE: Duration = Duration::from_secs(20);
 pub const DNS_GRACE: Duration = Duration::from_secs(120);
 const REFUSAL_GRACE: Duration = Duration::from_secs(5);
 
+/// What is awaited. A poll finds the first phase that applies, so a wait may return to an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// A Job, a workload, a claim or an operator's pod of an add-on is not ready.
+    RollingOut,
+    /// Pod Security refuses an add-on's pods. The add-on may label its namespace within [`REFUSAL_GRACE`].
+    Refused,
+    /// kube-proxy, CoreDNS or an operator's pod network has a failing pod.
+    SystemPodFailing,
+    /// An operator may still create workloads.
+    AwaitingOperator,
+    AwaitingNetwork,
+    /// DNS does not resolve, and something that it needs is still starting.
+    DnsStarting,
+    /// DNS does not resolve, although nothing is starting. The wait fails after [`DNS_GRACE`].
+    DnsFailing,
+    /// Only the DNS pods' own addresses answer. The wait ends with a warning after [`ROUTING_GRACE`].
+    DnsUnrouted,
+}
+
+enum Found {
+    Waiting(Phase, Problem),
+    /// Holds the last line for the operator, if there is one.
+    Done(Option<String>),
+}
+
+fn warning(line: impl std::fmt::Display) -> Found {
+    Found::Done(Some(format!("{WARNING}{line}")))
+}
+
+/// What one poll has read.
+struct Look {
+    nodes: Vec<Node>,
+    /// Some nodes of the cluster file have not joined yet.
+    nodes_missing: bool,
+    seen: WorkloadStatus,
+    pending_job: Option<Problem>,
+    pending_claim: Option<Problem>,
+}
+
 pub struct AddonWaiter<'a> {
     context: &'a Context,
-    pub api: Api,
+    client: Client,
     expected_nodes: usize,
     addons: Vec<Workload>,
     /// The add-ons, kube-proxy, CoreDNS, and a pod network that an operator has created.
-    pub workloads: Vec<Workload>,
+    workloads: Vec<Workload>,
     pub changed: Changed<'a>,
     held: HeldClaims<'a>,
     failures: Failures,
     secrets: Secrets,
     meter: Meter,
+    /// The phase that the last poll has found, and when it began.
+    pub phase: Option<(Phase, Instant)>,
     /// When the add-ons' workloads finished rolling out.
-    pub rolled_out: Option<Instant>,
-    /// When a DNS pod started to answer on its pod IP but not on the Service IP.
-    pod_responds_since: Option<Instant>,
-    /// When DNS started to fail continuously with nothing left to start.
-    pub dns_failing_since: Option<Instant>,
-    /// When Pod Security first refused a pod.
-    refused_since: Option<Instant>,
-    /// Since when nothing but a cloud controller manager has been missing.
+    rolled_out: Option<Instant>,
+    /// Since when nothing but a cloud controller manager has been missing. That can be so in any phase.
     uninitialized_since: Option<Instant>,
 }
 
@@ -63,7 +100,7 @@ impl<'a> AddonWaiter<'a> {
     ) -> Result<Self, Problem> {
         Ok(AddonWaiter {
             context,
-            api: Api::new(&context.paths)?,
+            client: client::admin(&context.paths)?,
             expected_nodes,
             workloads: [
                 addons.as_slice(),
@@ -76,10 +113,8 @@ impl<'a> AddonWaiter<'a> {
             failures: Failures::default(),
             secrets: known_secrets(context.material.as_deref()),
             meter: Meter::default(),
+            phase: None,
             rolled_out: None,
-            pod_responds_since: None,
-            dns_failing_since: None,
-            refused_since: None,
             uninitialized_since: None,
         })
     }
@@ -96,141 +131,210 @@ impl<'a> AddonWaiter<'a> {
             .is_some_and(|it| it.elapsed() >= OPERATOR_GRACE)
     }
 
+    /// Gives operators their time again, because more has been applied.
+    pub fn start_over(&mut self) {
+        self.rolled_out = None;
+    }
+
+    /// Replaces the pods that were already failing before the add-ons were applied.
+    pub async fn replace_failing(&self) -> Result<(), Problem> {
+        let seen = rollouts::read_workloads(&self.client, &self.workloads).await?;
+        rollouts::replace_failing(&self.client, &seen).await
+    }
+
     /// Returns what is still pending. A permanent error ends the wait. While more is to be applied, DNS is not waited for.
     pub async fn poll(&mut self, applying: bool) -> Result<Option<Problem>, Problem> {
-        // A poll that ends early, as with an overloaded API server, restarts the grace period.
-        let dns_fails = self.dns_failing_since.take();
-        let nodes: Vec<Node> = self.api.list(&cached(NODES)).await?;
-        let lost = Vec::from_iter(nodes.iter().filter_map(lost_name));
+        let previous = self.phase;
+        // A poll that ends early restarts the grace period of DNS, because an overloaded API server may be why DNS fails.
+        self.phase.take_if(|(phase, _)| *phase == Phase::DnsFailing);
+        let look = self.look().await?;
+        let (phase, problem) = match self.assess(&look, applying).await? {
+            Found::Waiting(phase, problem) => (phase, problem),
+            Found::Done(line) => {
+                self.phase = None;
+                line.into_iter().for_each(|line| self.context.say(line));
+                return Ok(None);
+            }
+        };
+        let continued = previous.filter(|(earlier, _)| *earlier == phase);
+        let since = continued.map_or_else(Instant::now, |(_, since)| since);
+        self.phase = Some((phase, since));
+        if matches!(phase, Phase::RollingOut | Phase::Refused) {
+            self.start_over();
+        }
+        match phase {
+            Phase::Refused if since.elapsed() >= REFUSAL_GRACE => Err(problem),
+            Phase::DnsFailing if since.elapsed() >= DNS_GRACE => {
+                Err(self.with_dns_log(&look.seen, problem).await)
+            }
+            Phase::DnsFailing => Ok(self.coredns_problem(&look.seen).await.or(Some(problem))),
+            // Some replacements of kube-proxy route Service addresses for pods only.
+            Phase::DnsUnrouted if since.elapsed() >= ROUTING_GRACE => {
+                self.context
+                    .say(format!("{WARNING}from this node, {problem}"));
+                Ok(None)
+            }
+            _ => Ok(Some(problem)),
+        }
+    }
+
+    /// Reads the cluster, and replaces the pods that hold a rollout up. Fails if a Job, a claim or a pod has failed for good.
+    async fn look(&mut self) -> Result<Look, Problem> {
+        let client = &self.client;
+        let nodes = Api::<Node>::all(client.clone())
+            .list_cached(&everything())
+            .await?;
+        let nodes_missing = nodes.len() < self.expected_nodes;
+        let lost = lost_names(&nodes);
         // An operator's workload may be bound to the lost node, as those of Ceph are.
         if lost.is_empty() {
-            let owned = self.changed.new_workloads(&mut self.api).await?;
+            let owned = self.changed.new_workloads(client).await?;
             self.addons.extend_from_slice(&owned);
             self.workloads.extend(owned);
         }
-        let pending_job = self.changed.pending_job(&mut self.api).await?;
-        let mut seen = rollouts::read_workloads(&mut self.api, &self.workloads).await?;
-        let pending_claim = self
-            .held
-            .set_aside(&mut self.api, &mut seen, &self.addons)
-            .await?;
-        rollouts::replace_abandoned(&mut self.api, &seen).await?;
-        let nodes_missing = nodes.len() < self.expected_nodes;
+        let pending_job = self.changed.pending_job(client).await?;
+        let mut seen = rollouts::read_workloads(client, &self.workloads).await?;
+        let pending_claim = self.held.set_aside(client, &mut seen, &self.addons).await?;
+        rollouts::replace_abandoned(client, &seen).await?;
         self.changed
-            .ensure_storage(&mut self.api, &seen, nodes_missing)
+            .ensure_storage(client, &seen, nodes_missing)
             .await?;
-        let dependent = self.changed.excuse(&mut self.api, &seen, &lost).await?;
-        if let Some(problem) = self
-            .failures
-            .permanent(
-                &mut self.api,
-                &seen,
-                nodes_missing,
-                &dependent,
-                &self.secrets,
-            )
-            .await?
-        {
-            return Err(problem);
-        }
-        self.uninitialized_since = (!nodes_missing && waits_for_cloud(&seen, &nodes))
-            .then(|| self.uninitialized_since.unwrap_or_else(Instant::now));
-        if self
-            .uninitialized_since
-            .is_some_and(|since| since.elapsed() >= OPERATOR_GRACE)
-        {
+        let dependent = self.changed.excuse(client, &seen, &lost).await?;
+        let failure =
+            self.failures
+                .permanent(client, &seen, nodes_missing, &dependent, &self.secrets);
+        failure.await?.map_or(Ok(()), Err)?;
+        Ok(Look {
+            nodes,
+            nodes_missing,
+            seen,
+            pending_job,
+            pending_claim,
+        })
+    }
+
+    async fn assess(&mut self, look: &Look, applying: bool) -> Result<Found, Problem> {
+        let lacks_cloud = !look.nodes_missing && waits_for_cloud(&look.seen, &look.nodes);
+        let since = self.uninitialized_since.unwrap_or_else(Instant::now);
+        self.uninitialized_since = lacks_cloud.then_some(since);
+        if lacks_cloud && since.elapsed() >= OPERATOR_GRACE {
             self.rolled_out.get_or_insert_with(Instant::now);
-            return Ok(self.finish(format!("{WARNING}{}", cloud::uninitialized("the nodes"))));
+            return Ok(warning(cloud::uninitialized("the nodes")));
         }
-        if pending_job.is_some() {
-            self.rolled_out = None;
-            return Ok(pending_job);
-        }
-        self.report_readiness(&seen);
-        if let Some(restart) = self
-            .changed
-            .restart_outdated(&mut self.api, &seen, &lost)
-            .await?
-        {
-            self.rolled_out = None;
-            return Ok(Some(restart));
-        }
-        for (workload, rollout) in &seen {
-            // kube-proxy on a node that is down must not keep an add-on from being changed, so it is waited for only while it crashes.
-            let awaited = self.addons.contains(workload)
-                || rollout.pods.iter().any(|it| it.failure().is_some());
-            if awaited && !rollout.is_complete() && !rollouts::is_complete_without(rollout, &lost) {
-                if self.addons.contains(workload) {
-                    self.rolled_out = None;
-                    if rollout.desired > 0
-                        && rollout.pods.iter().all(PodHealth::is_ready)
-                        && let Some(refusal) = pod_security::refusal(&mut self.api, workload).await
-                    {
-                        // The add-on may still label its namespace itself.
-                        let since = self.refused_since.get_or_insert_with(Instant::now);
-                        return if since.elapsed() < REFUSAL_GRACE {
-                            Ok(Some(refusal))
-                        } else {
-                            Err(refusal)
-                        };
-                    }
-                } else if applying {
-                    continue;
-                }
-                return Ok(Some(
-                    rollout
-                        .problem(&mut self.api, workload, &self.secrets)
-                        .await,
-                ));
-            }
-        }
-        if pending_claim.is_some() {
-            self.rolled_out = None;
-            return Ok(pending_claim);
-        }
-        if lost.is_empty()
-            && !self.held.keep_pods_waiting()
-            && let Some(problem) = self
-                .changed
-                .unready_operator_pod(&mut self.api, &self.secrets)
-                .await?
-        {
-            self.rolled_out = None;
-            return Ok(Some(problem));
+        if let Some(found) = self.assess_rollout(look, applying).await? {
+            return Ok(found);
         }
         let rolled_out = self.rolled_out.get_or_insert_with(Instant::now);
-        if let Some(problem) = self.changed.awaited_operator(rolled_out.elapsed()) {
-            return Ok(Some(problem));
+        match self.changed.awaited_operator(rolled_out.elapsed()) {
+            Some(problem) => Ok(Found::Waiting(Phase::AwaitingOperator, problem)),
+            None if applying => Ok(Found::Done(None)),
+            None => self.assess_dns(look).await,
         }
-        if applying {
-            return Ok(None);
+    }
+
+    /// `None` once everything has rolled out.
+    async fn assess_rollout(
+        &mut self,
+        look: &Look,
+        applying: bool,
+    ) -> Result<Option<Found>, Problem> {
+        let rolling_out = |problem| Found::Waiting(Phase::RollingOut, problem);
+        if let Some(job) = &look.pending_job {
+            return Ok(Some(rolling_out(job.clone())));
         }
-        let problem = match dns::resolve(&mut self.api, &self.context.paths).await? {
-            Resolution::NotInstalled => return Ok(None),
-            Resolution::Resolved(sentence) => {
-                return Ok(self.finish(format!("the cluster DNS at {sentence}")));
-            }
-            Resolution::PodOnly(problem) => {
-                let since = self.pod_responds_since.get_or_insert_with(Instant::now);
-                return Ok(match since.elapsed() < ROUTING_GRACE {
-                    true => Some(problem),
-                    // Some replacements of kube-proxy route Service addresses for pods only.
-                    false => self.finish(format!("{WARNING}from this node, {problem}")),
-                });
-            }
-            Resolution::Failed(problem) => problem,
+        self.report_readiness(&look.seen);
+        let lost = lost_names(&look.nodes);
+        if let Some(restart) = self
+            .changed
+            .restart_outdated(&self.client, &look.seen, &lost)
+            .await?
+        {
+            return Ok(Some(rolling_out(restart)));
+        }
+        if let Some(found) = self.assess_workloads(&look.seen, &lost, applying).await {
+            return Ok(Some(found));
+        }
+        let mut pending = look.pending_claim.clone();
+        if pending.is_none() && lost.is_empty() && !self.held.keep_pods_waiting() {
+            pending = self
+                .changed
+                .unready_operator_pod(&self.client, &self.secrets)
+                .await?;
+        }
+        Ok(pending.map(rolling_out))
+    }
+
+    /// Explains the first workload that is awaited and incomplete.
+    async fn assess_workloads(
+        &self,
+        seen: &WorkloadStatus,
+        lost: &[&str],
+        applying: bool,
+    ) -> Option<Found> {
+        let (workload, rollout) = seen.iter().find(|(workload, rollout)| {
+            // kube-proxy is awaited only while it crashes, because its pod on a node that is down must not hold an add-on up.
+            let fails = rollout.pods.iter().any(|it| it.failure().is_some());
+            let is_awaited = self.addons.contains(workload) || (fails && !applying);
+            is_awaited && !rollout.is_complete() && !rollouts::is_complete_without(rollout, lost)
+        })?;
+        let is_addon = self.addons.contains(workload);
+        let may_lack_pods = rollout.desired > 0 && rollout.pods.iter().all(PodHealth::is_ready);
+        if is_addon
+            && may_lack_pods
+            && let Some(refusal) = pod_security::refusal(&self.client, workload).await
+        {
+            return Some(Found::Waiting(Phase::Refused, refusal));
+        }
+        let phase = match is_addon {
+            true => Phase::RollingOut,
+            false => Phase::SystemPodFailing,
         };
-        if dns_has_started(&seen, &nodes) {
-            let since = dns_fails.unwrap_or_else(Instant::now);
-            if since.elapsed() >= DNS_GRACE {
-                return Err(self.with_dns_log(&seen, problem).await);
+        let problem = rollout.problem(&self.client, workload, &self.secrets).await;
+        Some(Found::Waiting(phase, problem))
+    }
+
+    async fn assess_dns(&mut self, look: &Look) -> Result<Found, Problem> {
+        Ok(
+            match dns::resolve(&self.client, &self.context.paths).await? {
+                Resolution::NotInstalled => Found::Done(None),
+                Resolution::Resolved(sentence) => {
+                    Found::Done(Some(format!("the cluster DNS at {sentence}")))
+                }
+                Resolution::PodOnly(problem) => Found::Waiting(Phase::DnsUnrouted, problem),
+                Resolution::Failed(problem) if dns_has_started(&look.seen, &look.nodes) => {
+                    Found::Waiting(Phase::DnsFailing, problem)
+                }
+                Resolution::Failed(_) if lacks_network(&look.nodes) => {
+                    self.assess_network().await?
+                }
+                Resolution::Failed(problem) => match self.coredns_problem(&look.seen).await {
+                    Some(problem) if no_node_takes_coredns(look) => warning(format!(
+                        "every node has a taint that CoreDNS does not tolerate: {problem}"
+                    )),
+                    of_pods => Found::Waiting(Phase::DnsStarting, of_pods.unwrap_or(problem)),
+                },
+            },
+        )
+    }
+
+    /// Waits for a pod network, unless the add-ons include none.
+    async fn assess_network(&mut self) -> Result<Found, Problem> {
+        let pods = Api::<Pod>::all(self.client.clone());
+        let plugin_if_on_host = |pod: Pod| is_addon_on_host(&pod).then(|| network_plugin(&pod));
+        let on_host = pods.list_map(&everything(), plugin_if_on_host).await?;
+        let has_plugin = on_host.iter().any(Option::is_some);
+        if !has_plugin && (on_host.is_empty() || self.grace_is_over()) {
+            return Ok(warning(no_network()));
+        }
+        for plugin in on_host.into_iter().flatten() {
+            if !self.workloads.contains(&plugin) {
+                self.workloads.push(plugin);
             }
-            self.dns_failing_since = Some(since);
         }
-        match lacks_network(&nodes) {
-            true => self.network().await,
-            false => self.dns_pods(&seen, &nodes, nodes_missing, problem).await,
-        }
+        let problem = no_network()
+            .because("the add-ons have not configured a CNI plugin on any node")
+            .next("kubectl get pods --all-namespaces");
+        Ok(Found::Waiting(Phase::AwaitingNetwork, problem))
     }
 
     fn report_readiness(&mut self, seen: &WorkloadStatus) {
@@ -246,11 +350,13 @@ impl<'a> AddonWaiter<'a> {
     }
 
     /// Adds the last lines of a CoreDNS pod that runs but is not ready. They say what it waits for.
-    async fn with_dns_log(&mut self, seen: &WorkloadStatus, mut problem: Problem) -> Problem {
+    async fn with_dns_log(&self, seen: &WorkloadStatus, mut problem: Problem) -> Problem {
         let pods = coredns_pods(seen).unwrap_or_default();
         let unready = State::Running { ready: false };
         if let Some(pod) = pods.iter().find(|it| it.state == unready) {
-            let mut lines = workload::log_lines(&mut self.api, &pod.path(), "coredns", false).await;
+            let mut lines =
+                workload::log_lines(&self.client, &pod.namespace, &pod.name, "coredns", false)
+                    .await;
             lines.push(format!(
                 "pod {} on {} runs but is not ready",
                 pod.name, pod.node
@@ -260,79 +366,45 @@ impl<'a> AddonWaiter<'a> {
         problem
     }
 
-    fn finish(&self, line: String) -> Option<Problem> {
-        self.context.say(line);
-        None
-    }
-
-    /// Waits for a pod network, unless the add-ons include none.
-    async fn network(&mut self) -> Result<Option<Problem>, Problem> {
-        let mut on_host = self.api.list(&cached("/api/v1/pods")).await?;
-        on_host.retain(is_addon_on_host);
-        let plugins: Vec<Workload> = on_host.iter().filter_map(network_plugin).collect();
-        let may_come = !plugins.is_empty() || (!on_host.is_empty() && !self.grace_is_over());
-        for plugin in plugins {
-            if !self.workloads.contains(&plugin) {
-                self.workloads.push(plugin);
-            }
-        }
-        Ok(match may_come {
-            true => Some(
-                no_network()
-                    .because("the add-ons have not configured a CNI plugin on any node")
-                    .next("kubectl get pods --all-namespaces"),
-            ),
-            false => self.finish(format!("{WARNING}{}", no_network())),
-        })
-    }
-
-    /// Waits for CoreDNS, unless no node of the cluster file accepts its pods.
-    async fn dns_pods(
-        &mut self,
-        seen: &WorkloadStatus,
-        nodes: &[Node],
-        nodes_missing: bool,
-        unresolved: Problem,
-    ) -> Result<Option<Problem>, Problem> {
-        let coredns = seen
-            .iter()
-            .find(|(it, rollout)| *it == Workload::coredns() && !rollout.is_complete());
-        let Some((workload, rollout)) = coredns else {
-            return Ok(Some(unresolved));
-        };
-        let problem = rollout
-            .problem(&mut self.api, workload, &self.secrets)
-            .await;
-        let unscheduled = rollout
-            .pods
-            .iter()
-            .all(|it| matches!(it.state, State::Unschedulable(_)));
-        let no_node = unscheduled
-            && !nodes_missing
-            && !nodes.is_empty()
-            && nodes.iter().all(excludes_coredns);
-        Ok(match no_node {
-            true => self.finish(format!(
-                "{WARNING}every node has a taint that CoreDNS does not tolerate: {problem}"
-            )),
-            false => Some(problem),
-        })
+    /// Why CoreDNS has not rolled out, if it has not.
+    async fn coredns_problem(&self, seen: &WorkloadStatus) -> Option<Problem> {
+        let mut incomplete = seen.iter().filter(|(_, rollout)| !rollout.is_complete());
+        let (workload, rollout) = incomplete.find(|(it, _)| *it == Workload::coredns())?;
+        Some(rollout.problem(&self.client, workload, &self.secrets).await)
     }
 }
 
-/// The name of a node whose kubelet has stopped reporting.
-fn lost_name(node: &Node) -> Option<&str> {
-    (node.status.conditions.ready()?.status == ConditionStatus::Unknown)
-        .then_some(node.metadata.name.as_str())
+/// The nodes whose kubelets have stopped reporting.
+fn lost_names(nodes: &[Node]) -> Vec<&str> {
+    let is_lost = |node: &&Node| {
+        node.condition("Ready")
+            .is_some_and(|it| it.status == "Unknown")
+    };
+    nodes.iter().filter(is_lost).map(Node::name).collect()
+}
+
+// BRIDGE
+fn is_uninitialized(node: &Node) -> bool {
+    cloud::is_uninitialized(&serde_json::json!(node).into())
+}
+
+fn lacks_node(pod: &PodHealth) -> bool {
+    matches!(pod.state, State::Unschedulable(_))
+}
+
+fn no_node_takes_coredns(look: &Look) -> bool {
+    coredns_pods(&look.seen).is_some_and(|pods| pods.iter().all(lacks_node))
+        && !look.nodes_missing
+        && !look.nodes.is_empty()
+        && look.nodes.iter().all(excludes_coredns)
 }
 
 /// Whether the nodes take no ordinary pods until they are initialized, and each workload is ready or lacks only a node.
 fn waits_for_cloud(seen: &WorkloadStatus, nodes: &[Node]) -> bool {
-    let lacks_node = |pod: &PodHealth| matches!(pod.state, State::Unschedulable(_));
-    nodes.iter().any(cloud::is_uninitialized)
+    nodes.iter().any(is_uninitialized)
         && nodes
             .iter()
-            .all(|node| cloud::is_uninitialized(node) || excludes_coredns(node))
+            .all(|node| is_uninitialized(node) || excludes_coredns(node))
         && seen
             .iter()
             .all(|(_, rollout)| rollout.is_complete() || rollout.pods.iter().any(lacks_node))
@@ -355,19 +427,19 @@ fn dns_has_started(seen: &WorkloadStatus, nodes: &[Node]) -> bool {
 
 /// Whether a pod runs in the host's network, as every pod network and its operator do, and is not one of kubeadm's.
 fn is_addon_on_host(pod: &Pod) -> bool {
-    let owner = pod.metadata.owner_references.first();
-    pod.spec.host_network
+    let owner = pod.owner_references().first();
+    pod.spec().host_network == Some(true)
         && owner.is_none_or(|it| it.kind != "Node")
-        && pod.metadata.labels.text("k8s-app") != "kube-proxy"
+        && pod.label("k8s-app") != Some("kube-proxy")
 }
 
 /// Returns the pod's DaemonSet if the pod mounts the host's CNI directories.
 fn network_plugin(pod: &Pod) -> Option<Workload> {
     let mounts_cni = pod.host_paths().any(|it| it.contains("/cni"));
-    let owner = pod.metadata.owner_references.first()?;
+    let owner = pod.owner_references().first()?;
     (mounts_cni && owner.kind == "DaemonSet").then(|| Workload {
         kind: Controller::DaemonSet,
-        namespace: pod.metadata.namespace.clone(),
+        namespace: pod.namespace_name().to_owned(),
         name: owner.name.clone(),
     })
 }
@@ -381,7 +453,7 @@ pub fn excludes_coredns(node: &Node) -> bool {
         cloud::UNINITIALIZED,
         "CriticalAddonsOnly",
     ];
-    node.spec.taints.iter().any(|taint| {
+    items(&node.spec().taints).iter().any(|taint| {
         let key = taint.key.as_str();
         taint.effect != "PreferNoSchedule"
             && !harmless.contains(&key)
@@ -392,11 +464,13 @@ pub fn excludes_coredns(node: &Node) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing::object;
     use serde_json::json;
 
     #[test]
     fn the_wait_for_a_cloud_controller_ends_with_the_first_initialized_node() {
-        let waiting = || Node::from(json!({"spec": {"taints": [{"key": cloud::UNINITIALIZED}]}}));
+        let waiting =
+            || object::<Node>(json!({"spec": {"taints": [{"key": cloud::UNINITIALIZED}]}}));
         assert!(!excludes_coredns(&waiting()));
         assert!(waits_for_cloud(&Vec::new(), &[waiting(), waiting()]));
         assert!(!waits_for_cloud(&Vec::new(), &[waiting(), Node::default()]));

@@ -1,12 +1,12 @@
 //! Decides the next step that spreads the cluster DNS over nodes and zones. The order and the report both use it. Pure.
 
 use super::snapshot::{RECORD, Snapshot};
-use crate::kubernetes::matching::{covers, selects_node, tolerates};
 use crate::kubernetes::objects::cloud::UNINITIALIZED;
 use crate::kubernetes::objects::nodes::HOSTNAME;
 use crate::kubernetes::types::{
     Budget, ConfigMap, Metadata, Node, Pod, PodSpec, Taint, WorkloadObject,
 };
+use crate::kubernetes::types::{covers, selects_node, tolerates};
 use jiff::Timestamp;
 use quorate_proto::v1::DnsView;
 use serde::{Deserialize, Serialize};

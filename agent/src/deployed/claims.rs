@@ -1,12 +1,10 @@
 //! Finds the volume claims that nothing in the cluster can serve.
 
 use super::objects;
-use crate::json::{Verbatim, lenient_structs};
-use crate::kubernetes::api::{Api, cached};
-use crate::kubernetes::claims::objects::{CLAIMS, CLASS_ANNOTATION, CLASSES, VOLUMES, is_default};
-use crate::kubernetes::types::{
-    Metadata, Object, PersistentVolume, Selector, StorageClass, VolumeClaimSpec,
-};
+use crate::kubernetes::claims::objects::{CLASS_ANNOTATION, is_default};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::storage::v1::StorageClass;
 use quorate_proto::v1::{Code, Problem};
 use quorate_proto::volumes::CLASS;
 use serde_json::Value;
@@ -14,127 +12,113 @@ use serde_json::Value;
 pub const KIND: &str = "PersistentVolumeClaim";
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
-lenient_structs! {
-    struct Claim { metadata: Metadata, spec: VolumeClaimSpec }
-    /// An object of a chart, with the fields that a claim or a StatefulSet makes claims from.
-    struct ChartObject { kind: String, metadata: Metadata, spec: ChartObjectSpec }
-    struct ChartObjectSpec { selector: Selector, volume_claim_templates: Vec<Verbatim<Object>> }
+// BRIDGE
+fn class_of(claim: &PersistentVolumeClaim) -> Option<&str> {
+    claim
+        .annotation(CLASS_ANNOTATION)
+        .or(claim.spec().storage_class_name.as_deref())
 }
 
-pub async fn all(api: &mut Api) -> Result<Vec<Claim>, Problem> {
-    api.list(CLAIMS).await
+pub async fn all(client: &Client) -> Result<Vec<PersistentVolumeClaim>, Problem> {
+    Api::<PersistentVolumeClaim>::all(client.clone())
+        .list_all(&everything())
+        .await
 }
 
 /// The claims that have no volume, no class that provisions one, and no free volume of their class.
-pub async fn unservable(api: &mut Api) -> Result<Vec<Claim>, Problem> {
-    let mut claims = all(api).await?;
-    claims.retain(|claim| !claim.is_bound());
+pub async fn unservable(client: &Client) -> Result<Vec<PersistentVolumeClaim>, Problem> {
+    let mut claims = all(client).await?;
+    claims.retain(|claim| !is_bound(claim));
     if claims.is_empty() {
         return Ok(claims);
     }
-    let classes: Vec<StorageClass> = api.list(&cached(CLASSES)).await?;
-    let volumes: Vec<PersistentVolume> = api.list(&cached(VOLUMES)).await?;
+    let classes = Api::<StorageClass>::all(client.clone())
+        .list_cached(&everything())
+        .await?;
+    let volumes = Api::<PersistentVolume>::all(client.clone())
+        .list_cached(&everything())
+        .await?;
     claims.retain(|claim| !can_be_served(claim, &classes, &volumes));
     Ok(claims)
 }
 
-fn can_be_served(claim: &Claim, classes: &[StorageClass], volumes: &[PersistentVolume]) -> bool {
-    let class = classes.iter().find(|class| match claim.class() {
-        Some(name) => class.metadata.name == name,
-        None => is_default(class),
+fn can_be_served(
+    claim: &PersistentVolumeClaim,
+    classes: &[StorageClass],
+    volumes: &[PersistentVolume],
+) -> bool {
+    let class = classes.iter().find(|class| match class_of(claim) {
+        Some(name) => class.name() == name,
+        None => is_default(&serde_json::json!(class).into()), // BRIDGE
     });
-    let name = class
-        .map(|class| class.metadata.name.as_str())
-        .or(claim.class());
-    let fits = |volume: &PersistentVolume| match &volume.spec.claim_ref {
-        unclaimed if unclaimed.name.is_empty() => {
-            volume.spec.storage_class_name == name.unwrap_or_default()
+    let name = class.map(StorageClass::name).or(class_of(claim));
+    let fits = |volume: &PersistentVolume| match &volume.spec().claim_ref {
+        Some(owner) if !text(&owner.name).is_empty() => {
+            owner.name == claim.metadata.name && owner.namespace == claim.metadata.namespace
         }
-        owner => owner.qualified_name() == claim.metadata.qualified_name(),
+        Some(_) | None => text(&volume.spec().storage_class_name) == name.unwrap_or_default(),
     };
     class.is_some_and(|class| class.provisioner != NO_PROVISIONER) || volumes.iter().any(fits)
 }
 
-impl Claim {
-    /// Also true while its volume is held, although Kubernetes then calls it Lost.
-    pub fn is_bound(&self) -> bool {
-        !self.spec.volume_name.is_empty()
-    }
+/// Also true while its volume is held, although Kubernetes then calls it Lost.
+pub fn is_bound(claim: &PersistentVolumeClaim) -> bool {
+    !text(&claim.spec().volume_name).is_empty()
+}
 
-    /// `None` stands for the default class, and an empty name for no class.
-    fn class(&self) -> Option<&str> {
-        let annotated = self.metadata.annotations.get(CLASS_ANNOTATION);
-        annotated.or(self.spec.storage_class_name.as_deref())
-    }
+/// Whether an object of a chart has made this claim. One of the same name that a person has made does not count.
+pub fn comes_from(claim: &PersistentVolumeClaim, object: &Value) -> bool {
+    let name_in = |it: &Value| {
+        it["metadata"]["name"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
+    };
+    let is_helms = claim.annotation(objects::RELEASE_NAME).is_some();
+    let is_this = object["kind"] == KIND && name_in(object) == claim.name() && is_helms;
+    // A StatefulSet copies its selector to the claims that it creates.
+    let selector = object["spec"]["selector"]["matchLabels"].as_object();
+    let mut selector = selector.into_iter().flatten();
+    let is_selected = selector.any(|(key, value)| *value == claim.label(key).unwrap_or_default());
+    let creates = |template: &Value| {
+        let prefix = format!("{}-{}-", name_in(template), name_in(object));
+        let ordinal = claim.name().strip_prefix(&prefix);
+        is_selected && ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
+    };
+    let is_created = objects::elements(&object["spec"]["volumeClaimTemplates"]).any(creates);
+    objects::namespace(object) == Some(claim.namespace_name()) && (is_this || is_created)
+}
 
-    pub fn path(&self) -> String {
-        let Metadata {
-            namespace, name, ..
-        } = &self.metadata;
-        format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}")
-    }
-
-    /// Whether an object of a chart has made this claim. One of the same name that a person has made does not count.
-    pub fn comes_from(&self, object: &Value) -> bool {
-        let Metadata {
-            namespace,
-            name,
-            labels,
-            annotations,
-            ..
-        } = &self.metadata;
-        let wanted = ChartObject::from(object.clone());
-        let is_helms = annotations.get(objects::RELEASE_NAME).is_some();
-        let is_this = wanted.kind == KIND && wanted.metadata.name == *name && is_helms;
-        // A StatefulSet copies its selector to the claims that it creates.
-        let mut selector = wanted.spec.selector.match_labels.0.iter();
-        let is_selected = selector.any(|(key, value)| value == labels.text(key));
-        let creates = |template: &Verbatim<Object>| {
-            let prefix = format!("{}-{}-", template.metadata.name, wanted.metadata.name);
-            let ordinal = name.strip_prefix(&prefix);
-            is_selected && ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
-        };
-        let is_created = wanted.spec.volume_claim_templates.iter().any(creates);
-        objects::namespace(object) == Some(namespace.as_str()) && (is_this || is_created)
-    }
-
-    /// Does nothing if the claim has changed since it was read, as by getting a volume.
-    pub async fn delete(&self, api: &mut Api) -> Result<(), Problem> {
-        api.delete_unless_changed(&self.path(), &self.metadata)
-            .await
-            .map(drop)
-    }
-
-    pub fn unservable_problem(&self) -> Problem {
-        let lack = match self.class() {
-            None => "the cluster has no default storage class that provisions volumes".to_owned(),
-            Some("") => "it asks for no storage class".to_owned(),
-            Some(class) => {
-                format!("the cluster has no storage class {class} that provisions volumes")
-            }
-        };
-        let remedy = match self.class() {
-            None | Some(CLASS) => {
-                "add `storage: {local: {}}` to the cluster file for volumes on the nodes' disks, or add another class or a volume"
-            }
-            Some(_) => {
-                "choose another storage class in the chart's values, or add the class or a volume"
-            }
-        };
-        let claim = self.metadata.qualified_name();
-        Problem::new(
-            Code::PodCannotStart,
-            format!("nothing can serve the volume claim {claim}"),
-        )
-        .because(format!("{lack}, and no free volume fits"))
-        .next(format!("{remedy}; then apply the cluster file again"))
-    }
+pub fn unservable_problem(claim: &PersistentVolumeClaim) -> Problem {
+    let lack = match class_of(claim) {
+        None => "the cluster has no default storage class that provisions volumes".to_owned(),
+        Some("") => "it asks for no storage class".to_owned(),
+        Some(class) => {
+            format!("the cluster has no storage class {class} that provisions volumes")
+        }
+    };
+    let remedy = match class_of(claim) {
+        None | Some(CLASS) => {
+            "add `storage: {local: {}}` to the cluster file for volumes on the nodes' disks, or add another class or a volume"
+        }
+        Some(_) => {
+            "choose another storage class in the chart's values, or add the class or a volume"
+        }
+    };
+    let claim = claim.qualified_name();
+    Problem::new(
+        Code::PodCannotStart,
+        format!("nothing can serve the volume claim {claim}"),
+    )
+    .because(format!("{lack}, and no free volume fits"))
+    .next(format!("{remedy}; then apply the cluster file again"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::kubernetes::claims::objects::DEFAULT_CLASS;
+    use crate::kubernetes::testing;
     use serde_json::json;
 
     #[test]
@@ -160,7 +144,7 @@ mod tests {
             (claim("data-db-0", "gp2", json!({})), &set, false),
             (claim("data-db-old", "gp2", of_set()), &set, false),
         ] {
-            let is_own = Claim::from(live.clone()).comes_from(object);
+            let is_own = comes_from(&testing::object(live.clone()), object);
             assert_eq!(is_own, expected, "{live}");
         }
     }
@@ -169,7 +153,9 @@ mod tests {
     fn a_claim_needs_a_class_that_provisions_or_a_free_volume() {
         let class = |name: &str, provisioner: &str, is_default: &str| {
             let metadata = json!({"name": name, "annotations": {DEFAULT_CLASS[0]: is_default}});
-            StorageClass::from(json!({"metadata": metadata, "provisioner": provisioner}))
+            testing::object::<StorageClass>(
+                json!({"metadata": metadata, "provisioner": provisioner}),
+            )
         };
         let classes = [
             class("ceph", "rbd", "true"),
@@ -186,9 +172,9 @@ mod tests {
             (Some(""), &free, false),
         ] {
             let claim = json!({"metadata": {"name": "data"}, "spec": {"storageClassName": wanted}});
-            let volumes = [json!({"spec": volume}).into()];
+            let volumes = [testing::object(json!({"spec": volume}))];
             assert_eq!(
-                can_be_served(&claim.into(), &classes, &volumes),
+                can_be_served(&testing::object(claim), &classes, &volumes),
                 expected,
                 "{wanted:?}"
             );

@@ -2,8 +2,10 @@
 
 use super::owners::{self, Owners};
 use super::{claims, objects};
-use crate::kubernetes::api::{Api, cached, conflict};
-use crate::kubernetes::types::{Metadata, Pod, WorkloadObject};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
+use kube::Resource;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -22,8 +24,8 @@ pub fn is_storage(object: &Value) -> bool {
 }
 
 /// Whether Helm is told not to delete the object.
-pub fn is_kept(live: &Metadata) -> bool {
-    live.annotations.text(RESOURCE_POLICY) == "keep"
+pub fn is_kept(live: &impl Resource) -> bool {
+    live.annotation(RESOURCE_POLICY) == Some("keep")
 }
 
 /// A Secret may have the only password of a volume that stays.
@@ -33,18 +35,18 @@ pub fn holds_data_by_kind(object: &Value) -> bool {
 
 /// The objects that hold data by their kind, that own a claim directly or indirectly, or whose operator runs something on a
 /// claim. An operator may delete such a claim without owning it.
-pub async fn holders<'a>(api: &mut Api, objects: &'a [Value]) -> Result<Vec<&'a Value>, Problem> {
-    let claims = claims::all(api).await?;
+pub async fn holders<'a>(client: &Client, objects: &'a [Value]) -> Result<Vec<&'a Value>, Problem> {
+    let claims = claims::all(client).await?;
     let mut owners = Owners::default();
     let mut own_claims = BTreeSet::new();
     for claim in &claims {
-        own_claims.extend(owners.of(api, &claim.metadata).await?);
+        own_claims.extend(owners.of(client, &claim.metadata).await?);
     }
     let mut use_claims = BTreeSet::new();
     if objects.iter().any(owners::is_custom) {
-        let namespaces = BTreeSet::from_iter(claims.iter().map(|claim| &claim.metadata.namespace));
+        let namespaces = BTreeSet::from_iter(claims.iter().map(|claim| claim.namespace_name()));
         for namespace in namespaces {
-            use_claims.extend(owners_of_users(api, &mut owners, namespace).await?);
+            use_claims.extend(owners_of_users(client, &mut owners, namespace).await?);
         }
     }
     let holds_data = |object: &&Value| {
@@ -62,32 +64,36 @@ pub async fn holders<'a>(api: &mut Api, objects: &'a [Value]) -> Result<Vec<&'a 
 
 /// The owners of the pods and StatefulSets that have claims.
 async fn owners_of_users(
-    api: &mut Api,
+    client: &Client,
     owners: &mut Owners,
     namespace: &str,
 ) -> Result<BTreeSet<String>, Problem> {
-    let pods = format!("/api/v1/namespaces/{namespace}/pods");
-    let mut pods: Vec<Pod> = api.list(&cached(&pods)).await?;
-    pods.retain(|pod| pod.claims().next().is_some());
-    let sets = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets");
-    let mut sets: Vec<WorkloadObject> = api.list(&cached(&sets)).await?;
-    sets.retain(|set| !set.spec.volume_claim_templates.is_empty());
-    let of_pods = pods.into_iter().map(|pod| pod.metadata);
-    let users = Vec::from_iter(of_pods.chain(sets.into_iter().map(|set| set.metadata)));
+    let has_claim = |pod: Pod| pod.claims().next().is_some().then(|| pod.metadata.clone());
+    let makes_claims = |set: StatefulSet| {
+        let templates = items(&set.spec().volume_claim_templates);
+        (!templates.is_empty()).then(|| set.metadata.clone())
+    };
+    let pods = Api::<Pod>::namespaced(client.clone(), namespace);
+    let sets = Api::<StatefulSet>::namespaced(client.clone(), namespace);
+    let mut users = pods.list_map(&everything(), has_claim).await?;
+    users.extend(sets.list_map(&everything(), makes_claims).await?);
     let mut names = BTreeSet::new();
     for user in &users {
-        names.extend(owners.of(api, user).await?);
+        names.extend(owners.of(client, user).await?);
     }
     Ok(names)
 }
 
-pub async fn keep(api: &mut Api, objects: Vec<&Value>) -> Result<(), Problem> {
-    let objects = Vec::from_iter(objects.into_iter().cloned());
+pub async fn keep(client: &Client, objects: Vec<&Value>) -> Result<(), Problem> {
     let patch = json!({"metadata": {"annotations": {RESOURCE_POLICY: "keep"}}});
-    for path in objects::present(api, &objects).await?.values() {
-        api.merge(path, &patch)
-            .await?
-            .ok_or_else(|| conflict(path))?;
+    let mut locator = objects::Locator::default();
+    for object in objects.into_iter().filter(|it| objects::lasts(it)) {
+        if let Some(place) = locator.locate(client, object).await? {
+            place
+                .api
+                .update(&place.own_name, |_| Ok(Some(patch.clone())))
+                .await?;
+        }
     }
     Ok(())
 }

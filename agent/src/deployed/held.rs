@@ -1,14 +1,14 @@
 //! Lets the add-ons of a restored cluster be applied while claims wait for their data, which may take a person's decision.
 
-use super::rollouts::{PENDING_PODS, WorkloadStatus};
+use super::rollouts::{WorkloadStatus, pending_pods};
 use crate::context::Context;
-use crate::json::from_yaml;
-use crate::kubernetes::api::{Api, cached};
+use crate::json::parse_yaml;
 use crate::kubernetes::claims::holds::{self, RELEASED_FROM};
-use crate::kubernetes::claims::objects::{self, VOLUMES};
+use crate::kubernetes::claims::objects;
 use crate::kubernetes::health::pod::{FailureKind, PodHealth, State};
 use crate::kubernetes::health::workload::{Rollout, Workload};
-use crate::kubernetes::types::{Metadata, PersistentVolume, Pod};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::PersistentVolume;
 use quorate_proto::v1::{Code, Manifest, Problem};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ pub struct HeldClaims<'a> {
     /// How long the add-ons may take.
     timeout: Duration,
     /// The held claims that pods wait for.
-    awaited: Vec<Metadata>,
+    awaited: Vec<crate::kubernetes::types::Metadata>,
     warned: Vec<Workload>,
 }
 
@@ -48,14 +48,14 @@ impl<'a> HeldClaims<'a> {
     /// Removes from `seen` the `addons` that cannot get ready for want of data. Returns why one of them is still worth waiting for.
     pub async fn set_aside(
         &mut self,
-        api: &mut Api,
+        client: &Client,
         seen: &mut WorkloadStatus,
         addons: &[Workload],
     ) -> Result<Option<Problem>, Problem> {
         if self.context.restored_snapshot().is_none() {
             return Ok(None);
         }
-        self.awaited = awaited_claims(api).await?;
+        self.awaited = awaited_claims(client).await?;
         let may_be_released = self.began.elapsed() < RELEASE_GRACE.min(self.timeout / 4);
         let mut pending = None;
         for (workload, rollout) in std::mem::take(seen) {
@@ -76,12 +76,12 @@ impl<'a> HeldClaims<'a> {
     }
 
     fn obstacle(&self, workload: &Workload, rollout: &Rollout) -> Option<Problem> {
-        let is_mounted = |claim: &&Metadata| {
+        let is_mounted = |claim: &&crate::kubernetes::types::Metadata| {
             claim.namespace == workload.namespace
                 && rollout
                     .pods
                     .iter()
-                    .any(|pod| pod.claims.contains(&claim.name))
+                    .any(|pod| pod.claims.iter().any(|name| *name == claim.name))
         };
         let (verb, claim) = match self.awaited.iter().find(is_mounted) {
             Some(claim) => ("waits", claim),
@@ -117,18 +117,20 @@ impl<'a> HeldClaims<'a> {
     }
 }
 
-async fn awaited_claims(api: &mut Api) -> Result<Vec<Metadata>, Problem> {
-    let mut holds = holds::all(api).await?;
+async fn awaited_claims(
+    client: &Client,
+) -> Result<Vec<crate::kubernetes::types::Metadata>, Problem> {
+    let mut holds = holds::all(&mut client.into()).await?; // BRIDGE
     holds.retain(|hold| hold.after_restore);
     if holds.is_empty() {
         return Ok(Vec::new());
     }
-    let pods: Vec<Pod> = api.list(&cached(PENDING_PODS)).await?;
-    let is_awaited = |claim: &&Metadata| {
+    let pods = pending_pods(client).await?;
+    let is_awaited = |claim: &&crate::kubernetes::types::Metadata| {
         let mut near = pods
             .iter()
-            .filter(|pod| pod.metadata.namespace == claim.namespace);
-        near.any(|pod| objects::mounts(pod, &claim.name))
+            .filter(|pod| pod.namespace_name() == claim.namespace);
+        near.any(|pod| objects::mounts(&serde_json::json!(pod).into(), &claim.name))
     };
     Ok(holds
         .iter()
@@ -140,7 +142,7 @@ async fn awaited_claims(api: &mut Api) -> Result<Vec<Metadata>, Problem> {
 
 /// Leaves out the volumes that are held or that quorate has pointed at another directory. The API server would refuse to change them.
 pub async fn without_managed_volumes(
-    api: &mut Api,
+    client: &Client,
     manifests: &[Manifest],
 ) -> Result<Vec<Manifest>, Problem> {
     let mut manifests = manifests.to_vec();
@@ -149,14 +151,16 @@ pub async fn without_managed_volumes(
         return Ok(manifests);
     }
     // A release creates the volume before it ends the hold.
-    let holds = holds::all(api).await?;
-    let mut volumes: Vec<PersistentVolume> = api.list(VOLUMES).await?;
+    let holds = holds::all(&mut client.into()).await?; // BRIDGE
+    let mut volumes = Api::<PersistentVolume>::all(client.clone())
+        .list_all(&everything())
+        .await?;
     volumes.retain(was_pointed_elsewhere);
     if holds.is_empty() && volumes.is_empty() {
         return Ok(manifests);
     }
-    let managed = holds.iter().map(|hold| &*hold.volume).chain(&volumes);
-    let managed = BTreeSet::from_iter(managed.map(|volume| volume.metadata.name.as_str()));
+    let held = holds.iter().map(|hold| hold.volume.metadata.name.as_str());
+    let managed = BTreeSet::from_iter(held.chain(volumes.iter().map(PersistentVolume::name)));
     for manifest in manifests.iter_mut().filter(|it| has_volume(it)) {
         let documents = documents(&manifest.yaml).into_iter();
         manifest.yaml = documents.map(|text| without(text, &managed)).collect();
@@ -165,17 +169,17 @@ pub async fn without_managed_volumes(
 }
 
 pub fn was_pointed_elsewhere(volume: &PersistentVolume) -> bool {
-    objects::is_provisioned_by_quorate(volume)
-        && volume.metadata.annotations.get(RELEASED_FROM).is_some()
+    objects::is_provisioned_by_quorate(&serde_json::json!(volume).into())
+        && volume.annotation(RELEASED_FROM).is_some()
 }
 
 /// Fails if one of a chart's objects is a volume that is held.
-pub async fn ensure_none_among(api: &mut Api, objects: &[Value]) -> Result<(), Problem> {
+pub async fn ensure_none_among(client: &Client, objects: &[Value]) -> Result<(), Problem> {
     let names = Vec::from_iter(objects.iter().filter_map(volume_name));
     if names.is_empty() {
         return Ok(());
     }
-    let holds = holds::all(api).await?;
+    let holds = holds::all(&mut client.into()).await?; // BRIDGE
     let Some(hold) = holds
         .iter()
         .find(|hold| names.contains(&hold.volume.metadata.name.as_str()))
@@ -203,7 +207,8 @@ fn documents(yaml: &str) -> Vec<&str> {
 /// The document, or what is left of it without these volumes.
 fn without(document: &str, volumes: &BTreeSet<&str>) -> String {
     let is_listed = |object: &Value| volume_name(object).is_some_and(|it| volumes.contains(it));
-    let mut object: Value = from_yaml(document);
+    // kubectl says what is wrong with a document that does not parse.
+    let mut object: Value = parse_yaml(document).unwrap_or_default();
     if is_listed(&object) {
         return String::new();
     }

@@ -6,13 +6,16 @@ use super::{POLL, hooks, objects};
 use crate::activity::{self, Task};
 use crate::context::Context;
 use crate::host::logs::known_secrets;
-use crate::json::lenient_structs;
-use crate::kubernetes::api::{Api, percent_encode};
-use crate::kubernetes::health::pod::{FailureKind, PodHealth, State};
+use crate::kubernetes::fields::describe_exit;
+use crate::kubernetes::health::pod::{
+    FailureKind, PodHealth, State, current_exit, is_running, previous_exit,
+};
 use crate::kubernetes::health::quote_output;
 use crate::kubernetes::health::workload::{log_lines, read_pods};
-use crate::kubernetes::types::{self, ConditionStatus, ConditionType, Conditions, Metadata, Pod};
+use crate::kubernetes::prelude::*;
 use jiff::Timestamp;
+use k8s_openapi::api::batch::v1 as batch;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::v1::{Activity, Code, Problem};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -24,13 +27,7 @@ const IDLE_GRACE: Duration = Duration::from_secs(30);
 /// The time to report a failure before the order's deadline.
 const DEADLINE_MARGIN: Duration = Duration::from_secs(5);
 /// As `activeDeadlineSeconds`, it has passed at once.
-const EXPIRED: u64 = 1;
-
-lenient_structs! {
-    struct JobObject { metadata: Metadata, spec: JobSpec, status: JobStatus }
-    struct JobSpec { suspend: bool }
-    struct JobStatus { conditions: Conditions }
-}
+const EXPIRED: i64 = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
@@ -46,8 +43,9 @@ pub struct Job {
     is_hook: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
+    #[default]
     Absent,
     /// It has not ended, and none of its containers runs.
     Idle,
@@ -57,6 +55,7 @@ pub enum Phase {
     Failed,
 }
 
+#[derive(Default)]
 pub struct Observed {
     pub phase: Phase,
     created: Option<Timestamp>,
@@ -94,26 +93,30 @@ impl Job {
         objects.iter().filter_map(Job::from_object).collect()
     }
 
-    fn path(&self) -> String {
-        let namespace = percent_encode(&self.namespace);
-        let name = percent_encode(&self.name);
-        match self.kind {
-            Kind::Job => format!("/apis/batch/v1/namespaces/{namespace}/jobs/{name}"),
-            Kind::Pod => format!("/api/v1/namespaces/{namespace}/pods/{name}"),
-        }
+    fn jobs(&self, client: &Client) -> Api<batch::Job> {
+        Api::namespaced(client.clone(), &self.namespace)
     }
 
-    pub async fn observe(&self, api: &mut Api) -> Result<Observed, Problem> {
-        let mut observed = match (self.kind, api.get::<Value>(&self.path()).await?) {
-            (_, None) => Observed {
-                phase: Phase::Absent,
-                created: None,
-                pods: Vec::new(),
-                message: String::new(),
+    fn pods(&self, client: &Client) -> Api<Pod> {
+        Api::namespaced(client.clone(), &self.namespace)
+    }
+
+    pub async fn observe(&self, client: &Client) -> Result<Observed, Problem> {
+        let observed = match self.kind {
+            Kind::Pod => self.pods(client).find(&self.name).await?.map(observe_pod),
+            Kind::Job => match self.jobs(client).find(&self.name).await? {
+                Some(job) => {
+                    let own = format!("controller-uid={}", text(&job.metadata.uid));
+                    let pods = self
+                        .pods(client)
+                        .list_all(&everything().labels(&own))
+                        .await?;
+                    Some(observe_job(job, pods))
+                }
+                None => None,
             },
-            (Kind::Pod, Some(pod)) => observe_pod(pod.into()),
-            (Kind::Job, Some(job)) => observe_job(api, job.into()).await?,
         };
+        let mut observed = observed.unwrap_or_default();
         if observed.pods.iter().any(runs) {
             observed.phase = Phase::Running;
         }
@@ -121,9 +124,13 @@ impl Job {
     }
 
     /// Makes it fail. Helm 3 would take its deletion for a success.
-    pub async fn interrupt(&self, api: &mut Api) -> Result<(), Problem> {
-        let patch = |_: &Value| Ok(Some(json!({"spec": {"activeDeadlineSeconds": EXPIRED}})));
-        api.update(&self.path(), patch).await.map(drop)
+    pub async fn interrupt(&self, client: &Client) -> Result<(), Problem> {
+        let patch = || Ok(Some(json!({"spec": {"activeDeadlineSeconds": EXPIRED}})));
+        match self.kind {
+            Kind::Job => self.jobs(client).update(&self.name, |_| patch()).await?,
+            Kind::Pod => self.pods(client).update(&self.name, |_| patch()).await?,
+        };
+        Ok(())
     }
 
     fn still_runs(&self) -> Problem {
@@ -142,56 +149,50 @@ impl Job {
 
 fn observe_pod(pod: Pod) -> Observed {
     // Only a kubelet ends a pod at its deadline, and this one may have no node.
-    let is_interrupted = pod.spec.active_deadline_seconds == Some(EXPIRED);
+    let is_interrupted = pod.spec().active_deadline_seconds == Some(EXPIRED);
     Observed {
-        phase: match pod.status.phase {
-            types::Phase::Succeeded => Phase::Done,
-            types::Phase::Unfinished if !is_interrupted => Phase::Idle,
-            types::Phase::Unfinished | types::Phase::Failed => Phase::Failed,
+        phase: match text(&pod.status().phase) {
+            "Succeeded" => Phase::Done,
+            _ if pod.has_finished() || is_interrupted => Phase::Failed,
+            _ => Phase::Idle,
         },
-        created: pod.metadata.creation_timestamp,
-        message: pod.status.message.clone(),
+        created: pod.metadata.creation_timestamp.timestamp(),
+        message: text(&pod.status().message).to_owned(),
         pods: vec![pod],
     }
 }
 
-async fn observe_job(api: &mut Api, job: JobObject) -> Result<Observed, Problem> {
-    let Metadata { namespace, uid, .. } = &job.metadata;
-    let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector=controller-uid%3D{uid}");
-    let holds = |wanted| {
-        let condition = job.status.conditions.get(wanted);
-        condition.filter(|condition| condition.status == ConditionStatus::True)
+fn observe_job(job: batch::Job, pods: Vec<Pod>) -> Observed {
+    let conditions = job.status.and_then(|it| it.conditions).unwrap_or_default();
+    let holds = |wanted: &str| {
+        conditions
+            .iter()
+            .find(|it| it.type_ == wanted && it.status == "True")
     };
-    let failure = holds(ConditionType::Failed);
+    let failure = holds("Failed");
+    let is_suspended = job.spec.is_some_and(|it| it.suspend == Some(true));
     let phase = if failure.is_some() {
         Phase::Failed
-    } else if holds(ConditionType::Complete).is_some() || job.spec.suspend {
+    } else if holds("Complete").is_some() || is_suspended {
         Phase::Done
     } else {
         Phase::Idle
     };
-    Ok(Observed {
+    Observed {
         phase,
-        created: job.metadata.creation_timestamp,
-        pods: api.list(&path).await?,
+        created: job.metadata.creation_timestamp.timestamp(),
+        pods,
         message: failure
-            .map(|failure| failure.message.clone())
+            .and_then(|it| it.message.clone())
             .unwrap_or_default(),
-    })
+    }
 }
 
 fn runs(pod: &Pod) -> bool {
     // The pod of a lost node keeps its last status until that node returns.
-    let deleted: Option<Timestamp> = pod
-        .metadata
-        .deletion_timestamp
-        .as_ref()
-        .and_then(|time| time.parse().ok());
+    let deleted = pod.metadata.deletion_timestamp.timestamp();
     let is_given_up = deleted.is_some_and(|time| time < Timestamp::now() - IDLE_GRACE);
-    let mut containers = pod.status.containers();
-    !pod.has_finished()
-        && !is_given_up
-        && containers.any(|container| container.state.running.is_some())
+    !pod.has_finished() && !is_given_up && pod.container_statuses().any(is_running)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -212,7 +213,7 @@ struct Notes {
     /// A short time to live deletes a Job before its own failure is seen.
     last_run_has_failed: bool,
     /// The pod, the container and the number of its run that `last_lines` are from.
-    crashed: Option<(String, String, u64)>,
+    crashed: Option<(String, String, i32)>,
     last_lines: Vec<String>,
     /// Why its pod does not start.
     obstacle: Option<State>,
@@ -221,7 +222,7 @@ struct Notes {
 
 pub struct Watch<'a> {
     context: &'a Context,
-    api: Api,
+    client: Client,
     timeout: Duration,
     answered: Instant,
     next_activity: Instant,
@@ -232,7 +233,7 @@ impl<'a> Watch<'a> {
     pub fn new(context: &'a Context, timeout: Duration) -> Result<Self, Problem> {
         Ok(Watch {
             context,
-            api: Api::new(&context.paths)?,
+            client: client::admin(&context.paths)?,
             timeout,
             answered: Instant::now(),
             next_activity: Instant::now(),
@@ -242,14 +243,14 @@ impl<'a> Watch<'a> {
 
     /// Fails if the order ends while the Job still runs, or the API server has not answered for the whole timeout.
     pub async fn look(&mut self, job: &Job) -> Result<Outlook, Problem> {
-        let observed = match job.observe(&mut self.api).await {
+        let observed = match job.observe(&self.client).await {
             Ok(observed) => observed,
             Err(_) if self.answered.elapsed() < self.timeout => return Ok(Outlook::Pending),
             Err(problem) => return Err(problem),
         };
         self.answered = Instant::now();
         let notes = self.notes.entry(job.clone()).or_default();
-        notes.take(&mut self.api, &observed).await;
+        notes.take(&self.client, &observed).await;
         let age = observed
             .created
             .map(|created| Timestamp::now().duration_since(created));
@@ -307,7 +308,7 @@ impl<'a> Watch<'a> {
     }
 
     pub async fn interrupt(&mut self, job: &Job) -> Result<(), Problem> {
-        job.interrupt(&mut self.api).await
+        job.interrupt(&self.client).await
     }
 
     /// Why a Job is stuck or has failed. `None` if nothing of that was seen.
@@ -356,7 +357,7 @@ impl<'a> Watch<'a> {
 }
 
 impl Notes {
-    async fn take(&mut self, api: &mut Api, observed: &Observed) {
+    async fn take(&mut self, client: &Client, observed: &Observed) {
         let is_idle = observed.phase == Phase::Idle;
         self.idle_since = is_idle.then(|| self.idle_since.unwrap_or_else(Instant::now));
         match observed.phase {
@@ -365,34 +366,40 @@ impl Notes {
             Phase::Running => self.obstacle = None,
             Phase::Failed => self.message.clone_from(&observed.message),
             Phase::Idle => {
-                let pods = read_pods(api, &observed.pods).await.unwrap_or_default();
+                let pods = read_pods(client, &observed.pods).await.unwrap_or_default();
                 let state = pods.into_iter().next().map(|pod: PodHealth| pod.state);
                 self.obstacle = state.or(self.obstacle.take());
             }
         }
         let pods = observed.pods.iter();
-        if let Some(newest) = pods.max_by_key(|pod| pod.metadata.creation_timestamp) {
-            self.last_run_has_failed = newest.status.phase == types::Phase::Failed;
-            self.take_last_lines(api, newest).await;
+        if let Some(newest) = pods.max_by_key(|pod| pod.metadata.creation_timestamp.timestamp()) {
+            self.last_run_has_failed = text(&newest.status().phase) == "Failed";
+            self.take_last_lines(client, newest).await;
         }
     }
 
-    async fn take_last_lines(&mut self, api: &mut Api, pod: &Pod) {
-        for container in pod.status.containers() {
-            let current = container.state.terminated.as_ref();
-            let exit = current.or(container.last_state.terminated.as_ref());
-            let Some(exit) = exit.filter(|exit| exit.exit_code != Some(0)) else {
+    async fn take_last_lines(&mut self, client: &Client, pod: &Pod) {
+        for container in pod.container_statuses() {
+            let exit = current_exit(container).or(previous_exit(container));
+            let Some(exit) = exit.filter(|exit| exit.exit_code != 0) else {
                 continue;
             };
             let run = (
-                pod.metadata.uid.clone(),
+                pod.uid().unwrap_or_default(),
                 container.name.clone(),
                 container.restart_count,
             );
             if self.crashed.as_ref() != Some(&run) {
-                let is_restarted = container.state.running.is_some();
-                self.last_lines = log_lines(api, &pod.path(), &container.name, is_restarted).await;
-                self.last_lines.push(exit.describe());
+                let is_restarted = is_running(container);
+                self.last_lines = log_lines(
+                    client,
+                    pod.namespace_name(),
+                    pod.name(),
+                    &container.name,
+                    is_restarted,
+                )
+                .await;
+                self.last_lines.push(describe_exit(exit));
                 self.crashed = Some(run);
             }
             return;

@@ -1,9 +1,12 @@
 //! The objects of an add-on that are meant to last: where they are in the API, and which of them have been deleted.
 
 use super::hooks;
-use crate::json::{Verbatim, lenient_structs};
-use crate::kubernetes::api::{Api, percent_encode};
+use crate::kubernetes::calls::NOT_FOUND;
 use crate::kubernetes::inventory::{self, name_of};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::APIResource;
+use kube::api::{ApiResource, DynamicObject, GetParams, Request};
+use kube::core::GroupVersion;
 use quorate_proto::v1::{Code, Problem};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -12,15 +15,6 @@ use std::collections::BTreeMap;
 pub const SEPARATOR: &str = "\n---";
 /// The annotation by which Helm knows an object as that of a release.
 pub const RELEASE_NAME: &str = "meta.helm.sh/release-name";
-
-lenient_structs! {
-    struct Discovery { resources: Vec<Resource> }
-    struct Resource { kind: String, name: String, namespaced: bool }
-
-    struct WebhookConfiguration { webhooks: Vec<Verbatim<Webhook>> }
-    struct Webhook { client_config: WebhookClient }
-    struct WebhookClient { ca_bundle: String }
-}
 
 /// Parses as Kubernetes does, and skips the documents that it cannot.
 pub fn read(yaml: &str) -> Vec<Value> {
@@ -39,8 +33,13 @@ pub fn read(yaml: &str) -> Vec<Value> {
     };
     yaml.split(SEPARATOR)
         .flat_map(objects)
-        .filter(|object| object["metadata"]["name"].is_string())
+        .filter(|object| object["metadata"]["name"].as_str().is_some_and(is_name))
         .collect()
+}
+
+/// Whether an object of any kind can have this name.
+fn is_name(name: &str) -> bool {
+    !["", ".", ".."].contains(&name) && !name.contains(['/', '%'])
 }
 
 /// Like [`read`], for the manifest of a release in this namespace.
@@ -60,7 +59,7 @@ pub fn in_namespace(mut object: Value, default: &str) -> Value {
 }
 
 /// What runs once or expires is neither missed nor put back.
-fn lasts(object: &Value) -> bool {
+pub fn lasts(object: &Value) -> bool {
     !hooks::is_hook(object)
         && match object["kind"].as_str().unwrap_or_default() {
             "Job" | "Event" | "Lease" | "CertificateSigningRequest" => false,
@@ -78,12 +77,18 @@ fn lasts(object: &Value) -> bool {
 
 /// Whether each webhook of the configuration has its CA, or gets it from cert-manager.
 fn comes_with_ca(configuration: &Value) -> bool {
-    let WebhookConfiguration { webhooks } = configuration.clone().into();
+    let mut webhooks = elements(&configuration["webhooks"]);
     let annotations = configuration["metadata"]["annotations"].to_string();
-    webhooks
-        .iter()
-        .all(|it| !it.client_config.ca_bundle.is_empty())
-        || annotations.contains("cert-manager.io/inject-ca-from")
+    webhooks.all(|it| {
+        it["clientConfig"]["caBundle"]
+            .as_str()
+            .is_some_and(|ca| !ca.is_empty())
+    }) || annotations.contains("cert-manager.io/inject-ca-from")
+}
+
+/// The elements of a list in a manifest, which may leave it out.
+pub fn elements(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }
 
 pub fn namespace(object: &Value) -> Option<&str> {
@@ -99,15 +104,17 @@ pub fn names(object: &Value) -> [String; 2] {
 
 /// The paths of those that exist, by name.
 pub async fn present(
-    api: &mut Api,
+    client: &Client,
     objects: &[Value],
 ) -> Result<BTreeMap<String, String>, Problem> {
     let mut locator = Locator::default();
     let mut found = BTreeMap::new();
     for object in objects.iter().filter(|object| lasts(object)) {
-        match locator.locate(api, object).await {
+        match locator.locate(client, object).await {
             // One that cannot be read does not count as deleted.
-            Ok(Some(place)) if inventory::exists(api, &place.path).await != Ok(false) => {
+            Ok(Some(place))
+                if inventory::exists(&mut client.into(), &place.path).await != Ok(false) =>
+            {
                 found.insert(place.name, place.path);
             }
             Ok(_) => {}
@@ -125,26 +132,77 @@ pub struct Place {
     /// One of the object's [`names`].
     pub name: String,
     pub path: String,
+    /// The objects of its kind and namespace, among which it has `own_name`.
+    pub api: Api<DynamicObject>,
+    pub own_name: String,
+}
+
+impl Place {
+    pub async fn find(&self) -> Result<Option<DynamicObject>, Problem> {
+        self.api.find(&self.own_name).await
+    }
 }
 
 /// Finds objects in the API. It reads the discovery document of each group version once.
 #[derive(Default)]
-pub struct Locator(BTreeMap<String, Discovery>);
+pub struct Locator(BTreeMap<String, Vec<APIResource>>);
 
 impl Locator {
     /// `None` if the API does not serve the object's kind.
     pub async fn locate(
         &mut self,
-        api: &mut Api,
+        client: &Client,
         object: &Value,
     ) -> Result<Option<Place>, Problem> {
-        let group = group_version(object);
-        if !self.0.contains_key(&group) {
+        let [api_version, kind, own_name] = [
+            &object["apiVersion"],
+            &object["kind"],
+            &object["metadata"]["name"],
+        ]
+        .map(|field| field.as_str().unwrap_or_default());
+        let version = api_version.parse::<GroupVersion>().ok();
+        let Some(version) = version.filter(|it| is_name(&it.version)) else {
+            return Ok(None);
+        };
+        if !self.0.contains_key(api_version) {
             self.0
-                .insert(group.clone(), api.get_or_empty(&group).await?);
+                .insert(api_version.to_owned(), served(client, &version).await?);
         }
-        Ok(place_in(object, &group, &self.0[&group]))
+        let mut resources = self.0[api_version].iter();
+        let Some(served) = resources.find(|it| it.kind == kind && !it.name.contains('/')) else {
+            return Ok(None);
+        };
+        let resource = ApiResource::from_gvk_with_plural(&version.with_kind(kind), &served.name);
+        let namespace = served
+            .namespaced
+            .then(|| namespace(object).unwrap_or("default"));
+        let api = match namespace {
+            Some(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
+            None => Api::all_with(client.clone(), &resource),
+        };
+        // The request has the path with its name escaped.
+        let request = Request::new(api.resource_url()).get(own_name, &GetParams::default());
+        Ok(request.ok().map(|request| Place {
+            name: name_of(object, namespace),
+            path: request.uri().path().to_owned(),
+            api,
+            own_name: own_name.to_owned(),
+        }))
     }
+}
+
+async fn served(client: &Client, version: &GroupVersion) -> Result<Vec<APIResource>, Problem> {
+    let list = match version.group.is_empty() {
+        true => client.list_core_api_resources(&version.version).await,
+        false => {
+            client
+                .list_api_group_resources(&version.api_version())
+                .await
+        }
+    };
+    Ok(client::unless(&[NOT_FOUND], list)?
+        .unwrap_or_default()
+        .resources)
 }
 
 fn group_version(object: &Value) -> String {
@@ -154,31 +212,14 @@ fn group_version(object: &Value) -> String {
     }
 }
 
-fn place_in(object: &Value, group: &str, discovery: &Discovery) -> Option<Place> {
-    let serves =
-        |resource: &&Resource| object["kind"] == resource.kind && !resource.name.contains('/');
-    let resource = discovery.resources.iter().find(serves)?;
-    let namespace = resource
-        .namespaced
-        .then(|| namespace(object).unwrap_or("default"));
-    let scope = namespace
-        .map(|name| format!("namespaces/{}/", percent_encode(name)))
-        .unwrap_or_default();
-    let name = percent_encode(object["metadata"]["name"].as_str()?);
-    Some(Place {
-        name: name_of(object, namespace),
-        path: format!("{group}/{scope}{}/{name}", resource.name),
-    })
-}
-
 /// A manifest of the `wanted` objects that do not exist. A `lost` namespace returns whole, with its Jobs, whose results went with it.
 pub async fn deleted(
-    api: &mut Api,
+    client: &Client,
     mut objects: Vec<Value>,
     wanted: &[String],
     lost: &[String],
 ) -> Result<String, Problem> {
-    let present = present(api, &objects).await?;
+    let present = present(client, &objects).await?;
     objects.retain(|object| {
         let own = names(object);
         let home = namespace(object).or(own[0].strip_prefix("Namespace "));
@@ -209,7 +250,7 @@ mod tests {
     #[tokio::test]
     async fn neither_an_object_that_exists_nor_a_finished_job_is_applied_again() {
         let fake = FakeApi::start().await;
-        let mut api = Api::new(&fake.paths).unwrap();
+        let client = fake.kube();
         fake.put(
             "/api/v1",
             json!({"resources": [{"kind": "ConfigMap", "name": "configmaps", "namespaced": true}]}),
@@ -226,12 +267,12 @@ mod tests {
         let objects = read(&documents.join("\n---\n"));
         fake.put(&path("a"), json!({}));
         fake.put(&path("b"), json!({}));
-        let recorded = present(&mut api, &objects).await.unwrap();
+        let recorded = present(&client, &objects).await.unwrap();
         assert_eq!(recorded["ConfigMap default/b"], path("b"));
         fake.remove(&path("b"));
         let names = Vec::from_iter(recorded.into_keys());
         for (wanted, expected) in [(&names[..], &objects[1..2]), (&names[..1], &objects[..0])] {
-            let manifest = deleted(&mut api, objects.clone(), wanted, &[])
+            let manifest = deleted(&client, objects.clone(), wanted, &[])
                 .await
                 .unwrap();
             assert_eq!(read(&manifest), expected);
@@ -239,7 +280,7 @@ mod tests {
         let job = vec![json!({"kind": "Job", "metadata": {"name": "c", "namespace": "lost"}})];
         assert_eq!(
             read(
-                &deleted(&mut api, job.clone(), &[], &["lost".to_owned()])
+                &deleted(&client, job.clone(), &[], &["lost".to_owned()])
                     .await
                     .unwrap()
             ),

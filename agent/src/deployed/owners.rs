@@ -1,8 +1,9 @@
 //! Follows owner references upward, as from a claim through a StatefulSet to the custom resource of an operator.
 
 use super::objects::Locator;
-use crate::kubernetes::api::Api;
-use crate::kubernetes::types::{Metadata, Object, OwnerReference};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::api::ObjectMeta;
 use quorate_proto::v1::Problem;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,14 +20,14 @@ impl Owners {
     /// The names of the object's owners, of theirs, and so on, as [`super::objects::names`] has them.
     pub async fn of(
         &mut self,
-        api: &mut Api,
-        object: &Metadata,
+        client: &Client,
+        object: &ObjectMeta,
     ) -> Result<BTreeSet<String>, Problem> {
         let mut names = BTreeSet::new();
-        let mut unread = object.owner_references.clone();
+        let mut unread = items(&object.owner_references).to_vec();
         while let Some(owner) = unread.pop() {
             if !self.known.contains_key(&owner.uid) {
-                let read = self.read(api, &owner, &object.namespace).await?;
+                let read = self.read(client, &owner, text(&object.namespace)).await?;
                 self.known.insert(owner.uid.clone(), read);
             }
             if let (Some(name), above) = &self.known[&owner.uid]
@@ -40,18 +41,21 @@ impl Owners {
 
     async fn read(
         &mut self,
-        api: &mut Api,
+        client: &Client,
         owner: &OwnerReference,
         namespace: &str,
     ) -> Result<(Option<String>, Vec<OwnerReference>), Problem> {
         let metadata = json!({"name": owner.name, "namespace": namespace});
         let reference =
             json!({"apiVersion": owner.api_version, "kind": owner.kind, "metadata": metadata});
-        let Some(place) = self.locator.locate(api, &reference).await? else {
+        let Some(place) = self.locator.locate(client, &reference).await? else {
             return Ok((None, Vec::new()));
         };
-        let Object { metadata } = api.get_or_empty(&place.path).await?;
-        Ok((Some(place.name), metadata.owner_references))
+        let above = place
+            .find()
+            .await?
+            .and_then(|it| it.metadata.owner_references);
+        Ok((Some(place.name), above.unwrap_or_default()))
     }
 }
 

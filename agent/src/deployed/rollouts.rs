@@ -1,18 +1,17 @@
 //! Follows workloads while they roll out, and decides when a failing pod will not recover by itself.
 
-use crate::kubernetes::api::{Api, cached};
 use crate::kubernetes::health::blames_dependency;
 use crate::kubernetes::health::pod::{FailureKind, PodFailure, PodHealth, State};
 use crate::kubernetes::health::workload::{Rollout, Workload, explain, last_lines};
-use crate::kubernetes::types::Pod;
+use crate::kubernetes::prelude::*;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
 use quorate_proto::mask::Secrets;
 use quorate_proto::v1::Problem;
 use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
 use std::time::{Duration, Instant};
 
-pub const PENDING_PODS: &str = "/api/v1/pods?fieldSelector=status.phase%3DPending";
 /// A pod that is still not ready this many seconds after its start is no longer expected to fix the failures of others.
 const STARTING_SECONDS: i64 = 20;
 /// Restarts after which a container that blames an unavailable service counts as looping too.
@@ -22,37 +21,40 @@ pub type WorkloadStatus = Vec<(Workload, Rollout)>;
 
 /// Reads the workloads and their pods. Workloads that do not exist are skipped.
 pub async fn read_workloads(
-    api: &mut Api,
+    client: &Client,
     workloads: &[Workload],
 ) -> Result<WorkloadStatus, Problem> {
     let mut seen = Vec::new();
     for workload in workloads {
-        if let Some(mut rollout) = workload.rollout(api).await? {
-            rollout.pods = workload.pods(api, &rollout).await?;
+        if let Some(mut rollout) = workload.rollout(client).await? {
+            rollout.pods = workload.pods(client, &rollout).await?;
             seen.push((workload.clone(), rollout));
         }
     }
     Ok(seen)
 }
 
+pub async fn pending_pods(client: &Client) -> Result<Vec<Pod>, Problem> {
+    let pending = everything().fields("status.phase=Pending");
+    Api::<Pod>::all(client.clone()).list_cached(&pending).await
+}
+
 /// Deletes failing pods, so that their controllers replace them at once. The kubelet would otherwise wait up to five minutes before it
 /// tries a corrected image, and a StatefulSet or an `OnDelete` DaemonSet would never give such a pod its corrected template.
-pub async fn replace_failing(api: &mut Api, seen: &[(Workload, Rollout)]) -> Result<(), Problem> {
+pub async fn replace_failing(client: &Client, seen: &[(Workload, Rollout)]) -> Result<(), Problem> {
     for pod in seen.iter().flat_map(|(_, rollout)| &rollout.pods) {
         if pod.is_between_attempts() {
-            api.delete(&pod.path()).await?;
+            pod.delete(client).await?;
         }
     }
     Ok(())
 }
 
 /// Deletes the pods of a StatefulSet's abandoned revision. It would wait for ever for them to become ready before it replaces them.
-pub async fn replace_abandoned(api: &mut Api, seen: &WorkloadStatus) -> Result<(), Problem> {
+pub async fn replace_abandoned(client: &Client, seen: &WorkloadStatus) -> Result<(), Problem> {
     for (_, rollout) in seen {
         for pod in rollout.pods.iter().filter(|pod| is_abandoned(pod, rollout)) {
-            // The list is cached, and the replacement has the same name.
-            let options = serde_json::json!({"preconditions": {"uid": pod.uid}});
-            api.delete_with_options(&pod.path(), &options).await?;
+            pod.delete(client).await?;
         }
     }
     Ok(())
@@ -108,7 +110,7 @@ impl Failures {
     /// The pods of the `dependent` workloads may crash, because something that they need is still starting.
     pub async fn permanent(
         &mut self,
-        api: &mut Api,
+        client: &Client,
         seen: &WorkloadStatus,
         nodes_missing: bool,
         dependent: &[Workload],
@@ -121,8 +123,10 @@ impl Failures {
             return Ok(None);
         }
         // Pods that an operator has created, such as those of a pod network.
-        let pending: Vec<Pod> = api.list(&cached(PENDING_PODS)).await?;
-        let others = pending.iter().filter(|it| it.spec.host_network);
+        let pending = pending_pods(client).await?;
+        let others = pending
+            .iter()
+            .filter(|it| it.spec().host_network == Some(true));
         let others: Vec<PodHealth> = others
             .filter_map(|it| PodHealth::read(it, Timestamp::now()))
             .filter(|other| !pods().any(|pod| pod.uid == other.uid))
@@ -140,7 +144,7 @@ impl Failures {
                 if !self.persists(pod, failure, excused, Instant::now()) {
                     continue;
                 }
-                let lines = last_lines(api, pod, failure).await;
+                let lines = last_lines(client, pod, failure).await;
                 if !blames_dependency(&lines) || failure.attempt >= RESTARTS_FOR_DEPENDENCIES {
                     return Ok(Some(explain(pod, failure, &lines, secrets)));
                 }
@@ -221,11 +225,11 @@ pub fn is_starting(pod: &PodHealth) -> bool {
 mod tests {
     use super::*;
     use crate::kubernetes::health::fixtures::{crashing, pod, put_workload, running, waiting};
-    use crate::kubernetes::testing::FakeApi;
+    use crate::kubernetes::testing::{FakeApi, object};
     use serde_json::Value;
 
     fn read(container: Value) -> PodHealth {
-        PodHealth::read(&pod("a", container).into(), Timestamp::now()).unwrap()
+        PodHealth::read(&object(pod("a", container)), Timestamp::now()).unwrap()
     }
 
     /// Each observation has a time in seconds, a container status, and whether the failure is excused.
@@ -286,13 +290,14 @@ mod tests {
             running(60),
         ];
         put_workload(&fake, &workloads[0], &containers);
-        let mut api = Api::new(&fake.paths).unwrap();
-        let seen = read_workloads(&mut api, &workloads).await.unwrap();
-        let paths: Vec<String> = seen[0].1.pods.iter().map(PodHealth::path).collect();
-        for path in &paths {
-            fake.put(path, serde_json::json!({"metadata": {}}));
-        }
-        replace_failing(&mut api, &seen).await.unwrap();
+        let client = fake.kube();
+        let seen = read_workloads(&client, &workloads).await.unwrap();
+        let paths = ["coredns-0", "coredns-1", "coredns-2"].map(|name| {
+            let path = format!("/api/v1/namespaces/kube-system/pods/{name}");
+            fake.put(&path, serde_json::json!({"metadata": {"uid": name}}));
+            path
+        });
+        replace_failing(&client, &seen).await.unwrap();
         let kept = paths.iter().map(|path| fake.all().contains_key(path));
         assert_eq!(kept.collect::<Vec<_>>(), [false, false, true]);
     }
@@ -309,9 +314,7 @@ mod tests {
             let coredns = [crashing(3), waiting("ContainerCreating")];
             put_workload(&api, &workloads[0], &coredns);
             put_workload(&api, &workloads[1], &[proxy]);
-            let mut seen = read_workloads(&mut Api::new(&api.paths).unwrap(), &workloads)
-                .await
-                .unwrap();
+            let mut seen = read_workloads(&api.kube(), &workloads).await.unwrap();
             if new_revision {
                 seen[0].1.pods[1].revision = "new".to_owned();
             }

@@ -35,7 +35,7 @@ pub async fn delete_hooks(api: &mut Api, content: &Content) -> Result<(), Proble
 pub async fn delete_ended_namesakes(api: &mut Api, next: &Content) -> Result<(), Problem> {
     for hook in next.hooks.iter().filter(|hook| !hooks::is_replaced(hook)) {
         if let Some(job) = Job::from_object(hook)
-            && [Phase::Done, Phase::Failed].contains(&job.observe(api).await?.phase)
+            && [Phase::Done, Phase::Failed].contains(&job.observe(&api.kube()).await?.phase)
         {
             delete(api, hook, Dependents::Delete).await?;
         }
@@ -51,7 +51,7 @@ pub async fn failed_jobs<'a>(
     let mut failed = Vec::new();
     for object in &content.objects {
         if let Some(job) = Job::from_object(object)
-            && job.observe(api).await?.phase == Phase::Failed
+            && job.observe(&api.kube()).await?.phase == Phase::Failed
         {
             failed.push(object);
         }
@@ -68,10 +68,16 @@ pub async fn delete_all(api: &mut Api, objects: Vec<&Value>) -> Result<(), Probl
 
 /// Deletes the claims of `next` that exist and that nothing can serve, because a claim cannot be corrected.
 pub async fn delete_unservable_claims(api: &mut Api, next: &Content) -> Result<(), Problem> {
-    for claim in claims::unservable(api).await? {
-        if next.objects.iter().any(|object| claim.comes_from(object)) {
-            claim.delete(api).await?;
-            await_gone(api, &claim.path(), &claim.metadata.uid).await?;
+    for claim in claims::unservable(&api.kube()).await? {
+        if next
+            .objects
+            .iter()
+            .any(|object| claims::comes_from(&claim, object))
+        {
+            let Object { metadata } = json!(claim).into();
+            let path = crate::kubernetes::claims::objects::claim_path(&metadata.qualified_name());
+            api.delete_unless_changed(&path, &metadata).await?;
+            await_gone(api, &path, &metadata.uid).await?;
         }
     }
     Ok(())
@@ -79,7 +85,7 @@ pub async fn delete_unservable_claims(api: &mut Api, next: &Content) -> Result<(
 
 /// Leaves an object alone that has the name, but that Helm has not made, and one that it is told to keep.
 pub async fn delete(api: &mut Api, object: &Value, dependents: Dependents) -> Result<(), Problem> {
-    let Some(place) = Locator::default().locate(api, object).await? else {
+    let Some(place) = Locator::default().locate(&api.kube(), object).await? else {
         return Ok(());
     };
     let Object { metadata } = api.get_or_empty(&place.path).await?;
@@ -87,7 +93,8 @@ pub async fn delete(api: &mut Api, object: &Value, dependents: Dependents) -> Re
     let is_helms = marks
         .iter()
         .any(|mark| metadata.annotations.get(mark).is_some());
-    let is_kept = data::is_kept(&metadata) && matches!(dependents, Dependents::Delete);
+    let is_kept = place.find().await?.is_some_and(|live| data::is_kept(&live))
+        && matches!(dependents, Dependents::Delete);
     if is_kept || !is_helms {
         return Ok(());
     }

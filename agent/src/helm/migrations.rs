@@ -48,7 +48,8 @@ async fn await_starting_data(
     let began = Instant::now();
     let mut announced = String::new();
     while began.elapsed() < timeout {
-        let seen = rollouts::read_workloads(api, &Workload::all_of(&content.objects)).await?;
+        let seen =
+            rollouts::read_workloads(&api.kube(), &Workload::all_of(&content.objects)).await?;
         let mut pods = seen.iter().flat_map(|(_, rollout)| &rollout.pods);
         let Some(pod) = pods.find(is_starting) else {
             break;
@@ -68,8 +69,8 @@ async fn await_starting_data(
 /// Ends the hooks and Jobs, even if they run.
 pub async fn interrupt(context: &Context, api: &mut Api, content: Content) -> Result<(), Problem> {
     for job in Job::all_of(&[content.hooks, content.objects].concat()) {
-        if [Phase::Idle, Phase::Running].contains(&job.observe(api).await?.phase) {
-            job.interrupt(api).await?;
+        if [Phase::Idle, Phase::Running].contains(&job.observe(&api.kube()).await?.phase) {
+            job.interrupt(&api.kube()).await?;
             context.say(format!("interrupted {job}"));
         }
     }

@@ -48,9 +48,10 @@ pub async fn changed_crds(api: &mut Api, wanted: &[Value]) -> Result<Vec<Overrid
 
 /// Keeps each volume where quorate has pointed it. Fails if one is held, because Helm would give its claim back without the data.
 pub async fn restored_volumes(api: &mut Api, wanted: &[Value]) -> Result<Vec<Override>, Problem> {
-    held::ensure_none_among(api, wanted).await?;
+    held::ensure_none_among(&api.kube(), wanted).await?;
     overrides(api, wanted, held::VOLUME_KIND, "/spec", |_, live| {
-        held::was_pointed_elsewhere(&live.clone().into()).then(|| live["spec"].clone())
+        held::was_pointed_elsewhere(&serde_json::from_value(live.clone()).ok()?)
+            .then(|| live["spec"].clone())
     })
     .await
 }
@@ -65,7 +66,7 @@ async fn overrides(
     let mut locator = Locator::default();
     let mut found = Vec::new();
     for object in wanted.iter().filter(|object| object["kind"] == kind) {
-        let Some(place) = locator.locate(api, object).await? else {
+        let Some(place) = locator.locate(&api.kube(), object).await? else {
             continue;
         };
         let live: Value = api.get_or_empty(&place.path).await?;

@@ -21,9 +21,11 @@ pub async fn endangered(
 ) -> Result<Option<String>, Problem> {
     let all = next.hooks.iter().chain(&next.objects);
     let namespaces = Vec::from_iter(all.filter_map(objects::namespace));
-    let mut claims = claims::all(api).await?;
-    claims.retain(|claim| namespaces.contains(&claim.metadata.namespace.as_str()));
-    let has_data = claims.iter().any(|claim| claim.is_bound());
+    let mut claims = claims::all(&api.kube()).await?;
+    claims.retain(|claim| {
+        namespaces.contains(&claim.metadata.namespace.as_deref().unwrap_or_default())
+    });
+    let has_data = claims.iter().any(claims::is_bound);
     let is_needed = |hook: &&Value| {
         hooks::runs_only_at_installation(hook)
             && !hooks::is_temporary(hook)
@@ -45,7 +47,7 @@ pub async fn endangered(
     }
     let mut locator = Locator::default();
     for object in replaced {
-        if let Some(place) = locator.locate(api, object).await?
+        if let Some(place) = locator.locate(&api.kube(), object).await?
             && api.exists(&place.path).await?
         {
             return Ok(Some(place.name));
@@ -58,7 +60,7 @@ pub async fn endangered(
 ///
 /// Part of the release may be in use, such as the pods of a pod network. So a workload's pods stay, and its successor rolls them.
 pub async fn clear(api: &mut Api, failed: &Content, next: &Content) -> Result<(), Problem> {
-    let holders = data::holders(api, &failed.objects).await?;
+    let holders = data::holders(&api.kube(), &failed.objects).await?;
     for object in &failed.objects {
         let is_same = |other: &&Value| objects::names(other) == objects::names(object);
         let successor = next.objects.iter().find(is_same);
@@ -86,7 +88,7 @@ async fn orphan_pods(api: &mut Api, object: &Value, workload: Workload) -> Resul
     let cannot_run = |pod: &&PodHealth| {
         pod.is_between_attempts() || matches!(pod.state, State::Unschedulable(_))
     };
-    let seen = rollouts::read_workloads(api, &[workload]).await?;
+    let seen = rollouts::read_workloads(&api.kube(), &[workload]).await?;
     leftovers::delete(api, object, Dependents::Keep).await?;
     let pods = Vec::from_iter(
         seen.iter()
@@ -94,14 +96,14 @@ async fn orphan_pods(api: &mut Api, object: &Value, workload: Workload) -> Resul
             .filter(cannot_run),
     );
     for pod in pods {
-        api.delete(&pod.path()).await?;
+        pod.delete(&api.kube()).await?;
     }
     Ok(())
 }
 
 /// Changes the object as an upgrade would.
 async fn update(api: &mut Api, old: &Value, new: &Value) -> Result<(), Problem> {
-    let Some(place) = Locator::default().locate(api, new).await? else {
+    let Some(place) = Locator::default().locate(&api.kube(), new).await? else {
         return Ok(());
     };
     let mut patch = merge_patch(old, new);

@@ -125,10 +125,10 @@ async fn stored(release: &Release<'_>, number: u64) -> Option<Stored> {
 
 /// A hook that waits for a database runs until a person ends it, who must learn why. Returns whether there was a warning.
 async fn warn_of_failing_data(release: &Release<'_>, hook: &Job, workloads: &[Workload]) -> bool {
-    let Ok(mut api) = Api::new(&release.context.paths) else {
+    let Ok(api) = Api::new(&release.context.paths) else {
         return false;
     };
-    let seen = rollouts::read_workloads(&mut api, workloads).await;
+    let seen = rollouts::read_workloads(&api.kube(), workloads).await;
     let seen = seen.unwrap_or_default();
     let mut pods = seen.iter().flat_map(|(_, rollout)| &rollout.pods);
     let Some(pod) = pods.find(|pod| !pod.claims.is_empty() && pod.is_between_attempts()) else {

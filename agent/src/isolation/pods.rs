@@ -1,8 +1,8 @@
 //! Decides which of this node's pods must not run twice, and what becomes of each after a loss of contact (pure).
 
-use crate::kubernetes::matching::tolerates;
 use crate::kubernetes::objects::nodes::out_of_service;
 use crate::kubernetes::objects::pods::is_force_deleted;
+use crate::kubernetes::types::tolerates;
 use crate::kubernetes::types::{Pod, Volume};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

@@ -136,7 +136,7 @@ pub async fn missing(api: &mut Api, copies: &mut Copies) -> Result<Vec<MissingOb
         found.extend(lost_marks(&node["metadata"].clone().into(), copies));
     }
     copies.keep_nodes(nodes);
-    for addon in recorded_addons(api).await?.unwrap_or_default() {
+    for addon in recorded_addons(&api.kube()).await?.unwrap_or_default() {
         for (name, path) in objects_of(&addon) {
             // A custom resource cannot be read while its conversion webhook is down, which must not hide the webhook's own objects.
             if exists(api, &path).await == Ok(false) && !is_held(api, &path).await? {

@@ -1,56 +1,56 @@
 //! Evaluates label selectors, node affinity and tolerations as Kubernetes does. Pure.
 
-use super::types::{Budget, Node, Operator, PodSpec, Requirement, Selector, Taint};
-use crate::json::StringMap;
+use super::prelude::*;
+use k8s_openapi::api::core::v1::{Node, NodeSelectorRequirement, NodeSelectorTerm, PodSpec, Taint};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::core::{Selector, SelectorExt};
+use std::collections::BTreeMap;
 
-/// Whether a budget covers a pod of its namespace. An empty selector matches every pod, and a missing one matches none.
-pub fn covers(budget: &Budget, labels: &StringMap) -> bool {
-    let selector = budget.spec.selector.as_ref();
-    selector.is_some_and(|it| selects(it, labels))
+type Labels = BTreeMap<String, String>;
+
+/// Whether a budget covers a pod of its namespace. An empty selector matches every pod, and a missing or invalid one matches none.
+pub fn covers(budget: &PodDisruptionBudget, labels: &Labels) -> bool {
+    let selector = budget.spec().selector.clone().map(Selector::try_from);
+    matches!(selector, Some(Ok(it)) if it.matches(labels))
 }
 
 /// Whether the node selector and the required node affinity of a pod allow this node. Terms that match fields count as unmet.
 pub fn selects_node(pod: &PodSpec, node: &Node) -> bool {
-    let labels = &node.metadata.labels;
-    let affinity = &pod.affinity.node_affinity;
-    let required = affinity
-        .required_during_scheduling_ignored_during_execution
-        .as_ref();
-    let is_met = |term: &Selector| term.match_fields.is_empty() && selects(term, labels);
-    has_labels(&pod.node_selector, labels)
+    let labels = node.labels();
+    let is_met = |term: &NodeSelectorTerm| {
+        let mut expressions = items(&term.match_expressions).iter();
+        items(&term.match_fields).is_empty() && expressions.all(|it| holds(it, labels))
+    };
+    let required = pod.affinity.as_ref().and_then(|it| {
+        it.node_affinity
+            .as_ref()?
+            .required_during_scheduling_ignored_during_execution
+            .as_ref()
+    });
+    let mut wanted = pod.node_selector.iter().flatten();
+    wanted.all(|(key, value)| labels.get(key) == Some(value))
         && required.is_none_or(|it| it.node_selector_terms.iter().any(is_met))
 }
 
 /// `tolerationSeconds` is left to Kubernetes to enforce.
 pub fn tolerates(pod: &PodSpec, taint: &Taint) -> bool {
-    pod.tolerations.iter().any(|it| {
-        let exists = it.operator == Operator::Exists;
-        (it.key == taint.key || (exists && it.key.is_empty()))
-            && (it.effect == taint.effect || it.effect.is_empty())
-            && (exists || it.value == taint.value)
+    items(&pod.tolerations).iter().any(|it| {
+        let exists = text(&it.operator) == "Exists";
+        let key = text(&it.key);
+        (key == taint.key || (exists && key.is_empty()))
+            && [taint.effect.as_str(), ""].contains(&text(&it.effect))
+            && (exists || text(&it.value) == text(&taint.value))
     })
 }
 
-fn selects(selector: &Selector, labels: &StringMap) -> bool {
-    let mut expressions = selector.match_expressions.iter();
-    has_labels(&selector.match_labels, labels) && expressions.all(|it| holds(it, labels))
-}
-
-fn has_labels(wanted: &StringMap, labels: &StringMap) -> bool {
-    wanted
-        .0
-        .iter()
-        .all(|(key, value)| labels.get(key) == Some(value))
-}
-
-fn holds(requirement: &Requirement, labels: &StringMap) -> bool {
-    let value = labels.0.get(&requirement.key);
-    let listed = value.is_some_and(|it| requirement.values.contains(it));
-    match requirement.operator {
-        Operator::In => listed,
-        Operator::NotIn => !listed,
-        Operator::Exists => value.is_some(),
-        Operator::DoesNotExist => value.is_none(),
-        Operator::Other => false,
+fn holds(requirement: &NodeSelectorRequirement, labels: &Labels) -> bool {
+    let value = labels.get(&requirement.key);
+    let listed = value.is_some_and(|it| items(&requirement.values).contains(it));
+    match requirement.operator.as_str() {
+        "In" => listed,
+        "NotIn" => !listed,
+        "Exists" => value.is_some(),
+        "DoesNotExist" => value.is_none(),
+        _ => false,
     }
 }

@@ -88,9 +88,9 @@ impl Components {
 }
 
 async fn read(paths: &Paths) -> Result<Reading, Problem> {
-    let mut api = Api::new(paths)?;
-    let own = findings::check_node(&mut api, paths, &node_name(paths)?).await?;
-    let (cluster, addons) = findings::check_cluster_and_addons(&mut api, paths).await?;
+    let api = Api::new(paths)?;
+    let own = findings::check_node(&api.kube(), paths, &node_name(paths)?).await?;
+    let (cluster, addons) = findings::check_cluster_and_addons(&api.kube(), paths).await?;
     Ok(Reading {
         own,
         cluster,

@@ -87,11 +87,11 @@ impl Listings {
         }
         let own = paths.clone();
         self.pressures
-            .advance(async move { nodes::pressures(&mut Api::new(&own)?).await })
+            .advance(async move { nodes::pressures(&Api::new(&own)?.kube()).await })
             .await;
         let own = paths.clone();
         self.stuck_pods
-            .advance(async move { nodes::stuck_pods(&mut Api::new(&own)?).await })
+            .advance(async move { nodes::stuck_pods(&Api::new(&own)?.kube()).await })
             .await;
         if !self.stuck_pods.last.is_empty() {
             self.stuck_pods.due = self
@@ -130,7 +130,7 @@ impl Listings {
         let own = paths.clone();
         let nodes = self.nodes.clone();
         self.fragile
-            .advance(async move { fragile::read(&mut Api::new(&own)?, &nodes).await })
+            .advance(async move { fragile::read(&Api::new(&own)?.kube(), &nodes).await })
             .await;
         storage.fragile.clone_from(&self.fragile.last.fragile);
         if self.fragile.problem.is_none() {

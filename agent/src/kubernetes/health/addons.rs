@@ -1,14 +1,15 @@
 //! What the cluster remembers of each add-on: its workloads and objects, and how its last change went.
 
 use super::workload::Workload;
-use crate::kubernetes::api::Api;
-use crate::kubernetes::types::ConfigMap;
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::ObjectMeta;
 use quorate_proto::v1::{Code, Problem};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 
-const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
 /// The ConfigMap that lists the add-ons' workloads, so that every control plane can report on them.
 const ADDONS: &str = "quorate-addons";
 /// Its key that names the control plane which has last begun to apply them.
@@ -60,51 +61,73 @@ pub enum Attempt {
 }
 
 /// Records in the cluster which workloads the add-ons have.
-pub async fn record_addons(api: &mut Api, addons: &[Addon]) -> Result<(), Problem> {
+pub async fn record_addons(client: &Client, addons: &[Addon]) -> Result<(), Problem> {
     // Older agents read only the first key.
     let workloads = Vec::from_iter(addons.iter().flat_map(|it| &it.workloads));
-    let data =
-        json!({"workloads": json!(workloads).to_string(), "addons": json!(addons).to_string()});
-    write(api, data).await
+    let data = [("workloads", json!(workloads)), ("addons", json!(addons))];
+    write(
+        client,
+        data.map(|(key, value)| (key.to_owned(), value.to_string()))
+            .into(),
+    )
+    .await
 }
 
 /// Records that this control plane applies the add-ons from now on.
-pub async fn take_over(api: &mut Api, node: &str) -> Result<(), Problem> {
-    write(api, json!({APPLIED_BY: node})).await
+pub async fn take_over(client: &Client, node: &str) -> Result<(), Problem> {
+    write(client, [(APPLIED_BY.to_owned(), node.to_owned())].into()).await
 }
 
 /// Fails if another control plane has taken over. That happens while this node's agent is silent, although its order still runs.
-pub async fn ensure_not_taken_over(api: &mut Api, node: &str) -> Result<(), Problem> {
-    let object: ConfigMap = api.get_or_empty(&format!("{CONFIG_MAPS}/{ADDONS}")).await?;
-    let holder = object.data.text(APPLIED_BY);
-    match holder.is_empty() || holder == node {
-        true => Ok(()),
-        false => Err(Problem::new(
+pub async fn ensure_not_taken_over(client: &Client, node: &str) -> Result<(), Problem> {
+    match read(client).await?.get(APPLIED_BY) {
+        Some(holder) if !holder.is_empty() && holder != node => Err(Problem::new(
             Code::NotReady,
             format!("{holder} has taken over the add-ons"),
         )),
+        Some(_) | None => Ok(()),
     }
 }
 
-async fn write(api: &mut Api, data: Value) -> Result<(), Problem> {
-    let path = format!("{CONFIG_MAPS}/{ADDONS}");
-    let object = json!({"metadata": {"name": ADDONS}, "data": data});
-    let written = match api.exists(&path).await? {
-        true => api.merge(&path, &object).await?,
-        false => api.create(CONFIG_MAPS, &object).await?,
+type Data = BTreeMap<String, String>;
+
+fn config_maps(client: &Client) -> Api<ConfigMap> {
+    Api::namespaced(client.clone(), "kube-system")
+}
+
+async fn read(client: &Client) -> Result<Data, Problem> {
+    let object = config_maps(client).find(ADDONS).await?;
+    Ok(object.and_then(|it| it.data).unwrap_or_default())
+}
+
+async fn write(client: &Client, data: Data) -> Result<(), Problem> {
+    let api = config_maps(client);
+    let object = ConfigMap {
+        metadata: ObjectMeta {
+            name: Some(ADDONS.to_owned()),
+            ..ObjectMeta::default()
+        },
+        data: Some(data),
+        ..ConfigMap::default()
     };
-    let conflict =
-        || Problem::new(Code::ApiRefused, "the ConfigMap was modified concurrently").at(&path);
+    let written = match api.exists(ADDONS).await? {
+        true => api.merge(ADDONS, &json!(object)).await?,
+        false => api.create_if_absent(&object).await?,
+    };
+    let conflict = || {
+        Problem::new(Code::ApiRefused, "the ConfigMap was modified concurrently")
+            .at(api.path(ADDONS))
+    };
     written.map(drop).ok_or_else(conflict)
 }
 
 /// `None` if no add-ons have been applied, or an older agent has applied them.
-pub async fn recorded_addons(api: &mut Api) -> Result<Option<Vec<Addon>>, Problem> {
-    let object: ConfigMap = api.get_or_empty(&format!("{CONFIG_MAPS}/{ADDONS}")).await?;
-    let Ok(workloads) = serde_json::from_str::<Vec<Workload>>(object.data.text("workloads")) else {
+pub async fn recorded_addons(client: &Client) -> Result<Option<Vec<Addon>>, Problem> {
+    let data = read(client).await?;
+    let Some(workloads) = parse::<Vec<Workload>>(&data, "workloads")? else {
         return Ok(None);
     };
-    let addons = serde_json::from_str::<Vec<Addon>>(object.data.text("addons")).ok();
+    let addons = parse::<Vec<Addon>>(&data, "addons")?;
     // An older agent has written the first key alone.
     let addons = addons.filter(|it| it.iter().flat_map(|it| &it.workloads).eq(&workloads));
     Ok(Some(addons.unwrap_or_else(|| {
@@ -114,4 +137,18 @@ pub async fn recorded_addons(api: &mut Api) -> Result<Option<Vec<Addon>>, Proble
             ..Addon::default()
         }]
     })))
+}
+
+fn parse<T: DeserializeOwned>(data: &Data, key: &str) -> Result<Option<T>, Problem> {
+    let parsed = data.get(key).map(|text| serde_json::from_str(text));
+    parsed.transpose().map_err(|error| {
+        Problem::new(
+            Code::ClusterObject,
+            format!("the ConfigMap kube-system/{ADDONS} is damaged"),
+        )
+        .because(format!("{key}: {error}"))
+        .next(format!(
+            "undo the edit, or remove the key {key} and apply the cluster file again"
+        ))
+    })
 }

@@ -2,17 +2,20 @@
 
 use super::workload::Workload;
 use crate::host::kubelet_settings;
-use crate::kubernetes::api::{Api, cached, percent_encode};
-use crate::kubernetes::types::{EndpointSlice, Port, Service};
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use quorate_proto::v1::{Code, Problem};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 use tokio::net::UdpSocket;
 
+#[cfg(test)]
 pub const SERVICE: &str = "/api/v1/namespaces/kube-system/services/kube-dns";
-pub const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices";
+/// Selects the EndpointSlices of the `kube-dns` Service.
+pub const OF_SERVICE: &str = "kubernetes.io/service-name=kube-dns";
 const QUERY_TIMEOUT: Duration = Duration::from_millis(700);
 /// A datagram may be lost.
 const TRIES: usize = 2;
@@ -32,8 +35,8 @@ pub enum Resolution {
     Failed(Problem),
 }
 
-pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem> {
-    let Some(service) = api.get(SERVICE).await? else {
+pub async fn resolve(client: &Client, paths: &Paths) -> Result<Resolution, Problem> {
+    let Some(service) = service(client).await? else {
         return Ok(Resolution::NotInstalled);
     };
     let name = service_name(paths);
@@ -45,7 +48,8 @@ pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem
         .because(cause)
         .next("kubectl -n kube-system logs -l k8s-app=kube-dns")
     };
-    let slices = api.list(&cached(&slices_path())).await?;
+    let slices = Api::<EndpointSlice>::namespaced(client.clone(), "kube-system");
+    let slices = slices.list_cached(&everything().labels(OF_SERVICE)).await?;
     let (Some(address), Some(pod)) = (service_address(&service), ready_pod(&slices)) else {
         return Ok(Resolution::Failed(failed(
             "the Service kube-dns has no ready endpoint".to_owned(),
@@ -64,7 +68,8 @@ pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem
             let problem = failed(format!("{cause}, although the DNS pod at {pod} answers"))
                 .next("check kube-proxy or its replacement, and the pod network between the nodes");
             // kube-proxy routes Service addresses for the host as it does for pods.
-            match api.exists(&Workload::kube_proxy().path()).await? {
+            let proxy = Workload::kube_proxy();
+            match proxy.api(client).exists(&proxy.name).await? {
                 true => Resolution::Failed(problem),
                 false => Resolution::PodOnly(problem),
             }
@@ -75,10 +80,16 @@ pub async fn resolve(api: &mut Api, paths: &Paths) -> Result<Resolution, Problem
     })
 }
 
-/// The list of the EndpointSlices of the `kube-dns` Service.
+/// `None` if the cluster has no DNS.
+pub async fn service(client: &Client) -> Result<Option<Service>, Problem> {
+    Api::<Service>::namespaced(client.clone(), "kube-system")
+        .find("kube-dns")
+        .await
+}
+
+// BRIDGE
 pub fn slices_path() -> String {
-    let selector = percent_encode("kubernetes.io/service-name=kube-dns");
-    format!("{SLICES}?labelSelector={selector}")
+    "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3Dkube-dns".to_owned()
 }
 
 /// The DNS name of the `kubernetes` Service.
@@ -95,20 +106,31 @@ pub fn cluster_domain(paths: &Paths) -> String {
 }
 
 pub fn service_address(service: &Service) -> Option<SocketAddr> {
-    address(&service.spec.cluster_ip, &service.spec.ports)
+    let spec = service.spec();
+    let udp = items(&spec.ports)
+        .iter()
+        .find(|it| text(&it.protocol) == "UDP")?;
+    address(text(&spec.cluster_ip), udp.port)
 }
 
 fn ready_pod(slices: &[EndpointSlice]) -> Option<SocketAddr> {
+    // Kubernetes counts an unknown state as ready.
+    let is_ready = |it: &&Endpoint| {
+        it.conditions
+            .as_ref()
+            .is_none_or(|it| it.ready != Some(false))
+    };
     slices.iter().find_map(|slice| {
-        let ready = slice.endpoints.iter().find(|it| it.is_ready())?;
-        address(ready.addresses.first()?, &slice.ports)
+        let ready = slice.endpoints.iter().find(is_ready)?;
+        let udp = items(&slice.ports)
+            .iter()
+            .find(|it| text(&it.protocol) == "UDP")?;
+        address(ready.addresses.first()?, udp.port?)
     })
 }
 
-/// The IP address with the UDP port among `ports`.
-pub fn address(ip: &str, ports: &[Port]) -> Option<SocketAddr> {
-    let port = ports.iter().find(|it| it.protocol == "UDP")?.port?;
-    Some(SocketAddr::new(ip.parse().ok()?, port))
+fn address(ip: &str, port: i32) -> Option<SocketAddr> {
+    Some(SocketAddr::new(ip.parse().ok()?, port.try_into().ok()?))
 }
 
 async fn connect(server: SocketAddr) -> io::Result<UdpSocket> {

@@ -4,10 +4,9 @@ use super::addons::recorded_addons;
 use super::dns::{self, Resolution};
 use super::pod::{PodHealth, State};
 use super::workload::{Controller, Rollout, Workload, explain, last_lines, read_pods};
-use crate::kubernetes::api::{Api, cached};
-use crate::kubernetes::objects::nodes::NODES;
-use crate::kubernetes::types::Node;
+use crate::kubernetes::prelude::*;
 use crate::paths::Paths;
+use k8s_openapi::api::core::v1::{Node, Pod};
 use quorate_proto::mask::Secrets;
 use quorate_proto::problem::LOG_WITHHELD;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem, Reason, Severity};
@@ -23,28 +22,28 @@ pub const CONTROLLERS: [(CheckName, &str); 2] = [
 type Verdict = (Severity, Problem);
 
 /// DNS, kube-proxy and the add-ons.
-pub async fn check_cluster(api: &mut Api, paths: &Paths) -> Result<Vec<Finding>, Problem> {
-    Ok(check_cluster_and_addons(api, paths).await?.0)
+pub async fn check_cluster(client: &Client, paths: &Paths) -> Result<Vec<Finding>, Problem> {
+    Ok(check_cluster_and_addons(client, paths).await?.0)
 }
 
 /// Returns the findings of [`check_cluster`], and one finding for each add-on.
 pub async fn check_cluster_and_addons(
-    api: &mut Api,
+    client: &Client,
     paths: &Paths,
 ) -> Result<(Vec<Finding>, Vec<Finding>), Problem> {
-    let proxy = assess(api, &Workload::kube_proxy()).await?;
+    let proxy = assess(client, &Workload::kube_proxy()).await?;
     let mut findings = vec![
-        of_component(CheckName::DNS, check_dns(api, paths).await?),
+        of_component(CheckName::DNS, check_dns(client, paths).await?),
         of_component(CheckName::KubeProxy, proxy),
     ];
     let mut each = Vec::new();
-    if let Some(addons) = recorded_addons(api).await? {
+    if let Some(addons) = recorded_addons(client).await? {
         let mut worst = ok(format!(
             "{0} of {0} workloads available",
             addons.iter().flat_map(|it| &it.workloads).count()
         ));
         for addon in addons {
-            let mut verdict = check_addons(api, &addon.workloads).await?;
+            let mut verdict = check_addons(client, &addon.workloads).await?;
             if addon.has_values && verdict.1.code == Code::CrashLoop {
                 verdict.1.cause = LOG_WITHHELD.to_owned();
             }
@@ -69,19 +68,23 @@ pub async fn check_cluster_and_addons(
 }
 
 /// The controller manager and the scheduler of a control plane.
-pub async fn check_node(api: &mut Api, paths: &Paths, node: &str) -> Result<Vec<Finding>, Problem> {
+pub async fn check_node(
+    client: &Client,
+    paths: &Paths,
+    node: &str,
+) -> Result<Vec<Finding>, Problem> {
     let mut findings = Vec::new();
     for (name, component) in CONTROLLERS {
         findings.push(finding(
             name,
-            check_static_pod(api, paths, component, node).await?,
+            check_static_pod(client, paths, component, node).await?,
         ));
     }
     Ok(findings)
 }
 
 async fn check_static_pod(
-    api: &mut Api,
+    client: &Client,
     paths: &Paths,
     component: &str,
     node: &str,
@@ -93,9 +96,9 @@ async fn check_static_pod(
             .next(format!("quorate logs {node} {component}"))
     };
     let manifest = format!("/etc/kubernetes/manifests/{component}.yaml");
-    let path = format!("/api/v1/namespaces/kube-system/pods/{component}-{node}");
-    let object = api.get(&path).await?;
-    let pods = read_pods(api, object.as_slice()).await?;
+    let pods = Api::<Pod>::namespaced(client.clone(), "kube-system");
+    let object = pods.find(&format!("{component}-{node}")).await?;
+    let pods = read_pods(client, object.as_slice()).await?;
     let Some(pod) = pods.first() else {
         return Ok(match paths.at(&manifest).exists() {
             true => (
@@ -110,7 +113,7 @@ async fn check_static_pod(
     };
     Ok(match &pod.state {
         State::Failing(failure) => {
-            let lines = last_lines(api, pod, failure).await;
+            let lines = last_lines(client, pod, failure).await;
             (
                 Severity::Fatal,
                 explain(pod, failure, &lines, &Secrets::default()),
@@ -135,13 +138,13 @@ fn of_component(name: CheckName, verdict: Option<Verdict>) -> Finding {
 }
 
 /// `None` if the cluster has no DNS.
-async fn check_dns(api: &mut Api, paths: &Paths) -> Result<Option<Verdict>, Problem> {
-    let pods = assess(api, &Workload::coredns()).await?;
+async fn check_dns(client: &Client, paths: &Paths) -> Result<Option<Verdict>, Problem> {
+    let pods = assess(client, &Workload::coredns()).await?;
     let pods = pods.filter(|(severity, _)| *severity != Severity::Ok);
-    Ok(Some(match (dns::resolve(api, paths).await?, pods) {
+    Ok(Some(match (dns::resolve(client, paths).await?, pods) {
         (Resolution::NotInstalled, _) => return Ok(None),
         (Resolution::Failed(_), Some((_, problem))) => {
-            (Severity::Fatal, without_network(api, problem).await?)
+            (Severity::Fatal, without_network(client, problem).await?)
         }
         (Resolution::Failed(problem), None) => (Severity::Fatal, problem),
         (Resolution::Resolved(_) | Resolution::PodOnly(_), Some(verdict)) => verdict,
@@ -151,11 +154,14 @@ async fn check_dns(api: &mut Api, paths: &Paths) -> Result<Option<Verdict>, Prob
 }
 
 /// Reports a missing pod network if that is why CoreDNS's pods wait.
-async fn without_network(api: &mut Api, problem: Problem) -> Result<Problem, Problem> {
+async fn without_network(client: &Client, problem: Problem) -> Result<Problem, Problem> {
     if problem.code != Code::RolloutIncomplete {
         return Ok(problem);
     }
-    Ok(match lacks_network(&api.list(&cached(NODES)).await?) {
+    let nodes = Api::<Node>::all(client.clone())
+        .list_cached(&everything())
+        .await?;
+    Ok(match lacks_network(&nodes) {
         true => no_network(),
         false => problem,
     })
@@ -163,10 +169,8 @@ async fn without_network(api: &mut Api, problem: Problem) -> Result<Problem, Pro
 
 /// Whether no node is ready, and a kubelet says that it has no network plugin.
 pub fn lacks_network(nodes: &[Node]) -> bool {
-    let conditions = nodes
-        .iter()
-        .filter_map(|node| node.status.conditions.ready());
-    let mut reasons = conditions.filter_map(|ready| Reason::of_unready_node(&ready.message));
+    let conditions = nodes.iter().filter_map(|node| node.condition("Ready"));
+    let mut reasons = conditions.filter_map(|ready| Reason::of_unready_node(text(&ready.message)));
     !nodes.iter().any(Node::is_ready) && reasons.any(|it| it == Reason::NetworkPluginMissing)
 }
 
@@ -182,10 +186,10 @@ pub fn no_network() -> Problem {
 }
 
 /// The most severe verdict among the add-ons.
-async fn check_addons(api: &mut Api, addons: &[Workload]) -> Result<Verdict, Problem> {
+async fn check_addons(client: &Client, addons: &[Workload]) -> Result<Verdict, Problem> {
     let mut worst = ok(format!("{0} of {0} workloads available", addons.len()));
     for addon in addons {
-        let verdict = assess(api, addon).await?.unwrap_or_else(|| {
+        let verdict = assess(client, addon).await?.unwrap_or_else(|| {
             let problem = Problem::new(Code::AddonMissing, format!("{addon} does not exist"))
                 .because("it was deleted, or its manifest was rejected")
                 .next("quorate repair Addons; or remove it from kubernetes.addons");
@@ -202,8 +206,8 @@ async fn check_addons(api: &mut Api, addons: &[Workload]) -> Result<Verdict, Pro
 }
 
 /// `None` if the workload does not exist.
-async fn assess(api: &mut Api, workload: &Workload) -> Result<Option<Verdict>, Problem> {
-    let Some(mut rollout) = workload.rollout(api).await? else {
+async fn assess(client: &Client, workload: &Workload) -> Result<Option<Verdict>, Problem> {
+    let Some(mut rollout) = workload.rollout(client).await? else {
         return Ok(None);
     };
     let available = rollout.available;
@@ -211,13 +215,13 @@ async fn assess(api: &mut Api, workload: &Workload) -> Result<Option<Verdict>, P
     if available >= desired {
         return Ok(Some(ok(format!("{available} of {desired} pods available"))));
     }
-    rollout.pods = workload.pods(api, &rollout).await?;
+    rollout.pods = workload.pods(client, &rollout).await?;
     let severity = match is_down(workload.kind, &rollout) {
         true => Severity::Fatal,
         false => Severity::Warning,
     };
     // Only the order that applies the add-ons has their secrets. The coordinator masks them in a report.
-    let problem = rollout.problem(api, workload, &Secrets::default()).await;
+    let problem = rollout.problem(client, workload, &Secrets::default()).await;
     Ok(Some((severity, problem)))
 }
 
@@ -251,14 +255,14 @@ mod tests {
     use super::*;
     use crate::kubernetes::health::addons::{Addon, record_addons};
     use crate::kubernetes::health::fixtures::{ago, crashing, pod, put_workload, running, waiting};
-    use crate::kubernetes::testing::FakeApi;
+    use crate::kubernetes::testing::{FakeApi, object};
     use jiff::Timestamp;
     use serde_json::json;
 
     async fn found(api: &FakeApi, name: &str) -> (Severity, String) {
-        let mut client = api.client();
-        let mut all = check_cluster(&mut client, &api.paths).await.unwrap();
-        all.extend(check_node(&mut client, &api.paths, "n1").await.unwrap());
+        let client = api.kube();
+        let mut all = check_cluster(&client, &api.paths).await.unwrap();
+        all.extend(check_node(&client, &api.paths, "n1").await.unwrap());
         let finding = all.into_iter().find(|it| it.name == name).unwrap();
         (finding.severity(), finding.problem.unwrap().to_string())
     }
@@ -285,8 +289,8 @@ mod tests {
         assert_dns_is_down(&api, "NXDOMAIN").await;
 
         put_workload(&api, &Workload::coredns(), &[crashing(4)]);
-        let log = "/api/v1/namespaces/kube-system/pods/coredns-0/log?container=main&previous=false&tailLines=100&limitBytes=262144";
-        api.put(log, json!("[FATAL] plugin/loop: Loop detected"));
+        let log = "/api/v1/namespaces/kube-system/pods/coredns-0/log";
+        api.reply(log, 200, "[FATAL] plugin/loop: Loop detected");
         assert_dns_is_down(&api, "plugin/loop").await;
     }
 
@@ -314,8 +318,8 @@ mod tests {
             workloads: vec![web],
             ..Default::default()
         };
-        record_addons(&mut api.client(), &[chart]).await.unwrap();
-        let found = check_cluster_and_addons(&mut api.client(), &api.paths).await;
+        record_addons(&api.kube(), &[chart]).await.unwrap();
+        let found = check_cluster_and_addons(&api.kube(), &api.paths).await;
         let (mut all, mut each) = found.unwrap();
         assert_eq!(
             [all.pop(), each.pop()].map(|found| found.unwrap().problem.unwrap().cause),
@@ -333,7 +337,7 @@ mod tests {
             workloads: vec![addon.clone()],
             ..Default::default()
         };
-        record_addons(&mut api.client(), &[applied]).await.unwrap();
+        record_addons(&api.kube(), &[applied]).await.unwrap();
         let scheduler = "/api/v1/namespaces/kube-system/pods/kube-scheduler-n1";
         for (container, expected) in [
             (running(60), Severity::Ok),
@@ -356,14 +360,23 @@ mod tests {
         );
     }
 
+    #[tokio::test]
+    async fn a_damaged_record_does_not_read_as_no_addons() {
+        let api = FakeApi::start().await;
+        let record = "/api/v1/namespaces/kube-system/configmaps/quorate-addons";
+        api.put(record, json!({"data": {"workloads": "[{"}}));
+        let problem = check_cluster(&api.kube(), &api.paths).await.unwrap_err();
+        assert_eq!(problem.code, Code::ClusterObject);
+    }
+
     #[test]
     fn a_pod_that_starts_on_a_new_node_is_not_an_outage() {
         for (age, expected) in [(5, false), (500, true)] {
-            let mut object = pod("new", waiting("ContainerCreating"));
-            object["metadata"]["creationTimestamp"] = json!(ago(age));
+            let mut new = pod("new", waiting("ContainerCreating"));
+            new["metadata"]["creationTimestamp"] = json!(ago(age));
             let rollout = Rollout {
                 available: 3,
-                pods: Vec::from_iter(PodHealth::read(&object.into(), Timestamp::now())),
+                pods: Vec::from_iter(PodHealth::read(&object(new), Timestamp::now())),
                 ..Rollout::default()
             };
             assert_eq!(is_down(Controller::DaemonSet, &rollout), expected);

@@ -1,8 +1,10 @@
 //! Finds the workloads that would not survive the loss of one node, and in the same list of pods the users of each volume claim.
 
-use crate::kubernetes::api::{Api, cached};
 use crate::kubernetes::claims::objects::ephemeral_claim;
-use crate::kubernetes::types::{ClaimSource, Metadata, PersistentVolume};
+use crate::kubernetes::prelude::*;
+use k8s_openapi::api::core::v1::{
+    self as core, PersistentVolume, PersistentVolumeClaimVolumeSource,
+};
 use quorate_proto::v1::{ClaimUser, ClaimUsers, FragileWorkloads, Fragility, KubeNode, Problem};
 use quorate_proto::volumes::MAX_CLAIMS;
 use serde::Deserialize;
@@ -15,8 +17,7 @@ const MAX_USERS: usize = 2 * MAX_CLAIMS;
 /// Velero's annotation. It lists the names of a pod's volumes, with commas between them.
 const EXCLUDED: &str = "backup.velero.io/backup-volumes-excludes";
 
-const UNFINISHED: &str =
-    "/api/v1/pods?fieldSelector=status.phase%21%3DSucceeded,status.phase%21%3DFailed";
+const UNFINISHED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
 #[derive(Default)]
 pub struct Workloads {
@@ -26,9 +27,15 @@ pub struct Workloads {
 }
 
 /// Also returns how many objects it has read.
-pub async fn read(api: &mut Api, nodes: &[KubeNode]) -> Result<(Workloads, usize), Problem> {
-    let volumes: Vec<PersistentVolume> = api.list(&cached("/api/v1/persistentvolumes")).await?;
-    let replicas: Vec<Replica> = api.skim(UNFINISHED).await?;
+pub async fn read(client: &Client, nodes: &[KubeNode]) -> Result<(Workloads, usize), Problem> {
+    let volumes = Api::<PersistentVolume>::all(client.clone())
+        .list_cached(&everything())
+        .await?;
+    let pods = Api::<Pod>::all(client.clone());
+    let unfinished = everything().fields(UNFINISHED);
+    let replicas = pods
+        .list_map(&unfinished, |pod| Some(Replica::from(pod)))
+        .await?;
     let workloads = Workloads {
         fragile: find(&replicas, &volumes, nodes),
         users: users(&replicas),
@@ -36,31 +43,25 @@ pub async fn read(api: &mut Api, nodes: &[KubeNode]) -> Result<(Workloads, usize
     Ok((workloads, replicas.len() + volumes.len()))
 }
 
-#[derive(Deserialize)]
-struct Pod {
-    metadata: Metadata,
-    spec: Placement,
-}
+type Pod = Slim<core::Pod, Placement>;
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Placement {
     node_name: String,
     volumes: Vec<Volume>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Volume {
     #[serde(default)]
     name: String,
-    persistent_volume_claim: Option<ClaimSource>,
+    persistent_volume_claim: Option<PersistentVolumeClaimVolumeSource>,
     ephemeral: Option<IgnoredAny>,
 }
 
 /// The little that matters of a pod, because a cluster has thousands.
-#[derive(Deserialize)]
-#[serde(from = "Pod")]
 struct Replica {
     name: String,
     /// `None` if the pod is no replica of anything that should move.
@@ -83,31 +84,33 @@ struct Mount {
 
 impl From<Pod> for Replica {
     fn from(pod: Pod) -> Self {
-        let labels = &pod.metadata.labels;
         let mounts = pod.spec.volumes.iter();
-        let mut owners = pod.metadata.owner_references.iter();
+        let mut owners = pod.owner_references().iter();
         Replica {
             workload: workload(&pod),
-            is_of_stateful_set: owners.any(|it| it.controller && it.kind == "StatefulSet"),
-            is_part_of_cluster: labels.text("k8s-app") == "kube-dns"
-                || labels.text("app").starts_with("rook-ceph-"),
-            is_terminating: pod.metadata.is_terminating(),
-            mounts: mounts.filter_map(|it| mount(&pod.metadata, it)).collect(),
-            name: pod.metadata.name,
+            is_of_stateful_set: owners
+                .any(|it| it.controller == Some(true) && it.kind == "StatefulSet"),
+            is_part_of_cluster: pod.label("k8s-app") == Some("kube-dns")
+                || pod
+                    .label("app")
+                    .is_some_and(|it| it.starts_with("rook-ceph-")),
+            is_terminating: pod.is_terminating(),
+            mounts: mounts.filter_map(|it| mount(&pod, it)).collect(),
+            name: pod.name().to_owned(),
             node: pod.spec.node_name,
         }
     }
 }
 
-fn mount(pod: &Metadata, volume: &Volume) -> Option<Mount> {
+fn mount(pod: &Pod, volume: &Volume) -> Option<Mount> {
     let name = match (&volume.persistent_volume_claim, volume.ephemeral) {
         (Some(source), _) => source.claim_name.clone(),
-        (None, Some(_)) => ephemeral_claim(pod, &volume.name),
+        (None, Some(_)) => ephemeral_claim(&serde_json::json!(pod.metadata).into(), &volume.name), // BRIDGE
         (None, None) => return None,
     };
-    let excluded = pod.annotations.get(EXCLUDED);
+    let excluded = pod.annotation(EXCLUDED);
     Some(Mount {
-        claim: format!("{}/{name}", pod.namespace),
+        claim: format!("{}/{name}", pod.namespace_name()),
         is_ephemeral: volume.ephemeral.is_some(),
         is_excluded: excluded
             .is_some_and(|names| names.split(',').any(|name| name.trim() == volume.name)),
@@ -137,22 +140,17 @@ fn users(replicas: &[Replica]) -> Option<ClaimUsers> {
 }
 
 fn workload(pod: &Pod) -> Option<String> {
-    let label = |key: &str| pod.metadata.labels.get(key).unwrap_or_default();
-    let owner = pod
-        .metadata
-        .owner_references
-        .iter()
-        .find(|it| it.controller)?;
+    let hash = pod.label("pod-template-hash").unwrap_or_default();
+    let mut owners = pod.owner_references().iter();
+    let owner = owners.find(|it| it.controller == Some(true))?;
     if ["DaemonSet", "Job", "Node"].contains(&owner.kind.as_str()) {
         return None;
     }
-    let deployment = owner
-        .name
-        .strip_suffix(&format!("-{}", label("pod-template-hash")));
+    let deployment = owner.name.strip_suffix(&format!("-{hash}"));
     let (kind, name) = deployment.map_or((owner.kind.as_str(), owner.name.as_str()), |it| {
         ("Deployment", it)
     });
-    Some(format!("{kind} {}/{name}", pod.metadata.namespace))
+    Some(format!("{kind} {}/{name}", pod.namespace_name()))
 }
 
 fn find(
@@ -160,11 +158,13 @@ fn find(
     volumes: &[PersistentVolume],
     nodes: &[KubeNode],
 ) -> Vec<FragileWorkloads> {
-    let volumes = BTreeMap::from_iter(
-        volumes
-            .iter()
-            .map(|it| (it.spec.claim_ref.qualified_name(), it)),
-    );
+    let volumes = BTreeMap::from_iter(volumes.iter().filter_map(|volume| {
+        let claim = volume.spec().claim_ref.as_ref()?;
+        Some((
+            format!("{}/{}", text(&claim.namespace), text(&claim.name)),
+            volume,
+        ))
+    }));
     let mut workloads = BTreeMap::<&str, Vec<&Replica>>::new();
     for (workload, replica) in replicas
         .iter()
@@ -214,17 +214,18 @@ fn find(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing::object;
     use serde_json::{Value, json};
 
     fn pod(kind: &str, owner: &str, node: &str, claim: &str) -> Replica {
         let metadata = json!({"namespace": "a", "labels": {"pod-template-hash": "5f"}, "ownerReferences": [{"kind": kind, "name": owner, "controller": true}]});
         let pod = json!({"metadata": metadata, "spec": {"nodeName": node, "volumes": [{"persistentVolumeClaim": {"claimName": claim}}]}});
-        serde_json::from_str(&pod.to_string()).unwrap()
+        object::<Pod>(pod).into()
     }
 
     fn volume(claim: &str, mut spec: Value) -> PersistentVolume {
         spec["claimRef"] = json!({"namespace": "a", "name": claim});
-        json!({"spec": spec}).into()
+        object(json!({"spec": spec}))
     }
 
     #[test]
@@ -238,7 +239,7 @@ mod tests {
             pod("StatefulSet", "db", "", "data"),
             pod("ReplicaSet", "web-5f", "w1", "files"),
             pod("ReplicaSet", "web-5f", "", "files"),
-            serde_json::from_str(&tool.to_string()).unwrap(),
+            object::<Pod>(tool).into(),
         ];
         let users = users(&pods).unwrap().users;
         let found = users

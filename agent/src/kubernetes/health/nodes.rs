@@ -3,35 +3,44 @@
 use super::pod::FailureKind;
 use super::workload::{explain, read_pods};
 use crate::findings::fatal;
-use crate::kubernetes::api::{Api, cached};
 use crate::kubernetes::objects::cloud;
-use crate::kubernetes::objects::nodes::{NODES, pods_path};
-use crate::kubernetes::types::{ConditionStatus, ConditionType, Node, Pod};
+use crate::kubernetes::prelude::*;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Node, NodeCondition, NodeSpec, Pod};
 use quorate_proto::mask::Secrets;
 use quorate_proto::v1::{CheckName, Code, Finding, Problem, Reason, Severity};
+use serde::Deserialize;
 use std::collections::BTreeMap;
 
 /// The pods that have a node, and no sandbox yet.
-const WAITING: &str =
-    "/api/v1/pods?fieldSelector=status.phase%3DPending,spec.nodeName%21%3D,status.podIP%3D";
+const WAITING: &str = "status.phase=Pending,spec.nodeName!=,status.podIP=";
 /// Sandboxes fail for a moment while a node's pod network starts, and a new Node waits a moment for its cloud.
 const STUCK_SECONDS: i64 = 30;
 /// If more nodes than this fail, they share a cause.
 const MAX_NODES: usize = 50;
 
-pub async fn pressures(api: &mut Api) -> Result<(Vec<Finding>, usize), Problem> {
-    let nodes: Vec<Node> = api.list(&cached(NODES)).await?;
+type SlimNode = Slim<Node, NodeSpec, Conditions>;
+
+#[derive(Clone, Debug, Default, Deserialize)]
+struct Conditions {
+    conditions: Option<Vec<NodeCondition>>,
+}
+
+pub async fn pressures(client: &Client) -> Result<(Vec<Finding>, usize), Problem> {
+    let nodes = Api::<SlimNode>::all(client.clone())
+        .list_cached(&everything())
+        .await?;
     let findings = nodes
         .iter()
         .flat_map(|node| [pressure(node), uninitialized(node)]);
     Ok((findings.flatten().collect(), nodes.len()))
 }
 
-fn uninitialized(node: &Node) -> Option<Finding> {
-    let name = &node.metadata.name;
-    let age = Timestamp::now().duration_since(node.metadata.creation_timestamp?);
-    (cloud::is_uninitialized(node) && age.as_secs() >= STUCK_SECONDS).then(|| {
+fn uninitialized(node: &SlimNode) -> Option<Finding> {
+    let name = node.name();
+    let age = Timestamp::now().duration_since(node.metadata.creation_timestamp.timestamp()?);
+    let mut taints = items(&node.spec.taints).iter();
+    (taints.any(|it| it.key == cloud::UNINITIALIZED) && age.as_secs() >= STUCK_SECONDS).then(|| {
         fatal(
             CheckName::CloudProvider,
             cloud::uninitialized(name).at(name),
@@ -40,45 +49,41 @@ fn uninitialized(node: &Node) -> Option<Finding> {
 }
 
 /// `None` if the kubelet does not report, which the node's readiness shows.
-fn pressure(node: &Node) -> Option<Finding> {
-    let name = &node.metadata.name;
-    let kinds = [
-        ConditionType::DiskPressure,
-        ConditionType::MemoryPressure,
-        ConditionType::PIDPressure,
-    ];
-    let all = Vec::from_iter(
-        kinds
-            .into_iter()
-            .filter_map(|kind| node.status.conditions.get(kind)),
-    );
-    let Some(condition) = all
-        .iter()
-        .find(|condition| condition.status != ConditionStatus::False)
-    else {
+fn pressure(node: &SlimNode) -> Option<Finding> {
+    let name = node.name();
+    let of_kind = |kind| {
+        items(&node.status.conditions)
+            .iter()
+            .find(|it| it.type_ == kind)
+    };
+    let kinds = ["DiskPressure", "MemoryPressure", "PIDPressure"];
+    let mut conditions = kinds.into_iter().filter_map(of_kind);
+    let Some(condition) = conditions.find(|it| it.status != "False") else {
         return Some(Finding::new(
             CheckName::NodePressure,
             Severity::Ok,
             Some(Problem::new(Code::Ok, "none").at(name)),
         ));
     };
-    let problem = Problem::new(Code::NodePressure, format!("{name} has {:?}, so its kubelet evicts and refuses pods", condition.r#type))
+    let problem = Problem::new(Code::NodePressure, format!("{name} has {}, so its kubelet evicts and refuses pods", condition.type_))
         .at(name)
-        .because(format!("{}: {}", condition.reason, condition.message))
+        .because(format!("{}: {}", text(&condition.reason), text(&condition.message)))
         .next("free that resource or enlarge the machine; by default, the kubelet takes pods again five minutes later");
-    let reason = (condition.r#type == ConditionType::DiskPressure).then_some(Reason::DiskPressure);
+    let reason = (condition.type_ == "DiskPressure").then_some(Reason::DiskPressure);
     let finding = fatal(CheckName::NodePressure, problem).with_reason(reason);
-    (condition.status == ConditionStatus::True).then_some(finding)
+    (condition.status == "True").then_some(finding)
 }
 
 /// The nodes on which a pod gets no sandbox, and no later pod has got one.
-pub async fn stuck_pods(api: &mut Api) -> Result<(Vec<Finding>, usize), Problem> {
+pub async fn stuck_pods(client: &Client) -> Result<(Vec<Finding>, usize), Problem> {
     let created = |pod: &Pod| {
         pod.metadata
             .creation_timestamp
+            .timestamp()
             .map_or(0, Timestamp::as_second)
     };
-    let mut waiting: Vec<Pod> = api.list(&cached(WAITING)).await?;
+    let all_pods = Api::<Pod>::all(client.clone());
+    let mut waiting = all_pods.list_cached(&everything().fields(WAITING)).await?;
     let mut findings = Vec::new();
     let mut objects = waiting.len();
     waiting.retain(|pod| {
@@ -88,12 +93,12 @@ pub async fn stuck_pods(api: &mut Api) -> Result<(Vec<Finding>, usize), Problem>
     let mut by_node = BTreeMap::<String, Vec<Pod>>::new();
     for pod in waiting.into_iter().rev() {
         by_node
-            .entry(pod.spec.node_name.clone())
+            .entry(pod.node_name().to_owned())
             .or_default()
             .push(pod);
     }
     for (node, waiting) in by_node.into_iter().take(MAX_NODES) {
-        let pods = read_pods(api, &waiting).await?;
+        let pods = read_pods(client, &waiting).await?;
         let failed = pods.iter().zip(&waiting).find_map(|(pod, object)| {
             let failure = pod
                 .failure()
@@ -106,10 +111,12 @@ pub async fn stuck_pods(api: &mut Api) -> Result<(Vec<Finding>, usize), Problem>
         let Some((problem, since)) = failed else {
             continue;
         };
-        let others: Vec<Pod> = api.list(&cached(&pods_path(&node))).await?;
+        let others = all_pods.list_cached(&on_node(&node)).await?;
         objects += others.len();
         if !others.iter().any(|pod| {
-            !pod.spec.host_network && !pod.status.pod_ip.is_empty() && created(pod) > since
+            pod.spec().host_network != Some(true)
+                && !text(&pod.status().pod_ip).is_empty()
+                && created(pod) > since
         }) {
             findings.push(fatal(
                 CheckName::PodStart,
@@ -122,21 +129,17 @@ pub async fn stuck_pods(api: &mut Api) -> Result<(Vec<Finding>, usize), Problem>
 
 /// A pod with its own runtime or networks can fail on a healthy node, and a check judges its own pods.
 fn is_ordinary(pod: &Pod) -> bool {
-    pod.spec.runtime_class_name.is_none()
-        && !pod.metadata.is_terminating()
-        && pod
-            .metadata
-            .annotations
-            .get("k8s.v1.cni.cncf.io/networks")
-            .is_none()
-        && pod.metadata.labels.get("quorate.dev/check").is_none()
+    pod.spec().runtime_class_name.is_none()
+        && !pod.is_terminating()
+        && pod.annotation("k8s.v1.cni.cncf.io/networks").is_none()
+        && pod.label("quorate.dev/check").is_none()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::kubernetes::health::fixtures::{ago, pod, waiting};
-    use crate::kubernetes::testing::FakeApi;
+    use crate::kubernetes::testing::{FakeApi, object};
     use serde_json::json;
 
     #[test]
@@ -146,10 +149,9 @@ mod tests {
             ("False", Some(Severity::Ok)),
             ("Unknown", None),
         ] {
-            let node =
-                json!({"status": {"conditions": [{"type": "PIDPressure", "status": status}]}});
+            let node = json!({"metadata": {}, "status": {"conditions": [{"type": "PIDPressure", "status": status}]}});
             assert_eq!(
-                pressure(&node.into()).map(|finding| finding.severity()),
+                pressure(&object(node)).map(|finding| finding.severity()),
                 expected
             );
         }
@@ -158,9 +160,9 @@ mod tests {
     #[tokio::test]
     async fn a_failed_sandbox_counts_against_its_node_until_a_later_pod_starts() {
         let fake = FakeApi::start().await;
-        let mut api = fake.client();
+        let client = fake.kube();
         fake.put(
-            WAITING,
+            &format!("/api/v1/pods?fieldSelector={WAITING}"),
             json!({"items": [pod("a", waiting("ContainerCreating"))]}),
         );
         let event =
@@ -169,7 +171,7 @@ mod tests {
             "/api/v1/namespaces/kube-system/events?fieldSelector=involvedObject.uid%3Da",
             json!({"items": [event]}),
         );
-        let problem = stuck_pods(&mut api)
+        let problem = stuck_pods(&client)
             .await
             .unwrap()
             .0
@@ -183,7 +185,10 @@ mod tests {
 
         let later =
             json!({"metadata": {"creationTimestamp": ago(5)}, "status": {"podIP": "10.0.0.1"}});
-        fake.put(&pods_path("n1"), json!({"items": [later]}));
-        assert_eq!(stuck_pods(&mut api).await.unwrap().0, []);
+        fake.put(
+            "/api/v1/pods?fieldSelector=spec.nodeName=n1",
+            json!({"items": [later]}),
+        );
+        assert_eq!(stuck_pods(&client).await.unwrap().0, []);
     }
 }

@@ -1,7 +1,11 @@
-//! The state of one pod, from its object and its events. Pure.
+//! The state of one pod, from its object and its events.
 
-use crate::kubernetes::types::{ConditionStatus, ConditionType, ContainerStatus, Event, Pod};
+use crate::kubernetes::fields::describe_exit;
+use crate::kubernetes::prelude::*;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Event, Pod};
+use kube::api::Preconditions;
+use quorate_proto::v1::Problem;
 
 /// A container that has exited after this many restarts is in a crash loop. A normal start on a busy machine may need one or two.
 pub const LOOP_RESTARTS: u64 = 2;
@@ -72,23 +76,18 @@ impl FailureKind {
 impl PodHealth {
     /// `None` for a pod that has finished or is being deleted.
     pub fn read(pod: &Pod, now: Timestamp) -> Option<PodHealth> {
-        let metadata = &pod.metadata;
-        let labels = &pod.metadata.labels;
-        if pod.has_finished() || metadata.is_terminating() {
+        if pod.has_finished() || pod.is_terminating() {
             return None;
         }
-        let times = pod
-            .status
-            .containers()
-            .map(started)
-            .chain([metadata.creation_timestamp]);
+        let created = pod.metadata.creation_timestamp.timestamp();
+        let times = pod.container_statuses().map(started).chain([created]);
         Some(PodHealth {
-            namespace: metadata.namespace.clone(),
-            name: metadata.name.clone(),
-            uid: metadata.uid.clone(),
-            node: pod.spec.node_name.clone(),
+            namespace: pod.namespace_name().to_owned(),
+            name: pod.name().to_owned(),
+            uid: pod.uid().unwrap_or_default(),
+            node: pod.node_name().to_owned(),
             revision: ["pod-template-hash", "controller-revision-hash"]
-                .map(|it| labels.text(it))
+                .map(|it| pod.label(it).unwrap_or_default())
                 .concat(),
             age: times.filter_map(|it| age(it, now)).min().unwrap_or(0),
             state: state(pod, now),
@@ -96,8 +95,14 @@ impl PodHealth {
         })
     }
 
-    pub fn path(&self) -> String {
-        format!("/api/v1/namespaces/{}/pods/{}", self.namespace, self.name)
+    /// Spares another pod of this name. This one may be from a cached list, and a StatefulSet's replacement has the same name.
+    pub async fn delete(&self, client: &Client) -> Result<(), Problem> {
+        let if_same = DeleteParams::default().preconditions(Preconditions {
+            uid: Some(self.uid.clone()),
+            resource_version: None,
+        });
+        let pods = Api::<Slim<Pod>>::namespaced(client.clone(), &self.namespace);
+        pods.delete_if_present(&self.name, &if_same).await.map(drop)
     }
 
     pub fn is_ready(&self) -> bool {
@@ -129,29 +134,32 @@ impl PodHealth {
 }
 
 fn state(pod: &Pod, now: Timestamp) -> State {
-    if let Some(failure) = pod.status.containers().find_map(|it| failure(it, now)) {
+    if let Some(failure) = pod.container_statuses().find_map(|it| failure(it, now)) {
         return State::Failing(failure);
     }
-    let scheduled = pod.status.conditions.get(ConditionType::PodScheduled);
-    if let Some(refusal) = scheduled.filter(|it| it.status == ConditionStatus::False) {
-        return State::Unschedulable(refusal.message.clone());
+    let scheduled = pod.condition("PodScheduled");
+    if let Some(refusal) = scheduled.filter(|it| it.status == "False") {
+        return State::Unschedulable(text(&refusal.message).to_owned());
     }
     let ready = pod.is_ready();
     let is_new = |container: &ContainerStatus| {
         let limit = match container.restart_count {
             0 => STABLE_AFTER,
-            1.. => RECOVERED_AFTER,
+            _ => RECOVERED_AFTER,
         };
         age(started(container), now).is_some_and(|age| age < limit)
     };
-    let has_run =
-        |it: &ContainerStatus| it.state.waiting.is_none() || it.last_state.terminated.is_some();
-    let is_running = |it: &ContainerStatus| it.state.running.is_some();
-    if ready && !pod.status.containers().any(is_new) {
+    let has_run = |it: &ContainerStatus| {
+        it.state
+            .as_ref()
+            .is_none_or(|state| state.waiting.is_none())
+            || previous_exit(it).is_some()
+    };
+    if ready && !pod.container_statuses().any(is_new) {
         State::Ready
-    } else if ready || pod.status.containers().any(is_running) {
+    } else if ready || pod.container_statuses().any(is_running) {
         State::Running { ready }
-    } else if pod.status.containers().next().is_none() || !pod.status.containers().all(has_run) {
+    } else if pod.container_statuses().next().is_none() || !pod.container_statuses().all(has_run) {
         State::Creating
     } else {
         State::Running { ready }
@@ -159,14 +167,18 @@ fn state(pod: &Pod, now: Timestamp) -> State {
 }
 
 fn failure(container: &ContainerStatus, now: Timestamp) -> Option<PodFailure> {
-    let previous = &container.last_state.terminated.clone().unwrap_or_default();
-    let waiting = container.state.waiting.clone().unwrap_or_default();
-    let reason = waiting.reason.as_str();
-    let restarts = container.restart_count;
+    let previous = &previous_exit(container).cloned().unwrap_or_default();
+    let waiting = container
+        .state
+        .as_ref()
+        .and_then(|it| it.waiting.clone())
+        .unwrap_or_default();
+    let reason = text(&waiting.reason);
+    let restarts = u64::from(container.restart_count.unsigned_abs());
     let blocked = |kind| PodFailure {
         kind,
         attempt: 0,
-        message: format!("{reason}: {}", waiting.message),
+        message: format!("{reason}: {}", text(&waiting.message)),
     };
     let (exit, attempt, restarted) = match reason {
         "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => {
@@ -177,16 +189,17 @@ fn failure(container: &ContainerStatus, now: Timestamp) -> Option<PodFailure> {
         }
         "CrashLoopBackOff" | "RunContainerError" => (previous, restarts, false),
         // A completed init container is ready. "Unknown" is an exit that a reboot caused.
-        _ if container.state.terminated.is_some() && !container.ready => {
-            (container.state.terminated.as_ref()?, restarts, false)
+        _ if current_exit(container).is_some() && !container.ready => {
+            (current_exit(container)?, restarts, false)
         }
         _ if age(started(container), now)? < RECOVERED_AFTER => {
-            let ran = age(previous.started_at, now)? - age(previous.finished_at, now)?;
+            let ran = age(previous.started_at.timestamp(), now)?
+                - age(previous.finished_at.timestamp(), now)?;
             (ran < RECOVERED_AFTER).then_some((previous, restarts.saturating_sub(1), true))?
         }
         _ => return None,
     };
-    if attempt < LOOP_RESTARTS || exit.reason == "Unknown" {
+    if attempt < LOOP_RESTARTS || text(&exit.reason) == "Unknown" {
         return None;
     }
     Some(PodFailure {
@@ -195,7 +208,7 @@ fn failure(container: &ContainerStatus, now: Timestamp) -> Option<PodFailure> {
             restarted,
         },
         attempt,
-        message: exit.describe(),
+        message: describe_exit(exit),
     })
 }
 
@@ -205,31 +218,54 @@ pub fn failure_in_events(events: &[Event]) -> Option<PodFailure> {
     const REPLACING: &str = "SandboxChanged";
     let newest = events
         .iter()
-        .filter(|it| it.reason != "Scheduled" && it.reason != "DNSConfigForming")
-        .max_by_key(|event| {
-            (
-                event.reason != REPLACING,
-                event.last_timestamp,
-                event.r#type == "Normal",
-            )
-        })?;
-    let reason = newest.reason.as_str();
+        .filter(|it| !matches!(text(&it.reason), "Scheduled" | "DNSConfigForming"))
+        .max_by_key(|event| (text(&event.reason) != REPLACING, recency(event)))?;
+    let reason = text(&newest.reason);
     let kind = match reason {
         "FailedMount" => FailureKind::Mount,
         "FailedCreatePodSandBox" | REPLACING => FailureKind::Sandbox,
         _ => return None,
     };
     // Each sandbox has a new ID, so its events are not always merged into one with a count.
-    let time = newest.last_timestamp?;
+    let time = newest.last_timestamp.timestamp()?;
     Some(PodFailure {
         kind,
         attempt: time.as_second().unsigned_abs(),
-        message: format!("{reason}: {}", newest.message),
+        message: format!("{reason}: {}", text(&newest.message)),
     })
 }
 
+/// Orders events by their time. Within one second, a success counts as later than a warning.
+pub fn recency(event: &Event) -> (Option<Timestamp>, bool) {
+    (
+        event.last_timestamp.timestamp(),
+        text(&event.type_) == "Normal",
+    )
+}
+
+pub fn is_running(container: &ContainerStatus) -> bool {
+    container
+        .state
+        .as_ref()
+        .is_some_and(|it| it.running.is_some())
+}
+
+pub fn current_exit(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+    container.state.as_ref()?.terminated.as_ref()
+}
+
+pub fn previous_exit(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+    container.last_state.as_ref()?.terminated.as_ref()
+}
+
 fn started(container: &ContainerStatus) -> Option<Timestamp> {
-    container.state.running.as_ref()?.started_at
+    container
+        .state
+        .as_ref()?
+        .running
+        .as_ref()?
+        .started_at
+        .timestamp()
 }
 
 fn age(time: Option<Timestamp>, now: Timestamp) -> Option<i64> {
@@ -240,11 +276,12 @@ fn age(time: Option<Timestamp>, now: Timestamp) -> Option<i64> {
 mod tests {
     use super::*;
     use crate::kubernetes::health::fixtures::{ago, crashing, pod, running, waiting};
+    use crate::kubernetes::testing::object;
     use serde_json::Value;
     use serde_json::json;
 
     fn state_of(container: Value) -> State {
-        PodHealth::read(&pod("a", container).into(), Timestamp::now())
+        PodHealth::read(&object(pod("a", container)), Timestamp::now())
             .unwrap()
             .state
     }
@@ -283,14 +320,16 @@ mod tests {
 
     #[test]
     fn a_failed_sandbox_that_cannot_be_removed_stays_a_failure() {
-        let events = [("FailedCreatePodSandBox", 200), ("SandboxChanged", 1)]
-            .map(|(reason, age)| Event::from(json!({"reason": reason, "lastTimestamp": ago(age)})));
+        let events =
+            [("FailedCreatePodSandBox", 200), ("SandboxChanged", 1)].map(|(reason, age)| {
+                object::<Event>(json!({"reason": reason, "lastTimestamp": ago(age)}))
+            });
         for left in [&events[..], &events[1..]] {
             assert!(
                 failure_in_events(left)
                     .unwrap()
                     .message
-                    .starts_with(&left[0].reason)
+                    .starts_with(text(&left[0].reason))
             );
         }
     }
@@ -300,8 +339,8 @@ mod tests {
         let mount = json!({"type": "Warning", "reason": "FailedMount", "message": "no secret", "lastTimestamp": ago(9)});
         let pulling = json!({"type": "Normal", "reason": "Pulling", "lastTimestamp": ago(2)});
         let scheduled = json!({"type": "Normal", "reason": "Scheduled", "lastTimestamp": ago(1)});
-        let found = failure_in_events(&[mount.clone().into(), scheduled.into()]).unwrap();
+        let found = failure_in_events(&[object(mount.clone()), object(scheduled)]).unwrap();
         assert_eq!(found.message, "FailedMount: no secret");
-        assert_eq!(failure_in_events(&[pulling.into(), mount.into()]), None);
+        assert_eq!(failure_in_events(&[object(pulling), object(mount)]), None);
     }
 }

@@ -1,11 +1,15 @@
 //! Deployments, DaemonSets and StatefulSets: how far they have rolled out, and why their pods do not run.
 
-use super::pod::{FailureKind, PodFailure, PodHealth, State, failure_in_events};
+use super::pod::{FailureKind, PodFailure, PodHealth, State, failure_in_events, recency};
 use super::quote_output;
-use crate::json::lenient_structs;
-use crate::kubernetes::api::{Api, cached, percent_encode};
-use crate::kubernetes::types::{ConditionType, Event, Operator, Pod, Selector, WorkloadObject};
+use crate::kubernetes::prelude::*;
 use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
+use k8s_openapi::api::core::v1::{Event, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::Resource;
+use kube::api::{ApiResource, DynamicObject, LogParams, ObjectMeta};
+use kube::core::Selector;
 use quorate_proto::mask::{CUT, Secrets};
 use quorate_proto::v1::{Code, Problem};
 use serde::{Deserialize, Serialize};
@@ -27,8 +31,12 @@ pub enum Controller {
 }
 
 impl Controller {
-    pub fn resource(self) -> String {
-        format!("{self:?}s").to_lowercase()
+    pub fn resource(self) -> ApiResource {
+        match self {
+            Controller::Deployment => ApiResource::erase::<Deployment>(&()),
+            Controller::DaemonSet => ApiResource::erase::<DaemonSet>(&()),
+            Controller::StatefulSet => ApiResource::erase::<StatefulSet>(&()),
+        }
     }
 }
 
@@ -43,11 +51,6 @@ impl fmt::Display for Workload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} {}/{}", self.kind, self.namespace, self.name)
     }
-}
-
-lenient_structs! {
-    struct ManifestObject { api_version: Option<String>, kind: Option<Controller>, metadata: ManifestMetadata }
-    struct ManifestMetadata { namespace: Option<String>, name: Option<String> }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -86,16 +89,16 @@ impl Workload {
 
     /// The workload that an object of a manifest defines, if it is one.
     pub fn from_object(object: &Value) -> Option<Self> {
-        let header = ManifestObject::deserialize(object).ok()?;
+        let kind = Controller::deserialize(&object["kind"]).ok()?;
         // Custom resources of other API groups reuse these kinds.
-        let is_built_in = header
-            .api_version
-            .is_none_or(|version| version.starts_with("apps/"));
-        let namespace = header.metadata.namespace.filter(|name| !name.is_empty());
-        Some(Workload {
-            kind: header.kind.filter(|_| is_built_in)?,
-            namespace: namespace.unwrap_or_else(|| "default".to_owned()),
-            name: header.metadata.name?,
+        let version = object["apiVersion"].as_str();
+        let is_built_in = version.is_none_or(|version| version.starts_with("apps/"));
+        let metadata = &object["metadata"];
+        let namespace = metadata["namespace"].as_str().filter(|it| !it.is_empty());
+        is_built_in.then_some(Workload {
+            kind,
+            namespace: namespace.unwrap_or("default").to_owned(),
+            name: metadata["name"].as_str()?.to_owned(),
         })
     }
 
@@ -104,85 +107,150 @@ impl Workload {
     }
 
     pub fn path(&self) -> String {
-        let resource = self.kind.resource();
-        let namespace = percent_encode(&self.namespace);
-        let name = percent_encode(&self.name);
-        format!("/apis/apps/v1/namespaces/{namespace}/{resource}/{name}")
+        let collection = DynamicObject::url_path(&self.kind.resource(), Some(&self.namespace));
+        format!("{collection}/{}", self.name)
+    }
+
+    /// The workloads of its kind and namespace, for what is the same in all three kinds.
+    pub fn api(&self, client: &Client) -> Api<DynamicObject> {
+        Api::namespaced_with(client.clone(), &self.namespace, &self.kind.resource())
     }
 
     /// Reads the rollout status, without the pods. `None` if the workload does not exist.
-    pub async fn rollout(&self, api: &mut Api) -> Result<Option<Rollout>, Problem> {
-        let object = api.get(&self.path()).await?;
-        Ok(object.map(|object| Rollout::read(self.kind, &object)))
+    pub async fn rollout(&self, client: &Client) -> Result<Option<Rollout>, Problem> {
+        let (client, namespace, name) = (client.clone(), &self.namespace, &self.name);
+        let rollout = match self.kind {
+            Controller::Deployment => {
+                let api = Api::<Deployment>::namespaced(client, namespace);
+                api.find(name).await?.as_ref().map(Rollout::of_deployment)
+            }
+            Controller::DaemonSet => {
+                let api = Api::<DaemonSet>::namespaced(client, namespace);
+                api.find(name).await?.as_ref().map(Rollout::of_daemon_set)
+            }
+            Controller::StatefulSet => {
+                let api = Api::<StatefulSet>::namespaced(client, namespace);
+                api.find(name).await?.as_ref().map(Rollout::of_stateful_set)
+            }
+        };
+        rollout.transpose()
     }
 
     /// Why the controller cannot create the pods that it lacks. Only a Deployment has that in its status.
-    pub async fn refusal(&self, api: &mut Api, rollout: &Rollout) -> Option<String> {
+    pub async fn refusal(&self, client: &Client, rollout: &Rollout) -> Option<String> {
         if self.kind == Controller::Deployment {
             return Some(rollout.message.clone()).filter(|message| !message.is_empty());
         }
         if rollout.updated && rollout.pods.len() as u64 >= rollout.desired {
             return None;
         }
-        let path = events_path(&percent_encode(&self.namespace), &rollout.uid);
-        let mut events: Vec<Event> = api.list(&path).await.ok()?;
-        events.retain(|event| event.reason.ends_with("Create"));
-        let newest = events
+        let events = events_of(client, &self.namespace, &rollout.uid)
+            .await
+            .ok()?;
+        let of_creation = events
             .into_iter()
-            .max_by_key(|event| (event.last_timestamp, event.r#type == "Normal"))?;
-        (newest.reason == "FailedCreate").then_some(newest.message)
+            .filter(|it| text(&it.reason).ends_with("Create"));
+        let newest = of_creation.max_by_key(recency)?;
+        (text(&newest.reason) == "FailedCreate").then(|| text(&newest.message).to_owned())
     }
 
-    pub async fn pods(&self, api: &mut Api, rollout: &Rollout) -> Result<Vec<PodHealth>, Problem> {
-        let namespace = percent_encode(&self.namespace);
-        let selector = percent_encode(&rollout.selector);
-        let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}");
-        let pods = api.list(&cached(&path)).await?;
-        read_pods(api, &pods).await
+    pub async fn pod_objects(
+        &self,
+        client: &Client,
+        rollout: &Rollout,
+    ) -> Result<Vec<Pod>, Problem> {
+        let pods = Api::<Pod>::namespaced(client.clone(), &self.namespace);
+        pods.list_cached(&everything().labels(&rollout.selector))
+            .await
+    }
+
+    pub async fn pods(
+        &self,
+        client: &Client,
+        rollout: &Rollout,
+    ) -> Result<Vec<PodHealth>, Problem> {
+        read_pods(client, &self.pod_objects(client, rollout).await?).await
     }
 }
 
+/// A number of pods, which the API server omits when it is zero.
+fn count(field: impl Into<Option<i32>>) -> u64 {
+    field.into().unwrap_or(0).unsigned_abs().into()
+}
+
 impl Rollout {
-    fn read(kind: Controller, object: &WorkloadObject) -> Self {
-        let spec = &object.spec;
-        let status = &object.status;
-        let (desired, available, updated) = match kind {
-            Controller::DaemonSet => (
-                status.desired_number_scheduled,
-                status.number_available,
-                status.updated_number_scheduled,
-            ),
-            Controller::Deployment | Controller::StatefulSet => (
-                spec.replicas.unwrap_or(1),
-                status.available_replicas,
-                status.updated_replicas,
-            ),
-        };
-        let held_back = spec.update_strategy.rolling_update.partition;
-        let manual = spec.update_strategy.r#type == "OnDelete" || spec.paused;
-        let old_pods_remain = kind == Controller::Deployment && status.replicas > updated;
-        let failure = status.conditions.get(ConditionType::ReplicaFailure);
-        Rollout {
+    fn of_deployment(object: &Deployment) -> Result<Self, Problem> {
+        let (spec, status) = (object.spec(), object.status());
+        let desired = count(spec.replicas.unwrap_or(1));
+        let newest = count(status.updated_replicas);
+        let mut conditions = items(&status.conditions).iter();
+        let failure = conditions.find(|it| it.type_ == "ReplicaFailure");
+        let counted = Rollout {
             desired,
-            available,
-            updated: object.is_observed()
-                && (manual || (updated + held_back >= desired && !old_pods_remain)),
-            newest: if object.is_observed() { updated } else { 0 },
-            message: failure.map(|it| it.message.clone()).unwrap_or_default(),
-            pods: Vec::new(),
-            revisions: (object.is_observed()
-                && !manual
-                && held_back == 0
-                && !status.update_revision.is_empty())
-            .then(|| {
-                [
-                    status.current_revision.clone(),
-                    status.update_revision.clone(),
-                ]
-            }),
-            uid: object.metadata.uid.clone(),
-            selector: selector(&spec.selector),
+            available: count(status.available_replicas),
+            updated: spec.paused == Some(true) || newest >= desired.max(count(status.replicas)),
+            newest,
+            message: failure
+                .and_then(|it| it.message.clone())
+                .unwrap_or_default(),
+            ..Rollout::default()
+        };
+        counted.of(&object.metadata, &spec.selector, status.observed_generation)
+    }
+
+    fn of_daemon_set(object: &DaemonSet) -> Result<Self, Problem> {
+        let (spec, status) = (object.spec(), object.status());
+        let strategy = spec.update_strategy.clone().unwrap_or_default();
+        let desired = count(status.desired_number_scheduled);
+        let newest = count(status.updated_number_scheduled);
+        let counted = Rollout {
+            desired,
+            available: count(status.number_available),
+            updated: text(&strategy.type_) == "OnDelete" || newest >= desired,
+            newest,
+            ..Rollout::default()
+        };
+        counted.of(&object.metadata, &spec.selector, status.observed_generation)
+    }
+
+    fn of_stateful_set(object: &StatefulSet) -> Result<Self, Problem> {
+        let (spec, status) = (object.spec(), object.status());
+        let strategy = spec.update_strategy.clone().unwrap_or_default();
+        let is_manual = text(&strategy.type_) == "OnDelete";
+        let held_back = count(strategy.rolling_update.and_then(|it| it.partition));
+        let desired = count(spec.replicas.unwrap_or(1));
+        let newest = count(status.updated_replicas);
+        let revisions = [&status.current_revision, &status.update_revision].map(text);
+        let replaces_all = !is_manual && held_back == 0 && !revisions[1].is_empty();
+        let counted = Rollout {
+            desired,
+            available: count(status.available_replicas),
+            updated: is_manual || newest + held_back >= desired,
+            newest,
+            revisions: replaces_all.then(|| revisions.map(str::to_owned)),
+            ..Rollout::default()
+        };
+        counted.of(&object.metadata, &spec.selector, status.observed_generation)
+    }
+
+    /// Adds what all kinds have. A status says nothing of the newest template until the controller has observed that generation.
+    fn of(
+        mut self,
+        metadata: &ObjectMeta,
+        selector: &LabelSelector,
+        observed_generation: Option<i64>,
+    ) -> Result<Self, Problem> {
+        if observed_generation.unwrap_or(0) < metadata.generation.unwrap_or(0) {
+            self.updated = false;
+            self.newest = 0;
+            self.revisions = None;
         }
+        let selector = Selector::try_from(selector.clone()).map_err(|error| {
+            Problem::new(Code::ClusterObject, error.to_string()).at(text(&metadata.name))
+        })?;
+        self.selector = selector.to_string();
+        self.uid = text(&metadata.uid).to_owned();
+        Ok(self)
     }
 
     pub fn is_complete(&self) -> bool {
@@ -191,12 +259,22 @@ impl Rollout {
     }
 
     /// Explains why the rollout is incomplete. A failing pod takes precedence over a slow one.
-    pub async fn problem(&self, api: &mut Api, workload: &Workload, secrets: &Secrets) -> Problem {
+    pub async fn problem(
+        &self,
+        client: &Client,
+        workload: &Workload,
+        secrets: &Secrets,
+    ) -> Problem {
         let failing = self.pods.iter().find_map(|pod| Some((pod, pod.failure()?)));
         if let Some((pod, failure)) = failing {
-            return explain(pod, failure, &last_lines(api, pod, failure).await, secrets);
+            return explain(
+                pod,
+                failure,
+                &last_lines(client, pod, failure).await,
+                secrets,
+            );
         }
-        if let Some(message) = workload.refusal(api, self).await {
+        if let Some(message) = workload.refusal(client, self).await {
             let next = match message.contains("violates PodSecurity") {
                 true => {
                     "set podSecurity: privileged for the add-on in kubernetes.addons, and apply the cluster file"
@@ -242,31 +320,15 @@ impl Rollout {
     }
 }
 
-fn selector(selector: &Selector) -> String {
-    let labels = selector
-        .match_labels
-        .0
-        .iter()
-        .map(|(key, value)| format!("{key}={value}"));
-    let expressions = selector.match_expressions.iter().map(|it| {
-        let key = &it.key;
-        let values = it.values.join(",");
-        match it.operator {
-            Operator::In => format!("{key} in ({values})"),
-            Operator::NotIn => format!("{key} notin ({values})"),
-            Operator::DoesNotExist => format!("!{key}"),
-            Operator::Exists | Operator::Other => key.clone(),
-        }
-    });
-    labels.chain(expressions).collect::<Vec<_>>().join(",")
-}
-
-fn events_path(namespace: &str, uid: &str) -> String {
-    format!("/api/v1/namespaces/{namespace}/events?fieldSelector=involvedObject.uid%3D{uid}")
+async fn events_of(client: &Client, namespace: &str, uid: &str) -> Result<Vec<Event>, Problem> {
+    let of_object = everything().fields(&format!("involvedObject.uid={uid}"));
+    Api::<Event>::namespaced(client.clone(), namespace)
+        .list_all(&of_object)
+        .await
 }
 
 /// Reads pod objects, and looks up in their events why containers are not being created.
-pub async fn read_pods(api: &mut Api, objects: &[Pod]) -> Result<Vec<PodHealth>, Problem> {
+pub async fn read_pods(client: &Client, objects: &[Pod]) -> Result<Vec<PodHealth>, Problem> {
     let now = Timestamp::now();
     let mut pods: Vec<PodHealth> = objects
         .iter()
@@ -274,8 +336,8 @@ pub async fn read_pods(api: &mut Api, objects: &[Pod]) -> Result<Vec<PodHealth>,
         .collect();
     let creating = pods.iter_mut().filter(|it| it.state == State::Creating);
     for pod in creating.take(PODS_EXPLAINED) {
-        let path = events_path(&pod.namespace, &pod.uid);
-        if let Some(failure) = failure_in_events(&api.list(&path).await?) {
+        let events = events_of(client, &pod.namespace, &pod.uid).await?;
+        if let Some(failure) = failure_in_events(&events) {
             pod.state = State::Failing(failure);
         }
     }
@@ -283,7 +345,7 @@ pub async fn read_pods(api: &mut Api, objects: &[Pod]) -> Result<Vec<PodHealth>,
 }
 
 /// The last lines of a crashed container. Empty for other failures, and if the log cannot be read.
-pub async fn last_lines(api: &mut Api, pod: &PodHealth, failure: &PodFailure) -> Vec<String> {
+pub async fn last_lines(client: &Client, pod: &PodHealth, failure: &PodFailure) -> Vec<String> {
     let FailureKind::Crash {
         container,
         restarted,
@@ -291,20 +353,33 @@ pub async fn last_lines(api: &mut Api, pod: &PodHealth, failure: &PodFailure) ->
     else {
         return Vec::new();
     };
-    log_lines(api, &pod.path(), container, *restarted).await
+    log_lines(client, &pod.namespace, &pod.name, container, *restarted).await
 }
 
 /// The last lines of a container's current or previous run, with their secrets. Empty if the log cannot be read.
 pub async fn log_lines(
-    api: &mut Api,
-    pod_path: &str,
+    client: &Client,
+    namespace: &str,
+    pod: &str,
     container: &str,
     previous: bool,
 ) -> Vec<String> {
-    let path = format!(
-        "{pod_path}/log?container={container}&previous={previous}&tailLines=100&limitBytes={LOG_BYTES}"
-    );
-    let mut text = api.text(&path, LOG_TIMEOUT).await.unwrap_or_default();
+    let params = LogParams {
+        container: Some(container.to_owned()),
+        previous,
+        tail_lines: Some(100),
+        limit_bytes: Some(LOG_BYTES as i64),
+        ..LogParams::default()
+    };
+    let pods = Api::<Pod>::namespaced(client.clone(), namespace);
+    let mut text = match tokio::time::timeout(LOG_TIMEOUT, pods.logs(pod, &params)).await {
+        Ok(Ok(text)) => text,
+        // A container may print any bytes, and the limit may fall within a character.
+        Ok(Err(kube::Error::FromUtf8(error))) => {
+            String::from_utf8_lossy(error.as_bytes()).into_owned()
+        }
+        Ok(Err(_)) | Err(_) => return Vec::new(),
+    };
     // The kubelet may have stopped within a secret, whose start is masked only before this mark.
     if text.len() >= LOG_BYTES {
         text.push_str(CUT);
@@ -346,7 +421,17 @@ pub fn explain(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing::{FakeApi, object};
     use serde_json::json;
+
+    fn read(kind: Controller, json: Value) -> Rollout {
+        let rollout = match kind {
+            Controller::Deployment => Rollout::of_deployment(&object(json)),
+            Controller::DaemonSet => Rollout::of_daemon_set(&object(json)),
+            Controller::StatefulSet => Rollout::of_stateful_set(&object(json)),
+        };
+        rollout.unwrap()
+    }
 
     #[test]
     fn a_rollout_is_complete_when_the_controller_has_nothing_left_to_do() {
@@ -375,31 +460,27 @@ mod tests {
         ] {
             let object = json!({"spec": spec, "status": status});
             assert_eq!(
-                Rollout::read(kind, &object.clone().into()).is_complete(),
+                read(kind, object.clone()).is_complete(),
                 expected,
                 "{object}"
             );
         }
         let unobserved = json!({"metadata": {"generation": 1}, "status": {}});
-        assert!(!Rollout::read(DaemonSet, &unobserved.into()).is_complete());
+        assert!(!read(DaemonSet, unobserved).is_complete());
     }
 
     #[tokio::test]
     async fn the_event_of_a_refused_daemon_set_is_quoted() {
-        let fake = crate::kubernetes::testing::FakeApi::start().await;
+        let fake = FakeApi::start().await;
         let event = json!({"reason": "FailedCreate", "message": "violates PodSecurity"});
         fake.put(
             "/api/v1/namespaces/kube-system/events?fieldSelector=involvedObject.uid%3Du",
             json!({"items": [event]}),
         );
         let object = json!({"metadata": {"uid": "u"}, "status": {"desiredNumberScheduled": 3}});
-        let rollout = Rollout::read(Controller::DaemonSet, &object.into());
+        let rollout = read(Controller::DaemonSet, object);
         let problem = rollout
-            .problem(
-                &mut fake.client(),
-                &Workload::kube_proxy(),
-                &Secrets::default(),
-            )
+            .problem(&fake.kube(), &Workload::kube_proxy(), &Secrets::default())
             .await;
         assert_eq!(problem.cause, "FailedCreate: violates PodSecurity");
     }
@@ -411,6 +492,19 @@ mod tests {
             {"key": "c", "operator": "DoesNotExist"},
         ]);
         let both = json!({"matchLabels": {"a": "1"}, "matchExpressions": expressions});
-        assert_eq!(selector(&both.into()), "a=1,b in (x,y),!c");
+        let rollout = read(Controller::Deployment, json!({"spec": {"selector": both}}));
+        assert_eq!(rollout.selector, "a=1,b in (x,y),!c");
+    }
+
+    #[tokio::test]
+    async fn a_count_of_another_type_is_an_error_and_not_zero() {
+        let fake = FakeApi::start().await;
+        let proxy = Workload::kube_proxy();
+        fake.put(
+            &proxy.path(),
+            json!({"status": {"desiredNumberScheduled": "3"}}),
+        );
+        let problem = proxy.rollout(&fake.kube()).await.unwrap_err();
+        assert_eq!(problem.code, Code::ClusterObject);
     }
 }

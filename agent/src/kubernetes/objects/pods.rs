@@ -1,6 +1,6 @@
 //! Selects the pods to force-delete from an out-of-service node, and builds the requests for that. Pure.
 
-use crate::kubernetes::matching::tolerates;
+use crate::kubernetes::types::tolerates;
 use crate::kubernetes::types::{ConditionType, Pod, Taint};
 use serde_json::{Value, json};
 

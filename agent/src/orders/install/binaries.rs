@@ -17,7 +17,7 @@ use quorate_proto::v1::{ArtifactRef, ClusterConfig, Code, Install, Problem};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Returns the binary artifacts to install as plain files, leaving out those that come as packages.
 pub fn select<'a>(

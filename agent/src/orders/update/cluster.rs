@@ -29,7 +29,7 @@ pub async fn run(context: &Context, order: &UpdateCluster) -> Done {
         ("dns", Workload::coredns()),
     ] {
         if !documents.disables(key)
-            && let Some(before) = workload.rollout(&mut api).await?
+            && let Some(before) = workload.rollout(&api.kube()).await?
         {
             addons.push((workload, before.available));
         }
@@ -86,20 +86,23 @@ async fn wait_for_rollout(
     let secrets = known_secrets(context.material.as_deref());
     // The inner result ends the wait.
     wait::until(context, &what, context.time_left(), async || {
-        let seen = read_workloads(api, std::slice::from_ref(workload)).await?;
+        let seen = read_workloads(&api.kube(), std::slice::from_ref(workload)).await?;
         let Some((_, rollout)) = seen.first() else {
             return Ok(Ok(()));
         };
         if rollout.updated && rollout.available >= available.min(rollout.desired) {
             return Ok(Ok(()));
         }
-        if let Some(problem) = failures.permanent(api, &seen, false, &[], &secrets).await? {
+        if let Some(problem) = failures
+            .permanent(&api.kube(), &seen, false, &[], &secrets)
+            .await?
+        {
             return Ok(Err(problem));
         }
         if *workload == Workload::kube_proxy() && replaced.advance(context, api).await? {
             return Ok(Ok(()));
         }
-        Err(rollout.problem(api, workload, &secrets).await)
+        Err(rollout.problem(&api.kube(), workload, &secrets).await)
     })
     .await?
 }
