@@ -6,7 +6,7 @@ use crate::deployed::jobs::{Job, Outlook, Watch};
 use crate::deployed::owners::{self, Owners};
 use crate::deployed::rollouts::{self, WorkloadStatus};
 use crate::deployed::{claims, objects};
-use crate::helm::Revisions;
+use crate::helm::{Revisions, secrets};
 use crate::kubernetes::health::pod::{PodHealth, State};
 use crate::kubernetes::health::workload::{
     Controller, Rollout, Workload, explain, last_lines, read_pods,
@@ -261,7 +261,7 @@ impl<'a> Changed<'a> {
                     release: &addon.release,
                     namespace: &addon.namespace,
                 };
-                revisions.mark_newest_failed(&mut client.into()).await?;
+                secrets::mark_newest_failed(client, revisions).await?;
                 return Err(self.watch.known_failure(job));
             }
         }

@@ -3,7 +3,7 @@
 use crate::context::{Context, Done, Outcome, malformed};
 use crate::deployed::data;
 use crate::deployed::objects::{self, Locator};
-use crate::helm::Release;
+use crate::helm::{self, LiveCluster, Release};
 use crate::kubeadm::ownership;
 use crate::kubernetes::prelude::*;
 use quorate_proto::v1::{Chart, ChartPreview, DroppedObject, PreviewCharts, Problem};
@@ -14,23 +14,24 @@ pub async fn preview(context: &Context, action: &PreviewCharts) -> Done {
     ownership::require(context)?;
     let addons = action.addons.as_ref();
     let addons = addons.ok_or_else(|| malformed("the order has no add-ons"))?;
-    let client = client::admin(&context.paths)?;
+    let cluster = LiveCluster::new(context)?;
+    let client = &cluster.client;
     let mut previews = Vec::new();
     for manifest in &addons.manifests {
         let Some(chart) = &manifest.chart else {
             continue;
         };
-        let release = Release::new(context, addons, &manifest.name, chart);
-        let installed = release.installed_objects(&mut (&client).into()).await?;
+        let release = Release::new(context, &cluster, addons, &manifest.name, chart);
+        let installed = release.installed_objects().await?;
         if installed.is_empty() {
             continue;
         }
-        let next = Box::pin(release.next_objects(&mut (&client).into(), &installed)).await?;
+        let next = Box::pin(helm::next_objects(client, &release.wanted, &installed)).await?;
         previews.push(ChartPreview {
             release: manifest.name.clone(),
             rendered: next.is_some(),
             dropped: match next {
-                Some(next) => dropped(&client, chart, installed, &next).await?,
+                Some(next) => dropped(client, chart, installed, &next).await?,
                 None => Vec::new(),
             },
         });

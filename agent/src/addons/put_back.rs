@@ -1,9 +1,10 @@
 //! Creates the deleted objects of add-ons again.
 
-use super::{objects_in, parse, pinned, pod_security, roll_out};
+use super::roll_out::{parse, roll_out};
+use super::{objects_in, pinned, pod_security};
 use crate::context::Context;
 use crate::deployed::{held, objects};
-use crate::helm::{Decision, Release};
+use crate::helm::{Decision, LiveCluster, Release};
 use crate::kubeadm::address_pins::AddressPins;
 use crate::kubernetes::health::addons::recorded_addons;
 use crate::kubernetes::health::workload::Workload;
@@ -19,7 +20,8 @@ pub async fn put_back(
     action: &ApplyManifests,
     names: &[String],
 ) -> Result<(), Problem> {
-    let client = client::admin(&context.paths)?;
+    let cluster = LiveCluster::new(context)?;
+    let client = cluster.client.clone();
     let mut records = recorded_addons(&client).await?.unwrap_or_default();
     let mut workloads = vec![Workload::kube_proxy(), Workload::coredns()];
     workloads.extend(records.iter().flat_map(|record| record.workloads.clone()));
@@ -51,15 +53,17 @@ pub async fn put_back(
             continue;
         }
         // A release is lost with its namespace.
+        let chart = manifest.chart.as_ref();
+        let release =
+            chart.map(|chart| Release::new(context, &cluster, action, &manifest.name, chart));
         let mut is_new = false;
-        if let Some(chart) = &manifest.chart {
-            let release = Release::new(context, action, &manifest.name, chart);
-            is_new = release.newest(&mut (&client).into()).await? == 0;
+        if let Some(release) = &release {
+            is_new = release.newest().await? == 0;
             if is_new {
-                Box::pin(release.change(&mut (&client).into(), Decision::Install)).await?;
+                Box::pin(release.change(Decision::Install)).await?;
             }
         }
-        let all = objects_in(context, &mut (&client).into(), action, &manifest, pins).await?;
+        let all = objects_in(&manifest, release.as_ref(), pins).await?;
         if is_new {
             pins.in_release(&mut (&client).into(), &all).await?;
         }

@@ -1,6 +1,8 @@
 //! Tests applying add-ons against a fake API server and a fake kubectl.
 
-use super::waiter::{DNS_GRACE, Phase, excludes_coredns};
+use super::changed::Changed;
+use super::roll_out::parse;
+use super::waiter::{AddonWaiter, DNS_GRACE, Phase, excludes_coredns};
 use super::*;
 use crate::host::tool::Output;
 use crate::kubernetes::health::dns;
@@ -12,6 +14,7 @@ use serde_json::json;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Instant;
 
 const WEBHOOK: &str = "Error from server (InternalError): failed calling webhook \"pools.example\": connection refused";
 
@@ -57,7 +60,8 @@ async fn installed(
         wait_seconds,
         ..ApplyManifests::default()
     };
-    let result = with_programs(play, install(&context, &action)).await;
+    let cluster = LiveCluster::new(&context).unwrap();
+    let result = with_programs(play, install(&context, &cluster, &action)).await;
     (result, applied.take(), said.lines().join("\n"))
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Any of them may migrate data, so one whose container runs is never interrupted, however long it takes, unless a person asks for that.
 
-use super::{POLL, hooks, objects};
+use super::{hooks, objects};
 use crate::activity::{self, Task};
 use crate::context::Context;
 use crate::host::logs::known_secrets;
@@ -87,6 +87,10 @@ impl Job {
             name: object["metadata"]["name"].as_str()?.to_owned(),
             is_hook,
         })
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
     }
 
     pub fn all_of(objects: &[Value]) -> Vec<Self> {
@@ -284,27 +288,6 @@ impl<'a> Watch<'a> {
                 Outlook::Pending
             }
         })
-    }
-
-    /// Waits until the Jobs have succeeded or failed, and ends those that are stuck. Returns whether any had not ended.
-    pub async fn await_end(&mut self, jobs: &[Job]) -> Result<bool, Problem> {
-        let mut has_waited = false;
-        for job in jobs {
-            let mut is_announced = false;
-            loop {
-                match self.look(job).await? {
-                    Outlook::Over | Outlook::Failed => break,
-                    Outlook::Stuck => self.interrupt(job).await?,
-                    Outlook::Pending => {}
-                }
-                if !std::mem::replace(&mut is_announced, true) {
-                    self.context.say(format!("waiting: {job} has not ended"));
-                }
-                has_waited = true;
-                tokio::time::sleep(POLL).await;
-            }
-        }
-        Ok(has_waited)
     }
 
     pub async fn interrupt(&mut self, job: &Job) -> Result<(), Problem> {

@@ -16,25 +16,38 @@ pub const SEPARATOR: &str = "\n---";
 /// The annotation by which Helm knows an object as that of a release.
 pub const RELEASE_NAME: &str = "meta.helm.sh/release-name";
 
-/// Parses as Kubernetes does, and skips the documents that it cannot.
+/// Parses as Kubernetes does, and skips the documents that it cannot. A file with such a document is refused before it is applied.
 pub fn read(yaml: &str) -> Vec<Value> {
-    let objects = |text: &str| {
-        let options = serde_saphyr::options! {
-            legacy_octal_numbers: true,
-            duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
-        };
-        let document: Value =
-            quorate_proto::yaml::from_str_with_options(&format!("{text}\n"), options)
-                .unwrap_or_default();
-        document["items"]
-            .as_array()
-            .cloned()
-            .unwrap_or_else(|| vec![document])
+    let documents = yaml.split(SEPARATOR);
+    documents.flat_map(read_document).flatten().collect()
+}
+
+/// Parses what Helm has rendered. A skipped document could be a claim that has to be kept, or a workload that is not ready.
+pub fn read_rendered(yaml: &str) -> Result<Vec<Value>, Problem> {
+    let mut all = Vec::new();
+    for document in yaml.split(SEPARATOR) {
+        all.extend(read_document(document).map_err(|error| {
+            let template = document.lines().find_map(|it| it.strip_prefix("# Source: "));
+            Problem::new(Code::ManifestsRefused, "an object of the chart cannot be read")
+                .at(template.unwrap_or_default())
+                .because(crate::json::yaml_error(&error))
+                .next("correct the template; if a revision has the object already, upgrade the release with helm; then apply again")
+        })?);
+    }
+    Ok(all)
+}
+
+fn read_document(text: &str) -> Result<Vec<Value>, serde_saphyr::Error> {
+    let options = serde_saphyr::options! {
+        legacy_octal_numbers: true,
+        duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
     };
-    yaml.split(SEPARATOR)
-        .flat_map(objects)
-        .filter(|object| object["metadata"]["name"].as_str().is_some_and(is_name))
-        .collect()
+    let document: Value =
+        quorate_proto::yaml::from_str_with_options(&format!("{text}\n"), options)?;
+    let items = document["items"].as_array().cloned();
+    let mut objects = items.unwrap_or_else(|| vec![document]);
+    objects.retain(|object| object["metadata"]["name"].as_str().is_some_and(is_name));
+    Ok(objects)
 }
 
 /// Whether an object of any kind can have this name.
@@ -42,12 +55,12 @@ fn is_name(name: &str) -> bool {
     !["", ".", ".."].contains(&name) && !name.contains(['/', '%'])
 }
 
-/// Like [`read`], for the manifest of a release in this namespace.
-pub fn read_in(yaml: &str, default: &str) -> Vec<Value> {
-    let objects = read(yaml).into_iter();
-    objects
+/// Like [`read_rendered`], for the manifest of a release in this namespace.
+pub fn read_in(yaml: &str, default: &str) -> Result<Vec<Value>, Problem> {
+    let objects = read_rendered(yaml)?.into_iter();
+    Ok(objects
         .map(|object| in_namespace(object, default))
-        .collect()
+        .collect())
 }
 
 /// Gives an object a namespace, unless it has one. The API server ignores that of a kind without namespaces.
@@ -245,6 +258,27 @@ mod tests {
             read(yaml)[0]["spec"],
             json!({"name": "a", "a": [0o644, "0644", true, "on"], "b": "text\n"})
         );
+    }
+
+    #[test]
+    fn what_helm_accepts_is_read_and_nothing_else_is_skipped() {
+        let head = "---\n# Source: app/templates/a.yaml\nmetadata: {name: a}\n";
+        let mut refused = Vec::new();
+        for rest in [
+            "---\n# Source: app/templates/empty.yaml\n---\n\n---",
+            "spec:\n  args: [\n    a,\n  ]",
+            "spec:\n  args: [\n  a,\n  b]",
+            "spec:\n  text: \"one\n  two\"",
+            "spec:\n  text: 'one\ntwo'",
+            "spec:\n  text: \"one\"#comment",
+            "data: {8080: a, true: b, c: !!binary gA==, d: 1e999}",
+        ] {
+            let read = read_rendered(&format!("{head}{rest}")).map(|it| it.len());
+            refused.extend((read != Ok(1)).then_some(rest));
+        }
+        assert_eq!(refused, [""; 0]);
+        let problem = read_rendered(&format!("{head}spec: [")).unwrap_err();
+        assert_eq!(problem.r#where, "app/templates/a.yaml");
     }
 
     #[tokio::test]

@@ -6,8 +6,13 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use flate2::read::GzDecoder;
 use quorate_proto::v1::{ApplyManifests, Chart, Problem};
-use serde_json::Value;
+use serde::Deserialize;
 use std::io::Read;
+
+#[derive(Deserialize)]
+struct ChartFile {
+    name: String,
+}
 
 pub fn decode(chart: &Chart) -> Result<Vec<u8>, Problem> {
     let decoded = BASE64_STANDARD.decode(&chart.archive);
@@ -26,6 +31,7 @@ pub fn title(action: &ApplyManifests, release: &str, chart: &Chart) -> String {
         .unwrap_or_else(|| release.to_owned())
 }
 
+/// `None` if the archive cannot be read, which Helm then reports.
 fn own_name(chart: &Chart) -> Option<String> {
     let packed = decode(chart).ok()?;
     let unpacked = GzDecoder::new(&packed[..]).take(MAX_UNPACKED_BYTES as u64);
@@ -36,7 +42,7 @@ fn own_name(chart: &Chart) -> Option<String> {
         let in_chart = path.trim_start_matches("./").split_once('/');
         in_chart.is_some_and(|(_, file)| file == "Chart.yaml")
     })?;
-    let metadata: Value =
+    let metadata: ChartFile =
         quorate_proto::yaml::from_str(&std::io::read_to_string(metadata).ok()?).ok()?;
-    metadata["name"].as_str().map(str::to_owned)
+    Some(metadata.name)
 }

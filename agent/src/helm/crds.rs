@@ -6,20 +6,24 @@ use super::program::Program;
 use super::revisions::MAX_UNPACKED_BYTES;
 use crate::context::Context;
 use crate::deployed::{POLL, objects};
-use crate::json::{StringMap, array, lenient_structs};
-use crate::kubernetes::api::{Api, percent_encode};
-use crate::kubernetes::types::{ConditionType, Conditions};
+use crate::kubernetes::calls::CONFLICT;
+use crate::kubernetes::prelude::*;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use jiff::Timestamp;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
+    CustomResourceDefinition, CustomResourceDefinitionStatus,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
+use kube::api::{ApiResource, DynamicObject, Request};
 use quorate_proto::v1::{Code, Problem};
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
 
 pub const KIND: &str = "CustomResourceDefinition";
-const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 /// Deeper than the subcharts of any real chart.
 const MAX_DEPTH: usize = 10;
 const ESTABLISHED_WITHIN: Duration = Duration::from_secs(60);
@@ -32,19 +36,7 @@ const SHARED_MANAGERS: [&str; 2] = ["helm", "quorate"];
 /// An API server uses a new schema shortly after it has stored it, and no status says when.
 const SCHEMA_DELAY: Duration = Duration::from_secs(1);
 
-lenient_structs! {
-    struct Definition { metadata: DefinitionMetadata, status: DefinitionStatus }
-    struct DefinitionMetadata { creation_timestamp: Option<Timestamp>, annotations: StringMap, managed_fields: Vec<Writer> }
-    /// A field manager, and the tree of the fields that it has set.
-    struct Writer { manager: String, fields_v1: Value }
-    struct DefinitionStatus { conditions: Conditions }
-}
-
-impl Writer {
-    fn has_set_versions(&self) -> bool {
-        self.fields_v1["f:spec"].get("f:versions").is_some()
-    }
-}
+type DefinitionStatus = Slim<CustomResourceDefinition, IgnoredAny, CustomResourceDefinitionStatus>;
 
 /// The chart with only its definitions and what decides which subcharts are enabled. `None` if it has no definitions.
 ///
@@ -92,36 +84,39 @@ fn strip(archive: &[u8], depth: usize, has_definitions: &mut bool) -> io::Result
 
 /// The objects in the `crds` directories of the chart and of its enabled subcharts.
 pub async fn render(
-    api: &mut Api,
+    client: &Client,
     program: &Program,
     chart_of_definitions: &[u8],
 ) -> Result<Vec<Value>, Problem> {
     let chart = program.write("crds.tgz", chart_of_definitions)?;
-    let helm = program.template(api, &["--include-crds", &chart]).await?;
-    Ok(objects::read(&helm.ok().await?.stdout))
+    let helm = program
+        .template(client, &["--include-crds", &chart])
+        .await?;
+    objects::read_rendered(&helm.ok().await?.stdout)
 }
 
 /// Returns once the API server uses the definitions.
 pub async fn apply(
     context: &Context,
-    api: &mut Api,
+    client: &Client,
     owner: Owner<'_>,
     rendered: &[Value],
 ) -> Result<(), Problem> {
     let release = owner.release;
-    let query = format!("?fieldManager={}", percent_encode(&owner.manager()));
+    // A typed definition would lose the fields that a later Kubernetes adds.
+    let resource = ApiResource::erase::<CustomResourceDefinition>(&());
+    let definitions = Api::<DynamicObject>::all_with(client.clone(), &resource);
     let is_definition = |object: &&Value| object["kind"] == KIND;
     let mut changed = Vec::new();
     for wanted in rendered.iter().filter(is_definition) {
         let name = wanted["metadata"]["name"].as_str().unwrap_or_default();
-        let path = format!("{DEFINITIONS}/{}", percent_encode(name));
-        match api.get::<Value>(&path).await? {
+        match definitions.find(name).await? {
             None => {
-                let created = api.create(&format!("{DEFINITIONS}{query}"), wanted).await;
-                created.map_err(|problem| refused(name, problem))?;
+                let created = create(&definitions, owner, wanted).await;
+                client::unless(&[CONFLICT], created).map_err(|problem| refused(name, problem))?;
             }
             Some(live) if !owner.manages(&live) => {
-                if lacks(&live, wanted) {
+                if lacks(&live.data, wanted) {
                     context.warn(format!(
                         "the CRD {name} lacks fields or versions that the chart {release} has, and stays as it is because something else manages it"
                     ));
@@ -129,27 +124,50 @@ pub async fn apply(
                 continue;
             }
             // It has come from a later version of this chart or of another.
-            Some(live) if lacks(wanted, &live) && !lacks(&live, wanted) => continue,
+            Some(live) if lacks(wanted, &live.data) && !lacks(&live.data, wanted) => continue,
             Some(live) => {
-                let mut patch = update(&live, wanted);
+                let mut patch = update(&live.data, wanted);
                 mark(&mut patch, release);
-                let patched = api.merge(&format!("{path}{query}"), &patch).await;
+                let params = PatchParams {
+                    field_manager: Some(owner.manager()),
+                    ..PatchParams::default()
+                };
+                let patched = definitions.patch(name, &params, &Patch::Merge(patch)).await;
+                let patched = client::unless(&[CONFLICT], patched);
                 let patched = patched.map_err(|problem| refused(name, problem))?;
-                if patched.is_some_and(|new| new["spec"] == live["spec"]) {
+                if patched.is_some_and(|new| new.data["spec"] == live.data["spec"]) {
                     continue;
                 }
             }
         }
         context.say(format!("applied the CRD {name}"));
-        changed.push(path);
+        changed.push(name);
     }
-    for path in &changed {
-        await_established(api, path).await?;
+    for name in &changed {
+        await_established(client, name).await?;
     }
     if !changed.is_empty() {
         tokio::time::sleep(SCHEMA_DELAY).await;
     }
     Ok(())
+}
+
+/// Sends the definition as the chart has it, for the API server to judge.
+async fn create(
+    definitions: &Api<DynamicObject>,
+    owner: Owner<'_>,
+    wanted: &Value,
+) -> kube::Result<IgnoredAny> {
+    let params = PostParams {
+        field_manager: Some(owner.manager()),
+        ..PostParams::default()
+    };
+    let request =
+        Request::new(definitions.resource_url()).create(&params, wanted.to_string().into());
+    let client = definitions.clone().into_client();
+    client
+        .request(request.map_err(kube::Error::BuildRequest)?)
+        .await
 }
 
 fn refused(name: &str, answer: Problem) -> Problem {
@@ -178,26 +196,34 @@ impl Owner<'_> {
     }
 
     /// Several charts bring the same definitions, such as those of the Gateway API, and some people apply them by hand.
-    fn manages(self, live: &Value) -> bool {
-        let metadata = Definition::from(live.clone()).metadata;
+    fn manages(self, live: &DynamicObject) -> bool {
         let own_manager = self.manager();
-        let is_marked = metadata.annotations.text(RELEASE_MARK) == self.release;
+        let is_marked = live.annotation(RELEASE_MARK) == Some(self.release);
         // Helm does not mark the definitions that it creates, so only their age tells which release they came with.
-        let times = metadata.creation_timestamp.zip(self.installed);
+        let times = live
+            .metadata
+            .creation_timestamp
+            .timestamp()
+            .zip(self.installed);
         let came_with_release = times.is_some_and(|(created, installed)| {
             installed.duration_since(created).unsigned_abs() < CREATED_WITHIN
         });
-        let is_own = |writer: &Writer| {
-            let manager = writer.manager.as_str();
+        let is_own = |writer: &ManagedFieldsEntry| {
+            let manager = text(&writer.manager);
             manager == own_manager
                 || (is_marked && SHARED_MANAGERS.contains(&manager))
                 || (came_with_release && manager == "helm")
         };
-        let writers = metadata.managed_fields.iter();
-        let release = metadata.annotations.get(objects::RELEASE_NAME);
+        let writers = live.managed_fields().iter();
+        let release = live.annotation(objects::RELEASE_NAME);
         release.is_none_or(|release| release == self.release)
-            && writers.filter(|it| it.has_set_versions()).all(is_own)
+            && writers.filter(|it| has_set_versions(it)).all(is_own)
     }
+}
+
+fn has_set_versions(writer: &ManagedFieldsEntry) -> bool {
+    let fields = writer.fields_v1.as_ref();
+    fields.is_some_and(|fields| fields.0.pointer("/f:spec/f:versions").is_some())
 }
 
 pub fn mark(definition: &mut Value, release: &str) {
@@ -206,7 +232,7 @@ pub fn mark(definition: &mut Value, release: &str) {
 
 fn update(live: &Value, wanted: &Value) -> Value {
     let mut patch = json!({"spec": wanted["spec"]});
-    patch["spec"]["versions"] = widened(wanted, live);
+    patch["spec"]["versions"] = widened(wanted, live).into();
     for field in ["labels", "annotations"] {
         if wanted["metadata"][field].is_object() {
             patch["metadata"][field] = wanted["metadata"][field].clone();
@@ -221,16 +247,17 @@ fn update(live: &Value, wanted: &Value) -> Value {
 }
 
 fn versions_of(definition: &Value) -> &[Value] {
-    array(&definition["spec"]["versions"])
+    let versions = definition["spec"]["versions"].as_array();
+    versions.map_or(&[], Vec::as_slice)
 }
 
 /// Whether `other` has a version or a field that `definition` has not.
 pub fn lacks(definition: &Value, other: &Value) -> bool {
-    array(&widened(definition, other)) != versions_of(definition)
+    widened(definition, other) != versions_of(definition)
 }
 
 /// The versions of `definition`, with the versions and fields that only `other` has.
-pub fn widened(definition: &Value, other: &Value) -> Value {
+pub fn widened(definition: &Value, other: &Value) -> Vec<Value> {
     const SCHEMA: &str = "/schema/openAPIV3Schema";
     let mut versions = versions_of(definition).to_vec();
     for version in versions_of(other) {
@@ -250,7 +277,7 @@ pub fn widened(definition: &Value, other: &Value) -> Value {
             }
         }
     }
-    versions.into()
+    versions
 }
 
 fn add_fields(schema: &mut Value, other: &Value) {
@@ -271,18 +298,25 @@ fn add_fields(schema: &mut Value, other: &Value) {
     }
 }
 
-async fn await_established(api: &mut Api, path: &str) -> Result<(), Problem> {
+async fn await_established(client: &Client, name: &str) -> Result<(), Problem> {
+    let definitions = Api::<DefinitionStatus>::all(client.clone());
     let began = Instant::now();
     while began.elapsed() < ESTABLISHED_WITHIN {
-        let Definition { status, .. } = api.get_or_empty(path).await?;
-        if status.conditions.is_true(ConditionType::Established) {
+        let found = definitions.find(name).await?;
+        let conditions = found
+            .as_ref()
+            .map_or(&[][..], |it| items(&it.status.conditions));
+        if conditions
+            .iter()
+            .any(|it| it.type_ == "Established" && it.status == "True")
+        {
             return Ok(());
         }
         tokio::time::sleep(POLL).await;
     }
     Err(
         Problem::new(Code::ApiRefused, "the API server does not serve the CRD")
-            .at(path)
+            .at(definitions.path(name))
             .next("its conditions say why: kubectl describe crd"),
     )
 }
@@ -290,6 +324,7 @@ async fn await_established(api: &mut Api, path: &str) -> Result<(), Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubernetes::testing::object;
 
     #[test]
     fn a_definition_that_helm_has_created_belongs_to_the_release_that_it_came_with() {
@@ -307,7 +342,11 @@ mod tests {
                 release: "app",
                 installed: installed.map(|time| time.parse().unwrap()),
             };
-            assert_eq!(owner.manages(&live), expected, "{installed:?}");
+            assert_eq!(
+                owner.manages(&object(live.clone())),
+                expected,
+                "{installed:?}"
+            );
         }
     }
 
@@ -320,8 +359,8 @@ mod tests {
             release: "app",
             installed: None,
         };
-        assert!(!owner.manages(&live));
+        assert!(!owner.manages(&object(live.clone())));
         mark(&mut live, "app");
-        assert!(owner.manages(&live));
+        assert!(owner.manages(&object(live)));
     }
 }

@@ -1,29 +1,24 @@
-//! Adjusts what Helm applies for the objects that cannot go back: a claim does not shrink, a narrower CRD loses stored fields, and a
+//! Finds the overrides for the objects that cannot go back: a claim does not shrink, a narrower CRD loses stored fields, and a
 //! restored volume has another directory.
 
+use super::cluster::{Cluster, Found};
 use super::crds;
-use crate::deployed::objects::{self, Locator};
+use super::overrides::Override;
 use crate::deployed::{claims, held};
-use crate::kubernetes::api::Api;
 use crate::kubernetes::claims::objects::bytes;
+use crate::kubernetes::client;
 use quorate_proto::v1::Problem;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::{Value, json};
 
 const SIZE: &str = "/spec/resources/requests/storage";
 const VERSIONS: &str = "/spec/versions";
 
-/// A field of an object that gets another value than the chart has.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Override {
-    /// With its kind and namespace.
-    pub object: String,
-    pointer: String,
-    value: Value,
-}
-
 /// Keeps the size of each claim that is larger than `wanted` says.
-pub async fn grown_claims(api: &mut Api, wanted: &[Value]) -> Result<Vec<Override>, Problem> {
+pub async fn grown_claims(
+    cluster: &dyn Cluster,
+    wanted: &[Value],
+) -> Result<Vec<Override>, Problem> {
     let size = |claim: &Value| {
         let quantity = claim.pointer(SIZE)?;
         let text = quantity
@@ -31,65 +26,61 @@ pub async fn grown_claims(api: &mut Api, wanted: &[Value]) -> Result<Vec<Overrid
             .map_or(quantity.to_string(), str::to_owned);
         Some(bytes(&text)).filter(|size| *size > 0)
     };
-    overrides(api, wanted, claims::KIND, SIZE, |wanted, live| {
-        let has_grown = size(live)? > size(wanted)?;
-        live.pointer(SIZE).filter(|_| has_grown).cloned()
-    })
-    .await
+    let mut overrides = Vec::new();
+    for (wanted, Found { name, live }) in existing(cluster, wanted, claims::KIND).await? {
+        let sizes = size(&live.data).zip(size(wanted));
+        if let Some(kept) = live.data.pointer(SIZE)
+            && sizes.is_some_and(|(live, wanted)| live > wanted)
+        {
+            overrides.push(Override::new(name, SIZE, kept.clone()));
+        }
+    }
+    Ok(overrides)
 }
 
 /// Keeps the versions and fields of each CRD that has more than `wanted` says.
-pub async fn changed_crds(api: &mut Api, wanted: &[Value]) -> Result<Vec<Override>, Problem> {
-    overrides(api, wanted, crds::KIND, VERSIONS, |wanted, live| {
-        crds::lacks(wanted, live).then(|| crds::widened(live, wanted))
-    })
-    .await
+pub async fn changed_crds(
+    cluster: &dyn Cluster,
+    wanted: &[Value],
+) -> Result<Vec<Override>, Problem> {
+    let mut overrides = Vec::new();
+    for (wanted, Found { name, live }) in existing(cluster, wanted, crds::KIND).await? {
+        if crds::lacks(wanted, &live.data) {
+            overrides.push(Override::new(
+                name,
+                VERSIONS,
+                crds::widened(&live.data, wanted).into(),
+            ));
+        }
+    }
+    Ok(overrides)
 }
 
 /// Keeps each volume where quorate has pointed it. Fails if one is held, because Helm would give its claim back without the data.
-pub async fn restored_volumes(api: &mut Api, wanted: &[Value]) -> Result<Vec<Override>, Problem> {
-    held::ensure_none_among(&api.kube(), wanted).await?;
-    overrides(api, wanted, held::VOLUME_KIND, "/spec", |_, live| {
-        held::was_pointed_elsewhere(&serde_json::from_value(live.clone()).ok()?)
-            .then(|| live["spec"].clone())
-    })
-    .await
-}
-
-async fn overrides(
-    api: &mut Api,
+pub async fn restored_volumes(
+    cluster: &dyn Cluster,
     wanted: &[Value],
-    kind: &str,
-    pointer: &str,
-    value: impl Fn(&Value, &Value) -> Option<Value>,
 ) -> Result<Vec<Override>, Problem> {
-    let mut locator = Locator::default();
-    let mut found = Vec::new();
-    for object in wanted.iter().filter(|object| object["kind"] == kind) {
-        let Some(place) = locator.locate(&api.kube(), object).await? else {
-            continue;
-        };
-        let live: Value = api.get_or_empty(&place.path).await?;
-        found.extend(value(object, &live).map(|value| Override {
-            object: place.name,
-            pointer: pointer.to_owned(),
-            value,
-        }));
+    cluster.ensure_not_held(wanted).await?;
+    let mut overrides = Vec::new();
+    for (_, Found { name, live }) in existing(cluster, wanted, held::VOLUME_KIND).await? {
+        let volume = Deserialize::deserialize(json!(live));
+        if held::was_pointed_elsewhere(&volume.map_err(|error| client::unreadable(&error))?) {
+            overrides.push(Override::new(name, "/spec", live.data["spec"].clone()));
+        }
     }
-    Ok(found)
+    Ok(overrides)
 }
 
-/// Rewrites only the documents that change.
-pub fn apply(manifest: &str, namespace: &str, overrides: &[Override]) -> String {
-    let rewrite = |document: &str| {
-        let [mut object] = <[Value; 1]>::try_from(objects::read(document)).ok()?;
-        let names = objects::names(&objects::in_namespace(object.clone(), namespace));
-        let change = overrides.iter().find(|one| names.contains(&one.object))?;
-        *object.pointer_mut(&change.pointer)? = change.value.clone();
-        // Helm would take a manifest that starts with a brace for JSON.
-        Some(format!("\n# Adjusted by quorate\n{object}"))
-    };
-    let documents = manifest.split(objects::SEPARATOR);
-    let documents = documents.map(|document| rewrite(document).unwrap_or(document.to_owned()));
-    Vec::from_iter(documents).join(objects::SEPARATOR)
+/// The `wanted` objects of this kind that exist, each with what the cluster has.
+async fn existing<'a>(
+    cluster: &dyn Cluster,
+    wanted: &'a [Value],
+    kind: &str,
+) -> Result<Vec<(&'a Value, Found)>, Problem> {
+    let mut all = Vec::new();
+    for object in wanted.iter().filter(|object| object["kind"] == kind) {
+        all.extend(cluster.find(object).await?.map(|found| (object, found)));
+    }
+    Ok(all)
 }

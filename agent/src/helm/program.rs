@@ -1,21 +1,22 @@
 //! The helm binary from the artifacts, set up for one chart and this node's API server.
 
 use super::archive;
+use super::cluster::Wanted;
+use super::overrides::POST_RENDER;
 use super::revisions::MAX_UNPACKED_BYTES;
 use crate::context::Context;
 use crate::host::files;
 use crate::host::logs::known_secrets;
 use crate::host::tool::{Output, Tool};
-use crate::kubernetes::api::{Api, local_endpoint};
+use crate::kubernetes::client;
 use crate::kubernetes::health::{blames_dependency, quote_output};
 use crate::net::http::authority;
+use kube::Client;
 use quorate_proto::helm::Helm;
-use quorate_proto::v1::{ApplyManifests, ArtifactRef, Chart, Code, Problem};
+use quorate_proto::v1::{ArtifactRef, Code, Problem};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
-/// The agent's command that Helm runs as a post-renderer.
-pub const POST_RENDER: &str = "post-render";
 const PLUGIN: &str = "quorate";
 
 /// Its files are deleted when it is dropped.
@@ -32,36 +33,29 @@ pub struct Program {
 }
 
 impl Program {
-    pub async fn fetch(
-        context: &Context,
-        action: &ApplyManifests,
-        chart: &Chart,
-    ) -> Result<Self, Problem> {
-        Self::fetch_into("helm", context, action, chart).await
+    pub async fn fetch(wanted: &Wanted<'_>) -> Result<Self, Problem> {
+        Self::fetch_into("helm", wanted).await
     }
 
     /// A preview runs beside other orders, so it has its own files.
-    pub async fn fetch_for_preview(
-        context: &Context,
-        action: &ApplyManifests,
-        chart: &Chart,
-    ) -> Result<Self, Problem> {
-        let order = files::sha256(context.order.id.as_bytes()).unwrap_or_default();
-        Self::fetch_into(&format!("helm-{order}"), context, action, chart).await
+    pub async fn fetch_for_preview(wanted: &Wanted<'_>) -> Result<Self, Problem> {
+        let order = files::sha256(wanted.context.order.id.as_bytes()).unwrap_or_default();
+        Self::fetch_into(&format!("helm-{order}"), wanted).await
     }
 
-    async fn fetch_into(
-        folder: &str,
-        context: &Context,
-        action: &ApplyManifests,
-        chart: &Chart,
-    ) -> Result<Self, Problem> {
+    async fn fetch_into(folder: &str, wanted: &Wanted<'_>) -> Result<Self, Problem> {
+        let Wanted {
+            context,
+            action,
+            chart,
+            ..
+        } = wanted;
         let artifact = action.helm.as_ref().ok_or_else(|| {
             Problem::new(Code::ManifestsRefused, "the artifacts have no helm binary")
                 .next("quorate artifacts pull -f FILE")
         })?;
         let helm = install(context, artifact).await?;
-        let (host, port) = local_endpoint(&context.paths)?;
+        let (host, port) = client::local_endpoint(&context.paths)?;
         let kubeconfig = context.paths.kubernetes("admin.conf");
         let mut program = Program {
             version: Helm::V3,
@@ -103,9 +97,9 @@ impl Program {
     }
 
     /// Renders a chart with the values, for the cluster's version of Kubernetes and without its objects.
-    pub async fn template<'a>(&self, api: &mut Api, words: &[&str]) -> Result<Tool<'a>, Problem> {
-        let server: Value = api.get_or_empty("/version").await?;
-        let version = server["gitVersion"].as_str().unwrap_or_default();
+    pub async fn template<'a>(&self, client: &Client, words: &[&str]) -> Result<Tool<'a>, Problem> {
+        let server = client.apiserver_version().await.map_err(client::problem)?;
+        let version = server.git_version;
         Ok(self
             .tool(&[&["template"], words].concat())
             .arg(format!("--kube-version={version}"))

@@ -2,14 +2,15 @@
 //!
 //! At its own timeout Helm would delete a running hook, or leave it to run beside the next attempt. So it gets one that never passes.
 
-use super::Release;
+use super::cluster::Wanted;
+use super::secrets;
 use crate::activity::{Meter, Task};
 use crate::context::Context;
 use crate::deployed::jobs::{Job, Outlook, Watch};
 use crate::deployed::{POLL, rollouts};
 use crate::host::tool::{Output, Tool};
-use crate::kubernetes::api::Api;
 use crate::kubernetes::health::workload::Workload;
+use kube::Client;
 use quorate_proto::v1::{Code, Problem};
 use std::time::{Duration, Instant};
 
@@ -29,17 +30,21 @@ pub fn timeout_flag(context: &Context) -> String {
 }
 
 /// `number` is that of the revision that the command creates. If this fails, Helm is killed, and its hooks go on.
-pub async fn run(release: &Release<'_>, helm: Tool<'_>, number: u64) -> Result<Ended, Problem> {
-    let context = release.context;
-    let mut watch = Watch::new(context, release.timeout())?;
+pub async fn run(
+    client: &Client,
+    wanted: &Wanted<'_>,
+    helm: Tool<'_>,
+    number: u64,
+) -> Result<Ended, Problem> {
+    let context = wanted.context;
+    let mut watch = Watch::new(context, wanted.timeout())?;
     let output = tokio::select! {
         output = helm.timeout(context.time_left()).run() => output?,
-        problem = follow_hooks(release, &mut watch, number) => return Err(problem),
+        problem = follow_hooks(client, wanted, &mut watch, number) => return Err(problem),
     };
     let mut failed_hook = None;
     if !output.success() {
-        let mut api = Api::new(&context.paths)?;
-        let content = release.revisions.content(&mut api, number).await?;
+        let content = secrets::content(client, wanted.revisions, number).await?;
         let hook = content.and_then(|content| content.unfinished_hook);
         if let Some(job) = hook.as_ref().and_then(Job::from_object) {
             // Helm also gives up if it loses the API server. The next attempt then waits for the hook.
@@ -54,8 +59,13 @@ pub async fn run(release: &Release<'_>, helm: Tool<'_>, number: u64) -> Result<E
 }
 
 /// Returns only if Helm must be given up.
-async fn follow_hooks(release: &Release<'_>, watch: &mut Watch<'_>, number: u64) -> Problem {
-    let limit = release.timeout() + APPLY_MARGIN;
+async fn follow_hooks(
+    client: &Client,
+    wanted: &Wanted<'_>,
+    watch: &mut Watch<'_>,
+    number: u64,
+) -> Problem {
+    let limit = wanted.timeout() + APPLY_MARGIN;
     let mut end = Instant::now() + limit;
     let mut revision: Option<Stored> = None;
     let mut announced = Vec::new();
@@ -64,7 +74,7 @@ async fn follow_hooks(release: &Release<'_>, watch: &mut Watch<'_>, number: u64)
     while Instant::now() < end {
         tokio::time::sleep(POLL).await;
         if revision.is_none() {
-            revision = stored(release, number).await;
+            revision = stored(client, wanted, number).await;
         }
         let mut awaited = None;
         for hook in revision.iter().flat_map(|revision| &revision.hooks) {
@@ -74,9 +84,7 @@ async fn follow_hooks(release: &Release<'_>, watch: &mut Watch<'_>, number: u64)
                     end = Instant::now() + limit;
                     awaited = Some(hook);
                     if !announced.contains(hook) {
-                        release
-                            .context
-                            .say(format!("waiting: {hook} has not ended"));
+                        wanted.context.say(format!("waiting: {hook} has not ended"));
                         announced.push(hook.clone());
                     }
                 }
@@ -90,18 +98,18 @@ async fn follow_hooks(release: &Release<'_>, watch: &mut Watch<'_>, number: u64)
         }
         match awaited.zip(revision.as_ref()) {
             Some((hook, revision)) if !has_warned => {
-                has_warned = warn_of_failing_data(release, hook, &revision.workloads).await;
+                has_warned = warn_of_failing_data(client, wanted, hook, &revision.workloads).await;
             }
             Some(_) => {}
             None => {
-                let applying = Task::ApplyChart.at(0, 0, &release.title);
-                meter.offer(release.context, Some(applying));
+                let applying = Task::ApplyChart.at(0, 0, &wanted.title);
+                meter.offer(wanted.context, Some(applying));
             }
         }
     }
     let what = format!(
         "helm has not finished with the chart {} after {} s",
-        release.title,
+        wanted.title,
         limit.as_secs()
     );
     Problem::new(Code::ApiUnavailable, what).next("quorate check")
@@ -113,10 +121,11 @@ struct Stored {
     workloads: Vec<Workload>,
 }
 
-/// `None` until Helm has stored the revision.
-async fn stored(release: &Release<'_>, number: u64) -> Option<Stored> {
-    let mut api = Api::new(&release.context.paths).ok()?;
-    let content = release.revisions.content(&mut api, number).await.ok()??;
+/// `None` until Helm has stored the revision, and while it cannot be read. The step after Helm reports that.
+async fn stored(client: &Client, wanted: &Wanted<'_>, number: u64) -> Option<Stored> {
+    let content = secrets::content(client, wanted.revisions, number)
+        .await
+        .ok()??;
     Some(Stored {
         hooks: Job::all_of(&content.hooks),
         workloads: Workload::all_of(&content.objects),
@@ -124,17 +133,19 @@ async fn stored(release: &Release<'_>, number: u64) -> Option<Stored> {
 }
 
 /// A hook that waits for a database runs until a person ends it, who must learn why. Returns whether there was a warning.
-async fn warn_of_failing_data(release: &Release<'_>, hook: &Job, workloads: &[Workload]) -> bool {
-    let Ok(api) = Api::new(&release.context.paths) else {
-        return false;
-    };
-    let seen = rollouts::read_workloads(&api.kube(), workloads).await;
+async fn warn_of_failing_data(
+    client: &Client,
+    wanted: &Wanted<'_>,
+    hook: &Job,
+    workloads: &[Workload],
+) -> bool {
+    let seen = rollouts::read_workloads(client, workloads).await;
     let seen = seen.unwrap_or_default();
     let mut pods = seen.iter().flat_map(|(_, rollout)| &rollout.pods);
     let Some(pod) = pods.find(|pod| !pod.claims.is_empty() && pod.is_between_attempts()) else {
         return false;
     };
-    release.context.warn(format!(
+    wanted.context.warn(format!(
         "{hook} may be waiting for pod {}/{}, which has data and keeps failing",
         pod.namespace, pod.name
     ));

@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::net::Ipv4Addr;
 
 /// Which networks get the address. One that runs without it is left alone.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct AddressPins {
     flannel: bool,
     calico: bool,

@@ -4,7 +4,7 @@ pub mod vendor;
 mod ways_back;
 
 use crate::State;
-use quorate_agent::helm::decide::{self, Decision, Facts};
+use quorate_agent::helm::revisions::Revision;
 use quorate_agent::kubernetes::health::addons::Addon;
 use quorate_model::helm::{Event, Kind, Pods, Release, Status};
 use quorate_proto::helm::Helm;
@@ -20,21 +20,22 @@ pub struct Application {
     pub helm: Helm,
     pub release: Release,
     /// What the agents record of the release in their ConfigMap.
-    pub record: Addon,
+    pub records: Vec<Addon>,
     /// The control plane that has last begun to apply the add-ons.
     pub applied_by: String,
     /// All that the vendor has published, oldest first.
     pub versions: Vec<Version>,
     pub procedure: Procedure,
     pub ways_back: WaysBack,
-    /// How often each decision of an agent was carried out, and each kind of change has ended.
+    /// How often agents have run each Helm command, and each kind of change has ended.
     pub reached: BTreeMap<&'static str, u64>,
 }
 
-/// How the agents and the coordinator treat a release. The tests break it, to prove the checks.
+/// How the agents and the coordinator treat a release. The tests break it, to prove the checks: the model then hides facts from the
+/// agent's steps, or drops their requests.
 #[derive(Clone, Copy)]
 pub struct Procedure {
-    pub decide: fn(Facts<'_>) -> Decision,
+    pub reads_revision: fn(Revision) -> Revision,
     pub awaits_hooks: bool,
     pub keeps_data: bool,
     /// Whether an update needs the customer's acceptance to do without a backup or a copy.
@@ -44,7 +45,7 @@ pub struct Procedure {
 impl Default for Procedure {
     fn default() -> Self {
         Procedure {
-            decide: decide::decide,
+            reads_revision: std::convert::identity,
             awaits_hooks: true,
             keeps_data: true,
             needs_acceptance: true,
@@ -57,7 +58,7 @@ impl Default for Application {
         Application {
             helm: Helm::V4,
             release: Release::default(),
-            record: Addon::default(),
+            records: Vec::new(),
             applied_by: String::new(),
             versions: Vec::new(),
             procedure: Procedure::default(),
@@ -84,7 +85,8 @@ impl Application {
 
     /// What a control plane reports. It is always well, as when old pods still serve, so that no report hides a false "ready".
     pub fn finding(&self) -> Option<Finding> {
-        self.record.applied.then(|| Finding {
+        let is_applied = self.records.iter().any(|record| record.applied);
+        is_applied.then(|| Finding {
             name: CHART.to_owned(),
             severity: Severity::Ok.into(),
             ..Finding::default()

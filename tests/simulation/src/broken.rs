@@ -1,9 +1,9 @@
 //! Coordinators that each lack one rule, to prove that the checks detect it. Each wraps the real planner and hides facts from it or drops
-//! its steps: the product has no switch for this. The last ones wrap an agent's choice of a Helm command.
+//! its steps: the product has no switch for this. The last ones change what an agent reads of Helm's revisions.
 
 pub mod volumes;
 
-use quorate_agent::helm::decide::{self, Decision as HelmDecision};
+use quorate_agent::helm::revisions::{Revision, Status};
 use quorate_planner::membership;
 use quorate_planner::model::{
     ActiveOperation, Advance, ChangeKind, Decision, DesiredState, Facts, Inputs, KeyPart, KeyStage,
@@ -198,18 +198,16 @@ pub fn without_fence_time(facts: &Facts, desired: &DesiredState, now: Time) -> R
     round::next(facts, &impatient, now)
 }
 
-/// An agent takes a revision with the wanted chart for done, even if it has failed.
-pub fn without_status(facts: decide::Facts<'_>) -> HelmDecision {
-    match facts.history.last() {
-        Some(newest) if newest.digest == facts.digest => HelmDecision::Keep,
-        Some(_) | None => decide::decide(facts),
+/// An agent takes a revision for done, even if it has failed.
+pub fn without_status(mut revision: Revision) -> Revision {
+    if revision.status == Status::Failed {
+        revision.status = Status::Deployed;
     }
+    revision
 }
 
 /// An agent takes every pending revision for someone else's.
-pub fn without_own_revisions(facts: decide::Facts<'_>) -> HelmDecision {
-    match facts.history.last() {
-        Some(newest) if newest.status.is_pending() => HelmDecision::Refuse,
-        Some(_) | None => decide::decide(facts),
-    }
+pub fn without_own_revisions(mut revision: Revision) -> Revision {
+    revision.is_own &= !revision.status.is_pending();
+    revision
 }

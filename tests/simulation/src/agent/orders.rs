@@ -152,10 +152,10 @@ impl Worker {
                 manifests: withheld.manifests,
                 ..addons.clone()
             };
-            return Box::pin(charts::apply(self, &order.id, &addons)).await;
+            return Box::pin(charts::apply(self, order, &addons)).await;
         }
-        if let Action::InterruptJobs(_) = action {
-            return charts::interrupt_jobs(self).await;
+        if let Action::InterruptJobs(jobs) = action {
+            return charts::interrupt_jobs(self, order, jobs).await;
         }
         while let Some(step) = run.next() {
             match step {

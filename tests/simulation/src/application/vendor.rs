@@ -12,7 +12,7 @@ use quorate_proto::v1::{self, ApplicationChart, ApplicationRelease};
 
 pub const CHART: &str = "app";
 /// The model's workloads have their claims there.
-const NAMESPACE: &str = "default";
+pub const NAMESPACE: &str = "default";
 /// Nothing is sent to this location, because the simulation stands in for the backups.
 const BACKUPS: &str = "{location: 's3://backups', recipient: age1gda4tfrsnyr8rjkc9f75tu6ncq5lht70kl8vgrn2xal6k2hkzaqqghw7am, \
     s3: {endpoint: 'https://s3.invalid', accessKeyID: a, secretAccessKey: b}}";

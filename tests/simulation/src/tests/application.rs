@@ -98,7 +98,7 @@ fn a_deleted_claim_is_caught() {
 #[test]
 fn a_failed_version_that_counts_as_ready_is_caught() {
     let procedure = Procedure {
-        decide: broken::without_status,
+        reads_revision: broken::without_status,
         ..Procedure::default()
     };
     assert_caught(procedure, 2, "is reported as ready, but");
@@ -107,7 +107,7 @@ fn a_failed_version_that_counts_as_ready_is_caught() {
 #[test]
 fn a_pending_revision_that_blocks_later_versions_is_caught() {
     let procedure = Procedure {
-        decide: broken::without_own_revisions,
+        reads_revision: broken::without_own_revisions,
         ..Procedure::default()
     };
     assert_caught(procedure, 2, "does not install");

@@ -1,0 +1,59 @@
+//! Gives fields of a manifest other values than the chart has, also as Helm's post-renderer.
+
+use crate::context::malformed;
+use crate::deployed::objects;
+use crate::host::files;
+use quorate_proto::v1::Problem;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::path::Path;
+
+/// The agent's command that Helm runs as a post-renderer.
+pub const POST_RENDER: &str = "post-render";
+
+/// A field of an object that gets another value than the chart has.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Override {
+    /// With its kind and namespace.
+    pub object: String,
+    pointer: String,
+    value: Value,
+}
+
+impl Override {
+    pub fn new(object: String, pointer: &str, value: Value) -> Self {
+        Override {
+            object,
+            pointer: pointer.to_owned(),
+            value,
+        }
+    }
+}
+
+/// Rewrites only the documents that change.
+pub fn apply(manifest: &str, namespace: &str, overrides: &[Override]) -> Result<String, Problem> {
+    let rewrite = |objects: Vec<Value>| {
+        let [mut object] = <[Value; 1]>::try_from(objects).ok()?;
+        let names = objects::names(&objects::in_namespace(object.clone(), namespace));
+        let change = overrides.iter().find(|one| names.contains(&one.object))?;
+        *object.pointer_mut(&change.pointer)? = change.value.clone();
+        // Helm would take a manifest that starts with a brace for JSON.
+        Some(format!("\n# Adjusted by quorate\n{object}"))
+    };
+    let mut documents = Vec::new();
+    for document in manifest.split(objects::SEPARATOR) {
+        let rewritten = rewrite(objects::read_rendered(document)?);
+        documents.push(rewritten.unwrap_or_else(|| document.to_owned()));
+    }
+    Ok(documents.join(objects::SEPARATOR))
+}
+
+/// The command [`POST_RENDER`]: copies a manifest from stdin to stdout, with the overrides in this file.
+pub fn post_render(file: &Path) -> Result<(), Problem> {
+    let input: Option<(String, Vec<Override>)> = files::read_valid_json(file)?;
+    let (namespace, overrides) = input.ok_or_else(|| malformed("the overrides cannot be read"))?;
+    let manifest = std::io::read_to_string(std::io::stdin());
+    let manifest = manifest.map_err(files::cannot("read the manifest for", file))?;
+    println!("{}", apply(&manifest, &namespace, &overrides)?);
+    Ok(())
+}
